@@ -9,7 +9,7 @@ use std::fs::OpenOptions;
 use std::io::Write as _;
 
 use anyhow::{Context, bail};
-use felix_log::{eprint, eprintln};
+use felix_logging::{eprint, eprintln};
 use rand::{SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 

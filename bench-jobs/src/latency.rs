@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 // Results are in files: what is shown beside them must not end a run.
-use felix_log::{eprintln, println};
+use felix_logging::{eprintln, println};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 

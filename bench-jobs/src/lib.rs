@@ -73,7 +73,7 @@ pub async fn run(command: Command) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err((error, code)) => {
-            felix_log::eprintln!("felix-bench: {error:#}");
+            felix_logging::eprintln!("felix-bench: {error:#}");
             ExitCode::from(code)
         }
     }

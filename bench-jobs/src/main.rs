@@ -11,17 +11,17 @@ fn main() -> ExitCode {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn"));
     tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(felix_log::stderr)
+        .with_writer(felix_logging::stderr)
         .log_internal_errors(false)
         .init();
     if let Err(error) = felix_bench::enter_network(&cli.command) {
-        felix_log::eprintln!("felix-bench: {error:#}");
+        felix_logging::eprintln!("felix-bench: {error:#}");
         return ExitCode::FAILURE;
     }
     let runtime = match felix_bench::runtime(&cli.command) {
         Ok(runtime) => runtime,
         Err(error) => {
-            felix_log::eprintln!("felix-bench: starting the runtime: {error}");
+            felix_logging::eprintln!("felix-bench: starting the runtime: {error}");
             return ExitCode::FAILURE;
         }
     };

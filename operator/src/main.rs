@@ -8,7 +8,7 @@ use tracing_subscriber::EnvFilter;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    felix_log::in_background(|| run(cli))
+    felix_logging::in_background(|| run(cli))
 }
 
 fn run(cli: Cli) -> ExitCode {
@@ -23,7 +23,7 @@ fn run(cli: Cli) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            felix_log::eprintln!("felix-operator: {error:#}");
+            felix_logging::eprintln!("felix-operator: {error:#}");
             ExitCode::FAILURE
         }
     }
@@ -33,7 +33,7 @@ fn start_log(format: LogFormat, level: &str) -> anyhow::Result<()> {
     let filter = EnvFilter::try_new(level)?;
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(felix_log::stderr)
+        .with_writer(felix_logging::stderr)
         .log_internal_errors(false);
     match format {
         LogFormat::Json => log.json().flatten_event(true).init(),

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use felix_log::eprintln;
+use felix_logging::eprintln;
 use rand::{SeedableRng, rngs::StdRng};
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 //! all of them down.
 
 use anyhow::Context;
-use felix_log::eprintln;
+use felix_logging::eprintln;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use serde_json::Value;

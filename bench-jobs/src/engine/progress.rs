@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use felix_log::{eprint, eprintln};
+use felix_logging::{eprint, eprintln};
 use tokio::time::MissedTickBehavior;
 
 use crate::units::grouped;

@@ -29,7 +29,7 @@ fn main() -> ExitCode {
         };
     }
     logging::start(settings.log_format, settings.log_level);
-    felix_log::in_background(|| match run(settings) {
+    felix_logging::in_background(|| match run(settings) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&error),
     })
@@ -37,7 +37,7 @@ fn main() -> ExitCode {
 
 /// One line that names the setting and the remedy; a log line may be hard to find in a crash loop.
 fn fail(error: &anyhow::Error) -> ExitCode {
-    felix_log::eprintln!("felix-broker: {error:#}");
+    felix_logging::eprintln!("felix-broker: {error:#}");
     ExitCode::FAILURE
 }
 

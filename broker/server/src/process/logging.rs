@@ -8,7 +8,7 @@ use crate::process::settings::{LogFormat, LogLevel};
 pub fn start(format: LogFormat, level: LogLevel) {
     let lines = tracing_subscriber::fmt()
         .with_max_level(LevelFilter::from_level(level.0))
-        .with_writer(felix_log::stderr)
+        .with_writer(felix_logging::stderr)
         .log_internal_errors(false)
         .with_ansi(false);
     match format {

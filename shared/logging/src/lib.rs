@@ -24,7 +24,7 @@ static LINES: Lines = Lines::new();
 /// Runs a server. Meanwhile a thread of its own writes to standard error, so that no other ever waits for who reads it. Lines
 /// that come faster than they are taken are dropped and counted, and the count is written.
 pub fn in_background(server: impl FnOnce() -> ExitCode) -> ExitCode {
-    let writer = thread::Builder::new().name("felix-log".to_owned());
+    let writer = thread::Builder::new().name("felix-logging".to_owned());
     if writer
         .spawn(|| LINES.write_to(&mut io::stderr(), tell_dropped))
         .is_ok()
