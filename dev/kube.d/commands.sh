@@ -13,6 +13,27 @@ launch_if_dead() {
   alive "$1" || launch "$1"
 }
 
+# Waits until the process that runs now does its work.
+await_component() { # component
+  local n=${1##*-}
+  case $1 in
+  etcd | kube-apiserver) await "the API server" api_is_ready ;;
+  kube-controller-manager) await "$1" controllers_are_healthy ;;
+  kube-scheduler) await "$1" scheduler_is_healthy ;;
+  coredns) await CoreDNS dns_is_ready ;;
+  containerd-*) await "containerd of node $n" containerd_answers "$n" ;;
+  kubelet-*) await "node $n" node_serves_its_pods "$n" ;;
+  kube-proxy-*) await "kube-proxy of node $n" proxy_is_healthy "$n" ;;
+  esac
+  check_alive
+}
+
+await_cluster() {
+  local name
+  for name in $(all_components); do await_component "$name"; done
+  await "the default service account" kubectl get serviceaccount default
+}
+
 kube_up() { # number of nodes
   local count=$1 n name began=$SECONDS
   load_modules
@@ -32,22 +53,14 @@ kube_up() { # number of nodes
     launch_if_dead "containerd-$n"
     make_volumes "$n"
   done
-  await "the API server" api_is_ready
+  await_component kube-apiserver
   for name in "${control_components[@]:2}"; do launch_if_dead "$name"; done
   offer_volumes
   for n in $(nodes); do
     launch_if_dead "kubelet-$n"
     launch_if_dead "kube-proxy-$n"
   done
-  await kube-controller-manager controllers_are_healthy
-  await kube-scheduler scheduler_is_healthy
-  await CoreDNS dns_is_ready
-  for n in $(nodes); do
-    await "node $n" node_is_ready "$n"
-    await "kube-proxy of node $n" proxy_is_healthy "$n"
-  done
-  await "the default service account" kubectl get serviceaccount default
-  check_alive
+  await_cluster
   say "kube: the control plane and $(nodes | wc -l) node(s) of Kubernetes $(running_minor) are up after $((SECONDS - began)) s; KUBECONFIG=$admin_config"
 }
 
@@ -92,12 +105,17 @@ kube_start_node() { # node
   ip -n "felix-node-$1" link set eth0 up
   make_routes
   for name in "${node_components[@]}"; do launch_if_dead "$name-$1"; done
+  for name in "${node_components[@]}"; do await_component "$name-$1"; done
 }
 
 kube_restart() { # component
+  local n=${1##*-}
+  if is_node "$n" && [ -z "$(ip -n "felix-node-$n" link show eth0 up)" ]; then
+    fail "node $n was killed; bring it back with: dev/kube start-node $n"
+  fi
   stop "$1"
   launch "$1"
-  check_alive
+  await_component "$1"
 }
 
 kube_down() {

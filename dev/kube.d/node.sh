@@ -104,6 +104,29 @@ node_is_ready() {
   [ "$(kubectl get node "node-$1" -o 'jsonpath={.status.conditions[?(@.type=="Ready")].status}')" = True ]
 }
 
+# What the API says of a node and its pods may come from the kubelet before this one, so the node itself is asked too.
+node_serves_its_pods() { kubelet_knows_its_pods "$1" && reported_containers_run "$1" && node_is_ready "$1"; }
+
+# Asks through the API server, as `kubectl exec` and `kubectl logs` do.
+kubelet_knows_its_pods() { # node
+  local known
+  known=$(kubectl get --request-timeout 20s --raw "/api/v1/nodes/node-$1/proxy/pods") &&
+    names_running_pods "$1" .metadata.uid "$known"
+}
+
+reported_containers_run() { # node
+  local tasks
+  tasks=$(ctr -a "$(socket_of "$1")" -n k8s.io tasks list | awk '$3 == "RUNNING" { print "containerd://" $1 }') &&
+    names_running_pods "$1" '.status.containerStatuses[?(@.state.running)].containerID' "$tasks"
+}
+
+# names_running_pods NODE FIELD TEXT: whether the text has that field of each pod that, according to the API, runs on the node.
+names_running_pods() {
+  local values value
+  values=$(kubectl get pods --all-namespaces --field-selector "spec.nodeName=node-$1,status.phase=Running" -o "jsonpath={.items[*]$2}") || return 1
+  for value in $values; do [[ $3 == *"$value"* ]] || return 1; done
+}
+
 # Everything that runs on a node: in its namespace (its daemons, the containers' keepers, pods on the host network), and in
 # its control group (all other containers).
 processes_of_node() {
