@@ -91,7 +91,7 @@ impl Socket {
     }
 
     /// The handle that is told of room, shared by all who wait.
-    fn room(&self) -> io::Result<Room<'_>> {
+    fn ask_for_room(&self) -> io::Result<Room<'_>> {
         let mut room = self.lock_room();
         let handle = match room.upgrade() {
             Some(handle) => handle,
@@ -114,7 +114,7 @@ impl Socket {
     }
 
     async fn until_told(&self) -> io::Result<()> {
-        let room = self.room()?;
+        let room = self.ask_for_room()?;
         if let Some(handle) = &room.handle {
             handle.writable().await?.retain_ready();
         }
@@ -372,7 +372,7 @@ mod tests {
         let socket = Arc::new(Socket::new(bound()).unwrap());
         // Epoll takes a descriptor only once.
         let _taken = register(Arc::clone(&socket.second), Interest::WRITABLE).unwrap();
-        assert!(socket.room().is_err());
+        assert!(socket.ask_for_room().is_err());
         let mut poller = socket.clone().create_io_poller();
         fill(&socket);
         let mut cx = Context::from_waker(Waker::noop());
