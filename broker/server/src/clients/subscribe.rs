@@ -1,5 +1,7 @@
 //! Serves one subscription: asks its cursor what comes next, hands the bytes to QUIC as they lie in the ring, and waits for more.
 
+mod write;
+
 use std::{
     future::Future,
     sync::{
@@ -9,15 +11,13 @@ use std::{
     time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
-use felix_core::{Attach, Delivery, MAX_BATCHES_PER_POLL};
+use felix_core::{Attach, Delivery};
 use felix_store::{MIN_WINDOW_BYTES, SlowSubscriberPolicy, StreamSpec};
-use felix_wire::{
-    Deliver, ErrorCode, Frame, MAX_REQUEST_BYTES, Nanos, Refusal, Selection, SlowPolicy, Subscribe,
-    Subscribed,
-};
+use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Refusal, SlowPolicy, Subscribe, Subscribed};
 use quinn::SendStream;
 use tokio::time;
+
+use write::{MAX_HEADS_BYTES, Write};
 
 use crate::{
     clients::connections::{Entered, InUse, Use},
@@ -39,13 +39,6 @@ const MAX_SHORT_WRITE_BYTES: u64 = 16 << 10;
 /// After this time, a write that waits for QUIC counts the batches in it that other writes may hold too. Each of them has to be looked
 /// up, and few writes wait for so long.
 const COUNTED_AFTER: Duration = Duration::from_millis(50);
-/// About how many bytes stand before a batch: frame head, range of offsets, length of the selection.
-const HEAD_BYTES: usize = 32;
-/// Most bytes that stand before all batches of one write.
-const MAX_HEADS_BYTES: u64 = (MAX_BATCHES_PER_POLL * HEAD_BYTES) as u64;
-/// Batches with fewer bytes than this are copied into the write. They fill about a packet, and encrypting it costs ten times as much
-/// as the copy.
-const COPIED_BELOW: usize = 4 << 10;
 /// A subscription that makes publishers wait, by its policy or by what it holds, has to take so many bytes a second.
 const BLOCK_FLOOR: u64 = 16 << 10;
 
@@ -338,67 +331,6 @@ impl Subscription {
                 }
             }
         }
-    }
-}
-
-/// What a write is made of.
-#[derive(Default)]
-struct Write {
-    chunks: Vec<Bytes>,
-    /// Bytes of the chunks that were made for this write.
-    own_bytes: u64,
-    /// The batches among the chunks. Other writes may hold them too.
-    shared: Batches,
-    /// Bytes of the deliver frames, which use up credit.
-    deliver_bytes: u64,
-    records: u64,
-    bytes: u64,
-    oldest: Option<Nanos>,
-}
-
-impl Write {
-    /// Large batches are written as they lie in the ring, each behind its head. Small ones are copied into one chunk. For each packet,
-    /// QUIC searches the chunks from the first unacknowledged one on, so many small chunks would cost more than the copy.
-    fn of(deliveries: &mut Vec<Delivery>) -> Self {
-        let mut write = Self {
-            chunks: Vec::with_capacity(2 * deliveries.len()),
-            ..Self::default()
-        };
-        let mut joined = BytesMut::with_capacity(deliveries.iter().map(joined_bytes).sum());
-        for delivery in deliveries.drain(..) {
-            match delivery {
-                Delivery::Batch { from, to, batch } => {
-                    write.oldest.get_or_insert_with(|| batch.append_time());
-                    write.records += to.0 - from.0;
-                    write.bytes += batch.len() as u64;
-                    let before = joined.len();
-                    Deliver::encode_head(from, to, &Selection::All, batch.len(), &mut joined);
-                    write.deliver_bytes += (joined.len() - before + batch.len()) as u64;
-                    if batch.len() < COPIED_BELOW {
-                        joined.extend_from_slice(batch.bytes());
-                    } else {
-                        write.own_bytes += joined.len() as u64;
-                        write.shared.push((to, batch.len() as u64));
-                        write.chunks.push(joined.split().freeze());
-                        write.chunks.push(batch.into_bytes());
-                    }
-                }
-                Delivery::Gap(gap) => Frame::Gap(gap).encode(&mut joined),
-            }
-        }
-        if !joined.is_empty() {
-            write.own_bytes += joined.len() as u64;
-            write.chunks.push(joined.freeze());
-        }
-        write
-    }
-}
-
-/// About how many bytes a delivery adds to the chunks that are made for the write.
-fn joined_bytes(delivery: &Delivery) -> usize {
-    match delivery {
-        Delivery::Batch { batch, .. } if batch.len() < COPIED_BELOW => HEAD_BYTES + batch.len(),
-        Delivery::Batch { .. } | Delivery::Gap(_) => HEAD_BYTES,
     }
 }
 

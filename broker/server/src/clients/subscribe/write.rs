@@ -1,0 +1,76 @@
+//! Turns deliveries into the chunks of one write to a subscription's stream.
+
+use bytes::{Bytes, BytesMut};
+use felix_core::{Delivery, MAX_BATCHES_PER_POLL};
+use felix_wire::{Deliver, Frame, Nanos, Selection};
+
+use crate::shards::memory_account::Batches;
+
+/// About how many bytes stand before a batch: frame head, range of offsets, length of the selection.
+const HEAD_BYTES: usize = 32;
+/// Most bytes that stand before all batches of one write.
+pub(super) const MAX_HEADS_BYTES: u64 = (MAX_BATCHES_PER_POLL * HEAD_BYTES) as u64;
+/// Batches with fewer bytes than this are copied into the write. They fill about a packet, and encrypting it costs ten times as much
+/// as the copy.
+const COPIED_BELOW: usize = 4 << 10;
+
+/// What a write is made of.
+#[derive(Default)]
+pub(super) struct Write {
+    pub(super) chunks: Vec<Bytes>,
+    /// Bytes of the chunks that were made for this write.
+    pub(super) own_bytes: u64,
+    /// The batches among the chunks. Other writes may hold them too.
+    pub(super) shared: Batches,
+    /// Bytes of the deliver frames, which use up credit.
+    pub(super) deliver_bytes: u64,
+    pub(super) records: u64,
+    pub(super) bytes: u64,
+    pub(super) oldest: Option<Nanos>,
+}
+
+impl Write {
+    /// Large batches are written as they lie in the ring, each behind its head. Small ones are copied into one chunk. For each packet,
+    /// QUIC searches the chunks from the first unacknowledged one on, so many small chunks would cost more than the copy.
+    pub(super) fn of(deliveries: &mut Vec<Delivery>) -> Self {
+        let mut write = Self {
+            chunks: Vec::with_capacity(2 * deliveries.len()),
+            ..Self::default()
+        };
+        let mut joined = BytesMut::with_capacity(deliveries.iter().map(joined_bytes).sum());
+        for delivery in deliveries.drain(..) {
+            match delivery {
+                Delivery::Batch { from, to, batch } => {
+                    write.oldest.get_or_insert_with(|| batch.append_time());
+                    write.records += to.0 - from.0;
+                    write.bytes += batch.len() as u64;
+                    let before = joined.len();
+                    Deliver::encode_head(from, to, &Selection::All, batch.len(), &mut joined);
+                    write.deliver_bytes += (joined.len() - before + batch.len()) as u64;
+                    if batch.len() < COPIED_BELOW {
+                        joined.extend_from_slice(batch.bytes());
+                    } else {
+                        write.own_bytes += joined.len() as u64;
+                        write.shared.push((to, batch.len() as u64));
+                        write.chunks.push(joined.split().freeze());
+                        write.chunks.push(batch.into_bytes());
+                    }
+                }
+                Delivery::Gap(gap) => Frame::Gap(gap).encode(&mut joined),
+            }
+        }
+        if !joined.is_empty() {
+            write.own_bytes += joined.len() as u64;
+            write.chunks.push(joined.freeze());
+        }
+        write
+    }
+}
+
+/// About how many bytes a delivery adds to the chunks that are made for the write.
+fn joined_bytes(delivery: &Delivery) -> usize {
+    match delivery {
+        Delivery::Batch { batch, .. } if batch.len() < COPIED_BELOW => HEAD_BYTES + batch.len(),
+        Delivery::Batch { .. } | Delivery::Gap(_) => HEAD_BYTES,
+    }
+}
