@@ -1,0 +1,170 @@
+//! The folder that all logs share, and the operations on its files that several parts of the log need.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, IoSlice},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use felix_wire::Offset;
+
+use crate::{
+    frame::Framed,
+    lock,
+    machine::{Access, File, Machine},
+    paths::ShardKey,
+    sizes::Sizes,
+};
+
+/// Batches were made safe with one sync.
+#[derive(Clone, Copy, Debug)]
+pub struct Commit {
+    /// The file that was synced.
+    pub file: CommitFile,
+    /// How many batches there were.
+    pub batches: u64,
+    /// Their length in bytes.
+    pub bytes: u64,
+    /// How long the sync took.
+    pub sync_time: Duration,
+}
+
+/// The kind of file in which a commit is made safe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommitFile {
+    /// The journal, for small commits of any number of shards.
+    Journal,
+    /// A segment, for a large commit of one shard.
+    Segment,
+}
+
+pub(crate) type Observer = Box<dyn Fn(Commit) + Send + Sync>;
+
+pub(crate) struct Disk {
+    pub(crate) machine: Arc<dyn Machine>,
+    pub(crate) root: PathBuf,
+    pub(crate) sizes: Sizes,
+    observer: Observer,
+    /// The last segments of some shards.
+    open: Mutex<BTreeMap<ShardKey, Arc<dyn File>>>,
+}
+
+impl Disk {
+    pub(crate) fn new(machine: Arc<dyn Machine>, root: PathBuf, sizes: Sizes, observer: Observer) -> Self {
+        Self {
+            machine,
+            root,
+            sizes,
+            observer,
+            open: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn open_segment(
+        &self,
+        shard: ShardKey,
+        base: Offset,
+        access: Access,
+    ) -> io::Result<Arc<dyn File>> {
+        self.machine.open(&shard.segment(&self.root, base), access)
+    }
+
+    /// The segment that a shard writes to. It may stay open until [`Self::close_last_segment`].
+    pub(crate) fn last_segment(&self, shard: ShardKey, base: Offset) -> io::Result<Arc<dyn File>> {
+        if let Some(file) = lock(&self.open).get(&shard) {
+            return Ok(Arc::clone(file));
+        }
+        let file = self.open_segment(shard, base, Access::Write)?;
+        let mut open = lock(&self.open);
+        // If the least recently used one were closed, shards that take turns would never find theirs open.
+        let closed = (open.len() >= self.sizes.open_segments).then(|| {
+            let any = self.machine.random() as usize % open.len().max(1);
+            let key = *open.keys().nth(any)?;
+            open.remove(&key)
+        });
+        open.insert(shard, Arc::clone(&file));
+        drop(open);
+        drop(closed);
+        Ok(file)
+    }
+
+    pub(crate) fn close_last_segment(&self, shard: ShardKey) {
+        let _closed_after_the_lock = lock(&self.open).remove(&shard);
+    }
+
+    /// Makes the names in a shard's folder last.
+    pub(crate) fn sync_folder(&self, shard: ShardKey) -> io::Result<()> {
+        self.machine
+            .sync_folder(&shard.folder(&self.root))
+            .map_err(failed_sync)
+    }
+
+    /// Syncs a file to which `batches` were written.
+    pub(crate) fn commit(&self, file: &dyn File, kind: CommitFile, batches: &[Framed]) -> io::Result<()> {
+        let began = self.machine.steady_time();
+        file.sync()?;
+        (self.observer)(Commit {
+            file: kind,
+            batches: batches.len() as u64,
+            bytes: batches.iter().map(|framed| framed.batch.len() as u64).sum(),
+            sync_time: self.machine.steady_time().saturating_sub(began),
+        });
+        Ok(())
+    }
+
+    /// Whether the margin stays free if so many bytes more are used.
+    pub(crate) fn has_space_for(&self, bytes: u64) -> io::Result<bool> {
+        Ok(self.machine.space(&self.root)?.free >= bytes + self.sizes.margin)
+    }
+
+    /// Makes a file that is whole or absent after a crash, in place of any file of that name.
+    pub(crate) fn replace(
+        &self,
+        path: &Path,
+        write: impl FnOnce(&dyn File) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let temporary = path.with_file_name(TEMPORARY);
+        let file = self.machine.open(&temporary, Access::Create)?;
+        if let Err(error) = write(&*file).and_then(|()| file.sync()) {
+            // A file that stays is overwritten the next time.
+            self.machine.remove(&temporary).ok();
+            return Err(error);
+        }
+        self.machine.rename(&temporary, path)?;
+        self.machine
+            .sync_folder(path.parent().unwrap_or(&self.root))
+            .map_err(failed_sync)
+    }
+}
+
+/// The name of a file until it is whole. One thread at a time makes such files in a folder.
+pub(crate) const TEMPORARY: &str = "new.tmp";
+
+/// Hides the kind of the error: a sync that fails for want of space must not be tried again either.
+fn failed_sync(error: io::Error) -> io::Error {
+    io::Error::other(format!("syncing a folder failed: {error}"))
+}
+
+/// Writes batches from `position` on, each behind the head that is made for it. The batches are not copied.
+pub(crate) fn write_with_heads<const N: usize>(
+    file: &dyn File,
+    position: u64,
+    batches: &[Framed],
+    head: impl Fn(&Framed) -> [u8; N],
+) -> io::Result<()> {
+    let heads: Vec<[u8; N]> = batches.iter().map(head).collect();
+    let pairs = heads.iter().zip(batches);
+    let mut parts: Vec<IoSlice<'_>> = pairs
+        .flat_map(|(head, framed)| [IoSlice::new(head), IoSlice::new(framed.batch.bytes())])
+        .collect();
+    file.write_at(position, &mut parts)
+}
+
+/// Writes batches to their places in a segment, neighbours with one call.
+pub(crate) fn write_in_place(segment: &dyn File, batches: &[Framed]) -> io::Result<()> {
+    batches
+        .chunk_by(|one, next| one.behind() == next.place)
+        .try_for_each(|run| write_with_heads(segment, run[0].place.position, run, Framed::frame))
+}

@@ -1,0 +1,146 @@
+//! The frame that stands before each batch in segments and in the journal.
+
+use std::io;
+
+use bytes::{Buf, BufMut};
+use crc_fast::{CrcAlgorithm, Digest};
+use felix_wire::{Batch, HEADER_LEN, MAX_BATCH_BYTES, Offset};
+
+/// Length of a frame in bytes: kind, length, number, checksum.
+pub(crate) const FRAME_LEN: usize = CHECKSUM_AT + 4;
+/// So many bytes are needed to check a frame, because its checksum also covers the header of its batch.
+pub(crate) const CHECKED_LEN: usize = FRAME_LEN + HEADER_LEN;
+const CHECKSUM_AT: usize = 4 + 4 + 8;
+/// The only kind so far. Others are left for replication.
+const KIND_BATCH: u32 = 1;
+
+/// Where a frame lies in the log of a shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    /// The first offset of the segment.
+    pub(crate) segment: Offset,
+    /// Bytes of the segment before the frame.
+    pub(crate) position: u64,
+}
+
+impl Place {
+    pub(crate) const fn start_of(segment: Offset) -> Self {
+        Self { segment, position: 0 }
+    }
+
+    pub(crate) const fn plus(self, bytes: usize) -> Self {
+        Self {
+            position: self.position + bytes as u64,
+            ..self
+        }
+    }
+
+    pub(crate) fn encode(self, out: &mut impl BufMut) {
+        out.put_u64_le(self.segment.0);
+        out.put_u64_le(self.position);
+    }
+
+    pub(crate) fn decode(bytes: &mut &[u8]) -> Option<Self> {
+        Some(Self {
+            segment: Offset(bytes.try_get_u64_le().ok()?),
+            position: bytes.try_get_u64_le().ok()?,
+        })
+    }
+}
+
+/// A batch with its number and its place.
+#[derive(Clone, Debug)]
+pub(crate) struct Framed {
+    pub(crate) place: Place,
+    pub(crate) number: u64,
+    pub(crate) batch: Batch,
+}
+
+impl Framed {
+    /// The place of the next frame.
+    pub(crate) fn behind(&self) -> Place {
+        self.place.plus(FRAME_LEN + self.batch.len())
+    }
+
+    pub(crate) fn frame(&self) -> [u8; FRAME_LEN] {
+        let mut frame = [0; FRAME_LEN];
+        let mut out = &mut frame[..];
+        out.put_u32_le(KIND_BATCH);
+        out.put_u32_le(self.batch.len() as u32);
+        out.put_u64_le(self.number);
+        let checksum = frame_checksum(self.place, &frame, self.batch.bytes());
+        frame[CHECKSUM_AT..].copy_from_slice(&checksum.to_le_bytes());
+        frame
+    }
+}
+
+/// Gives the number and the length of the batch if `bytes` begin with a frame that was written for this place. A frame of a later
+/// version is an error, so that it is not cut off as a torn one.
+pub(crate) fn decode(place: Place, bytes: &[u8]) -> io::Result<Option<(u64, usize)>> {
+    let Some((frame, body)) = bytes.split_at_checked(FRAME_LEN) else {
+        return Ok(None);
+    };
+    let mut fields = frame;
+    let (kind, length, number) = (
+        fields.get_u32_le(),
+        fields.get_u32_le() as usize,
+        fields.get_u64_le(),
+    );
+    let body = &body[..length.min(body.len())];
+    if kind == 0 || length > MAX_BATCH_BYTES || fields.get_u32_le() != frame_checksum(place, frame, body) {
+        return Ok(None);
+    }
+    if kind != KIND_BATCH {
+        let message =
+            format!("a frame of kind {kind} was written by a later version of the broker; use that version");
+        return Err(io::Error::new(io::ErrorKind::Unsupported, message));
+    }
+    Ok(Some((number, length)))
+}
+
+/// The place is covered so that a copy of a frame, in a record or after a misdirected write, is not taken for the frame itself.
+fn frame_checksum(place: Place, frame: &[u8], body: &[u8]) -> u32 {
+    let mut covered = [0; size_of::<Place>() + CHECKSUM_AT + HEADER_LEN];
+    let mut out = &mut covered[..];
+    place.encode(&mut out);
+    out.put_slice(&frame[..CHECKSUM_AT]);
+    out.put_slice(&body[..body.len().min(HEADER_LEN)]);
+    checksum(&covered)
+}
+
+/// CRC-32C.
+pub(crate) fn checksum(bytes: &[u8]) -> u32 {
+    let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+    digest.update(bytes);
+    digest.finalize() as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frame_of_kind(kind: u32, place: Place) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        bytes.put_u32_le(kind);
+        bytes.put_u32_le(4);
+        bytes.put_u64_le(9);
+        bytes.put_u32_le(frame_checksum(place, &bytes, b"body"));
+        bytes.put_slice(b"body, and the next frame");
+        bytes
+    }
+
+    #[test]
+    fn a_frame_holds_only_at_its_own_place() {
+        let place = Place::start_of(Offset(5));
+        let bytes = frame_of_kind(KIND_BATCH, place);
+        assert_eq!(decode(place, &bytes).unwrap(), Some((9, 4)));
+        assert_eq!(decode(place.plus(1), &bytes).unwrap(), None);
+        assert_eq!(decode(Place::start_of(Offset(6)), &bytes).unwrap(), None);
+    }
+
+    #[test]
+    fn a_frame_of_a_later_version_is_not_taken_for_a_torn_one() {
+        let error = decode(Place::default(), &frame_of_kind(2, Place::default())).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::Unsupported);
+    }
+}

@@ -1,0 +1,85 @@
+//! Moves what a journal file holds into the segments. A start does this with all files, and a running broker with each that is full.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+};
+
+use super::file::{JournalFile, read_entries, write_whole};
+use crate::{
+    disk::{Disk, write_in_place},
+    frame::Framed,
+    machine::{Access, if_found},
+    paths::ShardKey,
+};
+
+/// The files that commits go to in turn.
+pub(crate) const FILES: [&str; 2] = ["journal-0", "journal-1"];
+/// The beginning of the names of files with entries that their segments did not take. They wait for the next start.
+const KEPT: &str = "journal-kept-";
+
+/// The shards whose segments cannot be written, with the reason.
+pub(crate) type Failures = BTreeMap<ShardKey, io::Error>;
+
+pub(crate) fn is_journal(name: &str) -> bool {
+    FILES.contains(&name) || name.starts_with(KEPT)
+}
+
+/// Empties all journal files of a former process, and gives those that commits can go to. After an error no log may be opened.
+pub(crate) fn empty_all(disk: &Disk, failures: &mut Failures) -> io::Result<Vec<JournalFile>> {
+    let mut names = disk.machine.list(&disk.root)?;
+    names.sort_unstable();
+    let mut files = Vec::new();
+    for name in names.iter().filter(|name| is_journal(name)) {
+        let path = disk.root.join(name);
+        if name.starts_with(KEPT) {
+            replay(disk, &path, failures)?;
+            disk.machine.remove(&path)?;
+        } else {
+            files.push(empty(disk, path, failures)?);
+        }
+    }
+    // Also for what a killed process has made or removed.
+    disk.machine.sync_folder(&disk.root)?;
+    Ok(files)
+}
+
+/// Empties a journal file. The segments of shards in `failures` are not touched, and shards that fail are added.
+pub(crate) fn empty(disk: &Disk, path: PathBuf, failures: &mut Failures) -> io::Result<JournalFile> {
+    replay(disk, &path, failures)?;
+    JournalFile::reset(disk, path)
+}
+
+/// Makes every entry of a file safe somewhere else.
+fn replay(disk: &Disk, path: &Path, failures: &mut Failures) -> io::Result<()> {
+    let entries = read_entries(&*disk.machine, path)?;
+    let segment_of = |entry: &Framed| (ShardKey::of(&entry.batch), entry.place.segment);
+    let mut kept = Vec::new();
+    for batches in entries.chunk_by(|one, next| segment_of(one) == segment_of(next)) {
+        let shard = ShardKey::of(&batches[0].batch);
+        if failures.contains_key(&shard) {
+            kept.extend_from_slice(batches);
+        } else if let Err(error) = write_again(disk, shard, batches) {
+            failures.insert(shard, error);
+            kept.extend_from_slice(batches);
+        }
+    }
+    if kept.is_empty() {
+        return Ok(());
+    }
+    let name = format!("{KEPT}{:016x}", disk.machine.random());
+    write_whole(disk, &disk.root.join(name), &kept)
+}
+
+/// The segment has the same bytes already unless the machine has crashed. But it may have been closed since they were written, and
+/// then nobody would hear that they never reached the disk.
+fn write_again(disk: &Disk, shard: ShardKey, batches: &[Framed]) -> io::Result<()> {
+    // The name of a segment is synced before its first batch, so a missing one was removed.
+    let Some(segment) = if_found(disk.open_segment(shard, batches[0].place.segment, Access::Write))? else {
+        // The removal has to last, or the segment could come back without these batches.
+        return if_found(disk.machine.sync_folder(&shard.folder(&disk.root))).map(drop);
+    };
+    write_in_place(&*segment, batches)?;
+    segment.sync()
+}

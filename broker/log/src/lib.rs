@@ -1,0 +1,48 @@
+//! The logs of durable streams. `docs/src/log.md` describes their files.
+//!
+//! A [`Volume`] has all logs of a broker and the threads that write them. A [`ShardLog`] takes the batches of one shard without
+//! waiting, and tells its [`Owner`] how far they are safe. A [`Reader`] reads them back. Files and clocks are reached only through
+//! a [`Machine`], which tests replace with one that fails.
+//!
+//! # What always holds
+//! - A shard has one commit under way at most. So everything before a commit is safe, and so is everything before a segment.
+//! - A batch is safe when it is synced in its segment or in the journal.
+//! - The journal forgets a batch only after it has written the batch to its segment again and synced it there. Nothing relies on a
+//!   write that was not followed by a sync through the same descriptor.
+//! - A log is cut or continued after a start only when the journal holds nothing of it any more.
+
+mod check;
+mod disk;
+mod frame;
+mod journal;
+mod machine;
+mod owner;
+mod paths;
+mod queue;
+mod reader;
+mod recovery;
+mod retention;
+mod scanner;
+mod segments;
+mod shard_log;
+mod sizes;
+mod state_file;
+mod volume;
+mod writer;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use check::{Checked, Finding, check};
+pub use disk::{Commit, CommitFile};
+pub use machine::{Access, File, FileInfo, Machine, Space, ThisMachine};
+pub use owner::{End, Owner, Recalled};
+pub use paths::ShardKey;
+pub use reader::{Read, Reader};
+pub use retention::Retention;
+pub use shard_log::{Need, NoRoom, ShardLog, ShardState, Slot, Status};
+pub use sizes::Sizes;
+pub use volume::{Volume, VolumeConfig, Worker};
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,148 @@
+//! The files and clocks of the machine that the process runs on.
+
+use std::{
+    fs,
+    io::{self, IoSlice},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    path::Path,
+    sync::{Arc, LazyLock},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
+
+use bytes::Bytes;
+use felix_wire::Nanos;
+use rustix::{buffer::spare_capacity, io::retry_on_intr};
+
+use super::{Access, File, FileInfo, Machine, Space};
+
+/// The machine that the process runs on.
+#[derive(Clone, Copy, Debug)]
+pub struct ThisMachine;
+
+impl Machine for ThisMachine {
+    fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
+        let file = fs::OpenOptions::new()
+            .read(true)
+            .write(access != Access::Read)
+            .create(access == Access::Create)
+            .truncate(access == Access::Create)
+            .mode(0o600)
+            .open(path)?;
+        Ok(Arc::new(file))
+    }
+
+    fn info(&self, path: &Path) -> io::Result<FileInfo> {
+        let metadata = fs::metadata(path)?;
+        if metadata.is_dir() {
+            return Err(io::ErrorKind::IsADirectory.into());
+        }
+        Ok(FileInfo {
+            length: metadata.len(),
+            modified: since_1970(metadata.modified()?),
+        })
+    }
+
+    fn list(&self, folder: &Path) -> io::Result<Vec<String>> {
+        fs::read_dir(folder)?
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+            .collect()
+    }
+
+    fn create_folder(&self, folder: &Path) -> io::Result<()> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+    }
+
+    fn sync_folder(&self, folder: &Path) -> io::Result<()> {
+        fs::File::open(folder)?.sync_all()
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
+    }
+
+    fn remove_folder(&self, folder: &Path) -> io::Result<()> {
+        fs::remove_dir_all(folder)
+    }
+
+    fn space(&self, folder: &Path) -> io::Result<Space> {
+        let system = rustix::fs::statvfs(folder)?;
+        Ok(Space {
+            size: system.f_blocks.saturating_mul(system.f_frsize),
+            free: system.f_bavail.saturating_mul(system.f_frsize),
+        })
+    }
+
+    fn wall_time(&self) -> Nanos {
+        since_1970(SystemTime::now())
+    }
+
+    fn steady_time(&self) -> Duration {
+        static FIRST_CALL: LazyLock<Instant> = LazyLock::new(Instant::now);
+        FIRST_CALL.elapsed()
+    }
+
+    fn random(&self) -> u64 {
+        rand::random()
+    }
+}
+
+fn since_1970(time: SystemTime) -> Nanos {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Nanos(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
+}
+
+impl File for fs::File {
+    fn read_at(&self, position: u64, length: usize) -> io::Result<Bytes> {
+        let mut bytes = Vec::with_capacity(length);
+        while bytes.len() < length {
+            let next = position + bytes.len() as u64;
+            if retry_on_intr(|| rustix::io::pread(self, spare_capacity(&mut bytes), next))? == 0 {
+                break;
+            }
+        }
+        bytes.truncate(length);
+        Ok(bytes.into())
+    }
+
+    fn write_at(&self, mut position: u64, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
+        while !parts.is_empty() {
+            let written = retry_on_intr(|| rustix::io::pwritev(self, parts, position))?;
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            position += written as u64;
+            IoSlice::advance_slices(&mut parts, written);
+        }
+        Ok(())
+    }
+
+    /// Where the file system cannot reserve, only the margin of free space protects later writes.
+    fn reserve(&self, position: u64, length: u64) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        match retry_on_intr(|| {
+            rustix::fs::fallocate(self, rustix::fs::FallocateFlags::KEEP_SIZE, position, length)
+        }) {
+            Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => {}
+            Err(error) => return Err(error.into()),
+        }
+        #[cfg(not(target_os = "linux"))]
+        let _ = (position, length);
+        Ok(())
+    }
+
+    fn cut(&self, length: u64) -> io::Result<()> {
+        self.set_len(length)
+    }
+
+    fn set_modified(&self, time: Nanos) -> io::Result<()> {
+        Self::set_modified(self, UNIX_EPOCH + Duration::from_nanos(time.0))
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.sync_data()
+    }
+}

@@ -1,0 +1,65 @@
+//! What a log tells the shard that it belongs to, and what it asks of it.
+
+use felix_wire::{Batch, Nanos, Offset, Term};
+
+/// The shard that a log belongs to. It is called from the log's threads, and may use the log meanwhile.
+pub trait Owner: Send + Sync {
+    /// Recovery has found something that the shard has to know again. The oldest comes first.
+    fn recall(&self, recalled: Recalled<'_>);
+    /// Recovery is done. The log takes batches from `end` on, and all before is safe.
+    fn opened(&self, end: End);
+    /// The log is safe up to `offset`.
+    fn synced_to(&self, offset: Offset);
+    /// The log could not be opened, or takes no more batches. Those that were not safe may or may not be stored.
+    fn failed(&self);
+    /// Whoever was told that room is coming may ask again.
+    fn room_changed(&self);
+    /// What the shard has learnt from all batches that are safe. A later recovery gives it back in place of those batches.
+    fn summary(&self) -> Vec<u8>;
+    /// Whether retention may remove the batches below `offset` now. If not, the log asks again a tick later, unless the disk is
+    /// too full even for a control batch.
+    fn may_remove_below(&self, offset: Offset) -> bool;
+    /// Retention has removed the batches below `offset`.
+    fn removed_below(&self, offset: Offset);
+}
+
+/// A part of a shard's past.
+#[derive(Clone, Copy, Debug)]
+pub enum Recalled<'a> {
+    /// What [`Owner::summary`] once gave. It stands for all batches before the next one.
+    Summary(&'a [u8]),
+    /// A batch that is kept.
+    Batch(&'a Batch),
+    /// Batches are missing here, so what was recalled until now may be out of date.
+    Hole,
+}
+
+/// Where a log ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct End {
+    /// The offset of the next record.
+    pub offset: Offset,
+    /// The number of the last batch. Batches are numbered from 1.
+    pub number: u64,
+    /// The term of the last batch, or 0 if none is known.
+    pub term: Term,
+    /// The append time of the last batch, or 0 if none is known.
+    pub time: Nanos,
+}
+
+impl End {
+    pub(crate) fn behind(batch: &Batch, number: u64) -> Self {
+        Self {
+            offset: batch.next_offset(),
+            number,
+            term: batch.stamp().term,
+            time: batch.append_time(),
+        }
+    }
+
+    /// Moves over missing batches. Each took an offset at least, so no number is used twice.
+    pub(crate) const fn skip_to(&mut self, offset: Offset) {
+        self.number += self.offset.distance_to(offset);
+        self.offset = offset;
+    }
+}

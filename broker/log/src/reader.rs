@@ -1,0 +1,171 @@
+//! Reads the safe batches of a log, by offset or by time. Everything here blocks.
+
+use std::{io, sync::Arc};
+
+use felix_wire::{Batch, Gap, GapReason, Lost, Nanos, Offset};
+
+use crate::{
+    frame::Place,
+    machine::{Access, if_found},
+    scanner::Scanner,
+    segments::{Segments, Stretch},
+    shard_log::ShardLog,
+};
+
+/// Each batch counts with so many bytes more than it has, for what a caller puts before it.
+const HEAD_BYTES: usize = 32;
+/// Bytes that a search for a time holds at once.
+const SEARCHED_AT_ONCE: usize = 256 << 10;
+
+/// What lies at an offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Read {
+    /// Batches without a hole, of which the first holds the offset. There are none if the log ends there.
+    Batches(Vec<Batch>),
+    /// Records that were removed or are damaged.
+    Gap(Gap),
+}
+
+/// Reads one log. It holds neither a file nor a buffer between two calls, so any number of readers may wait.
+#[derive(Clone, Debug)]
+pub struct Reader {
+    log: Arc<ShardLog>,
+    /// Where the last read has ended.
+    known: Option<(Offset, Place)>,
+}
+
+impl Reader {
+    /// A reader of a log that has been opened.
+    pub const fn new(log: Arc<ShardLog>) -> Self {
+        Self { log, known: None }
+    }
+
+    /// Reads from an offset on: at most `bytes`, but one batch at least.
+    pub fn read(&mut self, from: Offset, bytes: usize) -> io::Result<Read> {
+        let mut missing_to = from;
+        if let Some(stretch) = self.log.segments(|segments| segments.find(from, self.known)) {
+            match self.read_stretch(stretch, from, bytes)? {
+                Ok(batches) => return Ok(Read::Batches(batches)),
+                Err(next_good) => missing_to = next_good,
+            }
+        }
+        // This is asked after the read, because retention may have removed the segment meanwhile.
+        let first = self.log.segments(Segments::first_offset);
+        let (to, reason) = if from < first {
+            (first, GapReason::NotKept)
+        } else if from < missing_to {
+            self.log.note_damage(from..missing_to);
+            (missing_to, GapReason::Damaged)
+        } else {
+            return Ok(Read::Batches(Vec::new()));
+        };
+        Ok(Read::Gap(Gap {
+            from,
+            to: Some(to),
+            reason,
+            lost: Lost::AtMost(from.distance_to(to)),
+        }))
+    }
+
+    /// Gives the batches from `from` on, or else the offset at which it is worth looking again.
+    fn read_stretch(
+        &mut self,
+        stretch: Stretch,
+        from: Offset,
+        bytes: usize,
+    ) -> io::Result<Result<Vec<Batch>, Offset>> {
+        let Some(file) = if_found(self.log.disk.open_segment(
+            self.log.key,
+            stretch.from.segment,
+            Access::Read,
+        ))?
+        else {
+            return Ok(Err(stretch.end_offset));
+        };
+        let mut scanner = Scanner::new(file, self.log.key, stretch.from, stretch.end_position);
+        let (mut batches, mut next, mut left) = (Vec::new(), from, bytes);
+        scanner.read_ahead_at_most(left);
+        while next < stretch.end_offset
+            && let Some(framed) = scanner.next()?
+        {
+            let (base, end) = (framed.batch.base_offset(), framed.batch.next_offset());
+            if base > next {
+                if !batches.is_empty() {
+                    break;
+                }
+                self.known = Some((base, framed.place));
+                return Ok(Err(base.min(stretch.end_offset)));
+            }
+            if end <= next {
+                continue;
+            }
+            (next, self.known) = (end, Some((end, framed.behind())));
+            left = left.saturating_sub(framed.batch.len() + HEAD_BYTES);
+            batches.push(framed.batch);
+            scanner.read_ahead_at_most(left);
+            if scanner
+                .peek_length()?
+                .is_none_or(|length| length + HEAD_BYTES > left)
+            {
+                break;
+            }
+        }
+        Ok(if batches.is_empty() {
+            Err(stretch.end_offset)
+        } else {
+            Ok(batches)
+        })
+    }
+
+    /// When the oldest batch that can be read was stored.
+    pub fn oldest_time(&mut self) -> io::Result<Option<Nanos>> {
+        self.first_time_from(Offset::ZERO)
+    }
+
+    fn first_time_from(&mut self, mut from: Offset) -> io::Result<Option<Nanos>> {
+        loop {
+            match self.read(from, 0)? {
+                Read::Batches(batches) => return Ok(batches.first().map(Batch::append_time)),
+                Read::Gap(gap) => from = gap.to.unwrap_or(from),
+            }
+        }
+    }
+
+    /// The offset behind the last batch that is known to be older than `time`. Whoever reads from there is told of all records that
+    /// are missing and might be of that time or later.
+    pub fn find_time(&mut self, time: Nanos) -> io::Result<Offset> {
+        let (end, bases) = self.log.segments(|segments| (segments.end(), segments.bases()));
+        let ends_in_damage = self.log.segments(|segments| {
+            segments
+                .damaged()
+                .last()
+                .is_some_and(|last| last.end == end.offset)
+        });
+        if Nanos(0) < end.time && end.time < time && !ends_in_damage {
+            return Ok(end.offset);
+        }
+        let (mut found, mut candidates) = (Offset::ZERO, &bases[..]);
+        while let Some(&middle) = candidates.get(candidates.len() / 2) {
+            if self.first_time_from(middle)?.is_some_and(|first| first < time) {
+                (found, candidates) = (middle, &candidates[candidates.len() / 2 + 1..]);
+            } else {
+                candidates = &candidates[..candidates.len() / 2];
+            }
+        }
+        let mut from = found;
+        while from < end.offset {
+            match self.read(from, SEARCHED_AT_ONCE)? {
+                Read::Gap(gap) => from = gap.to.unwrap_or(end.offset),
+                Read::Batches(batches) => {
+                    for batch in batches {
+                        if batch.append_time() >= time {
+                            return Ok(found);
+                        }
+                        (found, from) = (batch.next_offset(), batch.next_offset());
+                    }
+                }
+            }
+        }
+        Ok(found)
+    }
+}

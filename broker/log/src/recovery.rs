@@ -1,0 +1,173 @@
+//! Opens the log of a shard. There is no mark of a clean stop, so every opening is a recovery.
+
+pub(crate) mod survey;
+
+use std::io;
+
+use felix_wire::Offset;
+
+use crate::{
+    disk::{Disk, write_in_place},
+    frame::Place,
+    machine::{Access, FileInfo, if_found},
+    owner::{Owner, Recalled},
+    paths::ShardKey,
+    retention::Age,
+    scanner::Scanner,
+    segments::{Segment, Segments},
+    state_file::{Loaded, StateFile},
+};
+use survey::{Folder, Survey};
+
+/// A log that is safe up to its end.
+pub(crate) struct Recovered {
+    pub(crate) segments: Segments,
+    /// Whether the state file says all that is known now.
+    pub(crate) is_saved: bool,
+}
+
+/// Finds the end of a log, tells `owner` of its past, and makes it safe. It gives up as soon as `stops` says so.
+pub(crate) fn recover(
+    disk: &Disk,
+    shard: ShardKey,
+    owner: &dyn Owner,
+    stops: impl Fn() -> bool,
+) -> io::Result<Recovered> {
+    // Folders are made before their stream, so a missing one is lost and not new.
+    let mut folder = if_found(Folder::list(&*disk.machine, &disk.root, shard))?
+        .ok_or_else(|| io::Error::other(format!("the folder {shard} is missing")))?;
+    let state = load_state(disk, shard)?;
+    let survey = recall(&folder, &state, owner, stops)?;
+    if survey.ends_in_damage() {
+        // The damaged bytes stay where they are, and the name of a new segment keeps their offsets from being used again.
+        disk.open_segment(shard, survey.end.offset, Access::Create)?;
+        folder.segments.push((
+            survey.end.offset,
+            FileInfo {
+                length: 0,
+                modified: disk.machine.wall_time(),
+            },
+        ));
+    } else if let Some((_, last)) = folder.segments.last_mut() {
+        make_tail_safe(disk, shard, &survey)?;
+        let torn_bytes = last.length - survey.place.position;
+        if torn_bytes > 0 {
+            tracing::info!(%shard, offset = survey.end.offset.0, torn_bytes, "an incomplete write was cut off the log");
+        }
+        last.length = survey.place.position;
+    }
+    if !folder.segments.is_empty() {
+        // A killed process may have made a segment without syncing its name.
+        disk.sync_folder(shard)?;
+    }
+    let mut segments = Segments::new(with_ages(disk, shard, &folder.segments)?, survey.end);
+    let is_saved = survey.end == state.end && survey.damaged.is_empty();
+    for range in state.damaged.into_iter().chain(survey.damaged) {
+        tracing::error!(%shard, from = range.start.0, to = range.end.0, "records of the log are damaged");
+        segments.note_damage(range);
+    }
+    Ok(Recovered { segments, is_saved })
+}
+
+fn load_state(disk: &Disk, shard: ShardKey) -> io::Result<StateFile> {
+    Ok(match StateFile::load(&*disk.machine, &disk.root, shard)? {
+        Loaded::Good(state) => state,
+        Loaded::Missing => StateFile::default(),
+        Loaded::Damaged => {
+            tracing::warn!(%shard, "the state file is damaged, so the whole log is read");
+            StateFile::default()
+        }
+    })
+}
+
+/// Reads what the state file does not stand for, and gives both to the owner.
+fn recall(
+    folder: &Folder<'_>,
+    state: &StateFile,
+    owner: &dyn Owner,
+    stops: impl Fn() -> bool,
+) -> io::Result<Survey> {
+    owner.recall(Recalled::Summary(&state.summary));
+    let mut recalled_to = state.end.offset;
+    let start = if folder.reaches(state.place) {
+        (state.end, state.place)
+    } else {
+        folder.start_for(recalled_to)
+    };
+    let mut survey = folder.survey(start, state.end.offset, |framed| {
+        if stops() {
+            return Err(io::Error::other("the broker stops"));
+        }
+        let batch = &framed.batch;
+        if batch.base_offset() > recalled_to {
+            owner.recall(Recalled::Hole);
+        }
+        if batch.base_offset() >= recalled_to {
+            owner.recall(Recalled::Batch(batch));
+            recalled_to = batch.next_offset();
+        }
+        Ok(())
+    })?;
+    if survey.end.offset > recalled_to {
+        owner.recall(Recalled::Hole);
+    }
+    if survey.end.offset == state.end.offset {
+        // The state file knows the last batch even if that is gone.
+        survey.end = state.end;
+    }
+    Ok(survey)
+}
+
+/// Writes again what is kept beyond the mark, cuts the segment behind it, and syncs. After a failed sync the kernel takes pages for
+/// clean that never reached the disk, so a sync alone would prove nothing.
+fn make_tail_safe(disk: &Disk, shard: ShardKey, survey: &Survey) -> io::Result<()> {
+    let file = disk.open_segment(shard, survey.place.segment, Access::Write)?;
+    let mut place = survey.unsure_from().unwrap_or(survey.place);
+    let mut scanner = Scanner::new(file.clone(), shard, place, survey.place.position);
+    while place < survey.place {
+        // The kernel may have dropped such pages since they were first read.
+        let framed = scanner.next()?.filter(|framed| framed.place == place);
+        let framed =
+            framed.ok_or_else(|| io::Error::other("the end of the log changed while it was read"))?;
+        place = framed.behind();
+        write_in_place(&*file, &[framed])?;
+    }
+    file.cut(survey.place.position)?;
+    file.sync()
+}
+
+/// Only wall time says how old segments are after a restart.
+fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::Result<Vec<Segment>> {
+    let (wall_now, now) = (disk.machine.wall_time(), disk.machine.steady_time());
+    let Some((&(last, last_info), closed)) = found.split_last() else {
+        return Ok(Vec::new());
+    };
+    let mut segments = Vec::with_capacity(found.len());
+    for &(base, info) in closed {
+        let age = Age::by_wall_time(info.modified, wall_now, now).unwrap_or_else(|| {
+            // Otherwise each restart would make the segment new again. If this fails, it is only kept for longer.
+            disk.open_segment(shard, base, Access::Write)
+                .and_then(|file| file.set_modified(wall_now))
+                .ok();
+            Age::zero(now)
+        });
+        segments.push(Segment {
+            base,
+            bytes: info.length,
+            age,
+        });
+    }
+    let file = disk.open_segment(shard, last, Access::Read)?;
+    let mut scanner = Scanner::new(file, shard, Place::start_of(last), last_info.length);
+    scanner.read_ahead_at_most(0);
+    let age = scanner
+        .next()?
+        .and_then(|first| Age::by_wall_time(first.batch.append_time(), wall_now, now));
+    // A segment of unknown age is closed at once, and ages from then on.
+    segments.push(Segment {
+        base: last,
+        bytes: last_info.length,
+        age: age.unwrap_or(Age::UNKNOWN),
+    });
+    Ok(segments)
+}

@@ -1,0 +1,161 @@
+//! Reads a log to find its end and its damage. It changes nothing.
+//!
+//! The *mark* is the highest offset below which the log is known to have been safe. The state file, the name of the last segment
+//! and each batch's field `synced` all give one. What is missing below the mark is damage. From the mark on, the first missing batch
+//! was torn by a crash, and ends the log.
+
+use std::{collections::VecDeque, io, ops::Range, path::Path};
+
+use felix_wire::Offset;
+
+use crate::{
+    frame::{Framed, Place},
+    machine::{Access, FileInfo, Machine},
+    owner::End,
+    paths::{ShardKey, segment_base},
+    scanner::Scanner,
+};
+
+/// The segments of a log, as its folder has them.
+pub(crate) struct Folder<'a> {
+    machine: &'a dyn Machine,
+    root: &'a Path,
+    shard: ShardKey,
+    /// Oldest first, each with its first offset.
+    pub(crate) segments: Vec<(Offset, FileInfo)>,
+}
+
+/// What a survey has found so far.
+pub(crate) struct Survey {
+    pub(crate) end: End,
+    /// Where the last batch that is kept ends, or the beginning of the last segment.
+    pub(crate) place: Place,
+    pub(crate) damaged: Vec<Range<Offset>>,
+    mark: Offset,
+    /// The ends and places of the batches that are kept beyond the mark.
+    unsure: VecDeque<(Offset, Place)>,
+}
+
+impl<'a> Folder<'a> {
+    pub(crate) fn list(machine: &'a dyn Machine, root: &'a Path, shard: ShardKey) -> io::Result<Self> {
+        let names = machine.list(&shard.folder(root))?;
+        let mut bases: Vec<Offset> = names.iter().filter_map(|name| segment_base(name)).collect();
+        bases.sort_unstable();
+        let with_info = |base| Ok((base, machine.info(&shard.segment(root, base))?));
+        let segments = bases.into_iter().map(with_info).collect::<io::Result<_>>()?;
+        Ok(Self {
+            machine,
+            root,
+            shard,
+            segments,
+        })
+    }
+
+    /// The beginning of the segment that holds `offset`, or else of the first one.
+    pub(crate) fn start_for(&self, offset: Offset) -> (End, Place) {
+        let holder = self.segments.iter().rfind(|(base, _)| *base <= offset);
+        let base = holder
+            .or_else(|| self.segments.first())
+            .map_or(Offset::ZERO, |(base, _)| *base);
+        let mut end = End::default();
+        end.skip_to(base);
+        (end, Place::start_of(base))
+    }
+
+    pub(crate) fn reaches(&self, place: Place) -> bool {
+        self.segments
+            .iter()
+            .any(|(base, info)| *base == place.segment && info.length >= place.position)
+    }
+
+    /// Reads from a point to the end of the log, which was safe up to `mark` at least. `kept` sees each batch that stays.
+    pub(crate) fn survey(
+        &self,
+        (end, place): (End, Place),
+        mark: Offset,
+        mut kept: impl FnMut(&Framed) -> io::Result<()>,
+    ) -> io::Result<Survey> {
+        let mark = self.segments.last().map_or(mark, |(base, _)| mark.max(*base));
+        let mut survey = Survey {
+            end,
+            place,
+            damaged: Vec::new(),
+            mark,
+            unsure: VecDeque::new(),
+        };
+        let mut segments = self
+            .segments
+            .iter()
+            .filter(|(base, _)| *base >= place.segment)
+            .peekable();
+        while let Some(&(base, info)) = segments.next() {
+            let limit = segments.peek().map_or(Offset(u64::MAX), |(next, _)| *next);
+            survey.place = survey.place.max(Place::start_of(base));
+            survey.lose_until(base);
+            let file = self
+                .machine
+                .open(&self.shard.segment(self.root, base), Access::Read)?;
+            let mut scanner = Scanner::new(file, self.shard, survey.place, info.length);
+            while let Some(framed) = scanner.next()?
+                && framed.batch.next_offset() <= limit
+                && survey.take(&framed, &scanner)?
+            {
+                kept(&framed)?;
+            }
+        }
+        survey.lose_until(survey.mark);
+        Ok(survey)
+    }
+}
+
+impl Survey {
+    /// Where the first batch begins that is kept but may never have been synced.
+    pub(crate) fn unsure_from(&self) -> Option<Place> {
+        self.unsure.front().map(|(_, place)| *place)
+    }
+
+    /// Whether the last batches of the last segment are damaged.
+    pub(crate) fn ends_in_damage(&self) -> bool {
+        self.damaged
+            .last()
+            .is_some_and(|last| last.end == self.end.offset && last.end > self.place.segment)
+    }
+
+    /// Takes the next good batch, unless the log has ended before it.
+    fn take(&mut self, framed: &Framed, rest: &Scanner) -> io::Result<bool> {
+        let base = framed.batch.base_offset();
+        if base < self.end.offset {
+            return Ok(false);
+        }
+        self.raise_mark(framed);
+        if base > self.end.offset {
+            // A later batch may still show that what is missing had been safe.
+            let mut rest = rest.clone();
+            while self.mark < base {
+                let Some(later) = rest.next()? else {
+                    return Ok(false);
+                };
+                self.raise_mark(&later);
+            }
+            self.lose_until(base);
+        }
+        self.end = End::behind(&framed.batch, framed.number);
+        self.place = framed.behind();
+        if self.end.offset > self.mark {
+            self.unsure.push_back((self.end.offset, framed.place));
+        }
+        Ok(true)
+    }
+
+    fn raise_mark(&mut self, framed: &Framed) {
+        self.mark = self.mark.max(framed.batch.stamp().synced);
+        while self.unsure.pop_front_if(|(end, _)| *end <= self.mark).is_some() {}
+    }
+
+    fn lose_until(&mut self, offset: Offset) {
+        if offset > self.end.offset {
+            self.damaged.push(self.end.offset..offset);
+            self.end.skip_to(offset);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Decides when a segment is closed, and when it is removed.
+
+use std::time::Duration;
+
+use felix_wire::Nanos;
+
+use crate::sizes::Sizes;
+
+/// A segment holds about this part of what is to be kept, so a log keeps about that much more than it has to.
+const PARTS: u32 = 8;
+
+/// What a log keeps. A segment is removed when either limit allows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// A segment is removed when it has been closed for so long.
+    pub age: Duration,
+    /// A segment is removed when the later ones hold so many bytes.
+    pub bytes: Option<u64>,
+}
+
+/// The age of something, which grows by the clock that cannot jump.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Age {
+    known_at: Duration,
+    then: Duration,
+}
+
+impl Age {
+    pub(crate) const fn zero(now: Duration) -> Self {
+        Self {
+            known_at: now,
+            then: Duration::ZERO,
+        }
+    }
+
+    /// An age that is beyond every limit.
+    pub(crate) const UNKNOWN: Self = Self {
+        known_at: Duration::ZERO,
+        then: Duration::MAX,
+    };
+
+    /// The age of what happened at `time` before a restart. `None` if that time lies ahead.
+    pub(crate) fn by_wall_time(time: Nanos, wall_now: Nanos, now: Duration) -> Option<Self> {
+        let then = Duration::from_nanos(wall_now.0.checked_sub(time.0)?);
+        Some(Self { known_at: now, then })
+    }
+
+    pub(crate) const fn at(self, now: Duration) -> Duration {
+        self.then.saturating_add(now.saturating_sub(self.known_at))
+    }
+}
+
+impl Retention {
+    /// The size at which a segment is closed. Segments grow with their log, so that a shorter retention can always free most of it.
+    pub(crate) fn segment_bytes(&self, log_bytes: u64, sizes: &Sizes) -> u64 {
+        let by_limit = self.bytes.unwrap_or(u64::MAX) / u64::from(PARTS);
+        (log_bytes / 4)
+            .min(by_limit)
+            .clamp(sizes.smallest_segment, sizes.largest_segment)
+    }
+
+    /// Whether the last segment is closed because its first batch is so old.
+    pub(crate) fn closes(&self, age: Duration) -> bool {
+        age >= self.age / PARTS
+    }
+
+    /// Whether a segment is removed that has been closed for `age`, and behind which the log has `later_bytes`.
+    pub(crate) fn removes(&self, age: Duration, later_bytes: u64) -> bool {
+        age >= self.age || self.bytes.is_some_and(|bytes| later_bytes >= bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    #[test]
+    fn what_is_asked_for_is_kept() {
+        let retention = Retention {
+            age: HOUR,
+            bytes: Some(100),
+        };
+        assert!(!retention.removes(HOUR - Duration::from_secs(1), 99));
+        assert!(retention.removes(HOUR, 0) && retention.removes(Duration::ZERO, 100));
+    }
+
+    #[test]
+    fn segments_grow_with_their_log_and_stay_a_part_of_its_limit() {
+        let sizes = Sizes::new(1 << 40, 1 << 30);
+        let size = |bytes, log| Retention { age: HOUR, bytes }.segment_bytes(log, &sizes) >> 20;
+        assert_eq!(
+            [size(None, 0), size(None, 40 << 20), size(None, 1 << 40)],
+            [1, 10, 64]
+        );
+        assert_eq!(size(Some(16 << 20), 1 << 40), 2);
+    }
+}

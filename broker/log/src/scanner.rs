@@ -1,0 +1,108 @@
+//! Reads the good batches of one segment in their order, and steps over everything else. Callers see from the offsets what is
+//! missing.
+
+use std::{io, sync::Arc};
+
+use bytes::{Buf, Bytes};
+use felix_wire::Batch;
+use memchr::memmem;
+
+use crate::{
+    frame::{self, CHECKED_LEN, FRAME_LEN, Framed, Place},
+    machine::File,
+    paths::ShardKey,
+};
+
+/// Most bytes that are read with one call, unless a batch is larger. A batch keeps its whole piece in memory.
+const PIECE: usize = 256 << 10;
+/// What every batch begins with.
+const BATCH_MAGIC: &[u8] = b"FLXB";
+
+#[derive(Clone, Debug)]
+pub(crate) struct Scanner {
+    file: Arc<dyn File>,
+    shard: ShardKey,
+    place: Place,
+    /// Nothing is read from this position on.
+    end: u64,
+    /// The bytes from `place` on that have been read.
+    ahead: Bytes,
+    piece: usize,
+}
+
+impl Scanner {
+    pub(crate) fn new(file: Arc<dyn File>, shard: ShardKey, from: Place, end: u64) -> Self {
+        Self {
+            file,
+            shard,
+            place: from,
+            end,
+            ahead: Bytes::new(),
+            piece: PIECE,
+        }
+    }
+
+    /// The next good batch.
+    pub(crate) fn next(&mut self) -> io::Result<Option<Framed>> {
+        while self.fill(CHECKED_LEN, CHECKED_LEN)? {
+            let place = self.place;
+            let Some((number, length)) = frame::decode(place, &self.ahead)? else {
+                self.search()?;
+                continue;
+            };
+            let whole = FRAME_LEN + length;
+            // Neighbours often have the same length. Then no piece ends inside a batch, and nothing is read twice.
+            if !self.fill(whole, (self.piece / whole).max(1) * whole + CHECKED_LEN)? {
+                break;
+            }
+            let batch = Batch::check(self.ahead.slice(FRAME_LEN..whole));
+            self.advance(whole);
+            if let Some(batch) = batch.ok().filter(|batch| ShardKey::of(batch) == self.shard) {
+                return Ok(Some(Framed { place, number, batch }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads no further ahead than `bytes` from now on, unless a batch is larger.
+    pub(crate) fn read_ahead_at_most(&mut self, bytes: usize) {
+        self.piece = bytes.min(PIECE);
+    }
+
+    /// The length of the next batch, if a good frame comes next.
+    pub(crate) fn peek_length(&mut self) -> io::Result<Option<usize>> {
+        if !self.fill(CHECKED_LEN, CHECKED_LEN)? {
+            return Ok(None);
+        }
+        Ok(frame::decode(self.place, &self.ahead)?.map(|(_, length)| length))
+    }
+
+    /// Moves to the next place at which a frame might begin.
+    fn search(&mut self) -> io::Result<()> {
+        self.advance(1);
+        while self.fill(CHECKED_LEN, PIECE)? {
+            if let Some(distance) = memmem::find(&self.ahead[FRAME_LEN..], BATCH_MAGIC) {
+                self.advance(distance);
+                break;
+            }
+            self.advance(self.ahead.len() - FRAME_LEN - BATCH_MAGIC.len());
+        }
+        Ok(())
+    }
+
+    /// Says whether `needed` bytes are ahead. If they have to be read, it reads `wanted` bytes.
+    fn fill(&mut self, needed: usize, wanted: usize) -> io::Result<bool> {
+        let left = self.end.saturating_sub(self.place.position);
+        if self.ahead.len() < needed && left >= needed as u64 {
+            self.ahead = self
+                .file
+                .read_at(self.place.position, left.min(wanted as u64) as usize)?;
+        }
+        Ok(self.ahead.len() >= needed)
+    }
+
+    fn advance(&mut self, bytes: usize) {
+        self.ahead.advance(bytes);
+        self.place = self.place.plus(bytes);
+    }
+}

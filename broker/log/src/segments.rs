@@ -1,0 +1,213 @@
+//! What is known of the safe part of a log: its segments, its end, its damage, and where some recent batches lie.
+
+use std::{collections::VecDeque, ops::Range, time::Duration};
+
+use felix_wire::Offset;
+
+use crate::{
+    frame::Place,
+    owner::End,
+    retention::{Age, Retention},
+};
+
+/// Bytes between two places that are remembered. They spare a subscriber that has just left the ring a search through its segment.
+const HINT_DISTANCE: u64 = 1 << 20;
+const MAX_HINTS: usize = 256;
+/// More damaged ranges are joined with their neighbours. Subscribers are still told of each one exactly.
+const MAX_DAMAGED: usize = 64;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Segment {
+    pub(crate) base: Offset,
+    pub(crate) bytes: u64,
+    /// The time since it was closed. For the last segment, the time since its first batch.
+    pub(crate) age: Age,
+}
+
+/// The part of a segment in which to look for an offset.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stretch {
+    pub(crate) from: Place,
+    pub(crate) end_position: u64,
+    pub(crate) end_offset: Offset,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Segments {
+    list: VecDeque<Segment>,
+    bytes: u64,
+    end: End,
+    hints: VecDeque<(Offset, Place)>,
+    damaged: Vec<Range<Offset>>,
+}
+
+impl Segments {
+    pub(crate) fn new(list: Vec<Segment>, end: End) -> Self {
+        Self {
+            bytes: list.iter().map(|segment| segment.bytes).sum(),
+            list: list.into(),
+            end,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn first_offset(&self) -> Offset {
+        self.list.front().map_or(self.end.offset, |first| first.base)
+    }
+
+    pub(crate) const fn end(&self) -> End {
+        self.end
+    }
+
+    /// Where the last segment ends.
+    pub(crate) fn end_place(&self) -> Place {
+        self.last().map_or_else(Place::default, |last| Place {
+            segment: last.base,
+            position: last.bytes,
+        })
+    }
+
+    pub(crate) fn last(&self) -> Option<&Segment> {
+        self.list.back()
+    }
+
+    pub(crate) fn bases(&self) -> Vec<Offset> {
+        self.list.iter().map(|segment| segment.base).collect()
+    }
+
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(crate) fn damaged(&self) -> &[Range<Offset>] {
+        &self.damaged
+    }
+
+    /// Closes the last segment and begins an empty one.
+    pub(crate) fn begin_segment(&mut self, now: Duration) {
+        let age = Age::zero(now);
+        if let Some(closed) = self.list.back_mut() {
+            closed.age = age;
+        }
+        self.list.push_back(Segment {
+            base: self.end.offset,
+            bytes: 0,
+            age,
+        });
+    }
+
+    /// The last segment is safe up to `place` now.
+    pub(crate) fn extend(&mut self, end: End, place: Place, now: Duration) {
+        let Some(last) = self.list.back_mut() else { return };
+        if last.bytes == 0 {
+            last.age = Age::zero(now);
+        }
+        if last.bytes / HINT_DISTANCE != place.position / HINT_DISTANCE {
+            if self.hints.len() == MAX_HINTS {
+                self.hints.pop_front();
+            }
+            self.hints.push_back((end.offset, place));
+        }
+        self.bytes += place.position - last.bytes;
+        last.bytes = place.position;
+        self.end = end;
+    }
+
+    /// Where to look for `offset`; `None` if it was removed. `known` is an offset whose place the caller knows.
+    pub(crate) fn find(&self, offset: Offset, known: Option<(Offset, Place)>) -> Option<Stretch> {
+        let behind = self.list.partition_point(|segment| segment.base <= offset);
+        let segment = self.list.get(behind.checked_sub(1)?)?;
+        let hints = self.hints.iter().copied().chain(known);
+        let nearest = hints
+            .filter(|(at, place)| *at <= offset && place.segment == segment.base)
+            .max();
+        Some(Stretch {
+            from: nearest.map_or_else(|| Place::start_of(segment.base), |(_, place)| place),
+            end_position: segment.bytes,
+            end_offset: self.list.get(behind).map_or(self.end.offset, |next| next.base),
+        })
+    }
+
+    /// The offsets of the oldest segment, if it is to be removed. The last segment stays: its name says where the log goes on.
+    pub(crate) fn expired(&self, retention: &Retention, now: Duration) -> Option<Range<Offset>> {
+        let (oldest, next) = (self.list.front()?, self.list.get(1)?);
+        retention
+            .removes(oldest.age.at(now), self.bytes - oldest.bytes)
+            .then_some(oldest.base..next.base)
+    }
+
+    pub(crate) fn remove_oldest(&mut self) {
+        self.bytes -= self.list.pop_front().map_or(0, |oldest| oldest.bytes);
+        let first = self.first_offset();
+        self.damaged.retain(|range| range.end > first);
+    }
+
+    /// Notes that offsets cannot be read, and says whether that is news.
+    pub(crate) fn note_damage(&mut self, mut range: Range<Offset>) -> bool {
+        let is_known = self
+            .damaged
+            .iter()
+            .any(|known| known.start <= range.start && range.end <= known.end);
+        if is_known || range.end <= self.first_offset() {
+            return false;
+        }
+        self.damaged.retain(|known| {
+            let is_apart = known.end < range.start || range.end < known.start;
+            if !is_apart {
+                range = range.start.min(known.start)..range.end.max(known.end);
+            }
+            is_apart
+        });
+        let at = self.damaged.partition_point(|known| known.start < range.start);
+        self.damaged.insert(at, range);
+        if self.damaged.len() > MAX_DAMAGED {
+            self.damaged[MAX_DAMAGED - 1].end = self.damaged[MAX_DAMAGED].end;
+            self.damaged.truncate(MAX_DAMAGED);
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn end(offset: u64) -> End {
+        End {
+            offset: Offset(offset),
+            ..End::default()
+        }
+    }
+
+    #[test]
+    fn a_search_begins_at_the_nearest_known_place_of_the_right_segment() {
+        let (mut segments, now) = (Segments::default(), Duration::ZERO);
+        let place = |mebibytes: usize| Place::default().plus(mebibytes << 20);
+        segments.begin_segment(now);
+        segments.extend(end(10), place(1), now);
+        segments.extend(end(20), place(2), now);
+        segments.begin_segment(now);
+        let from = |offset, known| segments.find(Offset(offset), known).unwrap().from;
+        assert_eq!(
+            [from(9, None), from(10, None), from(19, None)],
+            [place(0), place(1), place(1)]
+        );
+        let known = Some((Offset(15), place(1).plus(7)));
+        assert_eq!([from(14, known), from(15, known)], [place(1), place(1).plus(7)]);
+        assert_eq!(from(20, known), Place::start_of(Offset(20)));
+    }
+
+    #[test]
+    fn damage_is_news_once_and_its_list_is_bounded() {
+        let mut segments = Segments::default();
+        let range = |from, to| Offset(from)..Offset(to);
+        assert!(segments.note_damage(range(3, 5)) && segments.note_damage(range(1, 5)));
+        assert!(!segments.note_damage(range(2, 5)));
+        assert_eq!(segments.damaged(), [range(1, 5)]);
+        for from in 1..1000 {
+            assert!(segments.note_damage(range(10 * from, 10 * from + 1)));
+        }
+        assert_eq!(segments.damaged().len(), MAX_DAMAGED);
+        assert_eq!(segments.damaged()[MAX_DAMAGED - 1].end, Offset(9991));
+    }
+}

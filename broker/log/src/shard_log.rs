@@ -1,0 +1,244 @@
+//! The log of one shard, as its owner uses it. No method here touches the disk or waits for it.
+
+mod inbox;
+mod turn;
+mod upkeep;
+
+use std::{
+    fmt,
+    ops::Range,
+    sync::{Arc, Mutex, MutexGuard, Weak},
+};
+
+use felix_wire::{Batch, Offset};
+
+use crate::{
+    disk::Disk, lock, owner::Owner, paths::ShardKey, queue::Queue, retention::Retention, segments::Segments,
+    state_file::StateFile, writer::Writer,
+};
+use inbox::{Chores, Inbox};
+pub use inbox::{Need, NoRoom};
+pub(crate) use turn::Turn;
+
+/// The logs that wait for a thread. A log is in `journal` or in `segments`, never in both.
+#[derive(Default)]
+pub(crate) struct Queues {
+    /// For a small commit.
+    pub(crate) journal: Queue<Arc<ShardLog>>,
+    /// For a large commit, or for chores.
+    pub(crate) segments: Queue<Arc<ShardLog>>,
+    /// For what no commit should wait for.
+    pub(crate) upkeep: Queue<Arc<ShardLog>>,
+}
+
+/// The log of one shard.
+pub struct ShardLog {
+    pub(crate) key: ShardKey,
+    pub(crate) disk: Arc<Disk>,
+    queues: Arc<Queues>,
+    owner: Weak<dyn Owner>,
+    /// Locked briefly, and never while the disk or the owner is called.
+    shared: Mutex<Shared>,
+    /// Whoever holds this has the log's [`Turn`]. `None` unless the log is open.
+    writer: Mutex<Option<Writer>>,
+    /// Held by the thread that does the upkeep. It is taken before `writer`.
+    upkeep: Mutex<()>,
+}
+
+struct Shared {
+    /// Never `Full`, which the inbox knows.
+    state: ShardState,
+    failure: Option<String>,
+    inbox: Inbox,
+    segments: Segments,
+    retention: Retention,
+    waits_for_turn: bool,
+    waits_for_upkeep: bool,
+    /// For how many ticks nothing has changed. `None` if the state file has it all.
+    unsaved_for: Option<u32>,
+    /// What the next upkeep writes to the state file.
+    to_save: Option<StateFile>,
+}
+
+/// What a log can do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShardState {
+    /// It is being recovered.
+    Opening,
+    /// It can be written and read.
+    Open,
+    /// It can be read, and written again as soon as the disk has space.
+    Full,
+    /// It can only be read, because a write or a sync has failed or because it was closed.
+    Failed,
+    /// It could not be opened.
+    Unreadable,
+}
+
+impl ShardState {
+    /// Every state.
+    pub const ALL: [Self; 5] = [
+        Self::Opening,
+        Self::Open,
+        Self::Full,
+        Self::Failed,
+        Self::Unreadable,
+    ];
+
+    /// The name that users see.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Opening => "opening",
+            Self::Open => "open",
+            Self::Full => "full",
+            Self::Failed => "failed",
+            Self::Unreadable => "unreadable",
+        }
+    }
+}
+
+/// A log at one moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// What it can do.
+    pub state: ShardState,
+    /// Why it has failed or is unreadable.
+    pub failure: Option<String>,
+    /// The offsets that are kept and safe.
+    pub offsets: Range<Offset>,
+    /// The length of its segments in bytes.
+    pub bytes: u64,
+    /// The offsets that recovery or a reader has found damaged.
+    pub damaged: Vec<Range<Offset>>,
+}
+
+/// Room for one batch. The log is locked until this is used or dropped.
+pub struct Slot<'a> {
+    log: &'a Arc<ShardLog>,
+    shared: MutexGuard<'a, Shared>,
+}
+
+impl Slot<'_> {
+    /// Appends the batch that the room was reserved for. It begins where the one before has ended.
+    pub fn append(mut self, batch: Batch) {
+        self.shared.inbox.push(batch);
+        self.log.ask_for_turn(self.shared);
+    }
+}
+
+impl ShardLog {
+    pub(crate) fn new(
+        key: ShardKey,
+        retention: Retention,
+        owner: Weak<dyn Owner>,
+        disk: Arc<Disk>,
+        queues: Arc<Queues>,
+    ) -> Self {
+        let shared = Shared {
+            state: ShardState::Opening,
+            failure: None,
+            inbox: Inbox::default(),
+            segments: Segments::default(),
+            retention,
+            waits_for_turn: false,
+            waits_for_upkeep: false,
+            unsaved_for: None,
+            to_save: None,
+        };
+        Self {
+            key,
+            disk,
+            queues,
+            owner,
+            shared: Mutex::new(shared),
+            writer: Mutex::default(),
+            upkeep: Mutex::default(),
+        }
+    }
+
+    /// Gives room for a batch of `length` bytes, so that its write cannot fail for want of space.
+    pub fn reserve(self: &Arc<Self>, length: usize, need: Need) -> Result<Slot<'_>, NoRoom> {
+        let mut shared = self.shared();
+        match shared.state {
+            ShardState::Open | ShardState::Full => {}
+            ShardState::Opening => return Err(NoRoom::Coming),
+            ShardState::Failed | ShardState::Unreadable => return Err(NoRoom::Failed),
+        }
+        if let Err(no_room) = shared.inbox.ask_for_room(length, need) {
+            self.ask_for_turn(shared);
+            return Err(no_room);
+        }
+        Ok(Slot { log: self, shared })
+    }
+
+    /// Changes what is kept, from the next tick on.
+    pub fn set_retention(&self, retention: Retention) {
+        self.shared().retention = retention;
+    }
+
+    /// How the log is now.
+    pub fn status(&self) -> Status {
+        let shared = self.shared();
+        let is_full = shared.state == ShardState::Open && shared.inbox.is_full();
+        Status {
+            state: if is_full { ShardState::Full } else { shared.state },
+            failure: shared.failure.clone(),
+            offsets: shared.segments.first_offset()..shared.segments.end().offset,
+            bytes: shared.segments.bytes(),
+            damaged: shared.segments.damaged().to_vec(),
+        }
+    }
+
+    pub(crate) fn segments<T>(&self, look: impl FnOnce(&Segments) -> T) -> T {
+        look(&self.shared().segments)
+    }
+
+    pub(crate) fn note_damage(&self, range: Range<Offset>) {
+        let mut shared = self.shared();
+        if shared.segments.note_damage(range.clone()) {
+            shared.unsaved_for.get_or_insert(0);
+            drop(shared);
+            tracing::error!(shard = %self.key, from = range.start.0, to = range.end.0, "records of the log are damaged");
+        }
+    }
+
+    /// Puts the log into the queue of the thread that can do what waits, unless it is in a queue or has its turn.
+    fn ask_for_turn(self: &Arc<Self>, mut shared: MutexGuard<'_, Shared>) {
+        let bytes = shared.inbox.journal_bytes();
+        let has_chores = shared.inbox.chores != Chores::default();
+        if shared.waits_for_turn || shared.state != ShardState::Open || (bytes == 0 && !has_chores) {
+            return;
+        }
+        shared.waits_for_turn = true;
+        drop(shared);
+        let queue = if has_chores || bytes > self.disk.sizes.small_commit {
+            &self.queues.segments
+        } else {
+            &self.queues.journal
+        };
+        queue.push(Arc::clone(self));
+    }
+
+    /// The thread that took the log from a queue is done with it.
+    pub(crate) fn end_turn(self: &Arc<Self>) {
+        let mut shared = self.shared();
+        shared.waits_for_turn = false;
+        self.ask_for_turn(shared);
+    }
+
+    fn tell(&self, news: impl FnOnce(&dyn Owner)) {
+        if let Some(owner) = self.owner.upgrade() {
+            news(&*owner);
+        }
+    }
+
+    fn shared(&self) -> MutexGuard<'_, Shared> {
+        lock(&self.shared)
+    }
+}
+
+impl fmt::Debug for ShardLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ShardLog({})", self.key)
+    }
+}

@@ -1,0 +1,118 @@
+//! What waits for the next turn of a log: batches, requests for room, and chores.
+
+use felix_wire::Batch;
+
+use crate::{frame::FRAME_LEN, journal::ENTRY_HEAD_LEN};
+
+/// What room is asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// A batch of a publisher.
+    Records,
+    /// A batch of the broker's own, which may use the margin of free space.
+    Control,
+}
+
+/// Why a log does not take a batch now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoRoom {
+    /// Room is being made. Ask again after [`Owner::room_changed`](crate::Owner::room_changed).
+    Coming,
+    /// The disk is full. The log looks for space at each tick.
+    Full,
+    /// The log takes no more batches.
+    Failed,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Request {
+    /// The most bytes that somebody has found no room for.
+    bytes: u64,
+    is_refused: bool,
+}
+
+/// What a turn has to do beside a small commit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Chores {
+    pub(super) reserve: bool,
+    pub(super) close_segment: bool,
+    pub(super) save: bool,
+    /// The journal has no room, so the next commit is synced in its segment.
+    pub(super) sync_segment: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Inbox {
+    batches: Vec<Batch>,
+    /// What the batches would take in the journal.
+    journal_bytes: u64,
+    /// Bytes that are reserved in the segment and not yet given to a batch.
+    pub(super) room: u64,
+    /// More is reserved when less room than this is left, so that publishers need not wait for it.
+    pub(super) low_room: u64,
+    /// So many bytes were reserved ahead the last time. It doubles while the shard is busy.
+    pub(super) step: u64,
+    requests: [Request; 2],
+    pub(super) chores: Chores,
+}
+
+impl Inbox {
+    /// Looks for room for a batch of `length` bytes, and asks for some if there is none.
+    pub(super) fn ask_for_room(&mut self, length: usize, need: Need) -> Result<(), NoRoom> {
+        let (bytes, request) = ((FRAME_LEN + length) as u64, &mut self.requests[need as usize]);
+        if request.is_refused {
+            return Err(NoRoom::Full);
+        }
+        if bytes <= self.room {
+            return Ok(());
+        }
+        request.bytes = request.bytes.max(bytes);
+        self.chores.reserve = true;
+        Err(NoRoom::Coming)
+    }
+
+    pub(super) fn push(&mut self, batch: Batch) {
+        let bytes = (FRAME_LEN + batch.len()) as u64;
+        assert!(bytes <= self.room, "room is reserved before a batch is taken");
+        self.room -= bytes;
+        if self.room < self.low_room {
+            (self.low_room, self.chores.reserve) = (0, true);
+        }
+        self.journal_bytes += (ENTRY_HEAD_LEN + batch.len()) as u64;
+        self.batches.push(batch);
+    }
+
+    pub(super) const fn journal_bytes(&self) -> u64 {
+        self.journal_bytes
+    }
+
+    pub(super) fn take_batches(&mut self) -> Vec<Batch> {
+        self.journal_bytes = 0;
+        std::mem::take(&mut self.batches)
+    }
+
+    pub(super) const fn requested(&self, need: Need) -> u64 {
+        self.requests[need as usize].bytes
+    }
+
+    /// Notes whether room was found. A request that was refused is kept, to be tried again.
+    pub(super) fn answer(&mut self, need: Need, is_granted: bool) {
+        let request = &mut self.requests[need as usize];
+        *request = if is_granted {
+            Request::default()
+        } else {
+            Request {
+                is_refused: true,
+                ..*request
+            }
+        };
+    }
+
+    pub(super) const fn is_refused(&self, need: Need) -> bool {
+        self.requests[need as usize].is_refused
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.requests.iter().any(|request| request.is_refused)
+    }
+}

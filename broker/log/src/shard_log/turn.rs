@@ -1,0 +1,250 @@
+//! What a thread does while it alone writes a log: commits, reservations and new segments.
+
+use std::{
+    io, mem,
+    sync::{Arc, MutexGuard},
+};
+
+use super::{Need, ShardLog, ShardState};
+use crate::{disk::CommitFile, frame::Framed, lock, owner::End, state_file::StateFile, writer::Writer};
+
+/// The right to write a log.
+pub(crate) struct Turn<'a> {
+    pub(crate) log: &'a Arc<ShardLog>,
+    pub(super) writer: MutexGuard<'a, Option<Writer>>,
+}
+
+impl ShardLog {
+    /// Waits until no other thread writes the log.
+    pub(crate) fn turn(self: &Arc<Self>) -> Turn<'_> {
+        Turn {
+            log: self,
+            writer: lock(&self.writer),
+        }
+    }
+
+    /// Ends all writing to the log, from outside of a turn.
+    pub(crate) fn fail(self: &Arc<Self>, error: &io::Error) {
+        // First, so that a busy log gets no further turns while this waits for one.
+        self.note_failure(error);
+        self.turn().end_writing();
+    }
+
+    fn note_failure(&self, error: &io::Error) {
+        let mut shared = self.shared();
+        let (state, message) = match shared.state {
+            ShardState::Opening => (
+                ShardState::Unreadable,
+                "the log cannot be opened, so its shard is not served",
+            ),
+            ShardState::Open | ShardState::Full => (
+                ShardState::Failed,
+                "the log has failed, so its shard takes no records until the broker restarts",
+            ),
+            ShardState::Failed | ShardState::Unreadable => return,
+        };
+        (shared.state, shared.failure) = (state, Some(error.to_string()));
+        drop(shared);
+        tracing::error!(shard = %self.key, %error, "{message}");
+    }
+}
+
+impl Turn<'_> {
+    /// Does all that waits, but leaves a small commit to the journal.
+    pub(crate) fn work(&mut self) {
+        if let Err(error) = self.try_work() {
+            self.fail(&error);
+        }
+    }
+
+    fn try_work(&mut self) -> io::Result<()> {
+        let chores = mem::take(&mut self.log.shared().inbox.chores);
+        if chores.close_segment && self.log.segments(|segments| segments.end_place().position > 0) {
+            self.begin_segment()?;
+        }
+        if chores.reserve {
+            self.answer_requests()?;
+        }
+        if chores.sync_segment || self.waiting_bytes() > self.log.disk.sizes.small_commit {
+            self.commit_to_segment()?;
+        }
+        if chores.save {
+            self.prepare_state_file();
+        }
+        Ok(())
+    }
+
+    /// What the batches that wait would take in the journal.
+    fn waiting_bytes(&self) -> u64 {
+        self.log.shared().inbox.journal_bytes()
+    }
+
+    /// Has the next commit synced in the segment, however small it is.
+    pub(crate) fn avoid_journal(&self) {
+        self.log.shared().inbox.chores.sync_segment = true;
+    }
+
+    /// Writes the batches that wait to the segment without a sync, if they take at most `room` bytes of the journal.
+    pub(crate) fn write_for_journal(&mut self, room: u64) -> io::Result<Vec<Framed>> {
+        let log = self.log;
+        let mut shared = log.shared();
+        if !(1..=room).contains(&shared.inbox.journal_bytes()) {
+            return Ok(Vec::new());
+        }
+        let batches = shared.inbox.take_batches();
+        drop(shared);
+        Ok(self.writer()?.write(&log.disk, batches)?.1)
+    }
+
+    pub(super) fn commit_to_segment(&mut self) -> io::Result<()> {
+        let log = self.log;
+        let batches = log.shared().inbox.take_batches();
+        if batches.is_empty() {
+            return Ok(());
+        }
+        let (file, written) = self.writer()?.write(&log.disk, batches)?;
+        log.disk.commit(&*file, CommitFile::Segment, &written)?;
+        self.confirm(&written);
+        Ok(())
+    }
+
+    /// The batches that were written last are safe now.
+    pub(crate) fn confirm(&self, written: &[Framed]) {
+        let Some(last) = written.last() else { return };
+        let (end, now) = (
+            End::behind(&last.batch, last.number),
+            self.log.disk.machine.steady_time(),
+        );
+        let mut shared = self.log.shared();
+        // Readers have to find the batches here before the ring may let them go.
+        shared.segments.extend(end, last.behind(), now);
+        shared.unsaved_for = Some(0);
+        drop(shared);
+        self.log.tell(|owner| owner.synced_to(end.offset));
+    }
+
+    fn answer_requests(&mut self) -> io::Result<()> {
+        let was_full = self.log.shared().inbox.is_full();
+        for need in [Need::Records, Need::Control] {
+            let bytes = self.log.shared().inbox.requested(need);
+            if bytes > 0 {
+                let is_granted = self.make_room(bytes, need)?;
+                self.log.shared().inbox.answer(need, is_granted);
+            }
+        }
+        let is_full = self.log.shared().inbox.is_full();
+        if !is_full {
+            self.reserve_ahead()?;
+        }
+        match (was_full, is_full) {
+            (false, true) => {
+                tracing::warn!(shard = %self.log.key, "the disk is full, so the shard refuses records")
+            }
+            (true, false) => tracing::info!(shard = %self.log.key, "the disk has space again"),
+            (false, false) | (true, true) => {}
+        }
+        self.log.tell(|owner| owner.room_changed());
+        Ok(())
+    }
+
+    /// Makes room for `bytes`, in a new segment if they do not fit this one. Says whether the disk had the space.
+    fn make_room(&mut self, bytes: u64, need: Need) -> io::Result<bool> {
+        let mut room = self.log.shared().inbox.room;
+        if room >= bytes {
+            return Ok(true);
+        }
+        let used = self.writer()?.reserved() - room;
+        if self.writer()?.needs_segment() || (used > 0 && used + bytes > self.segment_bytes()) {
+            if !self.begin_segment()? {
+                return Ok(false);
+            }
+            room = 0;
+        }
+        self.reserve(bytes - room, need)
+    }
+
+    fn reserve_ahead(&mut self) -> io::Result<()> {
+        let sizes = &self.log.disk.sizes;
+        let step =
+            (2 * self.log.shared().inbox.step).clamp(sizes.smallest_reservation, sizes.largest_reservation);
+        let bytes = step.min(self.segment_bytes().saturating_sub(self.writer()?.reserved()));
+        if bytes > 0 && !self.writer()?.needs_segment() {
+            let is_reserved = self.reserve(bytes, Need::Records)?;
+            let inbox = &mut self.log.shared().inbox;
+            inbox.step = if is_reserved { step } else { 0 };
+            inbox.low_room = inbox.step / 2;
+        }
+        Ok(())
+    }
+
+    fn reserve(&mut self, bytes: u64, need: Need) -> io::Result<bool> {
+        let log = self.log;
+        let is_allowed = need == Need::Control || log.disk.has_space_for(bytes)?;
+        let is_reserved = is_allowed && self.writer()?.reserve(&log.disk, bytes)?;
+        if is_reserved {
+            log.shared().inbox.room += bytes;
+        }
+        Ok(is_reserved)
+    }
+
+    fn segment_bytes(&self) -> u64 {
+        let shared = self.log.shared();
+        let closed_bytes = shared.segments.bytes() - shared.segments.end_place().position;
+        shared.retention.segment_bytes(closed_bytes, &self.log.disk.sizes)
+    }
+
+    /// Says whether the disk had space for a new segment.
+    fn begin_segment(&mut self) -> io::Result<bool> {
+        let log = self.log;
+        // No batch is taken from here on, so the commit makes the whole segment safe.
+        log.shared().inbox.room = 0;
+        self.commit_to_segment()?;
+        let base = log.segments(|segments| segments.end().offset);
+        if !self.writer()?.begin_segment(&log.disk, base)? {
+            return Ok(false);
+        }
+        let now = log.disk.machine.steady_time();
+        log.shared().segments.begin_segment(now);
+        if base.0 > 0 {
+            self.prepare_state_file();
+        }
+        Ok(true)
+    }
+
+    /// No commit is under way during a turn, so the owner's summary and the end of the log belong together.
+    pub(super) fn prepare_state_file(&self) {
+        self.log.tell(|owner| {
+            let summary = owner.summary();
+            let mut shared = self.log.shared();
+            let segments = &shared.segments;
+            shared.to_save = Some(StateFile {
+                end: segments.end(),
+                place: segments.end_place(),
+                damaged: segments.damaged().to_vec(),
+                summary,
+            });
+            shared.unsaved_for = None;
+        });
+        self.log.ask_for_upkeep();
+    }
+
+    /// Ends all writing to the log. What has failed is never tried again: the kernel may have dropped the pages, and a second sync
+    /// would then succeed without them.
+    pub(crate) fn fail(&mut self, error: &io::Error) {
+        self.log.note_failure(error);
+        self.end_writing();
+    }
+
+    pub(super) fn end_writing(&mut self) {
+        *self.writer = None;
+        self.log.shared().inbox.take_batches();
+        self.log.disk.close_last_segment(self.log.key);
+        self.log.tell(|owner| owner.failed());
+    }
+
+    fn writer(&mut self) -> io::Result<&mut Writer> {
+        self.writer
+            .as_mut()
+            .ok_or_else(|| io::Error::other("the log is closed"))
+    }
+}

@@ -1,0 +1,161 @@
+//! The work on a log that no commit should wait for: opening and closing it, its state file, and retention.
+
+use std::{
+    io::{self, IoSlice},
+    mem,
+    ops::Range,
+    sync::Arc,
+};
+
+use felix_wire::Offset;
+
+use super::{Need, ShardLog, ShardState};
+use crate::{
+    lock,
+    machine::{if_found, is_out_of_space},
+    recovery::{Recovered, recover},
+    segments::Segments,
+    writer::Writer,
+};
+
+impl ShardLog {
+    /// Asks for what has become due with time. Says for how many whole ticks the log has been quiet without being saved.
+    pub(crate) fn tick(self: &Arc<Self>) -> u32 {
+        let now = self.disk.machine.steady_time();
+        let mut shared = self.shared();
+        if shared.state != ShardState::Open {
+            return 0;
+        }
+        let quiet_for = shared
+            .unsaved_for
+            .as_mut()
+            .map_or(0, |ticks| mem::replace(ticks, ticks.saturating_add(1)));
+        let last = shared.segments.last();
+        let closes = last.is_some_and(|last| last.bytes > 0 && shared.retention.closes(last.age.at(now)));
+        shared.inbox.chores.close_segment |= closes;
+        shared.inbox.chores.reserve |= shared.inbox.is_full();
+        self.ask_for_turn(shared);
+        if self.expired().is_some() {
+            self.ask_for_upkeep();
+        }
+        quiet_for
+    }
+
+    /// Has the state file of a log written that has fallen quiet.
+    pub(crate) fn save_soon(self: &Arc<Self>) {
+        let mut shared = self.shared();
+        shared.inbox.chores.save = true;
+        shared.inbox.step = 0;
+        self.ask_for_turn(shared);
+    }
+
+    pub(crate) fn ask_for_upkeep(self: &Arc<Self>) {
+        if !mem::replace(&mut self.shared().waits_for_upkeep, true) {
+            self.queues.upkeep.push(Arc::clone(self));
+        }
+    }
+
+    pub(crate) fn do_upkeep(self: &Arc<Self>) {
+        let _alone = lock(&self.upkeep);
+        self.shared().waits_for_upkeep = false;
+        let state = self.shared().state;
+        let done = match state {
+            ShardState::Opening => self.open(),
+            ShardState::Open | ShardState::Full => {
+                self.write_state_file().and_then(|()| self.remove_expired())
+            }
+            ShardState::Failed | ShardState::Unreadable => Ok(()),
+        };
+        if let Err(error) = done {
+            self.fail(&error);
+        }
+    }
+
+    fn open(self: &Arc<Self>) -> io::Result<()> {
+        let Some(owner) = self.owner.upgrade() else {
+            return Ok(());
+        };
+        let mut turn = self.turn();
+        let Recovered { segments, is_saved } =
+            recover(&self.disk, self.key, &*owner, || self.queues.upkeep.is_closed())?;
+        *turn.writer = Some(Writer::new(self.key, &segments));
+        owner.opened(segments.end());
+        let mut shared = self.shared();
+        (shared.state, shared.segments) = (ShardState::Open, segments);
+        shared.unsaved_for = (!is_saved).then_some(0);
+        drop(shared);
+        owner.room_changed();
+        Ok(())
+    }
+
+    /// Makes safe what the log has taken, and takes no more. If `saves`, the state file is brought up to date.
+    pub(crate) fn close(self: &Arc<Self>, saves: bool) {
+        let _alone = lock(&self.upkeep);
+        self.shared().state = ShardState::Failed;
+        let mut turn = self.turn();
+        if turn.writer.is_some() {
+            let closed = turn.commit_to_segment().and_then(|()| {
+                if !saves {
+                    return Ok(());
+                }
+                if self.shared().unsaved_for.is_some() {
+                    turn.prepare_state_file();
+                }
+                self.write_state_file()
+            });
+            if let Err(error) = closed {
+                tracing::error!(shard = %self.key, %error, "the log failed while it was closed");
+                self.shared().failure = Some(error.to_string());
+            }
+        }
+        turn.end_writing();
+        // The files may be removed now, which a reader must not take for damage.
+        let segments = &mut self.shared().segments;
+        *segments = Segments::new(Vec::new(), segments.end());
+    }
+
+    fn write_state_file(&self) -> io::Result<()> {
+        let Some(state) = self.shared().to_save.take() else {
+            return Ok(());
+        };
+        let bytes = state.encode(self.key);
+        let path = self.key.state_file(&self.disk.root);
+        match self
+            .disk
+            .replace(&path, |file| file.write_at(0, &mut [IoSlice::new(&bytes)]))
+        {
+            Err(error) if is_out_of_space(&error) => {
+                self.shared().unsaved_for.get_or_insert(0);
+                Ok(())
+            }
+            written => written,
+        }
+    }
+
+    fn expired(&self) -> Option<Range<Offset>> {
+        let now = self.disk.machine.steady_time();
+        let shared = self.shared();
+        shared.segments.expired(&shared.retention, now)
+    }
+
+    fn remove_expired(&self) -> io::Result<()> {
+        let Some(owner) = self.owner.upgrade() else {
+            return Ok(());
+        };
+        while let Some(offsets) = self.expired()
+            && (owner.may_remove_below(offsets.end) || self.shared().inbox.is_refused(Need::Control))
+        {
+            // First, so that no reader takes the missing file for damage.
+            self.shared().segments.remove_oldest();
+            owner.removed_below(offsets.end);
+            if_found(
+                self.disk
+                    .machine
+                    .remove(&self.key.segment(&self.disk.root, offsets.start)),
+            )?;
+            // If a crash brought back this segment but not the next one, that would look like damage too.
+            self.disk.sync_folder(self.key)?;
+        }
+        Ok(())
+    }
+}

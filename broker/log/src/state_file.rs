@@ -1,0 +1,136 @@
+//! The state file of a shard: how far its log was safe at some time, and what was known then. It shortens recovery and makes the
+//! loss of the last batches known. A log opens without it too.
+
+use std::{io, ops::Range, path::Path};
+
+use bytes::{Buf, BufMut};
+use felix_wire::{Nanos, Offset, Term};
+
+use crate::{
+    frame::{Place, checksum},
+    machine::{Access, Machine, if_found},
+    owner::End,
+    paths::ShardKey,
+};
+
+const MAGIC: &[u8] = b"FLXS\x01\0\0\0";
+/// A longer file is taken for damaged. The most producers that a shard can know take less.
+const MAX_BYTES: u64 = 256 << 20;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct StateFile {
+    pub(crate) end: End,
+    /// Where the batch behind `end` begins, unless it has begun a new segment.
+    pub(crate) place: Place,
+    pub(crate) damaged: Vec<Range<Offset>>,
+    /// What the owner of the log gave.
+    pub(crate) summary: Vec<u8>,
+}
+
+/// What was found in the place of a state file.
+pub(crate) enum Loaded {
+    Good(StateFile),
+    Missing,
+    Damaged,
+}
+
+impl StateFile {
+    pub(crate) fn load(machine: &dyn Machine, root: &Path, shard: ShardKey) -> io::Result<Loaded> {
+        let path = shard.state_file(root);
+        let Some(info) = if_found(machine.info(&path))? else {
+            return Ok(Loaded::Missing);
+        };
+        if info.length > MAX_BYTES {
+            return Ok(Loaded::Damaged);
+        }
+        let bytes = machine
+            .open(&path, Access::Read)?
+            .read_at(0, info.length as usize)?;
+        Ok(Self::decode(shard, &bytes).map_or(Loaded::Damaged, Loaded::Good))
+    }
+
+    pub(crate) fn encode(&self, shard: ShardKey) -> Vec<u8> {
+        let mut out = head(shard);
+        for field in [
+            self.end.offset.0,
+            self.end.number,
+            self.end.term.0,
+            self.end.time.0,
+        ] {
+            out.put_u64_le(field);
+        }
+        self.place.encode(&mut out);
+        out.put_u32_le(self.damaged.len() as u32);
+        for range in &self.damaged {
+            out.put_u64_le(range.start.0);
+            out.put_u64_le(range.end.0);
+        }
+        out.put_slice(&self.summary);
+        out.put_u32_le(checksum(&out));
+        out
+    }
+
+    fn decode(shard: ShardKey, bytes: &[u8]) -> Option<Self> {
+        let (covered, sum) = bytes.split_last_chunk()?;
+        if u32::from_le_bytes(*sum) != checksum(covered) {
+            return None;
+        }
+        let rest = &mut covered.strip_prefix(&head(shard)[..])?;
+        let number = |rest: &mut &[u8]| rest.try_get_u64_le().ok();
+        Some(Self {
+            end: End {
+                offset: Offset(number(rest)?),
+                number: number(rest)?,
+                term: Term(number(rest)?),
+                time: Nanos(number(rest)?),
+            },
+            place: Place::decode(rest)?,
+            damaged: (0..rest.try_get_u32_le().ok()?)
+                .map(|_| Some(Offset(number(rest)?)..Offset(number(rest)?)))
+                .collect::<Option<_>>()?,
+            summary: rest.to_vec(),
+        })
+    }
+}
+
+fn head(shard: ShardKey) -> Vec<u8> {
+    let mut head = MAGIC.to_vec();
+    head.put_u128_le(shard.incarnation.0);
+    head.put_u32_le(shard.shard.0);
+    head
+}
+
+#[cfg(test)]
+mod tests {
+    use felix_wire::{Incarnation, ShardId};
+
+    use super::*;
+
+    #[test]
+    fn a_state_comes_back_only_whole_and_for_its_own_shard() {
+        let shard = |number| ShardKey {
+            incarnation: Incarnation(1),
+            shard: ShardId(number),
+        };
+        let state = StateFile {
+            end: End {
+                offset: Offset(9),
+                number: 4,
+                term: Term(2),
+                time: Nanos(77),
+            },
+            place: Place::start_of(Offset(3)).plus(500),
+            damaged: vec![Offset(1)..Offset(2), Offset(4)..Offset(6)],
+            summary: b"producers".to_vec(),
+        };
+        let bytes = state.encode(shard(0));
+        assert_eq!(StateFile::decode(shard(0), &bytes), Some(state));
+        assert_eq!(StateFile::decode(shard(1), &bytes), None);
+        for at in 0..bytes.len() {
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 1;
+            assert_eq!(StateFile::decode(shard(0), &flipped), None);
+            assert_eq!(StateFile::decode(shard(0), &bytes[..at]), None);
+        }
+    }
+}

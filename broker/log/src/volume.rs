@@ -1,0 +1,256 @@
+//! All logs of a broker, and the threads that work on them.
+
+mod keeper;
+
+use std::{
+    io,
+    path::PathBuf,
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+use felix_wire::{Incarnation, ShardId};
+
+use crate::{
+    disk::{Disk, Observer, TEMPORARY},
+    journal::{Journal, replay::is_journal},
+    lock,
+    machine::Machine,
+    owner::Owner,
+    paths::ShardKey,
+    queue::Queue,
+    retention::Retention,
+    shard_log::{Queues, ShardLog},
+    sizes::Sizes,
+};
+use keeper::{Job, Keeper};
+
+/// What a volume is made with.
+pub struct VolumeConfig {
+    /// Files and clocks.
+    pub machine: Arc<dyn Machine>,
+    /// The folder of all logs. No other process writes there.
+    pub root: PathBuf,
+    /// The sizes of segments, journal and reservations.
+    pub sizes: Sizes,
+    /// Is told of each commit.
+    pub observer: Observer,
+}
+
+/// A kind of thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Worker {
+    /// Makes the small commits of all shards.
+    Journal,
+    /// Makes large commits, reserves space and begins segments.
+    Segments,
+    /// Opens logs, writes state files and removes old segments.
+    Upkeep,
+    /// Empties the journal and removes the logs of deleted streams.
+    Keeper,
+}
+
+impl Worker {
+    /// Every kind.
+    pub const ALL: [Self; 4] = [Self::Journal, Self::Segments, Self::Upkeep, Self::Keeper];
+
+    /// The name of such threads, and how many there are. They mostly wait for the disk, so the number of cores does not matter.
+    const fn threads(self) -> (&'static str, usize) {
+        match self {
+            Self::Journal => ("felix-journal", 1),
+            Self::Segments => ("felix-segments", 4),
+            Self::Upkeep => ("felix-upkeep", 4),
+            Self::Keeper => ("felix-keeper", 1),
+        }
+    }
+}
+
+/// The logs in one folder. Dropping it ends all writing as a crash would; [`Volume::stop`] does so in good order.
+pub struct Volume {
+    work: Arc<Work>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+}
+
+/// What the threads share.
+struct Work {
+    disk: Arc<Disk>,
+    queues: Arc<Queues>,
+    journal: Arc<Journal>,
+    jobs: Queue<Job>,
+    tick_waits: AtomicBool,
+    keeper: Mutex<Keeper>,
+}
+
+impl Volume {
+    /// Makes the folder if there is none. All else is done by [`Self::start_threads`] or by calls of [`Self::step`]. Blocks.
+    pub fn new(config: VolumeConfig) -> io::Result<Self> {
+        let VolumeConfig {
+            machine,
+            root,
+            sizes,
+            observer,
+        } = config;
+        machine.create_folder(&root)?;
+        if let Some(parent) = root.parent() {
+            machine.sync_folder(parent)?;
+        }
+        let disk = Arc::new(Disk::new(machine, root, sizes, observer));
+        let journal = Arc::new(Journal::default());
+        let work = Work {
+            keeper: Mutex::new(Keeper::new(Arc::clone(&disk), Arc::clone(&journal))),
+            disk,
+            journal,
+            queues: Arc::default(),
+            jobs: Queue::default(),
+            tick_waits: AtomicBool::new(false),
+        };
+        work.jobs.push(Job::Start);
+        Ok(Self {
+            work: Arc::new(work),
+            threads: Mutex::default(),
+        })
+    }
+
+    /// Starts the threads.
+    pub fn start_threads(&self) -> io::Result<()> {
+        for worker in Worker::ALL {
+            let (name, count) = worker.threads();
+            for _ in 0..count {
+                let work = Arc::clone(&self.work);
+                let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
+                    while work.wait(worker) {
+                        work.step(worker);
+                    }
+                })?;
+                lock(&self.threads).push(thread);
+            }
+        }
+        Ok(())
+    }
+
+    /// Does one piece of a thread's work, and says whether there was any. Simulations call this instead of starting threads.
+    pub fn step(&self, worker: Worker) -> bool {
+        self.work.step(worker)
+    }
+
+    /// Makes the folders of a new stream. Blocks.
+    pub fn create(&self, incarnation: Incarnation, shards: u32) -> io::Result<()> {
+        let Disk { machine, root, .. } = &*self.work.disk;
+        for shard in (0..shards).map(ShardId) {
+            machine.create_folder(&ShardKey { incarnation, shard }.folder(root))?;
+        }
+        machine.sync_folder(root)
+    }
+
+    /// The log of a shard, which takes nothing before [`Self::open`].
+    pub fn log(&self, key: ShardKey, retention: Retention, owner: Weak<dyn Owner>) -> Arc<ShardLog> {
+        let (disk, queues) = (Arc::clone(&self.work.disk), Arc::clone(&self.work.queues));
+        Arc::new(ShardLog::new(key, retention, owner, disk, queues))
+    }
+
+    /// Has a log recovered, once. Its owner is told how that went.
+    pub fn open(&self, log: &Arc<ShardLog>) {
+        self.work.jobs.push(Job::Open(Arc::clone(log)));
+    }
+
+    /// Has the logs of a deleted stream closed and their folders removed. `done` is not called if the volume stops first.
+    pub fn remove(&self, incarnation: Incarnation, done: impl FnOnce(io::Result<()>) + Send + 'static) {
+        self.work.jobs.push(Job::Remove(incarnation, Box::new(done)));
+    }
+
+    /// Has what depends on time looked after: retention, state files, a full disk. To be called once a second.
+    pub fn tick(&self) {
+        if !self.work.tick_waits.swap(true, Relaxed) {
+            self.work.jobs.push(Job::Tick);
+        }
+    }
+
+    /// The names in the folder that belong neither to the journal nor to a known shard. Blocks.
+    pub fn unknown_names(&self, is_known: impl Fn(ShardKey) -> bool) -> io::Result<Vec<String>> {
+        let mut names = self.work.disk.machine.list(&self.work.disk.root)?;
+        names.retain(|name| {
+            !is_journal(name) && name != TEMPORARY && !ShardKey::of_folder(name).is_some_and(&is_known)
+        });
+        Ok(names)
+    }
+
+    /// Makes safe what the logs have taken, and ends all writing. For about `time` at most, it also writes state files and empties
+    /// the journal. Blocks.
+    pub fn stop(&self, time: Duration) {
+        let machine = &self.work.disk.machine;
+        let deadline = machine.steady_time().saturating_add(time);
+        self.end_threads();
+        lock(&self.work.keeper).stop(|| machine.steady_time() < deadline);
+    }
+
+    fn end_threads(&self) {
+        let Queues {
+            journal,
+            segments,
+            upkeep,
+        } = &*self.work.queues;
+        [journal, segments, upkeep].into_iter().for_each(Queue::close);
+        self.work.jobs.close();
+        for thread in lock(&self.threads).drain(..) {
+            // A thread that panicked has already said so.
+            thread.join().ok();
+        }
+    }
+}
+
+impl Drop for Volume {
+    fn drop(&mut self) {
+        self.end_threads();
+    }
+}
+
+impl Work {
+    fn wait(&self, worker: Worker) -> bool {
+        match worker {
+            Worker::Journal => self.queues.journal.wait(),
+            Worker::Segments => self.queues.segments.wait(),
+            Worker::Upkeep => self.queues.upkeep.wait(),
+            Worker::Keeper => self.jobs.wait(),
+        }
+    }
+
+    fn step(&self, worker: Worker) -> bool {
+        match worker {
+            Worker::Journal => {
+                let logs = self.queues.journal.pop_all();
+                if logs.is_empty() {
+                    return false;
+                }
+                if self.journal.commit(&self.disk, &logs) {
+                    self.jobs.push(Job::EmptyJournal);
+                }
+                logs.iter().for_each(ShardLog::end_turn);
+            }
+            Worker::Segments => {
+                let Some(log) = self.queues.segments.pop() else {
+                    return false;
+                };
+                log.turn().work();
+                log.end_turn();
+            }
+            Worker::Upkeep => {
+                let Some(log) = self.queues.upkeep.pop() else {
+                    return false;
+                };
+                log.do_upkeep();
+            }
+            Worker::Keeper => {
+                let Some(job) = self.jobs.pop() else { return false };
+                if matches!(job, Job::Tick) {
+                    self.tick_waits.store(false, Relaxed);
+                }
+                lock(&self.keeper).work(job);
+            }
+        }
+        true
+    }
+}

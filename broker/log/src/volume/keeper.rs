@@ -1,0 +1,160 @@
+//! The work that concerns the whole volume. One thread does it in the order in which it was asked for, so no log is opened before
+//! the journal has been emptied.
+
+use std::{cmp::Reverse, collections::BTreeMap, io, sync::Arc};
+
+use felix_wire::Incarnation;
+
+use crate::{
+    disk::Disk,
+    journal::{
+        Journal,
+        file::JournalFile,
+        replay::{self, FILES, Failures},
+    },
+    machine::{if_found, is_out_of_space},
+    paths::ShardKey,
+    shard_log::ShardLog,
+};
+
+/// Most state files that one tick has written. Each takes two syncs, which thousands of slow shards must not take from commits.
+const SAVES_PER_TICK: usize = 32;
+
+pub(super) enum Job {
+    Start,
+    Open(Arc<ShardLog>),
+    EmptyJournal,
+    Tick,
+    Remove(Incarnation, Box<dyn FnOnce(io::Result<()>) + Send>),
+}
+
+pub(super) struct Keeper {
+    disk: Arc<Disk>,
+    journal: Arc<Journal>,
+    logs: BTreeMap<ShardKey, Arc<ShardLog>>,
+    /// Why the journal of the former process could not be emptied.
+    journal_failure: Option<io::Error>,
+    /// The shards of which the journal still holds entries of the former process.
+    unreplayed: Failures,
+    /// The journal files that there has been no space for.
+    missing_files: Vec<&'static str>,
+}
+
+impl Keeper {
+    pub(super) fn new(disk: Arc<Disk>, journal: Arc<Journal>) -> Self {
+        Self {
+            disk,
+            journal,
+            logs: BTreeMap::new(),
+            journal_failure: None,
+            unreplayed: Failures::new(),
+            missing_files: Vec::new(),
+        }
+    }
+
+    pub(super) fn work(&mut self, job: Job) {
+        match job {
+            Job::Start => self.start(),
+            Job::Open(log) => self.open(log),
+            Job::EmptyJournal => self.empty_journal(),
+            Job::Tick => self.tick(),
+            Job::Remove(incarnation, done) => done(self.remove(incarnation)),
+        }
+    }
+
+    fn start(&mut self) {
+        match replay::empty_all(&self.disk, &mut self.unreplayed) {
+            Ok(files) => {
+                let is_missing = |name: &&str| !files.iter().any(|file| file.path.ends_with(name));
+                self.missing_files = FILES.into_iter().filter(is_missing).collect();
+                files
+                    .into_iter()
+                    .for_each(|file| self.journal.add_empty(&self.disk, file));
+                self.create_journal();
+            }
+            Err(error) => {
+                self.journal_failure = Some(io::Error::other(format!(
+                    "the journal cannot be replayed: {error}"
+                )))
+            }
+        }
+    }
+
+    fn create_journal(&mut self) {
+        let disk = &self.disk;
+        while let Some(name) = self.missing_files.last()
+            && disk.has_space_for(disk.sizes.journal_file).unwrap_or(false)
+        {
+            match JournalFile::create(disk, disk.root.join(name)) {
+                Ok(file) => self.journal.add_empty(disk, file),
+                Err(error) if is_out_of_space(&error) => return,
+                Err(error) => {
+                    tracing::error!(name, %error, "a journal file cannot be made, so small commits are slower")
+                }
+            }
+            self.missing_files.pop();
+        }
+    }
+
+    fn open(&mut self, log: Arc<ShardLog>) {
+        match self
+            .journal_failure
+            .as_ref()
+            .or_else(|| self.unreplayed.get(&log.key))
+        {
+            Some(error) => log.fail(error),
+            None => log.ask_for_upkeep(),
+        }
+        self.logs.insert(log.key, log);
+    }
+
+    fn empty_journal(&self) {
+        while let Some(path) = self.journal.take_full() {
+            let failure = |log: &Arc<ShardLog>| Some((log.key, io::Error::other(log.status().failure?)));
+            let mut failures: Failures = self.logs.values().filter_map(failure).collect();
+            match replay::empty(&self.disk, path, &mut failures) {
+                Ok(file) => self.journal.add_empty(&self.disk, file),
+                Err(error) => {
+                    tracing::error!(%error, "a journal file cannot be emptied, and is left for the next start")
+                }
+            }
+            for (shard, error) in &failures {
+                if let Some(log) = self.logs.get(shard) {
+                    log.fail(error);
+                }
+            }
+        }
+    }
+
+    fn tick(&mut self) {
+        self.create_journal();
+        let ticked = self.logs.values().map(|log| (log.tick(), log));
+        let mut quiet: Vec<_> = ticked.filter(|(quiet_for, _)| *quiet_for > 0).collect();
+        quiet.sort_by_key(|(quiet_for, _)| Reverse(*quiet_for));
+        quiet
+            .iter()
+            .take(SAVES_PER_TICK)
+            .for_each(|(_, log)| log.save_soon());
+    }
+
+    fn remove(&mut self, incarnation: Incarnation) -> io::Result<()> {
+        let logs = self.logs.extract_if(.., |key, _| key.incarnation == incarnation);
+        logs.for_each(|(_, log)| log.close(false));
+        let (machine, root) = (&self.disk.machine, &self.disk.root);
+        let names = machine.list(root)?;
+        let shards = names.iter().filter_map(|name| ShardKey::of_folder(name));
+        for shard in shards.filter(|shard| shard.incarnation == incarnation) {
+            if_found(machine.remove_folder(&shard.folder(root)))?;
+        }
+        machine.sync_folder(root)
+    }
+
+    /// Closes all logs. While `has_time` says so, it also does what shortens the next start.
+    pub(super) fn stop(&self, has_time: impl Fn() -> bool) {
+        self.logs.values().for_each(|log| log.close(has_time()));
+        if has_time() {
+            self.journal.close();
+            self.empty_journal();
+        }
+    }
+}

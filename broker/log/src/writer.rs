@@ -1,0 +1,100 @@
+//! The last segment of a log, as the thread sees it whose turn it is to write: where batches go, and how much space is reserved.
+
+use std::{io, sync::Arc};
+
+use felix_wire::{Batch, Offset};
+
+use crate::{
+    disk::{Disk, write_in_place},
+    frame::{Framed, Place},
+    machine::{Access, File, is_out_of_space},
+    paths::ShardKey,
+    segments::Segments,
+};
+
+#[derive(Debug)]
+pub(crate) struct Writer {
+    shard: ShardKey,
+    /// Where the next batch goes.
+    place: Place,
+    /// The number of the last batch.
+    number: u64,
+    /// Space is reserved up to this position.
+    reserved: u64,
+    /// Whether a segment has to be begun before anything is written.
+    needs_segment: bool,
+}
+
+impl Writer {
+    pub(crate) fn new(shard: ShardKey, segments: &Segments) -> Self {
+        let place = segments.end_place();
+        Self {
+            shard,
+            place,
+            number: segments.end().number,
+            reserved: place.position,
+            needs_segment: segments.last().is_none(),
+        }
+    }
+
+    pub(crate) const fn reserved(&self) -> u64 {
+        self.reserved
+    }
+
+    pub(crate) const fn needs_segment(&self) -> bool {
+        self.needs_segment
+    }
+
+    /// Writes batches without a sync. Gives the descriptor that a sync has to use to learn of their failure.
+    pub(crate) fn write(
+        &mut self,
+        disk: &Disk,
+        batches: Vec<Batch>,
+    ) -> io::Result<(Arc<dyn File>, Vec<Framed>)> {
+        let file = self.file(disk)?;
+        let frame = |batch| {
+            self.number += 1;
+            let framed = Framed {
+                place: self.place,
+                number: self.number,
+                batch,
+            };
+            self.place = framed.behind();
+            framed
+        };
+        let framed: Vec<Framed> = batches.into_iter().map(frame).collect();
+        write_in_place(&*file, &framed)?;
+        Ok((file, framed))
+    }
+
+    /// Reserves so many bytes more, and says whether the disk had them.
+    pub(crate) fn reserve(&mut self, disk: &Disk, bytes: u64) -> io::Result<bool> {
+        match self.file(disk)?.reserve(self.reserved, bytes) {
+            Err(error) if is_out_of_space(&error) => return Ok(false),
+            reserved => reserved?,
+        }
+        self.reserved += bytes;
+        Ok(true)
+    }
+
+    /// Closes the segment, all of which is safe, and begins one at `base`. Says whether the disk had space for that.
+    pub(crate) fn begin_segment(&mut self, disk: &Disk, base: Offset) -> io::Result<bool> {
+        if !self.needs_segment {
+            // This also sets the time of the last change, by which the segment ages after a restart.
+            self.file(disk)?.cut(self.place.position)?;
+            disk.close_last_segment(self.shard);
+            self.needs_segment = true;
+        }
+        match disk.open_segment(self.shard, base, Access::Create) {
+            Err(error) if is_out_of_space(&error) => return Ok(false),
+            created => created?,
+        };
+        disk.sync_folder(self.shard)?;
+        (self.place, self.reserved, self.needs_segment) = (Place::start_of(base), 0, false);
+        Ok(true)
+    }
+
+    fn file(&self, disk: &Disk) -> io::Result<Arc<dyn File>> {
+        disk.last_segment(self.shard, self.place.segment)
+    }
+}
