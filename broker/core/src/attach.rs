@@ -55,18 +55,7 @@ pub(crate) fn begin(
     history: &History,
 ) -> Result<(Mark, Option<Gap>), AttachError> {
     let (earliest, tail) = (history.earliest(), history.tail());
-    if attach.incarnation != Incarnation::default() && attach.incarnation != life {
-        let from = if let Start::Offset(offset) = attach.start {
-            offset
-        } else {
-            Offset::ZERO
-        };
-        let gap = Gap {
-            from,
-            to: None,
-            reason: GapReason::FormerIncarnation,
-            lost: Lost::Unknown,
-        };
+    if let Some(gap) = former_life(attach.start, attach.incarnation, life) {
         return Ok((earliest, Some(gap)));
     }
     let wanted = match attach.start {
@@ -109,4 +98,19 @@ pub(crate) const fn not_kept(from: Offset, earliest: Offset) -> Gap {
         reason: GapReason::NotKept,
         lost: Lost::AtMost(from.distance_to(earliest)),
     }
+}
+
+/// The gap for a start that belongs to another life of the stream than the present one.
+pub(crate) fn former_life(start: Start, asked: Incarnation, life: Incarnation) -> Option<Gap> {
+    let from = if let Start::Offset(offset) = start {
+        offset
+    } else {
+        Offset::ZERO
+    };
+    (asked != Incarnation::default() && asked != life).then_some(Gap {
+        from,
+        to: None,
+        reason: GapReason::FormerIncarnation,
+        lost: Lost::Unknown,
+    })
 }

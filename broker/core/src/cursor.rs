@@ -34,6 +34,17 @@ pub enum Delivery {
     Gap(Gap),
 }
 
+impl Delivery {
+    /// The records of a batch that lie at `offset` or behind it.
+    pub fn from_offset(offset: Offset, batch: Batch) -> Self {
+        Self::Batch {
+            from: offset.max(batch.base_offset()),
+            to: batch.next_offset(),
+            batch,
+        }
+    }
+}
+
 /// What lies between two marks and will not be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Loss {

@@ -24,32 +24,18 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// One without a past, of a shard that begins in this term.
-    pub(crate) fn new(first_term: Term) -> Self {
-        Self {
-            ring: Entries::default(),
-            tail: Mark::default(),
-            end: Mark::default(),
-            let_go: None,
-            first_term,
-        }
-    }
-
-    /// One that goes on with the batch of this stamp. Those before it were let go, at that time or earlier.
-    pub(crate) fn before(first: &Stamp) -> Self {
+    /// An empty one that begins at `offset`, behind a batch of this term.
+    pub(crate) fn new(offset: Offset, first_term: Term) -> Self {
         let start = Mark {
-            offset: first.base_offset,
+            offset,
             ..Mark::default()
         };
-        let before = Stamp {
-            term: first.previous_term,
-            ..*first
-        };
         Self {
+            ring: Entries::default(),
             tail: start,
             end: start,
-            let_go: (first.base_offset > Offset::ZERO).then_some(before),
-            ..Self::new(first.previous_term)
+            let_go: None,
+            first_term,
         }
     }
 

@@ -63,4 +63,4 @@ pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;
 pub use effect::{Effect, PublisherId, answer_at_once};
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL};
-pub use shard::{Publish, Room, Shard, ShardConfig};
+pub use shard::{LogStart, Publish, Room, Shard, ShardConfig, Source};

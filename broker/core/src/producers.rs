@@ -1,5 +1,7 @@
 //! What a shard knows of its producers: enough to store each record once and in order.
 
+mod summary;
+
 use alloc::collections::{BTreeMap, VecDeque};
 
 use felix_wire::{
@@ -46,7 +48,7 @@ struct Present {
     known: Option<Producer>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Producer {
     epoch: ProducerEpoch,
     next: Sequence,

@@ -1,5 +1,8 @@
 //! One shard: the ordered log of a stream, as its leader sees it.
 
+mod read;
+mod recall;
+
 use alloc::vec::Vec;
 
 use felix_wire::{
@@ -16,6 +19,7 @@ use crate::history::History;
 use crate::limits::Limits;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
+pub use read::{LogStart, Source};
 
 /// What a shard is made with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +85,7 @@ impl Shard {
     pub fn new(config: ShardConfig) -> Self {
         Self {
             config,
-            history: History::new(config.term),
+            history: History::new(Offset::ZERO, config.term),
             last_term: config.term,
             last_append_time: Nanos(0),
             producers: Producers::new(config.limits.max_producers),
@@ -92,35 +96,6 @@ impl Shard {
             waits: 0,
             log_failed: false,
         }
-    }
-
-    /// A shard that goes on behind what its log has kept: batches without a hole between them, oldest first, all of them safe. The
-    /// log has to keep the last one at least, which says where the next one belongs. Their producers are known again.
-    pub fn resume(config: ShardConfig, kept: impl IntoIterator<Item = Batch>) -> Self {
-        let mut shard = Self::new(config);
-        let mut kept = kept.into_iter().peekable();
-        if let Some(first) = kept.peek() {
-            shard.history = History::before(&first.stamp());
-        }
-        for batch in kept {
-            shard.restore(batch);
-        }
-        shard
-    }
-
-    fn restore(&mut self, batch: Batch) {
-        let (header, stamp) = (batch.header(), batch.stamp());
-        assert_eq!(stamp.base_offset, self.end(), "batches lie without a hole");
-        self.producers.restore(
-            header.origin,
-            header.offsets(),
-            stamp.base_offset,
-            stamp.append_time,
-        );
-        (self.last_term, self.last_append_time) = (stamp.term, stamp.append_time);
-        self.history.push(batch);
-        self.history.make_safe(self.end());
-        self.let_go_beyond(self.config.ring_bytes);
     }
 
     /// Says whether a publisher may read its next batch, which it asks before it takes memory for that. If it may not, it is woken later.
@@ -324,6 +299,11 @@ impl Shard {
     /// The offset behind the last record.
     pub const fn end(&self) -> Offset {
         self.history.end().offset
+    }
+
+    /// The oldest readable batch of the ring.
+    pub fn oldest_in_ring(&self) -> Option<&Batch> {
+        self.history.oldest_safe().map(|oldest| &oldest.batch)
     }
 
     /// The life of the stream.

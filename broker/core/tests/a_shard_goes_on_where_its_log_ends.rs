@@ -3,11 +3,8 @@
 
 mod support;
 
-use felix_core::{Attach, Delivery, Effect, Publish, PublisherId, Shard, answer_at_once};
-use felix_wire::{
-    Batch, ErrorCode, Gap, GapReason, Incarnation, Lost, Nanos, Offset, Origin, ProducerEpoch, ProducerId,
-    SlowPolicy, Start, Term,
-};
+use felix_core::{Delivery, Effect, Publish, PublisherId, Shard, ShardConfig, Source, answer_at_once};
+use felix_wire::{Batch, ErrorCode, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Term};
 use support::{batch, config, origin, shard_with_publishers};
 
 /// Publishes three records, and gives the batch that is to be written, if there is one, and the answer.
@@ -43,23 +40,36 @@ fn enter(shard: &mut Shard, producer: u128) {
     shard.open_publisher(ProducerId(producer), ProducerEpoch(0), true);
 }
 
-fn all_from(shard: &mut Shard, start: Start) -> Vec<Delivery> {
-    let (cursor, _) = shard
-        .attach(Attach {
-            start,
-            incarnation: Incarnation(0),
-            policy: SlowPolicy::DropNew,
-            window: 1 << 16,
-        })
-        .unwrap();
+/// A shard of this term that has recalled the whole log.
+fn resumed(term: u64) -> Shard {
+    let mut shard = Shard::new(ShardConfig {
+        term: Term(term),
+        ..config(1 << 20)
+    });
+    log().iter().for_each(|batch| shard.recall_batch(batch));
+    shard.resume(Offset(12), Term(1), Nanos(4));
+    shard
+}
+
+/// The ranges of offsets that the ring hands out, or `None` if the log has to be read.
+fn read(shard: &Shard, from: u64, credit: u64) -> Option<Vec<(u64, u64)>> {
     let mut out = Vec::new();
-    shard.poll(cursor, u64::MAX, &mut out, &mut Vec::new());
-    out
+    let source = shard.read(Offset(from), credit, &mut out);
+    let range = |delivery| match delivery {
+        Delivery::Batch { from, to, .. } => (from.0, to.0),
+        Delivery::Gap(gap) => panic!("{gap:?}"),
+    };
+    (source == Source::Ring).then(|| out.into_iter().map(range).collect())
+}
+
+fn publish_without_sync(shard: &mut Shard, origin: Origin) {
+    let published = shard.publish(PublisherId(1), batch(origin, 3, 10), Nanos(9), &mut Vec::new());
+    assert!(matches!(published, Publish::Taken));
 }
 
 #[test]
 fn producers_are_known_again() {
-    let mut shard = Shard::resume(config(1 << 20), log());
+    let mut shard = resumed(2);
     assert_eq!((shard.tail(), shard.end()), (Offset(12), Offset(12)));
     for producer in 1..=2 {
         enter(&mut shard, producer);
@@ -79,49 +89,60 @@ fn producers_are_known_again() {
 }
 
 #[test]
-fn readers_are_given_what_was_kept_and_told_of_the_rest() {
-    let log = log();
-    let mut shard = Shard::resume(config(1 << 20), log[1..].to_vec());
-    let kept = log[1..].iter().map(|batch| Delivery::Batch {
-        from: batch.base_offset(),
-        to: batch.next_offset(),
-        batch: batch.clone(),
-    });
-    let kept: Vec<_> = kept.collect();
-    assert_eq!(all_from(&mut shard, Start::Earliest), kept);
-    let gap = Delivery::Gap(Gap {
-        from: Offset(0),
-        to: Some(Offset(3)),
-        reason: GapReason::NotKept,
-        lost: Lost::AtMost(3),
-    });
-    for start in [Start::Offset(Offset(0)), Start::Time(Nanos(1))] {
-        let told = all_from(&mut shard, start);
-        assert_eq!((&told[0], &told[1..]), (&gap, &kept[..]));
-    }
-    assert_eq!(all_from(&mut shard, Start::Time(Nanos(3))), kept[1..]);
+fn a_summary_stands_for_the_safe_batches_and_no_others() {
+    let mut former = resumed(2);
+    enter(&mut former, 2);
+    publish_without_sync(&mut former, origin(2, 0, 3));
+    let mut shard = Shard::new(config(1 << 20));
+    shard.recall_summary(&former.summary());
+    shard.resume(Offset(12), Term(1), Nanos(4));
+    (1..=2).for_each(|producer| enter(&mut shard, producer));
+    assert_eq!(publish(&mut shard, origin(1, 1, 0), 0), (None, Ok(9)));
+    assert_eq!(publish(&mut shard, origin(2, 0, 0), 0), (None, Ok(3)));
+    assert!(matches!(
+        publish(&mut shard, origin(2, 0, 3), 0),
+        (Some(_), Ok(12))
+    ));
 }
 
 #[test]
-fn a_ring_that_is_smaller_than_the_log_has_the_latest() {
-    let log = log();
-    let last = log[3].len() as u64 + felix_core::BATCH_OVERHEAD;
-    let mut shard = Shard::resume(config(last), log.clone());
-    assert_eq!(shard.ring_bytes(), last);
-    assert_eq!(all_from(&mut shard, Start::Earliest).len(), 1);
+fn a_producer_that_may_have_stored_something_in_a_hole_is_unknown() {
+    let mut shard = Shard::new(config(1 << 20));
+    shard.recall_batch(&log()[0]);
+    shard.recall_hole();
+    shard.resume(Offset(12), Term(1), Nanos(4));
+    enter(&mut shard, 1);
+    assert_eq!(
+        publish(&mut shard, origin(1, 0, 3), 0).1,
+        Err(ErrorCode::UnknownProducer)
+    );
+}
+
+#[test]
+fn readers_get_what_is_safe_from_the_ring_and_what_is_older_from_the_log() {
+    let mut shard = resumed(2);
+    assert_eq!((read(&shard, 11, 1), read(&shard, 12, 1)), (None, Some(vec![])));
+    enter(&mut shard, 2);
+    for sequence in [3, 6] {
+        publish(&mut shard, origin(2, 0, sequence), 5).1.unwrap();
+    }
+    publish_without_sync(&mut shard, origin(2, 0, 9));
+    assert_eq!(read(&shard, 13, u64::MAX), Some(vec![(13, 15), (15, 18)]));
+    assert_eq!(read(&shard, 13, 1), Some(vec![(13, 15)]));
+    shard.remove_below(Offset(15));
+    assert_eq!(
+        (read(&shard, 14, 1), read(&shard, 15, 1)),
+        (None, Some(vec![(15, 18)]))
+    );
 }
 
 #[test]
 fn the_next_batch_names_the_term_and_time_before_it() {
-    let mut shard = Shard::resume(
-        felix_core::ShardConfig {
-            term: Term(5),
-            ..config(1 << 20)
-        },
-        log(),
-    );
-    enter(&mut shard, 2);
-    let stamp = publish(&mut shard, origin(2, 0, 3), 0).0.unwrap().stamp();
-    assert_eq!((stamp.previous_term, stamp.term), (Term(1), Term(5)));
-    assert_eq!(stamp.append_time, Nanos(4), "time does not go back");
+    for (in_catalogue, term) in [(5, 5), (1, 2)] {
+        let mut shard = resumed(in_catalogue);
+        enter(&mut shard, 2);
+        let stamp = publish(&mut shard, origin(2, 0, 3), 0).0.unwrap().stamp();
+        assert_eq!((stamp.previous_term, stamp.term), (Term(1), Term(term)));
+        assert_eq!(stamp.append_time, Nanos(4), "time does not go back");
+    }
 }

@@ -1,0 +1,60 @@
+//! The producers of a shard as bytes, for the state file of its log. `docs/src/log.md` describes them.
+
+use alloc::vec::Vec;
+
+use bytes::{Buf, BufMut, TryGetError};
+use felix_wire::{Nanos, Offset, ProducerEpoch, ProducerId, Sequence};
+
+use super::{Producer, Producers, Run};
+
+impl Producers {
+    /// Writes what is known from the batches below `safe`. Who is to be forgotten first comes first, and those who are present
+    /// count as having left at `now`.
+    pub(crate) fn write_summary(&self, safe: Offset, now: Nanos, out: &mut Vec<u8>) {
+        let absent = self.departures.values().filter_map(|id| {
+            let absent = self.absent.get(id)?;
+            Some((id, &absent.producer, absent.since))
+        });
+        let present = self.present.iter();
+        let present = present.filter_map(|(id, present)| Some((id, present.known.as_ref()?, now)));
+        for (id, producer, since) in absent.chain(present) {
+            let mut producer = producer.clone();
+            producer.truncate(safe);
+            out.put_u128_le(id.0);
+            out.put_u64_le(since.0);
+            out.put_u32_le(producer.epoch.0);
+            out.put_u64_le(producer.next.0);
+            out.put_u8(producer.runs.len() as u8);
+            for run in &producer.runs {
+                out.put_u64_le(run.sequence.0);
+                out.put_u64_le(run.offset.0);
+                out.put_u64_le(run.records);
+            }
+        }
+    }
+
+    /// Knows the producers of a summary again.
+    pub(crate) fn read_summary(&mut self, mut bytes: &[u8]) {
+        while let Ok((id, since, producer)) = read_producer(&mut bytes) {
+            self.take_absent(id);
+            self.add_absent(id, producer, since);
+        }
+    }
+}
+
+fn read_producer(bytes: &mut &[u8]) -> Result<(ProducerId, Nanos, Producer), TryGetError> {
+    let (id, since) = (
+        ProducerId(bytes.try_get_u128_le()?),
+        Nanos(bytes.try_get_u64_le()?),
+    );
+    let mut producer = Producer::new(ProducerEpoch(bytes.try_get_u32_le()?));
+    producer.next = Sequence(bytes.try_get_u64_le()?);
+    for _ in 0..bytes.try_get_u8()? {
+        producer.runs.push_back(Run {
+            sequence: Sequence(bytes.try_get_u64_le()?),
+            offset: Offset(bytes.try_get_u64_le()?),
+            records: bytes.try_get_u64_le()?,
+        });
+    }
+    Ok((id, since, producer))
+}

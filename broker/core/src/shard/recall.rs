@@ -1,0 +1,76 @@
+//! How a shard goes on behind its log. A new shard recalls a summary and the batches behind it, and then resumes.
+
+use alloc::vec::Vec;
+
+use bytes::{Buf, BufMut};
+use felix_wire::{Batch, Nanos, Offset, Term};
+
+use super::Shard;
+use crate::history::History;
+use crate::producers::Producers;
+
+/// The tags of a summary's sections. Sections with other tags are skipped.
+const PRODUCERS: u32 = 1;
+
+impl Shard {
+    /// What the shard has learnt from the batches that are safe.
+    pub fn summary(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        write_section(&mut out, PRODUCERS, |out| {
+            self.producers
+                .write_summary(self.tail(), self.last_append_time, out)
+        });
+        out
+    }
+
+    /// Knows again what a [`Self::summary`] says.
+    pub fn recall_summary(&mut self, mut summary: &[u8]) {
+        while let Some((tag, section)) = read_section(&mut summary) {
+            if tag == PRODUCERS {
+                self.producers.read_summary(section);
+            }
+        }
+    }
+
+    /// Knows again what the next batch of the log says.
+    pub fn recall_batch(&mut self, batch: &Batch) {
+        let header = batch.header();
+        if !header.control {
+            self.producers.restore(
+                header.origin,
+                header.offsets(),
+                batch.base_offset(),
+                batch.append_time(),
+            );
+        }
+    }
+
+    /// Batches of the log are missing. Any producer may have stored something there, so all are forgotten.
+    pub fn recall_hole(&mut self) {
+        self.producers = Producers::new(self.config.limits.max_producers);
+    }
+
+    /// The log ends at `offset`, with a batch of this term and time. The ring begins empty.
+    pub fn resume(&mut self, offset: Offset, last_term: Term, last_time: Nanos) {
+        if last_term > Term(0) {
+            self.last_term = last_term;
+            // The catalogue may be an older copy than the log.
+            self.config.term = self.config.term.max(Term(last_term.0 + 1));
+        }
+        self.last_append_time = last_time;
+        self.history = History::new(offset, self.last_term);
+    }
+}
+
+fn write_section(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {
+    let mut section = Vec::new();
+    write(&mut section);
+    out.put_u32_le(tag);
+    out.put_u32_le(section.len() as u32);
+    out.put_slice(&section);
+}
+
+fn read_section<'a>(bytes: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
+    let (tag, length) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u32_le().ok()?);
+    Some((tag, bytes.split_off(..length as usize)?))
+}
