@@ -1,9 +1,14 @@
 //! The process `felix-broker`: settings, one thread for each lane, one for HTTP and files, an orderly end on SIGTERM
 //! and where a lane is lost.
 
-use std::{io::Write, process::ExitCode};
+use std::{
+    io::Write,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use anyhow::{Context, anyhow};
+use clap::{Arg, Command, value_parser};
 use felix_broker::{
     LaneThreads, Server, logging,
     settings::{self, Invocation, Settings},
@@ -14,7 +19,14 @@ use tokio::{
 };
 
 fn main() -> ExitCode {
-    let flags = settings::command().get_matches();
+    let command = settings::command().subcommand(check_command());
+    let flags = command.args_conflicts_with_subcommands(true).get_matches();
+    if let Some(data_dir) = flags
+        .subcommand()
+        .and_then(|(_, flags)| flags.get_one::<PathBuf>("DIR"))
+    {
+        return check(data_dir);
+    }
     let Invocation {
         settings,
         print_config,
@@ -33,6 +45,28 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&error),
     })
+}
+
+fn check_command() -> Command {
+    let directory = Arg::new("DIR")
+        .required(true)
+        .value_parser(value_parser!(PathBuf));
+    Command::new("check")
+        .about("Read the logs of a stopped broker and name every damage; nothing is changed")
+        .after_help(
+            "The exit code is 0 if all records can be read, 1 if not, and 2 if the check could not run.",
+        )
+        .arg(directory.help("The broker's data directory"))
+}
+
+fn check(data_dir: &Path) -> ExitCode {
+    match felix_broker::check(data_dir, &mut std::io::stdout()) {
+        Ok(is_whole) => ExitCode::from(u8::from(!is_whole)),
+        Err(error) => {
+            fail(&error);
+            ExitCode::from(2)
+        }
+    }
 }
 
 /// One line that names the setting and the remedy; a log line may be hard to find in a crash loop.

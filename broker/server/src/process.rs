@@ -1,6 +1,7 @@
 //! The process: its settings, memory, files and keys, what it reports, and how it starts and stops.
 
 pub(crate) mod broker;
+pub(crate) mod check;
 pub(crate) mod clock;
 pub(crate) mod data_dir;
 pub(crate) mod embedded;

@@ -1,7 +1,10 @@
 //! The streams and their shards: which there are, what they hold, and the memory that they share.
 
 pub(crate) mod catalogue;
+pub(crate) mod disk_reads;
 pub(crate) mod log;
 pub(crate) mod memory_account;
 pub(crate) mod shard;
+pub(crate) mod storage;
+pub(crate) mod storage_report;
 pub(crate) mod streams;

@@ -1,17 +1,19 @@
 //! The document: which streams exist, whose they are and which life of their name this is; and the rules of change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{SpecError, StreamSpec};
+use crate::spec::{SpecError, StreamClass, StreamSpec};
 
 /// Most streams that one catalogue holds: the document is rewritten as a whole on each change.
 const MAX_STREAMS: usize = 10_000;
 /// Longest owner, in bytes: two Kubernetes names (253 each) and a kind fit.
 const MAX_OWNER_BYTES: usize = 600;
-/// Version of the document's form, refused when it is not this one.
-pub(crate) const FORMAT: u32 = 1;
+/// The format of a document without logs. Brokers that know no durable streams can still read it.
+pub(crate) const FIRST_FORMAT: u32 = 1;
+/// The format of a document with logs, and the latest one.
+pub(crate) const FORMAT: u32 = 2;
 
 /// The truth about a cluster, as one document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +23,8 @@ pub struct Catalogue {
     cluster_id: String,
     version: u64,
     streams: BTreeMap<String, StreamEntry>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    deleted: BTreeSet<String>,
 }
 
 /// One stream as the catalogue knows it.
@@ -113,10 +117,11 @@ impl Catalogue {
     /// The first, empty document of a cluster.
     pub fn new(cluster_id: &str) -> Self {
         Self {
-            format: FORMAT,
+            format: FIRST_FORMAT,
             cluster_id: cluster_id.to_owned(),
             version: 1,
             streams: BTreeMap::new(),
+            deleted: BTreeSet::new(),
         }
     }
 
@@ -135,6 +140,23 @@ impl Catalogue {
         &self.streams
     }
 
+    /// The durable streams with their names.
+    pub fn durable_streams(&self) -> impl Iterator<Item = (&String, &StreamEntry)> {
+        self.streams
+            .iter()
+            .filter(|(_, entry)| entry.spec.class == StreamClass::Durable)
+    }
+
+    /// The incarnations of deleted streams whose logs are yet to be removed.
+    pub fn deleted(&self) -> &BTreeSet<String> {
+        &self.deleted
+    }
+
+    /// Whether any stream, live or deleted, has logs.
+    pub fn has_logs(&self) -> bool {
+        self.format > FIRST_FORMAT
+    }
+
     /// Creates a stream, or changes one of the same owner or of nobody.
     ///
     /// # Errors
@@ -143,12 +165,15 @@ impl Catalogue {
         self.check_version(put.expected_version)?;
         check_owner(put.owner)?;
         put.spec.check()?;
-        let full = self.streams.len() >= MAX_STREAMS;
+        let full = self.streams.len() + self.deleted.len() >= MAX_STREAMS;
         let Some(entry) = self.streams.get_mut(put.name) else {
             if full {
                 return Err(ChangeError::Full);
             }
             self.streams.insert(put.name.to_owned(), StreamEntry::new(&put));
+            if put.spec.class == StreamClass::Durable {
+                self.format = FORMAT;
+            }
             self.version += 1;
             return Ok(PutOutcome::Created);
         };
@@ -180,9 +205,23 @@ impl Catalogue {
             .get(name)
             .ok_or(ChangeError::NotFound)?
             .check_owner(owner)?;
-        self.streams.remove(name);
+        let durable = self
+            .streams
+            .remove(name)
+            .filter(|entry| entry.spec.class == StreamClass::Durable);
+        self.deleted.extend(durable.map(|entry| entry.incarnation));
         self.version += 1;
         Ok(())
+    }
+
+    /// Forgets deleted streams whose logs are gone.
+    pub fn forget_deleted(&mut self, incarnations: &BTreeSet<String>) {
+        let before = self.deleted.len();
+        self.deleted.retain(|deleted| !incarnations.contains(deleted));
+        self.version += u64::from(self.deleted.len() < before);
+        if self.deleted.is_empty() && self.durable_streams().next().is_none() {
+            self.format = FIRST_FORMAT;
+        }
     }
 
     /// Lets go of a stream without removing it: the next put adopts it. Says whether anything changed.
@@ -203,12 +242,13 @@ impl Catalogue {
         Ok(changed)
     }
 
-    /// Begins a new life of every memory stream: their records did not survive the process that held them.
-    /// Says whether there was any.
-    pub fn renew_memory_streams(&mut self, mut incarnation: impl FnMut() -> String) -> bool {
+    /// The broker has started. Memory streams begin a new life, because their records are gone, and durable ones a new term.
+    /// Says whether there is any stream.
+    pub fn restart_streams(&mut self, mut incarnation: impl FnMut() -> String) -> bool {
         for entry in self.streams.values_mut() {
             match entry.spec.class {
-                crate::StreamClass::Memory => {
+                StreamClass::Durable => entry.shards.iter_mut().for_each(|shard| shard.term += 1),
+                StreamClass::Memory => {
                     entry.incarnation = incarnation();
                     entry.shards.fill(ShardEntry { term: 1 });
                 }
@@ -353,12 +393,12 @@ mod tests {
     #[test]
     fn a_restart_begins_new_lives_in_one_change() {
         let mut catalogue = Catalogue::new("c");
-        assert!(!catalogue.renew_memory_streams(|| "x".into()));
+        assert!(!catalogue.restart_streams(|| "x".into()));
         assert_eq!(catalogue.version(), 1);
         catalogue.put_stream(put("a", "o")).unwrap();
         catalogue.put_stream(put("b", "o")).unwrap();
         let mut next = 0;
-        assert!(catalogue.renew_memory_streams(|| {
+        assert!(catalogue.restart_streams(|| {
             next += 1;
             format!("{next:032x}")
         }));
@@ -367,6 +407,22 @@ mod tests {
             catalogue.streams()["a"].incarnation,
             catalogue.streams()["b"].incarnation
         );
+    }
+
+    #[test]
+    fn a_durable_stream_outlives_a_restart_and_is_remembered_until_its_logs_are_gone() {
+        let mut catalogue = Catalogue::new("c");
+        let mut durable = put("orders", "a");
+        durable.spec.class = StreamClass::Durable;
+        let life = BTreeSet::from([durable.incarnation.to_owned()]);
+        catalogue.put_stream(durable).unwrap();
+        catalogue.restart_streams(|| "another".into());
+        assert_eq!(catalogue.streams()["orders"].shards, [ShardEntry { term: 2 }]);
+        catalogue.delete_stream("orders", "a", None).unwrap();
+        assert_eq!((catalogue.deleted(), catalogue.format), (&life, 2));
+        catalogue.forget_deleted(&life);
+        let as_released = r#"{"format":1,"clusterId":"c","version":5,"streams":{}}"#;
+        assert_eq!(serde_json::to_string(&catalogue).unwrap(), as_released);
     }
 
     #[test]

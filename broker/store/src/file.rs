@@ -9,7 +9,11 @@ use std::{
 
 use tokio::sync::watch;
 
-use crate::{Catalogue, Store, SwapError, SwapFuture, catalogue::FORMAT};
+use crate::{
+    Catalogue, Store, SwapError, SwapFuture,
+    catalogue::{FIRST_FORMAT, FORMAT},
+    reserve::{self, with_reserve},
+};
 
 const FILE: &str = "catalogue.json";
 const TEMPORARY: &str = "catalogue.json.tmp";
@@ -48,7 +52,9 @@ pub enum OpenError {
         reason: String,
     },
     /// The document was written by another version of the software.
-    #[error("{path} has format {found}, this broker reads format {FORMAT}; use the version that wrote it")]
+    #[error(
+        "{path} has format {found}, this broker reads formats up to {FORMAT}; use the version that wrote it"
+    )]
     Format {
         /// The file.
         path: PathBuf,
@@ -68,6 +74,19 @@ pub enum OpenError {
 }
 
 impl FileStore {
+    /// Reads the catalogue in `directory`, if there is one, and changes nothing. Blocks.
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub fn read(directory: &Path) -> Result<Option<Catalogue>, OpenError> {
+        let path = directory.join(FILE);
+        match fs::read(&path) {
+            Ok(bytes) => parse(&path, &bytes).map(Some),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(source) => Err(OpenError::Io { path, source }),
+        }
+    }
+
     /// Opens the catalogue of `cluster_id` in `directory`, or writes the first, empty one. Blocks.
     ///
     /// # Errors
@@ -78,15 +97,21 @@ impl FileStore {
             path: path.clone(),
             source,
         };
-        let catalogue = match fs::read(&path) {
-            Ok(bytes) => parse(&path, &bytes, cluster_id)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+        let catalogue = match Self::read(directory)? {
+            Some(other) if other.cluster_id() != cluster_id => {
+                return Err(OpenError::OtherCluster {
+                    path,
+                    expected: cluster_id.to_owned(),
+                    found: other.cluster_id().to_owned(),
+                });
+            }
+            Some(catalogue) => catalogue,
+            None => {
                 let first = Catalogue::new(cluster_id);
                 write_temporary(directory, &first).map_err(io)?;
                 put_in_place(directory).map_err(io)?;
                 first
             }
-            Err(error) => return Err(io(error)),
         };
         let newest = watch::Sender::new(Arc::new(catalogue));
         Ok(Self {
@@ -124,10 +149,14 @@ impl Shared {
             return Err(SwapError::Conflict { expected, actual });
         }
         assert!(next.version() > expected, "a change raises the version");
-        write_temporary(&self.directory, &next).map_err(SwapError::Failed)?;
+        let written = with_reserve(&self.directory, || write_temporary(&self.directory, &next));
+        let bytes = written.map_err(SwapError::Failed)?;
         if let Err(error) = put_in_place(&self.directory) {
             *unknown = Some(error.to_string());
             return Err(SwapError::Unknown(error.to_string()));
+        }
+        if next.has_logs() {
+            reserve::refill(&self.directory, bytes);
         }
         let next = Arc::new(next);
         self.newest.send_replace(Arc::clone(&next));
@@ -135,7 +164,7 @@ impl Shared {
     }
 }
 
-fn parse(path: &Path, bytes: &[u8], cluster_id: &str) -> Result<Catalogue, OpenError> {
+fn parse(path: &Path, bytes: &[u8]) -> Result<Catalogue, OpenError> {
     /// Read first, so that a later form is refused as such rather than as damage.
     #[derive(serde::Deserialize)]
     struct Form {
@@ -146,28 +175,22 @@ fn parse(path: &Path, bytes: &[u8], cluster_id: &str) -> Result<Catalogue, OpenE
         reason: error.to_string(),
     };
     let form: Form = serde_json::from_slice(bytes).map_err(damaged)?;
-    if form.format != FORMAT {
+    if !(FIRST_FORMAT..=FORMAT).contains(&form.format) {
         return Err(OpenError::Format {
             path: path.to_owned(),
             found: form.format,
         });
     }
-    let catalogue: Catalogue = serde_json::from_slice(bytes).map_err(damaged)?;
-    if catalogue.cluster_id() != cluster_id {
-        return Err(OpenError::OtherCluster {
-            path: path.to_owned(),
-            expected: cluster_id.to_owned(),
-            found: catalogue.cluster_id().to_owned(),
-        });
-    }
-    Ok(catalogue)
+    serde_json::from_slice(bytes).map_err(damaged)
 }
 
-fn write_temporary(directory: &Path, catalogue: &Catalogue) -> io::Result<()> {
+/// Gives the length of the document.
+fn write_temporary(directory: &Path, catalogue: &Catalogue) -> io::Result<usize> {
     let bytes = serde_json::to_vec(catalogue)?;
     let mut file = File::create(directory.join(TEMPORARY))?;
     file.write_all(&bytes)?;
-    file.sync_all()
+    file.sync_all()?;
+    Ok(bytes.len())
 }
 
 /// The rename is the moment of change; the sync of the directory makes it last.

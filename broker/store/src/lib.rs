@@ -6,13 +6,15 @@
 
 mod catalogue;
 mod file;
+mod reserve;
 mod spec;
 mod store;
 
 pub use catalogue::{Catalogue, ChangeError, PutOutcome, PutStream, ShardEntry, StreamEntry};
 pub use file::{FileStore, OpenError};
+pub use reserve::{RESERVE_FILE, with_reserve};
 pub use spec::{
-    MAX_RING_BYTES, MAX_SHARDS, MIN_RING_BYTES, MIN_WINDOW_BYTES, OverloadPolicy, SlowSubscriberPolicy,
-    SlowSubscriberSpec, SpecError, StreamClass, StreamSpec,
+    MAX_RING_BYTES, MAX_SHARDS, MIN_RING_BYTES, MIN_WINDOW_BYTES, OverloadPolicy, RetentionSpec,
+    SlowSubscriberPolicy, SlowSubscriberSpec, SpecError, StreamClass, StreamSpec,
 };
 pub use store::{Store, SwapError, SwapFuture};

@@ -1,4 +1,6 @@
-//! What a stream is asked to be: class, shards, ring and the default for slow subscribers, with their bounds.
+//! What a stream is asked to be: class, shards, ring, retention and the default for slow subscribers, with their bounds.
+
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +13,13 @@ pub const MAX_RING_BYTES: u64 = 64 * 1024 * 1024 * 1024;
 /// Smallest window of a subscription, in bytes.
 pub const MIN_WINDOW_BYTES: u64 = 4 * 1024;
 
+const DAY_SECONDS: u64 = 24 * 60 * 60;
+const DEFAULT_AGE_SECONDS: u64 = 7 * DAY_SECONDS;
+/// A shorter age, or fewer bytes, is more likely a mistaken unit than a wish.
+const MIN_AGE_SECONDS: u64 = 60;
+const MIN_RETENTION_BYTES: u64 = 1024 * 1024;
+const MAX_AGE_SECONDS: u64 = 36_600 * DAY_SECONDS;
+
 const DEFAULT_RING_BYTES: u64 = 64 * 1024 * 1024;
 const DEFAULT_WINDOW_BYTES: u64 = 8 * 1024 * 1024;
 
@@ -21,6 +30,27 @@ pub enum StreamClass {
     /// The record is in the broker's memory.
     #[default]
     Memory,
+    /// The record is synced to the broker's disk.
+    Durable,
+}
+
+/// What a durable stream keeps. Old records are removed when either limit is reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct RetentionSpec {
+    /// For how long records are kept, in seconds; 7 days unless set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub age_seconds: Option<u64>,
+    /// How many bytes each shard keeps; no limit unless set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
+}
+
+impl RetentionSpec {
+    /// The age that is in force.
+    pub fn age(&self) -> Duration {
+        Duration::from_secs(self.age_seconds.unwrap_or(DEFAULT_AGE_SECONDS))
+    }
 }
 
 /// What happens to a subscription that lags by more than its window.
@@ -97,6 +127,9 @@ pub struct StreamSpec {
     pub overload: OverloadPolicy,
     /// The default for subscriptions that do not keep up.
     pub slow_subscriber: SlowSubscriberSpec,
+    /// What a durable stream keeps.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<RetentionSpec>,
 }
 
 impl Default for StreamSpec {
@@ -107,6 +140,7 @@ impl Default for StreamSpec {
             ring_bytes: DEFAULT_RING_BYTES,
             overload: OverloadPolicy::default(),
             slow_subscriber: SlowSubscriberSpec::default(),
+            retention: None,
         }
     }
 }
@@ -121,14 +155,16 @@ pub struct SpecError {
     pub message: String,
 }
 
+fn out(field: &'static str, message: String) -> Result<(), SpecError> {
+    Err(SpecError { field, message })
+}
+
 impl StreamSpec {
     /// Checks every bound.
     ///
     /// # Errors
     /// The first field that is out of bounds.
     pub fn check(&self) -> Result<(), SpecError> {
-        let out = |field, message| Err(SpecError { field, message });
-        let slow = &self.slow_subscriber;
         if self.shards == 0 || self.shards > MAX_SHARDS {
             return out(
                 "spec.shards",
@@ -142,6 +178,40 @@ impl StreamSpec {
             );
             return out("spec.ringBytes", message);
         }
+        match self.class {
+            StreamClass::Memory => self.check_memory(),
+            StreamClass::Durable => self.check_durable(),
+        }
+    }
+
+    fn check_durable(&self) -> Result<(), SpecError> {
+        let no_policy =
+            "has no meaning for a durable stream, whose slow subscribers read from the disk; leave it out";
+        if self.slow_subscriber.policy != SlowSubscriberPolicy::default() {
+            return out("spec.slowSubscriber.policy", no_policy.to_owned());
+        }
+        if self.slow_subscriber.allow_block {
+            return out("spec.slowSubscriber.allowBlock", no_policy.to_owned());
+        }
+        let RetentionSpec { age_seconds, bytes } = self.retention.unwrap_or_default();
+        if let Some(age) = age_seconds.filter(|age| !(MIN_AGE_SECONDS..=MAX_AGE_SECONDS).contains(age)) {
+            let message = format!("is {age}, must be {MIN_AGE_SECONDS} to {MAX_AGE_SECONDS}");
+            return out("spec.retention.ageSeconds", message);
+        }
+        if let Some(bytes) = bytes.filter(|bytes| *bytes < MIN_RETENTION_BYTES) {
+            let message =
+                format!("is {bytes}, must be at least {MIN_RETENTION_BYTES}; leave it out for no limit");
+            return out("spec.retention.bytes", message);
+        }
+        Ok(())
+    }
+
+    fn check_memory(&self) -> Result<(), SpecError> {
+        if self.retention.is_some() {
+            let message = "is only for durable streams; a memory stream keeps what fits into ringBytes";
+            return out("spec.retention", message.to_owned());
+        }
+        let slow = &self.slow_subscriber;
         if slow.window_bytes < MIN_WINDOW_BYTES || slow.window_bytes > self.ring_bytes {
             let message = format!(
                 "is {}, must be {MIN_WINDOW_BYTES} to ringBytes ({})",
@@ -208,6 +278,34 @@ mod tests {
             field(with(|s| s.slow_subscriber.policy = SlowSubscriberPolicy::Block)),
             "spec.slowSubscriber.policy"
         );
+    }
+
+    #[test]
+    fn only_durable_streams_have_a_retention_and_only_memory_streams_a_policy() {
+        let refused = |class: &str, rest: &str| {
+            let spec: StreamSpec = serde_json::from_str(&format!(r#"{{"class":"{class}",{rest}}}"#)).unwrap();
+            spec.check().err().map(|error| error.field)
+        };
+        assert_eq!(refused("memory", r#""retention":{}"#), Some("spec.retention"));
+        for (rest, field) in [
+            (r#""ringBytes":65536"#, None),
+            (r#""retention":{"ageSeconds":60,"bytes":1048576}"#, None),
+            (
+                r#""retention":{"ageSeconds":59}"#,
+                Some("spec.retention.ageSeconds"),
+            ),
+            (r#""retention":{"bytes":0}"#, Some("spec.retention.bytes")),
+            (
+                r#""slowSubscriber":{"policy":"drop_old"}"#,
+                Some("spec.slowSubscriber.policy"),
+            ),
+            (
+                r#""slowSubscriber":{"allowBlock":true}"#,
+                Some("spec.slowSubscriber.allowBlock"),
+            ),
+        ] {
+            assert_eq!(refused("durable", rest), field, "{rest}");
+        }
     }
 
     #[test]

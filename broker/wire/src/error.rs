@@ -103,6 +103,8 @@ errors! {
     StreamEnded = 0x0109;
     /// The start lies beyond the shard's end, which is the detail.
     StartBeyondEnd = 0x010a;
+    /// The broker's volume is full; free space there, or shorten the retention of a stream.
+    StorageFull = 0x010b;
 
     /// The peer broke the protocol: a frame that has no place here, or one that cannot be decoded.
     ProtocolViolation = 0x0201;

@@ -21,8 +21,8 @@ pub(crate) struct Opened {
     pub(crate) in_use: InUse,
 }
 
-/// Finds the shard that a connection wants to use.
-pub(crate) fn open_shard(
+/// Finds the shard that a connection wants to use, and waits until its log is recovered.
+pub(crate) async fn open_shard(
     broker: &Broker,
     who: &Arc<Entered>,
     (name, shard): (&StreamName, ShardId),
@@ -34,13 +34,20 @@ pub(crate) fn open_shard(
         Use::Subscribe => Phase::Draining,
     };
     if broker.stopping.has_reached(last_phase) {
-        return Err(Refused::new(ErrorCode::ShuttingDown, "the broker stops"));
+        return Err(Refused::stopping());
     }
     let stream = find_stream(broker, name)?;
     let Some(shard) = stream.shard(shard).map(Arc::clone) else {
         let message = format!("stream {name} has {} shards", stream.shards().len());
         return Err(Refused::new(ErrorCode::UnknownShard, message));
     };
+    tokio::select! {
+        biased;
+        recovered = shard.recovered() => recovered.map_err(|reason| {
+            Refused::new(ErrorCode::LogFailed, format!("the broker cannot open a log of stream {name}: {reason}"))
+        })?,
+        () = broker.stopping.reached(last_phase) => return Err(Refused::stopping()),
+    }
     Ok(Opened {
         stream,
         shard,

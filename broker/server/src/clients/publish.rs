@@ -31,7 +31,7 @@ use crate::{
     clients::refusal::{Refused, refuse, write_frame},
     process::broker::{Broker, Phase},
     process::metrics::Limit,
-    shards::shard::{Mailbox, ShardHandle},
+    shards::shard::{Ended, Mailbox, ShardHandle},
     shards::streams::Stream,
 };
 
@@ -52,7 +52,7 @@ pub(crate) async fn serve(
     open: OpenPublish,
     (mut send, mut reader): (SendStream, FrameReader),
 ) {
-    let opened = open_shard(&broker, &connection, (&open.stream, open.shard), Use::Publish);
+    let opened = open_shard(&broker, &connection, (&open.stream, open.shard), Use::Publish).await;
     let (publisher, _in_use) = match opened {
         Ok(Opened {
             stream,
@@ -177,7 +177,7 @@ impl Publisher {
                 loop {
                     tokio::select! {
                         biased;
-                        () = &mut leaving => break Err(stopping()),
+                        () = &mut leaving => break Err(Refused::stopping()),
                         incoming = &mut next, if answers.may_be_more() => break incoming,
                         () = &mut woken => {
                             woken.set(self.mailbox.woken.notified());
@@ -198,7 +198,7 @@ impl Publisher {
                 Err(refused) => return Ok(Err(refused)),
             }
             if self.shard.has_ended() {
-                return Ok(Err(deleted()));
+                return Ok(Err(Ended.into()));
             }
             tokio::task::consume_budget().await;
         }
@@ -209,7 +209,7 @@ impl Publisher {
     fn what_has_changed(&self) -> Option<Refused> {
         // A batch that has begun to come is told so itself.
         if self.shard.has_ended() && !self.begun.load(Relaxed) {
-            return Some(deleted());
+            return Some(Ended.into());
         }
         let is_other = max_batch_bytes(&self.broker, &self.stream) != self.max_batch_bytes;
         is_other.then(|| Refused::new(ErrorCode::StreamEnded, "the largest batch has changed"))
@@ -288,14 +288,6 @@ impl Drop for Publisher {
         self.shard
             .leave_publisher(self.id, self.producer, self.broker.clock.now());
     }
-}
-
-fn deleted() -> Refused {
-    Refused::new(ErrorCode::StreamEnded, "the stream was deleted")
-}
-
-fn stopping() -> Refused {
-    Refused::new(ErrorCode::ShuttingDown, "the broker stops")
 }
 
 /// The largest batch for publishers of a stream: a record of the largest size fits, and so does its ring.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use felix_core::AttachError;
 use felix_wire::{ErrorCode, ErrorFrame, Frame, Refusal};
 use quinn::{Connection, RecvStream, SendStream, VarInt};
 use tokio::time;
@@ -10,6 +11,7 @@ use tokio::time;
 use crate::{
     clients::frames::FrameError,
     process::broker::{Broker, Phase},
+    shards::shard::Ended,
 };
 
 /// How long a client has for the last words of a broker that stops.
@@ -30,11 +32,8 @@ impl Refused {
         }
     }
 
-    pub(crate) fn with_detail(refusal: Refusal, message: impl Into<String>) -> Self {
-        Self {
-            refusal,
-            message: message.into(),
-        }
+    pub(crate) fn stopping() -> Self {
+        Self::new(ErrorCode::ShuttingDown, "the broker stops")
     }
 
     pub(crate) fn frame(self) -> Frame {
@@ -58,6 +57,21 @@ impl From<FrameError> for Refused {
             FrameError::End | FrameError::Cut | FrameError::Read(_) => ErrorCode::ProtocolViolation,
         };
         Self::new(code, error.to_string())
+    }
+}
+
+impl From<AttachError> for Refused {
+    fn from(error: AttachError) -> Self {
+        Self {
+            refusal: error.into(),
+            message: error.to_string(),
+        }
+    }
+}
+
+impl From<Ended> for Refused {
+    fn from(Ended: Ended) -> Self {
+        Self::new(ErrorCode::StreamEnded, "the stream was deleted")
     }
 }
 

@@ -1,5 +1,6 @@
-//! Serves one subscription: asks its cursor what comes next, hands the bytes to QUIC as they lie in the ring, and waits for more.
+//! Serves one subscription: asks its cursor what comes next, hands the bytes to QUIC as they are stored, and waits for more.
 
+mod log_cursor;
 mod write;
 
 use std::{
@@ -11,12 +12,13 @@ use std::{
     time::Duration,
 };
 
-use felix_core::{Attach, Delivery};
+use felix_core::{Attach, Delivery, MAX_BATCHES_PER_POLL, Source};
 use felix_store::{MIN_WINDOW_BYTES, SlowSubscriberPolicy, StreamSpec};
-use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Refusal, SlowPolicy, Subscribe, Subscribed};
+use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, SlowPolicy, Subscribe, Subscribed};
 use quinn::SendStream;
 use tokio::time;
 
+use log_cursor::LogCursor;
 use write::{MAX_HEADS_BYTES, Write};
 
 use crate::{
@@ -29,7 +31,7 @@ use crate::{
     process::broker::{Broker, Phase},
     process::metrics::Limit,
     shards::memory_account::Batches,
-    shards::shard::{Attached, Ended},
+    shards::shard::{Attached, Ended, ShardHandle},
 };
 
 /// Most bytes of batches in one write. While QUIC has no room, the write holds them in addition to the subscription's window.
@@ -49,9 +51,7 @@ pub(crate) async fn serve(
     request: Subscribe,
     (mut send, mut reader): (SendStream, FrameReader),
 ) {
-    let asked = (&request.stream, request.shard);
-    let opened = open_shard(&broker, &connection, asked, Use::Subscribe);
-    let opened = opened.and_then(|opened| Subscription::attach(opened, &broker, connection, &request));
+    let opened = Subscription::open(&broker, connection, &request).await;
     let (mut subscription, subscribed, _in_use) = match opened {
         Ok(opened) => opened,
         Err(refused) => {
@@ -100,12 +100,36 @@ pub(crate) async fn serve(
     }
 }
 
+/// Where a subscription stands.
+enum Cursor {
+    /// In a memory stream, with its policy for being slow.
+    Ring(Arc<Attached>, SlowPolicy),
+    /// In a durable stream.
+    Log(Box<LogCursor>),
+}
+
+impl Cursor {
+    /// The place of a subscription that makes publishers wait.
+    const fn blocking(&self) -> Option<&Arc<Attached>> {
+        if let Self::Ring(attached, SlowPolicy::Block) = self {
+            Some(attached)
+        } else {
+            None
+        }
+    }
+
+    /// Whether there are records for it that the end of the process would take away.
+    fn would_lose_records(&self) -> bool {
+        matches!(self, Self::Ring(attached, _) if attached.has_more())
+    }
+}
+
 /// A subscription on one shard.
 struct Subscription {
     broker: Arc<Broker>,
     connection: Arc<Entered>,
-    attached: Arc<Attached>,
-    policy: SlowPolicy,
+    shard: Arc<ShardHandle>,
+    cursor: Cursor,
     /// Bytes that QUIC has taken from this subscription.
     taken: Arc<AtomicU64>,
     /// Bytes that the client allows to be sent in all. `None` if only QUIC limits them.
@@ -118,39 +142,47 @@ struct Subscription {
 }
 
 impl Subscription {
-    fn attach(
-        Opened {
-            stream,
-            shard,
-            in_use,
-        }: Opened,
+    async fn open(
         broker: &Arc<Broker>,
         connection: Arc<Entered>,
         request: &Subscribe,
     ) -> Result<(Self, Subscribed, InUse), Refused> {
-        let (policy, window) = terms(request, &stream.spec())?;
-        let attach = Attach {
-            start: request.start,
-            incarnation: request.incarnation,
-            policy,
-            window,
+        let asked = (&request.stream, request.shard);
+        let Opened {
+            stream,
+            shard,
+            in_use,
+        } = open_shard(broker, &connection, asked, Use::Subscribe).await?;
+        let (from, policy, window, cursor) = if let Some(log) = shard.disk_log() {
+            let cursor = LogCursor::begin(broker, &shard, log, request).await?;
+            (cursor.next(), None, 0, Cursor::Log(Box::new(cursor)))
+        } else {
+            let (policy, window) = terms(request, &stream.spec())?;
+            let (attached, from) = shard.attach(Attach {
+                start: request.start,
+                incarnation: request.incarnation,
+                policy,
+                window,
+            })?;
+            stream.note_policy(policy);
+            (
+                from,
+                Some(policy),
+                window,
+                Cursor::Ring(Arc::new(attached), policy),
+            )
         };
-        let (attached, from) = shard.attach(attach).map_err(|error| {
-            let message = error.to_string();
-            Refused::with_detail(Refusal::from(error), message)
-        })?;
-        stream.note_policy(policy);
         let subscribed = Subscribed {
             incarnation: stream.incarnation(),
             from,
-            policy: Some(policy),
+            policy,
             window,
         };
         let subscription = Self {
             broker: Arc::clone(broker),
             connection,
-            attached: Arc::new(attached),
-            policy,
+            shard,
+            cursor,
             taken: Arc::default(),
             credit: (request.credit > 0).then_some(request.credit),
             sent: 0,
@@ -181,7 +213,7 @@ impl Subscription {
 
     /// Delivers until the subscriber leaves or the broker stops.
     async fn serve(&mut self, send: &mut SendStream, reader: &mut FrameReader) -> Result<(), Refused> {
-        let shard = Arc::clone(self.attached.shard());
+        let shard = Arc::clone(&self.shard);
         let draining = self.broker.stopping.reached(Phase::Draining);
         tokio::pin!(draining);
         let mut drains = false;
@@ -200,8 +232,8 @@ impl Subscription {
                     continue;
                 }
                 // If there is more to deliver, it waits for credit.
-                if drains && !self.attached.has_more() {
-                    return Err(Refused::new(ErrorCode::ShuttingDown, "the broker stops"));
+                if drains && !self.cursor.would_lose_records() {
+                    return Err(Refused::stopping());
                 }
                 tokio::select! {
                     () = woken => {}
@@ -234,8 +266,8 @@ impl Subscription {
     async fn deliver(&mut self, send: &mut SendStream) -> Result<Option<()>, Refused> {
         let credit = self.credit_left();
         if credit == 0 {
-            return if self.attached.shard().has_ended() {
-                Err(ended())
+            return if self.shard.has_ended() {
+                Err(Ended.into())
             } else {
                 Ok(None)
             };
@@ -247,13 +279,22 @@ impl Subscription {
         };
         // What stands before the batches uses up credit too. While there is any credit left, one frame may go beyond it.
         let for_batches = credit.saturating_sub(MAX_HEADS_BYTES).clamp(1, most);
-        self.attached
-            .poll(for_batches, &mut self.deliveries)
-            .map_err(|Ended| ended())?;
+        let source = match &mut self.cursor {
+            Cursor::Ring(attached, _) => attached
+                .poll(for_batches, &mut self.deliveries)
+                .map(|()| Source::Ring)?,
+            Cursor::Log(cursor) => {
+                cursor
+                    .poll(&self.broker, credit, for_batches, &mut self.deliveries)
+                    .await?
+            }
+        };
         if self.deliveries.is_empty() {
             return Ok(None);
         }
-        let write = Write::of(&mut self.deliveries);
+        let write = Write::of(&mut self.deliveries, source);
+        // A read of the log may have brought thousands of small batches.
+        self.deliveries.shrink_to(MAX_BATCHES_PER_POLL);
         self.sent += write.deliver_bytes;
         self.write(send, write).await?;
         tokio::task::consume_budget().await;
@@ -282,12 +323,12 @@ impl Subscription {
         };
         self.writing = false;
         written.map_err(|error| Refused::new(ErrorCode::ProtocolViolation, error.to_string()))?;
-        if let Some(oldest) = write.oldest {
-            let latency = self.broker.clock.now().0.saturating_sub(oldest.0);
-            self.broker
-                .metrics
-                .observe_delivered(write.records, write.bytes, latency);
-        }
+        let latency = write
+            .oldest
+            .map(|oldest| self.broker.clock.now().0.saturating_sub(oldest.0));
+        self.broker
+            .metrics
+            .observe_delivered(write.records, write.bytes, latency);
         Ok(())
     }
 
@@ -296,7 +337,7 @@ impl Subscription {
         let memory = &self.broker.memory;
         let mut held = memory.hold(own_bytes);
         time::sleep(COUNTED_AFTER).await;
-        held.share(&**self.attached.shard(), shared);
+        held.share(&*self.shard, shared);
         let mut patience = Patience::new(self.broker.block_timeout, BLOCK_FLOOR);
         let look = || (memory.keeps_publishers_out(), self.taken.load(Relaxed));
         while patience.watch(look).await == Watched::StandsAside {}
@@ -305,22 +346,21 @@ impl Subscription {
     /// Says that the subscription reads too slowly while memory is full. If its policy loses nothing, its user has to know that it was
     /// too slow. The others go on by themselves and are told what they lost.
     fn in_the_way(&self) -> Refused {
-        let code = match self.policy {
-            SlowPolicy::Block => ErrorCode::TooSlow,
-            SlowPolicy::DropNew | SlowPolicy::DropOld => ErrorCode::Overloaded,
+        let code = match self.cursor.blocking() {
+            Some(_) => ErrorCode::TooSlow,
+            None => ErrorCode::Overloaded,
         };
         Refused::new(code, "the subscription reads too slowly while memory is used up")
     }
 
     /// Ends when the subscription has made publishers wait for too long, which only one of policy `block` does.
     fn patience(&self) -> impl Future<Output = ()> + use<> {
-        let (attached, taken) = (Arc::clone(&self.attached), Arc::clone(&self.taken));
-        let blocks = self.policy == SlowPolicy::Block;
+        let (attached, taken) = (self.cursor.blocking().cloned(), Arc::clone(&self.taken));
         let mut patience = Patience::new(self.broker.block_timeout, BLOCK_FLOOR);
         async move {
-            if !blocks {
-                std::future::pending::<()>().await;
-            }
+            let Some(attached) = attached else {
+                return std::future::pending().await;
+            };
             let mut waits = 0;
             loop {
                 // Subscriptions have no timer until publishers wait. With thousands of them, timers would keep the lane busy.
@@ -332,10 +372,6 @@ impl Subscription {
             }
         }
     }
-}
-
-fn ended() -> Refused {
-    Refused::new(ErrorCode::StreamEnded, "the stream was deleted")
 }
 
 /// The policy and the window that hold for a subscription: its own if it asks for some, otherwise the stream's.

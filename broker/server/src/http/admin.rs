@@ -1,6 +1,7 @@
 //! The admin API under `/api/v1`: what the broker is, and which streams it has. All of it needs the bearer token.
 
 mod answer;
+mod storage;
 mod token;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use felix_wire::StreamName;
 use serde::Deserialize;
 
 use answer::{ApiError, BrokerView, StreamAnswer, StreamView, StreamsView};
+use storage::ShardsView;
 pub(crate) use token::AdminToken;
 pub use token::TokenError;
 
@@ -47,6 +49,7 @@ pub(crate) fn router(broker: Arc<Broker>, token: Arc<AdminToken>) -> Router {
             get(show_stream).put(put_stream).delete(delete_stream),
         )
         .route("/api/v1/streams/{name}/owner", delete(release_owner))
+        .route("/api/v1/streams/{name}/shards", get(list_shards))
         .fallback(async || ApiError::no_such_path())
         .method_not_allowed_fallback(async || ApiError::method_not_allowed())
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
@@ -71,7 +74,7 @@ async fn list_streams(State(api): State<Api>) -> Json<StreamsView> {
     let streams = catalogue
         .streams()
         .iter()
-        .map(|(name, entry)| StreamView::new(name, entry))
+        .map(|(name, entry)| StreamView::new(&api.broker, name, entry))
         .collect();
     Json(StreamsView {
         catalogue_version: catalogue.version(),
@@ -84,9 +87,17 @@ async fn show_stream(
     Path(name): Path<String>,
 ) -> Result<Json<StreamAnswer>, ApiError> {
     let catalogue = api.broker.catalogue().current();
-    StreamAnswer::of(&catalogue, &name)
+    StreamAnswer::of(&api.broker, &catalogue, &name)
         .map(Json)
         .ok_or_else(ApiError::no_such_stream)
+}
+
+async fn list_shards(State(api): State<Api>, Path(name): Path<String>) -> Result<Json<ShardsView>, ApiError> {
+    let stream = StreamName::new(&name)
+        .ok()
+        .and_then(|name| api.broker.catalogue().streams().get(&name));
+    let stream = stream.ok_or_else(ApiError::no_such_stream)?;
+    Ok(Json(ShardsView::of(&api.broker, &stream).await))
 }
 
 /// The body of a put.
@@ -117,7 +128,8 @@ async fn put_stream(
         PutOutcome::Created => StatusCode::CREATED,
         PutOutcome::Changed | PutOutcome::Same => StatusCode::OK,
     };
-    let answer = StreamAnswer::of(&catalogue, name.as_str()).ok_or_else(ApiError::no_such_stream)?;
+    let answer =
+        StreamAnswer::of(&api.broker, &catalogue, name.as_str()).ok_or_else(ApiError::no_such_stream)?;
     Ok((status, Json(answer)))
 }
 
@@ -156,7 +168,7 @@ async fn release_owner(
         .catalogue()
         .release(&name, &query.owner, query.catalogue_version)
         .await?;
-    StreamAnswer::of(&catalogue, &name)
+    StreamAnswer::of(&api.broker, &catalogue, &name)
         .map(Json)
         .ok_or_else(ApiError::no_such_stream)
 }

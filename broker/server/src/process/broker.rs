@@ -26,7 +26,9 @@ use crate::{
     process::metrics::{LaneTotals, MemoryShare, Metrics, Snapshot},
     process::tls::Certificate,
     shards::catalogue::CatalogueService,
+    shards::disk_reads::DiskReads,
     shards::memory_account::MemoryAccount,
+    shards::storage_report::StorageReport,
 };
 
 /// Subscriptions of one broker, one for each subscriber and shard. A task and a QUIC stream take a few kilobytes.
@@ -48,6 +50,7 @@ pub(crate) struct Broker {
     pub(crate) certificate: Arc<Certificate>,
     pub(crate) budget: Budget,
     pub(crate) memory: MemoryAccount,
+    pub(crate) disk_reads: DiskReads,
     pub(crate) in_flight: InFlight,
     pub(crate) handshakes: Gauge,
     /// QUIC streams that are open beyond those that each connection may have anyway, control streams apart.
@@ -158,6 +161,7 @@ impl Broker {
             lanes: self.lanes.iter().zip(totals.lanes).map(with_load).collect(),
             certificate_expiry_seconds: self.certificate.not_after().saturating_sub(now_seconds),
             dropped: self.catalogue.streams().dropped(),
+            storage: StorageReport::of(self.catalogue.streams()),
         })
     }
 

@@ -17,19 +17,23 @@ const KEYS: &str = "keys";
 const ADMIN: &str = "admin";
 const TLS: &str = "tls";
 const RESET_BOOK: &str = "peers";
+/// The folder with the logs of durable streams.
+pub(crate) const LOGS: &str = "logs";
 /// What the broker itself puts at the top; the store adds the catalogue.
-const KNOWN: [&str; 8] = [
+const KNOWN: [&str; 10] = [
     LOCK,
     IDENTITY,
     KEYS,
     ADMIN,
     TLS,
     RESET_BOOK,
+    LOGS,
+    felix_store::RESERVE_FILE,
     "catalogue.json",
     "catalogue.json.tmp",
 ];
 /// At most so many names of unknown entries are logged.
-const NAMES_LOGGED: usize = 16;
+pub(crate) const NAMES_LOGGED: usize = 16;
 const FORMAT: u32 = 1;
 /// Length of a key file in bytes: the block of SHA-256, longer keys gain nothing.
 const KEY_BYTES: usize = 64;
@@ -201,6 +205,21 @@ fn lock(directory: &Path) -> Result<File, DataDirError> {
             path: directory.to_owned(),
         }),
         Err(TryLockError::Error(source)) => Err(unusable(&path, source)),
+    }
+}
+
+/// Keeps brokers out of a directory until the result is dropped. It writes nothing, so the directory may be a read-only copy.
+pub(crate) fn lock_for_reading(directory: &Path) -> io::Result<Option<File>> {
+    let Ok(file) = File::open(directory.join(LOCK)) else {
+        return Ok(None);
+    };
+    match file.try_lock_shared() {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Err(io::Error::other(format!(
+            "a broker is using {}; stop it first",
+            directory.display()
+        ))),
+        Err(TryLockError::Error(error)) => Err(error),
     }
 }
 

@@ -2,7 +2,10 @@
 
 mod exposition;
 mod histogram;
+mod log;
 mod table;
+
+use std::sync::Arc;
 
 use felix_wire::ErrorCode;
 use prometheus_client::{
@@ -12,11 +15,13 @@ use prometheus_client::{
 
 pub(crate) use exposition::{Dropped, LaneTotals, MemoryShare, QuicTotals, Snapshot};
 pub(crate) use histogram::LatencyHistogram;
+pub(crate) use log::LogMetrics;
 pub(crate) use table::TABLE;
 
 /// What is counted where it happens.
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
+    pub(crate) log: Arc<LogMetrics>,
     stored: Counter,
     refused: Family<ResultLabel, Counter>,
     publish_records: Counter,
@@ -52,10 +57,12 @@ impl Metrics {
     }
 
     /// Batches were handed to QUIC for a subscription; the oldest had been stored so long before.
-    pub(crate) fn observe_delivered(&self, records: u64, bytes: u64, nanoseconds: u64) {
+    pub(crate) fn observe_delivered(&self, records: u64, bytes: u64, nanoseconds: Option<u64>) {
         self.subscribe_records.inc_by(records);
         self.subscribe_bytes.inc_by(bytes);
-        self.delivery.observe(nanoseconds);
+        if let Some(nanoseconds) = nanoseconds {
+            self.delivery.observe(nanoseconds);
+        }
     }
 
     /// A connection was refused.

@@ -12,7 +12,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use felix_store::FileStore;
+use felix_store::{FileStore, with_reserve};
 use felix_wire::ErrorCode;
 use tokio::{runtime::Handle, task::JoinHandle, time};
 use tokio_rustls::TlsAcceptor;
@@ -41,12 +41,17 @@ use crate::{
     process::tls::{self, CA_FILE, Certificate, CertificateFiles, TlsError},
     process::upkeep,
     shards::catalogue::{CatalogueError, CatalogueService},
+    shards::disk_reads::DiskReads,
     shards::memory_account::MemoryAccount,
+    shards::storage::Storage,
     shards::streams::LiveStreams,
 };
 
 /// Protocol of the admin API within TLS.
 const HTTP_1_1: &[u8] = b"http/1.1";
+
+/// For so long a broker that stops prepares its logs for a quick start.
+const LOGS_STOP_TIME: Duration = Duration::from_secs(3);
 
 /// Why a broker did not start. Each message names the setting or the file.
 #[derive(Debug, thiserror::Error)]
@@ -151,7 +156,8 @@ impl Server {
             metrics: metrics_port.address(),
             admin: admin_port.address(),
         };
-        let broker = Arc::new(assemble(&settings, &prepared, buffers, &lanes[..port.lanes()]).await?);
+        let broker =
+            Arc::new(assemble(&settings, &prepared, buffers, &lanes[..port.lanes()], background).await?);
         let stop_serving = CancellationToken::new();
         let acceptor = Some(TlsAcceptor::from(Arc::new(admin_tls)));
         let admin = admin::router(Arc::clone(&broker), Arc::clone(&prepared.token));
@@ -165,6 +171,7 @@ impl Server {
             background.spawn(admin_port.serve(acceptor, admin, stop_serving.clone())),
             background.spawn(upkeep::buffers(Arc::clone(&broker), handle, stop_serving.clone())),
             background.spawn(upkeep::places(Arc::clone(&broker), stop_serving.clone())),
+            background.spawn(upkeep::logs(Arc::clone(&broker), stop_serving.clone())),
             background.spawn(upkeep::files(
                 Arc::clone(&broker),
                 prepared.token,
@@ -215,7 +222,7 @@ impl Server {
     }
 
     /// Stops: not ready, nobody new, publishers told to leave, what is stored delivered, connections closed with a code
-    /// that says so, HTTP last. Takes little longer than the drain time-out at most.
+    /// that says so, then HTTP, and the logs last. Takes little longer than the drain time-out at most.
     pub async fn shutdown(self) {
         let broker = &self.broker;
         let deadline = time::Instant::now() + self.drain_timeout;
@@ -241,6 +248,7 @@ impl Server {
             // A task that panicked has already said so.
             task.await.ok();
         }
+        broker.catalogue.stop(LOGS_STOP_TIME).await;
     }
 }
 
@@ -265,7 +273,7 @@ fn prepare(settings: &Settings) -> Result<Prepared, StartError> {
         (Some(_) | None, Some(_) | None) => {
             let directory = data_dir.tls_directory()?;
             (
-                tls::write_own_certificate(&directory)?,
+                with_reserve(data_dir.path(), || tls::write_own_certificate(&directory))?,
                 Some(directory.join(CA_FILE)),
             )
         }
@@ -291,6 +299,7 @@ async fn assemble(
     prepared: &Prepared,
     buffers: udp::Buffers,
     lanes: &[Handle],
+    background: &Handle,
 ) -> Result<Broker, StartError> {
     let clock = Clock::start();
     let budget = Budget::new(
@@ -309,13 +318,19 @@ async fn assemble(
             "the memory budget allows fewer connections than max_connections"
         );
     }
-    let streams = LiveStreams::new(memory.clone());
+    let metrics = Metrics::default();
+    let storage = Storage::new(
+        prepared.data_dir.path(),
+        budget.rings / 4,
+        Arc::clone(&metrics.log),
+    );
+    let streams = LiveStreams::new(memory.clone(), Arc::new(storage));
     let store = Arc::clone(&prepared.store);
     Ok(Broker {
         identity: prepared.data_dir.identity().clone(),
         clock,
         catalogue: CatalogueService::start(store, streams, clock).await?,
-        metrics: Metrics::default(),
+        metrics,
         limits: Limits::default(),
         connections: Connections::new(
             connections,
@@ -327,6 +342,7 @@ async fn assemble(
         lanes: lanes.to_vec(),
         certificate: Arc::clone(&prepared.certificate),
         budget,
+        disk_reads: DiskReads::new(background.clone(), memory.clone()),
         memory,
         in_flight,
         handshakes: Gauge::new(budget.max_handshakes()),

@@ -1,4 +1,4 @@
-//! What a running broker looks after: UDP buffers that fell short, and files that change.
+//! What a running broker looks after: UDP buffers that fell short, clients that are gone, logs, and files that change.
 
 use std::{fmt::Display, sync::Arc, time::Duration};
 
@@ -75,6 +75,36 @@ pub(crate) async fn places(broker: Arc<Broker>, stop: CancellationToken) {
                 tracing::info!(closed, "clients were gone, and others need their places");
             }
         }
+    }
+}
+
+/// Time between two ticks of the logs.
+const TICK: Duration = Duration::from_secs(1);
+/// Time between two tries to remove the logs of a deleted stream.
+const DELETION_PAUSE: Duration = Duration::from_secs(30);
+
+/// Lets time pass for the logs, and removes those of deleted streams.
+pub(crate) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
+    let ticks = async {
+        loop {
+            time::sleep(TICK).await;
+            if let Some(volume) = broker.catalogue.streams().storage().volume() {
+                volume.tick();
+            }
+        }
+    };
+    let deletions = async {
+        loop {
+            if let Err(error) = broker.catalogue.finish_deletions().await {
+                tracing::warn!(%error, "the logs of a deleted stream are not removed yet");
+                time::sleep(DELETION_PAUSE).await;
+            }
+        }
+    };
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = ticks => {}
+        () = deletions => {}
     }
 }
 

@@ -1,12 +1,12 @@
 //! Changing the catalogue: one writer at a time, the store first, then the live streams.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
 use felix_store::{Catalogue, ChangeError, PutOutcome, PutStream, Store, StreamSpec, SwapError};
 use felix_wire::StreamName;
 use tokio::sync::{Mutex, watch};
 
-use crate::{process::clock::Clock, shards::streams::LiveStreams};
+use crate::{process::clock::Clock, shards::storage::Storage, shards::streams::LiveStreams};
 
 /// The catalogue's document and the streams that it stands for.
 pub(crate) struct CatalogueService {
@@ -35,6 +35,9 @@ pub enum CatalogueError {
     /// The store did not take it.
     #[error(transparent)]
     Store(#[from] SwapError),
+    /// The folders of logs could not be made, read or removed.
+    #[error("the logs in the data directory: {0}; free space there, or make it writable")]
+    Logs(#[source] io::Error),
 }
 
 impl CatalogueService {
@@ -52,13 +55,27 @@ impl CatalogueService {
             clock,
             changing: Arc::default(),
         };
+        let storage = service.streams.storage();
+        storage
+            .start(service.current())
+            .await
+            .map_err(CatalogueError::Logs)?;
         let begun = service.change(|next| {
-            next.renew_memory_streams(new_incarnation);
+            next.restart_streams(new_incarnation);
             Ok(())
         });
         let ((), catalogue) = begun.await?;
         service.streams.follow(&catalogue);
         Ok(service)
+    }
+
+    /// Waits for a change that is under way, and ends all writing to the logs; see [`felix_log::Volume::stop`].
+    pub(crate) async fn stop(&self, time: Duration) {
+        let _changing = self.changing.lock().await;
+        let storage = Arc::clone(self.streams.storage());
+        let stopping = tokio::task::spawn_blocking(move || storage.volume().map(|volume| volume.stop(time)));
+        // A thread that panicked has already said so.
+        stopping.await.ok();
     }
 
     /// The newest document.
@@ -104,6 +121,35 @@ impl CatalogueService {
             .1)
     }
 
+    /// Waits until there are deleted streams, removes their logs, and has the catalogue forget those whose logs are gone.
+    pub(crate) async fn finish_deletions(&self) -> Result<(), CatalogueError> {
+        // The store outlives this service, so the watch does not end.
+        self.newest
+            .clone()
+            .wait_for(|catalogue| !catalogue.deleted().is_empty())
+            .await
+            .ok();
+        let catalogue = {
+            // Between two changes, the streams that the document calls deleted have ended.
+            let _changing = self.changing.lock().await;
+            self.current()
+        };
+        let (mut gone, mut outcome) = (BTreeSet::new(), Ok(()));
+        for incarnation in catalogue.deleted() {
+            match self.streams.storage().remove(incarnation).await {
+                Ok(()) => {
+                    gone.insert(incarnation.clone());
+                }
+                Err(error) => outcome = Err(CatalogueError::Logs(error)),
+            }
+        }
+        let forgotten = self.change(|next| {
+            next.forget_deleted(&gone);
+            Ok(())
+        });
+        forgotten.await.and(outcome)
+    }
+
     /// Lets go of a stream without removing it.
     pub(crate) async fn release(
         &self,
@@ -133,15 +179,40 @@ impl CatalogueService {
         let (store, streams) = (Arc::clone(&self.store), Arc::clone(&self.streams));
         let swapping = tokio::spawn(async move {
             let _changing = changing;
-            let swapped = store.compare_and_swap(seen.version(), next).await?;
+            let swapped = swap(&*store, streams.storage(), &seen, next).await?;
             streams.follow(&swapped);
-            Ok::<_, SwapError>(swapped)
+            Ok::<_, CatalogueError>(swapped)
         });
         let swapped = swapping
             .await
             .map_err(|error| SwapError::Unknown(error.to_string()))??;
         Ok((outcome, swapped))
     }
+}
+
+/// Puts `next` in the place of `seen`. A new durable stream gets its folders first, so that a missing folder always means a loss.
+async fn swap(
+    store: &dyn Store,
+    storage: &Arc<Storage>,
+    seen: &Catalogue,
+    next: Catalogue,
+) -> Result<Arc<Catalogue>, CatalogueError> {
+    let new = next
+        .durable_streams()
+        .find(|(name, _)| !seen.streams().contains_key(*name));
+    let Some(new) = new.map(|(_, entry)| entry.clone()) else {
+        return Ok(store.compare_and_swap(seen.version(), next).await?);
+    };
+    let refused = match storage.create(&new).await {
+        Ok(()) => match store.compare_and_swap(seen.version(), next).await {
+            Err(error @ (SwapError::Conflict { .. } | SwapError::Failed(_))) => error.into(),
+            may_exist => return Ok(may_exist?),
+        },
+        Err(error) => CatalogueError::Logs(error),
+    };
+    // If the empty folders stay, the next start names them.
+    storage.remove(&new.incarnation).await.ok();
+    Err(refused)
 }
 
 fn new_incarnation() -> String {
@@ -189,7 +260,7 @@ mod tests {
             newest: watch::Sender::new(Arc::new(Catalogue::new("c"))),
             go_on: Arc::default(),
         });
-        let streams = LiveStreams::new(MemoryAccount::new(1 << 20));
+        let streams = LiveStreams::new(MemoryAccount::new(1 << 20), Storage::unused());
         let service = CatalogueService::start(Arc::clone(&store) as _, streams, Clock::start())
             .await
             .unwrap();

@@ -3,22 +3,27 @@
 #[cfg(feature = "late-log")]
 pub(crate) mod late;
 
+use std::sync::Arc;
+
+use felix_log::ShardLog;
+
 /// Where the batches of a shard are made safe.
 ///
 /// The shard hands batches over while it is locked, so a log takes them without waiting. One that answers later does so from a
-/// thread of its own, by [`synced_to`](super::shard::ShardHandle::synced_to) or
-/// [`sync_failed`](super::shard::ShardHandle::sync_failed).
+/// thread of its own, to the shard as its [`Owner`](felix_log::Owner).
 #[derive(Clone, Debug)]
 pub(crate) enum Log {
     /// That of a memory stream: a batch is safe as soon as it lies in the ring.
     Memory,
+    /// That of a durable stream.
+    Disk(Arc<ShardLog>),
     /// One for tests, which answers later.
     #[cfg(feature = "late-log")]
     Late(late::LateLog),
 }
 
 impl Log {
-    /// The log that streams have unless they are told otherwise.
+    /// The log that memory streams have unless they are told otherwise.
     pub(crate) fn usual() -> Self {
         #[cfg(feature = "late-log")]
         if std::env::var_os("LATE_LOG").is_some() {

@@ -87,6 +87,11 @@ impl MemoryAccount {
         }))
     }
 
+    /// Bytes that may be held.
+    pub(crate) fn budget(&self) -> u64 {
+        self.0.budget
+    }
+
     /// Bytes that are held.
     pub(crate) fn used(&self) -> u64 {
         self.0.used.load(Relaxed)

@@ -1,6 +1,7 @@
 //! A shard of the core behind a short lock, and the waking of those who wait for it.
 
 mod attached;
+mod durable;
 mod mailbox;
 
 use std::{
@@ -143,12 +144,20 @@ impl ShardHandle {
             return Publish::Taken;
         }
         let State { core, effects, .. } = &mut *state;
-        let published = core.publish(own.publisher, batch, now, effects);
-        match &self.log {
-            Log::Memory => answer_at_once(core, effects),
+        let published = match &self.log {
+            Log::Memory => {
+                let published = core.publish(own.publisher, batch, now, effects);
+                answer_at_once(core, effects);
+                published
+            }
+            Log::Disk(log) => durable::publish(log, &mut state, own.publisher, batch, now),
             #[cfg(feature = "late-log")]
-            Log::Late(log) => log.write(self, effects),
-        }
+            Log::Late(log) => {
+                let published = core.publish(own.publisher, batch, now, effects);
+                log.write(self, effects);
+                published
+            }
+        };
         self.count(&mut state);
         // A clock that was put back must not make a busy shard look idle.
         self.last_published.fetch_max(now.0, Relaxed);
@@ -294,34 +303,6 @@ impl ShardHandle {
         if wake_publishers {
             self.publishers.notify_waiters();
         }
-    }
-}
-
-/// What a log reports that does not answer at once, from whatever thread.
-#[cfg_attr(
-    not(feature = "late-log"),
-    expect(dead_code, reason = "the log of a memory stream answers at once")
-)]
-impl ShardHandle {
-    /// The log is safe up to `offset`.
-    pub(crate) fn synced_to(&self, offset: Offset) {
-        self.hear_log(|core, effects| core.synced_to(offset, effects));
-    }
-
-    /// The log has failed for good. What was not safe may or may not be stored.
-    pub(crate) fn sync_failed(&self) {
-        self.hear_log(Shard::sync_failed);
-    }
-
-    fn hear_log(&self, report: impl FnOnce(&mut Shard, &mut Vec<Effect>)) {
-        let mut state = self.lock();
-        let State { core, effects, .. } = &mut *state;
-        report(core, effects);
-        self.count(&mut state);
-        self.act(state, None);
-        // Publishers may wait for memory that could not be given up until now.
-        self.memory.expect_more();
-        self.memory.reclaim();
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, PoisonError, RwLock},
+    sync::{Arc, Mutex, PoisonError, RwLock, Weak},
 };
 
 use arc_swap::ArcSwap;
 use felix_core::{Dropped, Limits, ShardConfig};
+use felix_log::{Retention, ShardKey, Volume};
 use felix_store::{Catalogue, OverloadPolicy, SlowSubscriberPolicy, StreamEntry, StreamSpec};
 use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
 
@@ -15,12 +16,13 @@ use crate::{
     shards::log::Log,
     shards::memory_account::{Holder, MemoryAccount},
     shards::shard::ShardHandle,
+    shards::storage::Storage,
 };
 
-/// Series of their own that streams have in the metrics; what further ones drop is counted for [`OTHERS`].
-const MAX_DROP_SERIES: usize = 1000;
+/// Series of their own that streams have in the metrics; further ones are counted together as [`OTHERS`].
+pub(crate) const MAX_SERIES: usize = 1000;
 /// No stream can have this name.
-const OTHERS: &str = "_others";
+pub(crate) const OTHERS: &str = "_others";
 
 /// One life of a stream.
 pub(crate) struct Stream {
@@ -32,8 +34,51 @@ pub(crate) struct Stream {
     policies_seen: Mutex<[bool; 3]>,
 }
 
+/// Where the shards of a stream get their logs.
+#[derive(Clone, Copy)]
+enum Logs<'a> {
+    InMemory(&'a Log),
+    On(&'a Volume),
+}
+
+impl Logs<'_> {
+    const fn reached(self) -> Reached {
+        match self {
+            Self::InMemory(_) => Reached::InMemory,
+            Self::On(_) => Reached::Synced,
+        }
+    }
+
+    fn begin_shard(self, config: ShardConfig, spec: &StreamSpec, memory: MemoryAccount) -> Arc<ShardHandle> {
+        let volume = match self {
+            Self::InMemory(log) => return Arc::new(ShardHandle::new(config, log.clone(), memory)),
+            Self::On(volume) => volume,
+        };
+        let key = ShardKey {
+            incarnation: config.incarnation,
+            shard: config.shard,
+        };
+        let shard = Arc::new_cyclic(|owner: &Weak<ShardHandle>| {
+            let log = volume.log(key, retention(spec), owner.clone());
+            ShardHandle::new(config, Log::Disk(log), memory)
+        });
+        if let Some(log) = shard.disk_log() {
+            volume.open(log);
+        }
+        shard
+    }
+}
+
+fn retention(spec: &StreamSpec) -> Retention {
+    let asked = spec.retention.unwrap_or_default();
+    Retention {
+        age: asked.age(),
+        bytes: asked.bytes,
+    }
+}
+
 impl Stream {
-    fn new(name: &StreamName, entry: &StreamEntry, log: &Log, memory: &MemoryAccount) -> Self {
+    fn new(name: &StreamName, entry: &StreamEntry, logs: Logs<'_>, memory: &MemoryAccount) -> Self {
         // The catalogue was checked when it was written; a damaged id only has to differ from every other.
         let incarnation = entry
             .incarnation
@@ -44,11 +89,11 @@ impl Stream {
                 incarnation,
                 shard: ShardId(number),
                 term: Term(u64::from(shard.term)),
-                reached: Reached::InMemory,
+                reached: logs.reached(),
                 ring_bytes: entry.spec.ring_bytes,
                 limits: Limits::default(),
             };
-            let shard = Arc::new(ShardHandle::new(config, log.clone(), memory.clone()));
+            let shard = logs.begin_shard(config, &entry.spec, memory.clone());
             let holder = Arc::downgrade(&shard);
             memory.register(holder);
             shard
@@ -62,6 +107,10 @@ impl Stream {
         }
     }
 
+    pub(crate) fn name(&self) -> &StreamName {
+        &self.name
+    }
+
     pub(crate) fn incarnation(&self) -> Incarnation {
         self.incarnation
     }
@@ -69,6 +118,7 @@ impl Stream {
     pub(crate) fn class(&self) -> StreamClass {
         match self.spec.load().class {
             felix_store::StreamClass::Memory => StreamClass::Memory,
+            felix_store::StreamClass::Durable => StreamClass::Durable,
         }
     }
 
@@ -104,6 +154,9 @@ impl Stream {
             self.spec.store(Arc::new(spec.clone()));
             for shard in &self.shards {
                 shard.resize(spec.ring_bytes);
+                if let Some(log) = shard.disk_log() {
+                    log.set_retention(retention(spec));
+                }
             }
         }
     }
@@ -134,14 +187,16 @@ pub(crate) struct LiveStreams {
     live: RwLock<HashMap<StreamName, Arc<Stream>>>,
     /// What former lives dropped.
     former: Mutex<DropSeries>,
-    /// That of the shards which are yet to begin.
+    /// That of the memory streams which are yet to begin.
     log: Mutex<Log>,
+    storage: Arc<Storage>,
     memory: MemoryAccount,
 }
 
 impl LiveStreams {
-    pub(crate) fn new(memory: MemoryAccount) -> Self {
+    pub(crate) fn new(memory: MemoryAccount, storage: Arc<Storage>) -> Self {
         Self {
+            storage,
             live: RwLock::default(),
             former: Mutex::default(),
             log: Mutex::new(Log::usual()),
@@ -153,6 +208,19 @@ impl LiveStreams {
     #[cfg(feature = "late-log")]
     pub(crate) fn use_log(&self, log: Log) {
         *self.log.lock().unwrap_or_else(PoisonError::into_inner) = log;
+    }
+
+    pub(crate) fn storage(&self) -> &Arc<Storage> {
+        &self.storage
+    }
+
+    /// The durable streams, in any order.
+    pub(crate) fn durable(&self) -> Vec<Arc<Stream>> {
+        let live = self.live.read().unwrap_or_else(PoisonError::into_inner);
+        live.values()
+            .filter(|stream| stream.class() == StreamClass::Durable)
+            .cloned()
+            .collect()
     }
 
     /// The stream of a name.
@@ -186,15 +254,16 @@ impl LiveStreams {
                 stream.change_spec(&entry.spec);
                 continue;
             }
-            match StreamName::new(name) {
-                Ok(name) => {
-                    let stream = Stream::new(&name, entry, &log, &self.memory);
-                    live.insert(name, Arc::new(stream));
-                }
-                Err(error) => {
-                    tracing::error!(name, %error, "the catalogue names a stream that cannot be served")
-                }
-            }
+            let logs = match entry.spec.class {
+                felix_store::StreamClass::Memory => Some(Logs::InMemory(&log)),
+                felix_store::StreamClass::Durable => self.storage.volume().map(Logs::On),
+            };
+            let (Ok(name), Some(logs)) = (StreamName::new(name), logs) else {
+                tracing::error!(name, "the catalogue names a stream that cannot be served");
+                continue;
+            };
+            let stream = Stream::new(&name, entry, logs, &self.memory);
+            live.insert(name, Arc::new(stream));
         }
     }
 
@@ -251,7 +320,7 @@ struct DropSeries(BTreeMap<(String, SlowSubscriberPolicy), u64>);
 impl DropSeries {
     fn add(&mut self, stream: &StreamName, policy: SlowSubscriberPolicy, records: u64) {
         let own = (stream.as_str().to_owned(), policy);
-        let has_place = self.0.len() < MAX_DROP_SERIES || self.0.contains_key(&own);
+        let has_place = self.0.len() < MAX_SERIES || self.0.contains_key(&own);
         let series = if has_place {
             own
         } else {
@@ -269,9 +338,9 @@ mod tests {
 
     #[test]
     fn what_deleted_streams_dropped_takes_bounded_memory() {
-        let streams = LiveStreams::new(MemoryAccount::new(1 << 20));
+        let streams = LiveStreams::new(MemoryAccount::new(1 << 20), Storage::unused());
         let mut catalogue = Catalogue::new("cluster");
-        for number in 0..2 * MAX_DROP_SERIES {
+        for number in 0..2 * MAX_SERIES {
             let name = format!("orders-{number}");
             let put = PutStream {
                 name: &name,
@@ -288,7 +357,7 @@ mod tests {
             catalogue.delete_stream(&name, "owner", None).unwrap();
             streams.follow(&catalogue);
         }
-        assert_eq!(streams.former.lock().unwrap().0.len(), MAX_DROP_SERIES + 1);
+        assert_eq!(streams.former.lock().unwrap().0.len(), MAX_SERIES + 1);
     }
 
     #[test]
@@ -297,7 +366,7 @@ mod tests {
         let policy = SlowSubscriberPolicy::DropOld;
         let name = |number| StreamName::new(&format!("orders-{number}")).unwrap();
         for round in 1..=2 {
-            for number in 0..MAX_DROP_SERIES + 10 {
+            for number in 0..MAX_SERIES + 10 {
                 series.add(&name(number), policy, 1);
             }
             assert_eq!(series.0[&("orders-0".to_owned(), policy)], round);

@@ -1,7 +1,7 @@
 //! Turns deliveries into the chunks of one write to a subscription's stream.
 
 use bytes::{Bytes, BytesMut};
-use felix_core::{Delivery, MAX_BATCHES_PER_POLL};
+use felix_core::{Delivery, MAX_BATCHES_PER_POLL, Source};
 use felix_wire::{Deliver, Frame, Nanos, Selection};
 
 use crate::shards::memory_account::Batches;
@@ -26,13 +26,14 @@ pub(super) struct Write {
     pub(super) deliver_bytes: u64,
     pub(super) records: u64,
     pub(super) bytes: u64,
+    /// When the first batch was stored. `None` for batches from the disk, whose age says nothing about latency.
     pub(super) oldest: Option<Nanos>,
 }
 
 impl Write {
     /// Large batches are written as they lie in the ring, each behind its head. Small ones are copied into one chunk. For each packet,
     /// QUIC searches the chunks from the first unacknowledged one on, so many small chunks would cost more than the copy.
-    pub(super) fn of(deliveries: &mut Vec<Delivery>) -> Self {
+    pub(super) fn of(deliveries: &mut Vec<Delivery>, source: Source) -> Self {
         let mut write = Self {
             chunks: Vec::with_capacity(2 * deliveries.len()),
             ..Self::default()
@@ -41,8 +42,10 @@ impl Write {
         for delivery in deliveries.drain(..) {
             match delivery {
                 Delivery::Batch { from, to, batch } => {
-                    write.oldest.get_or_insert_with(|| batch.append_time());
-                    write.records += to.0 - from.0;
+                    if source == Source::Ring {
+                        write.oldest.get_or_insert_with(|| batch.append_time());
+                    }
+                    write.records += if batch.is_control() { 0 } else { to.0 - from.0 };
                     write.bytes += batch.len() as u64;
                     let before = joined.len();
                     Deliver::encode_head(from, to, &Selection::All, batch.len(), &mut joined);
@@ -51,7 +54,10 @@ impl Write {
                         joined.extend_from_slice(batch.bytes());
                     } else {
                         write.own_bytes += joined.len() as u64;
-                        write.shared.push((to, batch.len() as u64));
+                        match source {
+                            Source::Ring => write.shared.push((to, batch.len() as u64)),
+                            Source::Log => write.own_bytes += batch.len() as u64,
+                        }
                         write.chunks.push(joined.split().freeze());
                         write.chunks.push(batch.into_bytes());
                     }

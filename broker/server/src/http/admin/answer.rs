@@ -9,6 +9,7 @@ use felix_store::{Catalogue, ChangeError, StreamEntry, StreamSpec, SwapError};
 use felix_wire::ErrorKind;
 use serde::Serialize;
 
+use super::storage::StorageView;
 use crate::{
     port::udp::{Buffer, Buffers},
     process::broker::Broker,
@@ -25,6 +26,8 @@ pub(super) struct BrokerView {
     uptime_seconds: u64,
     catalogue_version: u64,
     udp_buffers: BuffersView,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    storage: Option<StorageView<u64>>,
 }
 
 #[derive(Serialize)]
@@ -49,6 +52,7 @@ impl BrokerView {
             uptime_seconds: broker.uptime().as_secs(),
             catalogue_version: broker.catalogue().current().version(),
             udp_buffers: broker.buffers().into(),
+            storage: StorageView::of_broker(broker.catalogue().streams()),
         }
     }
 }
@@ -88,11 +92,11 @@ pub(super) struct StreamAnswer {
 }
 
 impl StreamAnswer {
-    pub(super) fn of(catalogue: &Catalogue, name: &str) -> Option<Self> {
+    pub(super) fn of(broker: &Broker, catalogue: &Catalogue, name: &str) -> Option<Self> {
         let entry = catalogue.streams().get(name)?;
         Some(Self {
             catalogue_version: catalogue.version(),
-            stream: StreamView::new(name, entry),
+            stream: StreamView::new(broker, name, entry),
         })
     }
 }
@@ -114,16 +118,19 @@ pub(super) struct StreamView {
     spec: StreamSpec,
     /// RFC 3339, UTC.
     created_at: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    storage: Option<StorageView<Vec<usize>>>,
 }
 
 impl StreamView {
-    pub(super) fn new(name: &str, entry: &StreamEntry) -> Self {
+    pub(super) fn new(broker: &Broker, name: &str, entry: &StreamEntry) -> Self {
         let millis = i64::try_from(entry.created_at_ms).unwrap_or(i64::MAX);
         Self {
             name: name.to_owned(),
             incarnation: entry.incarnation.clone(),
             owner: entry.owner.clone(),
             spec: entry.spec.clone(),
+            storage: StorageView::of_stream(broker.catalogue().streams(), name),
             created_at: jiff::Timestamp::from_millisecond(millis)
                 .unwrap_or_default()
                 .to_string(),
@@ -220,6 +227,12 @@ impl From<CatalogueError> for ApiError {
         match error {
             CatalogueError::Change(error) => error.into(),
             CatalogueError::Store(error) => error.into(),
+            CatalogueError::Logs(_) => Self::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "StoreFailed",
+                ErrorKind::Retry,
+                error.to_string(),
+            ),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The metrics as a scraper reads them: what was counted, and what is read from the broker at that moment.
 
+mod storage;
+
 use std::{sync::atomic::AtomicU64, time::Duration};
 
 use felix_store::SlowSubscriberPolicy;
@@ -15,7 +17,7 @@ use prometheus_client::{
 };
 
 use super::{FileLabel, Limit, Metrics, ResultLabel, WatchedFile, table::*};
-use crate::{port::mtu::DatagramSizes, port::udp::Buffers};
+use crate::{port::mtu::DatagramSizes, port::udp::Buffers, shards::storage_report::StorageReport};
 
 /// What is read from the broker when somebody asks.
 #[derive(Debug)]
@@ -38,6 +40,7 @@ pub(crate) struct Snapshot {
     pub(crate) lanes: Vec<LaneTotals>,
     pub(crate) certificate_expiry_seconds: i64,
     pub(crate) dropped: Vec<Dropped>,
+    pub(crate) storage: StorageReport,
 }
 
 /// One share of the memory budget, in bytes.
@@ -134,6 +137,7 @@ impl Metrics {
         register_sizes(&mut registry, snapshot.sizes);
         register_lanes(&mut registry, &snapshot.lanes);
         register_dropped(&mut registry, &snapshot.dropped);
+        storage::register_storage(&mut registry, &self.log, &snapshot.storage);
         let mut text = String::new();
         // Writing to a string does not fail.
         prometheus_client::encoding::text::encode(&mut text, &registry).unwrap_or_default();
@@ -329,7 +333,10 @@ mod tests {
 
     fn snapshot() -> Snapshot {
         let buffer = Buffer { asked: 8, granted: 4 };
+        let mut storage = StorageReport::default();
+        storage.bytes.push(("orders".into(), 9));
         Snapshot {
+            storage,
             cluster_id: "c".into(),
             broker_id: "b".into(),
             uptime_seconds: 1,

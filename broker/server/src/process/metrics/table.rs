@@ -20,6 +20,8 @@ macro_rules! metrics {
 metrics! {
     DROPPED = "counter" "felix_subscribe_dropped_total" ["stream, policy"]
         "Records that subscriptions missed because they were slow, counted even before they read the gap";
+    SKIPPED = "counter" "felix_subscribe_skipped_total" ["reason"]
+        "Offsets of durable streams that subscriptions got as a gap: not_kept or damaged";
     PUBLISH_REQUESTS = "counter" "felix_publish_requests_total" ["result"]
         "Batches from publishers by result: stored, or the name of the error";
     PUBLISH_RECORDS = "counter" "felix_publish_records_total" [""] "Records stored";
@@ -30,7 +32,7 @@ metrics! {
     PUBLISH_ACK = "histogram" "felix_publish_ack_seconds" [""]
         "Time from receiving a batch to sending its acknowledgement";
     DELIVERY = "histogram" "felix_delivery_seconds" [""]
-        "Time from storing a batch to sending it, one observation for each write to a subscription";
+        "Time from storing a batch to sending it from memory, one observation for each write to a subscription";
     CONNECTIONS = "gauge" "felix_connections" [""] "Client connections";
     CONNECTIONS_REFUSED = "counter" "felix_connections_refused_total" [""]
         "Connections refused because there were too many or the broker was stopping";
@@ -45,6 +47,17 @@ metrics! {
     STREAMS = "gauge" "felix_streams" [""] "Streams in the catalogue";
     CATALOGUE_VERSION = "gauge" "felix_catalogue_version" [""] "Version of the catalogue";
     RING_BYTES = "gauge" "felix_ring_bytes" [""] "Bytes of batches kept in the rings of all shards";
+    SYNC_TIME = "histogram" "felix_log_sync_seconds" [""] "Time of a sync that acknowledgements wait for";
+    SYNCS = "counter" "felix_log_syncs_total" ["file"] "Syncs that acknowledgements waited for: of the journal or of a segment";
+    SYNCED_BATCHES = "counter" "felix_log_synced_batches_total" ["file"] "Batches that these syncs made safe";
+    SYNCED_BYTES = "counter" "felix_log_synced_bytes_total" ["file"] "Bytes of batches that these syncs made safe";
+    READ_BYTES = "counter" "felix_log_read_bytes_total" [""] "Bytes read from logs for subscriptions";
+    LOG_BYTES = "gauge" "felix_log_bytes" ["stream"] "Bytes in the logs of a durable stream";
+    LOG_SHARDS = "gauge" "felix_log_shards" ["state"] "Durable shards by state: opening, open, full, failed or unreadable";
+    DAMAGED_SHARDS = "gauge" "felix_log_damaged_shards" [""] "Durable shards in which damaged records were found";
+    VOLUME_FREE = "gauge" "felix_volume_free_bytes" [""] "Free space on the volume of the data directory";
+    VOLUME_SIZE = "gauge" "felix_volume_size_bytes" [""] "Size of that volume";
+    VOLUME_FULL = "gauge" "felix_volume_full" [""] "Whether durable streams refuse records for want of space, 1 or 0";
     MEMORY_BUDGET = "gauge" "felix_memory_budget_bytes" ["share"] "Memory budget by share";
     MEMORY_USED = "gauge" "felix_memory_used_bytes" ["share"]
         "Memory in use by share of the budget; for send and receive, bytes reserved";

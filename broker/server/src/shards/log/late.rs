@@ -12,6 +12,7 @@ use std::{
 };
 
 use felix_core::Effect;
+use felix_log::Owner;
 use felix_wire::Offset;
 
 use crate::shards::shard::ShardHandle;
@@ -109,7 +110,7 @@ fn answer(written: &Receiver<Written>, orders: &Orders) {
                 shard.synced_to(Offset(end.0 - 1));
                 shard.synced_to(end);
             } else {
-                shard.sync_failed();
+                shard.failed();
             }
         }
     }

@@ -56,10 +56,6 @@ impl Attached {
             held_up.await;
         }
     }
-
-    pub(crate) fn shard(&self) -> &Arc<ShardHandle> {
-        &self.shard
-    }
 }
 
 impl Drop for Attached {

@@ -1,0 +1,88 @@
+//! `felix-broker check DIR`: reads the logs of a stopped broker and names every damage.
+
+use std::{io::Write, path::Path};
+
+use anyhow::Context;
+use felix_log::{Finding, ShardKey, ThisMachine};
+use felix_store::FileStore;
+use felix_wire::ShardId;
+
+use crate::{
+    process::data_dir::{LOGS, lock_for_reading},
+    shards::storage::parse,
+};
+
+/// Writes a line for each durable shard in a data directory, and one for each finding. Says whether all records can be read.
+///
+/// # Errors
+/// The directory is in use, or its catalogue or its journal cannot be read.
+pub fn check(data_dir: &Path, out: &mut impl Write) -> anyhow::Result<bool> {
+    let _no_broker_starts = lock_for_reading(data_dir)?;
+    let catalogue = FileStore::read(data_dir)?.with_context(|| {
+        format!(
+            "{} has no catalogue; name the data directory of a broker",
+            data_dir.display()
+        )
+    })?;
+    let mut shards = Vec::new();
+    for (name, entry) in catalogue.durable_streams() {
+        let incarnation = parse(&entry.incarnation)?;
+        let keys = (0..u32::from(entry.spec.shards)).map(|shard| ShardKey {
+            incarnation,
+            shard: ShardId(shard),
+        });
+        shards.extend(keys.map(|key| (name, key)));
+    }
+    let root = data_dir.join(LOGS);
+    let results = felix_log::check(&ThisMachine, &root, shards.iter().map(|(_, key)| *key))
+        .context("reading the journal")?;
+    let mut damaged = 0;
+    for ((name, key), result) in shards.iter().zip(results) {
+        write!(out, "{name}, shard {} ({LOGS}/{key}): ", key.shard)?;
+        match result {
+            Ok(log) => {
+                writeln!(
+                    out,
+                    "first offset {}, next offset {}, {} batches",
+                    log.offsets.start, log.offsets.end, log.batches
+                )?;
+                log.findings
+                    .iter()
+                    .try_for_each(|finding| writeln!(out, "  {}", describe(finding)))?;
+                damaged += usize::from(
+                    log.findings
+                        .iter()
+                        .any(|finding| matches!(finding, Finding::Damaged(_))),
+                );
+            }
+            Err(error) => {
+                writeln!(out, "UNREADABLE: {error}")?;
+                damaged += 1;
+            }
+        }
+    }
+    writeln!(
+        out,
+        "shards checked: {}, damaged or unreadable: {damaged}",
+        shards.len()
+    )?;
+    Ok(damaged == 0)
+}
+
+fn describe(finding: &Finding) -> String {
+    match finding {
+        Finding::Damaged(offsets) => format!(
+            "DAMAGED: offsets {} to {} are lost",
+            offsets.start,
+            offsets.end.0 - 1
+        ),
+        Finding::DamagedStateFile => {
+            "the state file is damaged; the next start reads the whole log instead".to_owned()
+        }
+        Finding::IncompleteWrite(bytes) => {
+            format!(
+                "the last {bytes} bytes are an incomplete write; the next start repairs them from the journal or cuts them off"
+            )
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! A shard together with its log on the disk: what it gives the log, and what it hears from it.
+
+use std::sync::Arc;
+
+use felix_core::{AttachError, Delivery, Effect, LogStart, Publish, PublisherId, Shard, Source};
+use felix_log::{End, Need, NoRoom, Owner, Recalled, ShardLog, ShardState, Status};
+use felix_wire::{ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, Start};
+
+use super::{Ended, ShardHandle, State};
+use crate::shards::log::Log;
+
+/// Offers a batch to the core once the log has room for it, and gives the log what the core has taken.
+pub(super) fn publish(
+    log: &Arc<ShardLog>,
+    State { core, effects, .. }: &mut State,
+    publisher: PublisherId,
+    batch: IncomingBatch,
+    now: Nanos,
+) -> Publish {
+    match log.reserve(batch.len(), Need::Records) {
+        Ok(slot) => {
+            let published = core.publish(publisher, batch, now, effects);
+            let write = effects
+                .extract_if(.., |effect| matches!(effect, Effect::Write(_)))
+                .next();
+            if let Some(Effect::Write(batch)) = write {
+                slot.append(batch);
+            }
+            published
+        }
+        Err(NoRoom::Coming) => Publish::Wait(batch),
+        Err(NoRoom::Full) => {
+            let unread = (batch.header().origin, batch.header().offsets());
+            core.refuse_unread(publisher, unread, ErrorCode::StorageFull.into(), effects);
+            // If the answer is an ack, it is for an earlier try.
+            Publish::Known
+        }
+        Err(NoRoom::Failed) => {
+            core.refuse(publisher, ErrorCode::LogFailed.into(), effects);
+            Publish::Taken
+        }
+    }
+}
+
+impl ShardHandle {
+    /// The log of a durable stream's shard.
+    pub(crate) const fn disk_log(&self) -> Option<&Arc<ShardLog>> {
+        if let Log::Disk(log) = &self.log {
+            Some(log)
+        } else {
+            None
+        }
+    }
+
+    /// What the shard keeps: in its log, or else in its ring.
+    pub(crate) fn status(&self) -> Status {
+        if let Some(log) = self.disk_log() {
+            return log.status();
+        }
+        let core = &self.lock().core;
+        Status {
+            state: ShardState::Open,
+            failure: None,
+            offsets: core
+                .oldest_in_ring()
+                .map_or_else(|| core.tail(), |oldest| oldest.base_offset())..core.tail(),
+            bytes: core.ring_bytes(),
+            damaged: Vec::new(),
+        }
+    }
+
+    /// When the oldest batch of the ring was stored.
+    pub(crate) fn oldest_time_in_ring(&self) -> Option<Nanos> {
+        self.lock()
+            .core
+            .oldest_in_ring()
+            .map(|oldest| oldest.append_time())
+    }
+
+    /// Waits until the log has been recovered. Fails with the reason if it cannot be read.
+    pub(crate) async fn recovered(&self) -> Result<(), String> {
+        let Some(log) = self.disk_log() else { return Ok(()) };
+        loop {
+            let woken = self.publishers.notified();
+            let status = log.status();
+            match status.state {
+                ShardState::Opening => woken.await,
+                ShardState::Unreadable => return Err(status.failure.unwrap_or_default()),
+                ShardState::Open | ShardState::Full | ShardState::Failed => return Ok(()),
+            }
+        }
+    }
+
+    /// See [`Shard::start_in_log`].
+    pub(crate) fn start_in_log(
+        &self,
+        start: Start,
+        incarnation: Incarnation,
+    ) -> Result<LogStart, AttachError> {
+        let first = self.status().offsets.start;
+        self.lock().core.start_in_log(start, incarnation, first)
+    }
+
+    /// See [`Shard::read`].
+    pub(crate) fn read(&self, from: Offset, credit: u64, out: &mut Vec<Delivery>) -> Result<Source, Ended> {
+        let state = self.lock();
+        if self.has_ended() {
+            return Err(Ended);
+        }
+        Ok(state.core.read(from, credit, out))
+    }
+
+    fn hear_log(&self, report: impl FnOnce(&mut Shard, &mut Vec<Effect>)) {
+        let mut state = self.lock();
+        let State { core, effects, .. } = &mut *state;
+        report(core, effects);
+        self.count(&mut state);
+        self.act(state, None);
+        // Publishers may wait for memory that could not be given up until now.
+        self.memory.expect_more();
+        self.memory.reclaim();
+    }
+}
+
+impl Owner for ShardHandle {
+    fn recall(&self, recalled: Recalled<'_>) {
+        let core = &mut self.lock().core;
+        match recalled {
+            Recalled::Summary(summary) => core.recall_summary(summary),
+            Recalled::Batch(batch) => core.recall_batch(batch),
+            Recalled::Hole => core.recall_hole(),
+        }
+    }
+
+    fn opened(&self, end: End) {
+        self.hear_log(|core, _| core.resume(end.offset, end.term, end.time));
+    }
+
+    fn synced_to(&self, offset: Offset) {
+        self.hear_log(|core, effects| core.synced_to(offset, effects));
+    }
+
+    fn failed(&self) {
+        self.hear_log(Shard::sync_failed);
+        self.publishers.notify_waiters();
+    }
+
+    fn room_changed(&self) {
+        self.publishers.notify_waiters();
+    }
+
+    fn summary(&self) -> Vec<u8> {
+        self.lock().core.summary()
+    }
+
+    fn may_remove_below(&self, _offset: Offset) -> bool {
+        true
+    }
+
+    fn removed_below(&self, offset: Offset) {
+        self.hear_log(|core, _| core.remove_below(offset));
+    }
+}

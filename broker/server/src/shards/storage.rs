@@ -1,0 +1,136 @@
+//! The broker's volume of logs. Its folder, journal and threads are made with the first durable stream.
+
+use std::{
+    collections::HashMap,
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+};
+
+use felix_log::{Machine, Sizes, Space, ThisMachine, Volume, VolumeConfig};
+use felix_store::{Catalogue, StreamEntry};
+use felix_wire::Incarnation;
+use tokio::{sync::oneshot, task::spawn_blocking};
+
+use crate::process::{
+    data_dir::{LOGS, NAMES_LOGGED},
+    metrics::LogMetrics,
+};
+
+pub(crate) struct Storage {
+    data_dir: PathBuf,
+    /// Bytes that the journal may take while it is emptied.
+    journal_memory: u64,
+    metrics: Arc<LogMetrics>,
+    volume: OnceLock<(Volume, Sizes)>,
+}
+
+impl Storage {
+    pub(crate) fn new(data_dir: &Path, journal_memory: u64, metrics: Arc<LogMetrics>) -> Self {
+        Self {
+            data_dir: data_dir.to_owned(),
+            journal_memory,
+            metrics,
+            volume: OnceLock::new(),
+        }
+    }
+
+    /// `None` as long as no durable stream has needed it.
+    pub(crate) fn volume(&self) -> Option<&Volume> {
+        self.volume.get().map(|(volume, _)| volume)
+    }
+
+    /// The space of the file system, or zeros if it does not say.
+    pub(crate) fn space(&self) -> Space {
+        ThisMachine.space(&self.data_dir).unwrap_or_default()
+    }
+
+    /// Whether logs can reserve no more space.
+    pub(crate) fn is_full(&self) -> bool {
+        self.volume
+            .get()
+            .is_some_and(|(_, sizes)| self.space().free < sizes.margin)
+    }
+
+    /// Takes over the logs of a former process, if there are any.
+    pub(crate) async fn start(self: &Arc<Self>, catalogue: Arc<Catalogue>) -> io::Result<()> {
+        let this = Arc::clone(self);
+        spawn_blocking(move || {
+            if !catalogue.has_logs() && !this.data_dir.join(LOGS).is_dir() {
+                return Ok(());
+            }
+            let live = catalogue
+                .durable_streams()
+                .map(|(_, entry)| (&entry.incarnation, entry.shards.len()));
+            let deleted = catalogue
+                .deleted()
+                .iter()
+                .map(|incarnation| (incarnation, usize::MAX));
+            let shards: HashMap<&String, usize> = live.chain(deleted).collect();
+            let mut unknown = this.open()?.unknown_names(|key| {
+                shards
+                    .get(&key.incarnation.to_string())
+                    .is_some_and(|shards| (key.shard.0 as usize) < *shards)
+            })?;
+            if !unknown.is_empty() {
+                let count = unknown.len();
+                unknown.truncate(NAMES_LOGGED);
+                tracing::warn!(
+                    count,
+                    ?unknown,
+                    "entries of the folder {LOGS} belong to no stream, and are left alone"
+                );
+            }
+            Ok(())
+        })
+        .await?
+    }
+
+    /// Makes the folders of a stream that is about to be created.
+    pub(crate) async fn create(self: &Arc<Self>, entry: &StreamEntry) -> io::Result<()> {
+        let (this, incarnation, shards) = (Arc::clone(self), parse(&entry.incarnation)?, entry.spec.shards);
+        spawn_blocking(move || this.open()?.create(incarnation, u32::from(shards))).await?
+    }
+
+    /// Closes the logs of a stream and removes their folders.
+    pub(crate) async fn remove(&self, incarnation: &str) -> io::Result<()> {
+        let Some(volume) = self.volume() else {
+            return Ok(());
+        };
+        let (tell, removed) = oneshot::channel();
+        volume.remove(parse(incarnation)?, |result| drop(tell.send(result)));
+        removed.await.map_err(io::Error::other)?
+    }
+
+    /// Blocks. Only the one writer of the catalogue calls this, so there are never two volumes.
+    fn open(&self) -> io::Result<&Volume> {
+        if let Some(volume) = self.volume() {
+            return Ok(volume);
+        }
+        let sizes = Sizes::new(ThisMachine.space(&self.data_dir)?.size, self.journal_memory);
+        let metrics = Arc::clone(&self.metrics);
+        let volume = Volume::new(VolumeConfig {
+            machine: Arc::new(ThisMachine),
+            root: self.data_dir.join(LOGS),
+            sizes,
+            observer: Box::new(move |commit| metrics.observe_commit(commit)),
+        })?;
+        volume.start_threads()?;
+        Ok(&self.volume.get_or_init(|| (volume, sizes)).0)
+    }
+}
+
+/// The incarnation that the catalogue names.
+pub(crate) fn parse(incarnation: &str) -> io::Result<Incarnation> {
+    incarnation
+        .parse()
+        .map_err(|_| io::Error::other(format!("the catalogue has the invalid incarnation {incarnation}")))
+}
+
+#[cfg(test)]
+impl Storage {
+    /// For tests that have only memory streams.
+    pub(crate) fn unused() -> Arc<Self> {
+        Arc::new(Self::new(Path::new("unused"), 0, Arc::default()))
+    }
+}

@@ -1,0 +1,40 @@
+//! A file that only takes space, and is given up when the volume is full. Streams can then still be deleted or given a shorter
+//! retention, and the broker can start, whoever has filled the volume.
+
+use std::{
+    fs::{self, OpenOptions},
+    io::{self, Read},
+    path::Path,
+};
+
+/// The name of the file in the data directory.
+pub const RESERVE_FILE: &str = "reserve";
+/// Bytes beside those for a catalogue: for its growth, and for the small files that a start writes.
+const SPARE_BYTES: u64 = 256 << 10;
+
+/// Makes the reserve large enough for one more catalogue of this length, as far as there is space.
+pub(crate) fn refill(directory: &Path, catalogue_bytes: usize) {
+    let append = || {
+        let mut file = OpenOptions::new()
+            .append(true)
+            .create(true)
+            .open(directory.join(RESERVE_FILE))?;
+        let wanted = (catalogue_bytes as u64).next_multiple_of(SPARE_BYTES) + SPARE_BYTES;
+        let missing = wanted.saturating_sub(file.metadata()?.len());
+        if missing > 0 {
+            io::copy(&mut io::repeat(0).take(missing), &mut file)?;
+            file.sync_all()?;
+        }
+        io::Result::Ok(())
+    };
+    // The next change of the catalogue tries again.
+    append().ok();
+}
+
+/// Calls `write`, and once more without the reserve of `directory` if it fails. The next change of the catalogue makes a new reserve.
+pub fn with_reserve<T, E>(directory: &Path, write: impl Fn() -> Result<T, E>) -> Result<T, E> {
+    write().or_else(|error| match fs::remove_file(directory.join(RESERVE_FILE)) {
+        Ok(()) => write(),
+        Err(_) => Err(error),
+    })
+}
