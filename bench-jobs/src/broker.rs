@@ -1,19 +1,27 @@
 //! The broker that is measured: one at an address, or one inside this process.
 
+use std::path::Path;
+
 use anyhow::Context;
 use felix_broker::{
-    EmbeddedBroker, EmbeddedConfig, SlowSubscriberPolicy, SlowSubscriberSpec, StreamSpec, embedded,
+    EmbeddedBroker, EmbeddedConfig, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass,
+    StreamSpec, embedded,
 };
 use felix_client::{Client, SlowPolicy};
+use tempfile::TempDir;
 
-use crate::cli::{LatencyArgs, PolicyChoice};
+use crate::cli::{Class, LatencyArgs, PolicyChoice};
+use crate::disk;
 
 /// Bytes of recent batches that the embedded broker keeps: enough that subscribers are served from memory, small enough
 /// that most of a run is not in it.
 const RING_BYTES: u64 = 64 << 20;
 
 /// How far a subscriber of the embedded broker may lag before the publisher is paced, in bytes.
-const WINDOW_BYTES: u64 = 8 << 20;
+pub(crate) const WINDOW_BYTES: u64 = 8 << 20;
+
+/// Bytes that a durable shard keeps, so that a long run does not fill the disk.
+pub(crate) const RETAINED_BYTES: u64 = 2 << 30;
 
 /// Where a broker is reached.
 pub(crate) struct Broker {
@@ -21,6 +29,8 @@ pub(crate) struct Broker {
     ca_pem: Vec<u8>,
     server_name: Option<String>,
     embedded: Option<EmbeddedBroker>,
+    /// Holds the data of an embedded broker.
+    _folder: Option<TempDir>,
     /// How results name it: `embedded`, or the address.
     pub(crate) name: String,
 }
@@ -29,7 +39,7 @@ impl Broker {
     /// The broker that the flags name, or one that is started here. Fails where the CA file cannot be read.
     pub(crate) async fn from_args(args: &LatencyArgs) -> anyhow::Result<Self> {
         let (Some(address), Some(ca)) = (&args.address, &args.ca) else {
-            return Self::embedded(&args.stream).await;
+            return Self::embedded(&args.stream, args.class, &args.data_dir).await;
         };
         let ca_pem = std::fs::read(ca).with_context(|| format!("reading --ca {}", ca.display()))?;
         Ok(Self {
@@ -38,16 +48,20 @@ impl Broker {
             ca_pem,
             server_name: args.server_name.clone(),
             embedded: None,
+            _folder: None,
         })
     }
 
-    /// A broker with its stream in this process, on this runtime.
-    pub(crate) async fn embedded(stream: &str) -> anyhow::Result<Self> {
-        let broker = embedded(EmbeddedConfig::default())
-            .await
-            .context("starting the embedded broker")?;
+    /// A broker with its stream in this process, on this runtime. A durable stream is kept below `data_dir`.
+    pub(crate) async fn embedded(stream: &str, class: Class, data_dir: &Path) -> anyhow::Result<Self> {
+        let folder = folder_for(class, data_dir)?;
+        let config = EmbeddedConfig {
+            data_dir: Some(folder.path().into()),
+            ..EmbeddedConfig::default()
+        };
+        let broker = embedded(config).await.context("starting the embedded broker")?;
         broker
-            .create_stream(stream, stream_spec())
+            .create_stream(stream, stream_spec(class))
             .await
             .with_context(|| format!("creating stream {stream:?}"))?;
         Ok(Self {
@@ -55,6 +69,7 @@ impl Broker {
             ca_pem: broker.ca_pem().to_vec(),
             server_name: Some("localhost".into()),
             embedded: Some(broker),
+            _folder: Some(folder),
             name: "embedded".into(),
         })
     }
@@ -88,24 +103,44 @@ impl Broker {
     }
 }
 
-/// The stream of a broker that is started for a measurement: subscribers may pace the publisher, so nothing is dropped.
-pub(crate) fn stream_spec() -> StreamSpec {
-    let slow_subscriber = SlowSubscriberSpec {
-        policy: SlowSubscriberPolicy::Block,
-        window_bytes: WINDOW_BYTES,
-        allow_block: true,
-    };
-    StreamSpec {
-        ring_bytes: RING_BYTES,
-        slow_subscriber,
-        ..StreamSpec::default()
+/// A temporary folder for a server. Only a durable stream needs one below `data_dir`.
+pub(crate) fn folder_for(class: Class, data_dir: &Path) -> anyhow::Result<TempDir> {
+    match class {
+        Class::Memory => Ok(tempfile::tempdir()?),
+        Class::Durable => disk::folder_in(data_dir),
     }
 }
 
-/// The policy that subscriptions ask for.
-pub(crate) fn policy(choice: PolicyChoice) -> Option<SlowPolicy> {
+/// The stream of a broker that is started for a measurement. Nothing is dropped: subscribers pace the publisher, or read the log.
+pub(crate) fn stream_spec(class: Class) -> StreamSpec {
+    let usual = StreamSpec {
+        ring_bytes: RING_BYTES,
+        ..StreamSpec::default()
+    };
+    match class {
+        Class::Memory => StreamSpec {
+            slow_subscriber: SlowSubscriberSpec {
+                policy: SlowSubscriberPolicy::Block,
+                window_bytes: WINDOW_BYTES,
+                allow_block: true,
+            },
+            ..usual
+        },
+        Class::Durable => StreamSpec {
+            class: StreamClass::Durable,
+            retention: Some(RetentionSpec {
+                age_seconds: None,
+                bytes: Some(RETAINED_BYTES),
+            }),
+            ..usual
+        },
+    }
+}
+
+/// The policy that subscriptions ask for. A durable stream refuses every policy.
+pub(crate) fn policy(choice: PolicyChoice, class: Class) -> Option<SlowPolicy> {
     match choice {
-        PolicyChoice::Block => Some(SlowPolicy::Block),
+        PolicyChoice::Block => (class == Class::Memory).then_some(SlowPolicy::Block),
         PolicyChoice::Stream => None,
     }
 }

@@ -27,6 +27,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use felix_path::{Counts, Path};
 
+use crate::broker::folder_for;
 use crate::cli::CaseArgs;
 use crate::clock::now_ns;
 use crate::cpu;
@@ -41,7 +42,7 @@ use role::{Answer, Ask};
 pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
     let case = args.case();
     args.check().map_err(anyhow::Error::msg)?;
-    let directory = tempfile::tempdir()?;
+    let directory = folder_for(args.class, &args.data_dir)?;
     let outcome = if args.layout == 1 {
         here(&case, args, directory.path()).await?
     } else {
@@ -83,6 +84,7 @@ impl Outcome {
         let rate = delivered.window_bytes as f64 / window.seconds();
         let mut object = serde_json::json!({
             "target": case.target,
+            "class": case.class,
             "layout": layout,
             "payloadBytes": case.payload,
             "batch": case.batch,
@@ -234,7 +236,7 @@ impl Apart {
                     Some(program) => program.clone(),
                     None => processes::beside("felix-broker")?,
                 };
-                servers::felix(&program, &args.broker_arg, directory).await?
+                servers::felix(&program, &args.broker_arg, case.class, directory).await?
             }
             Target::Nats | Target::NatsPlain | Target::JetStream => {
                 if !nats::AVAILABLE {
@@ -244,7 +246,7 @@ impl Apart {
                     .nats_server
                     .as_ref()
                     .context("--nats-server names no program; dev/nats/build builds one")?;
-                servers::nats(program, case.target, directory).await?
+                servers::nats(program, case, directory).await?
             }
         };
         Ok((Self::Server(server), access))

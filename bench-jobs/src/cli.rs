@@ -7,6 +7,7 @@ mod table;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use serde::{Deserialize, Serialize};
 
 use crate::loopback;
 pub use case::{CaseArgs, RoleArgs};
@@ -40,6 +41,17 @@ pub enum Command {
     Role(RoleArgs),
     /// Turn result lines into one self-contained HTML page.
     Report(ReportArgs),
+}
+
+/// What an acknowledgement of the measured stream means.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
+#[serde(rename_all = "camelCase")]
+pub enum Class {
+    /// The record is in the broker's memory.
+    #[default]
+    Memory,
+    /// The record is synced to the disk.
+    Durable,
 }
 
 /// What `limits` can measure.

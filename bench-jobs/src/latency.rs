@@ -21,7 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use crate::broker::{self, Broker};
-use crate::cli::LatencyArgs;
+use crate::cli::{Class, LatencyArgs};
 use crate::engine::progress::{self, Progress, Shown};
 use crate::environment::{Environment, Tool};
 use measure::Bench;
@@ -127,6 +127,8 @@ struct Session<'a> {
     tool: Tool,
     environment: Environment,
     target_name: String,
+    /// The class that the broker last named for the stream.
+    class: Class,
     progress: Arc<Progress>,
     metrics: Arc<Metrics>,
     shown: Shown,
@@ -142,6 +144,7 @@ impl<'a> Session<'a> {
             tool: Tool::this(),
             environment: Environment::read(),
             target_name: String::new(),
+            class: plan.args.class,
             shown: progress::show(progress.clone()),
             progress,
             metrics,
@@ -193,6 +196,7 @@ impl<'a> Session<'a> {
         };
         let measured = match bench {
             Ok(bench) => {
+                self.class = bench.class;
                 let measured = bench.measure(row, cancel).await;
                 self.note_transport(&bench);
                 bench.close().await;
@@ -213,11 +217,13 @@ impl<'a> Session<'a> {
         for _ in 0..connections {
             subscribers.push(broker.connect().await.context("connecting a subscriber")?);
         }
+        let class = measure::class_of(&publisher, &args.stream).await?;
         Ok(Bench {
             publisher,
             subscribers,
             stream: args.stream.clone(),
-            policy: broker::policy(args.policy),
+            class,
+            policy: broker::policy(args.policy, class),
             await_delivery: args.await_delivery,
             stall: Duration::from_secs(args.stall_seconds),
             progress: self.progress.clone(),
@@ -276,14 +282,18 @@ impl<'a> Session<'a> {
             (true, false) => "ack",
             (false, _) => "saturation",
         };
+        let policy = match (broker::policy(args.policy, self.class), self.class) {
+            (Some(policy), _) => policy.as_str(),
+            (None, Class::Memory) => "stream",
+            (None, Class::Durable) => "none",
+        };
         Workload {
             warmup_records: row.warmup,
             value_bytes: row.value_bytes() as u64,
             subscriber_connections: connections,
             pacing: pacing.into(),
-            policy: broker::policy(args.policy)
-                .map_or("stream", |policy| policy.as_str())
-                .into(),
+            policy: policy.into(),
+            class: self.class,
         }
     }
 

@@ -6,6 +6,7 @@ pub mod cli;
 mod clock;
 mod comparisons;
 mod cpu;
+mod disk;
 mod engine;
 mod environment;
 mod latency;

@@ -104,6 +104,7 @@ mod tests {
                 subscriber_connections: 1,
                 pacing: "ack".into(),
                 policy: "block".into(),
+                class: crate::cli::Class::Memory,
             },
             result: RowSummary {
                 payload_bytes: 256,

@@ -29,6 +29,16 @@ fn felix_in_three_processes() {
 }
 
 #[test]
+fn felix_with_a_durable_stream() {
+    let durable = format!(
+        "--target felix --class durable --data-dir {}",
+        env!("CARGO_TARGET_TMPDIR")
+    );
+    measured(&format!("{durable} --layout 1 --acked"));
+    measured(&format!("{durable} --batch 64 --broker {}", broker()));
+}
+
+#[test]
 fn the_raw_relay() {
     for layout in [1, 2] {
         measured(&format!("--target relay --layout {layout} --batch 64 --fanout 2"));
@@ -92,6 +102,7 @@ fn a_case_that_makes_no_sense_is_refused() {
     for (flags, remedy) in [
         ("--target nats --layout 1", "--layout 2"),
         ("--target nats --lost 1", "leave out --lost"),
+        ("--target relay --class durable", "leave out --class"),
         ("--target relay --late 34", "between 0 and 33"),
     ] {
         let output = case(flags, SECONDS);

@@ -5,6 +5,7 @@ use felix_client::{Client, Publisher, SlowPolicy, Subscription};
 
 use super::ends::Access;
 use super::plan::Case;
+use crate::cli::Class;
 
 /// The stream that is measured.
 pub(super) const STREAM: &str = "felix-bench";
@@ -23,11 +24,11 @@ async fn connect(case: &Case, access: &Access) -> anyhow::Result<Client> {
 /// A subscription on a connection of its own.
 pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Subscription> {
     let builder = connect(case, access).await?.subscribe(STREAM);
-    builder
-        .policy(SlowPolicy::Block)
-        .open()
-        .await
-        .context("subscribing")
+    let builder = match case.class {
+        Class::Memory => builder.policy(SlowPolicy::Block),
+        Class::Durable => builder,
+    };
+    builder.open().await.context("subscribing")
 }
 
 /// A publisher on a connection of its own.

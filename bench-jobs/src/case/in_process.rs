@@ -25,7 +25,7 @@ pub(super) async fn start(case: &Case, directory: &Path) -> anyhow::Result<(Acce
     let keep = |pem: &[u8]| std::fs::write(&ca, pem).with_context(|| format!("writing {}", ca.display()));
     let (address, running) = match case.target {
         Target::Felix => {
-            let broker = Broker::embedded(STREAM).await?;
+            let broker = Broker::embedded(STREAM, case.class, directory).await?;
             keep(broker.ca_pem())?;
             (broker.address().parse()?, Running::Broker(Box::new(broker)))
         }

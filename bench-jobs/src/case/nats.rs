@@ -5,7 +5,7 @@
 //! so that nothing is dropped. Where Felix waits for an acknowledgement, core NATS waits until its client has flushed.
 //!
 //! JetStream, with a stream in memory, acknowledges each message once the server has it, and an ordered consumer asks again
-//! for what it missed.
+//! for what it missed. With a durable stream it acknowledges once the message is synced.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ use tokio::task::JoinSet;
 use super::ends::Access;
 use super::felix::STREAM;
 use super::plan::{Case, Target};
-use crate::broker::stream_spec;
+use crate::broker::{RETAINED_BYTES, stream_spec};
+use crate::cli::Class;
 use crate::clock::now_ns;
 use crate::engine::felix::UNANSWERED_BATCHES;
 use crate::engine::load::Span;
@@ -95,7 +96,7 @@ pub(super) async fn open(case: &Case, access: &Access) -> anyhow::Result<Publish
 pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
     let client = connect(case, access).await?;
     let subscription = if case.target == Target::JetStream {
-        Subscription::Ordered(Box::new(consume(&client).await?))
+        Subscription::Ordered(Box::new(consume(&client, case.class).await?))
     } else {
         Subscription::Core(subscribe_to_core(&client).await?)
     };
@@ -105,13 +106,17 @@ pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Su
     })
 }
 
-async fn consume(client: &async_nats::Client) -> anyhow::Result<push::Ordered> {
+async fn consume(client: &async_nats::Client, class: Class) -> anyhow::Result<push::Ordered> {
+    // It keeps as much as the broker keeps of its stream.
+    let (storage, kept) = match class {
+        Class::Memory => (StorageType::Memory, stream_spec(class).ring_bytes),
+        Class::Durable => (StorageType::File, RETAINED_BYTES),
+    };
     let config = Config {
         name: STREAM.into(),
         subjects: vec![SUBJECT.into()],
-        storage: StorageType::Memory,
-        // As much as the broker keeps of its stream.
-        max_bytes: stream_spec().ring_bytes.try_into()?,
+        storage,
+        max_bytes: kept.try_into()?,
         discard: DiscardPolicy::Old,
         ..Config::default()
     };

@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
+use crate::cli::Class;
 use crate::engine::load::Load;
 use crate::engine::pace;
 use crate::engine::payload::HEADER_BYTES;
@@ -45,6 +46,7 @@ impl Target {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Case {
     pub(crate) target: Target,
+    pub(crate) class: Class,
     /// Bytes asked for a value.
     pub(crate) payload: usize,
     /// Records that are sent in one piece.
@@ -105,6 +107,9 @@ impl Case {
         if self.target.is_nats() && layout == 1 {
             return Err("NATS is a process of its own: measure it with --layout 2".into());
         }
+        if self.class == Class::Durable && !matches!(self.target, Target::Felix | Target::JetStream) {
+            return Err("only felix and jetstream have durable streams: leave out --class".into());
+        }
         if self.publishers > 1 && (self.batch > 1 || self.acked) {
             return Err(
                 "many publishers send single records, each by itself: leave out --batch and --acked".into(),
@@ -130,6 +135,7 @@ mod tests {
     fn case(target: Target) -> Case {
         Case {
             target,
+            class: Class::Memory,
             payload: 256,
             batch: 64,
             fanout: 1,

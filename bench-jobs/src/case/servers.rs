@@ -17,9 +17,10 @@ use tokio_rustls::TlsConnector;
 
 use super::ends::Access;
 use super::felix::STREAM;
-use super::plan::Target;
+use super::plan::{Case, Target};
 use super::processes::Server;
 use crate::broker::stream_spec;
+use crate::cli::Class;
 
 /// Longest answer of the admin API that is read, in bytes.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
@@ -40,12 +41,13 @@ struct LogLine {
 pub(super) async fn felix(
     program: &Path,
     more: &[String],
+    class: Class,
     directory: &Path,
 ) -> anyhow::Result<(Server, Access)> {
     let data = directory.join("data");
     let (server, listening) = Server::start(program, broker_arguments(&data, more), listening).await?;
     let ca = data.join("tls/ca.crt");
-    create_stream(listening.admin, &ca, &data.join("admin/token")).await?;
+    create_stream(listening.admin, &ca, &data.join("admin/token"), class).await?;
     let access = Access {
         address: listening.quic,
         ca,
@@ -68,7 +70,7 @@ fn listening(line: &str) -> Option<Listening> {
     serde_json::from_str::<LogLine>(line).ok().map(|line| line.fields)
 }
 
-async fn create_stream(admin: SocketAddr, ca: &Path, token: &Path) -> anyhow::Result<()> {
+async fn create_stream(admin: SocketAddr, ca: &Path, token: &Path, class: Class) -> anyhow::Result<()> {
     let mut roots = rustls::RootCertStore::empty();
     for certificate in
         CertificateDer::pem_file_iter(ca).with_context(|| format!("reading {}", ca.display()))?
@@ -90,7 +92,7 @@ async fn create_stream(admin: SocketAddr, ca: &Path, token: &Path) -> anyhow::Re
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake::<_, Full<Bytes>>(TokioIo::new(tls)).await?;
     let driver = tokio::spawn(connection);
-    let body = serde_json::json!({"owner": "felix-bench", "spec": stream_spec()});
+    let body = serde_json::json!({"owner": "felix-bench", "spec": stream_spec(class)});
     let request = Request::put(format!("/api/v1/streams/{STREAM}"))
         .header("host", "localhost")
         .header("authorization", format!("Bearer {}", token.trim()))
@@ -111,19 +113,15 @@ async fn create_stream(admin: SocketAddr, ca: &Path, token: &Path) -> anyhow::Re
 }
 
 /// Starts a NATS server for one of the targets that have one.
-pub(super) async fn nats(
-    program: &Path,
-    target: Target,
-    directory: &Path,
-) -> anyhow::Result<(Server, Access)> {
+pub(super) async fn nats(program: &Path, case: &Case, directory: &Path) -> anyhow::Result<(Server, Access)> {
     let made = rcgen::generate_simple_self_signed(vec!["localhost".into(), "127.0.0.1".into()])?;
     let (certificate, key) = (directory.join("nats.crt"), directory.join("nats.key"));
     std::fs::write(&certificate, made.cert.pem())?;
     std::fs::write(&key, made.signing_key.serialize_pem())?;
     let config = directory.join("nats.conf");
-    let tls = (target != Target::NatsPlain).then_some((&certificate, &key));
-    let store = (target == Target::JetStream).then_some(directory);
-    std::fs::write(&config, nats_config(tls, store))?;
+    let tls = (case.target != Target::NatsPlain).then_some((&certificate, &key));
+    let store = (case.target == Target::JetStream).then_some(directory);
+    std::fs::write(&config, nats_config(tls, store, case.class))?;
     let arguments = vec!["--config".into(), config.display().to_string()];
     let (server, address) = Server::start(program, arguments, nats_address).await?;
     let access = Access {
@@ -134,7 +132,7 @@ pub(super) async fn nats(
 }
 
 /// All else is NATS's default: a measurement against a server that was tuned down would say nothing.
-fn nats_config(tls: Option<(&PathBuf, &PathBuf)>, store: Option<&Path>) -> String {
+fn nats_config(tls: Option<(&PathBuf, &PathBuf)>, store: Option<&Path>, class: Class) -> String {
     let mut config = String::from("host: \"127.0.0.1\"\nport: -1\n");
     if let Some((certificate, key)) = tls {
         config.push_str(&format!(
@@ -144,8 +142,13 @@ fn nats_config(tls: Option<(&PathBuf, &PathBuf)>, store: Option<&Path>) -> Strin
         ));
     }
     if let Some(directory) = store {
+        // By default JetStream acknowledges at once and syncs later.
+        let sync = match class {
+            Class::Memory => "",
+            Class::Durable => "  sync_interval: always\n",
+        };
         config.push_str(&format!(
-            "jetstream {{\n  store_dir: {:?}\n}}\n",
+            "jetstream {{\n  store_dir: {:?}\n{sync}}}\n",
             directory.display().to_string()
         ));
     }
@@ -189,12 +192,14 @@ mod tests {
     #[test]
     fn a_nats_server_has_tls_where_asked_for_and_a_port_of_the_systems_choice() {
         let (certificate, key) = (PathBuf::from("/d/a.crt"), PathBuf::from("/d/a.key"));
-        let with = nats_config(Some((&certificate, &key)), None);
+        let with = nats_config(Some((&certificate, &key)), None, Class::Memory);
         assert_eq!(
             with,
             "host: \"127.0.0.1\"\nport: -1\ntls {\n  cert_file: \"/d/a.crt\"\n  key_file: \"/d/a.key\"\n}\n"
         );
-        let stored = nats_config(None, Some(Path::new("/d")));
+        let synced = nats_config(None, Some(Path::new("/d")), Class::Durable);
+        assert!(synced.ends_with("  sync_interval: always\n}\n"));
+        let stored = nats_config(None, Some(Path::new("/d")), Class::Memory);
         assert!(!stored.contains("tls") && stored.ends_with("jetstream {\n  store_dir: \"/d\"\n}\n"));
         let line = "[1] 2026/11/30 17:00:00.000000 [INF] Listening for client connections on 127.0.0.1:4222";
         assert_eq!(nats_address(line), "127.0.0.1:4222".parse().ok());

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use felix_path::Faults;
 
-use super::{bounded, packet, seconds};
+use super::{Class, bounded, packet, seconds};
 use crate::case::plan::{Case, Target};
+use crate::disk;
 
 /// The best of 0, 64, 256 and 1,024 in three rounds of each at 256 B over TLS, by less than the runs of one differ.
 const FLUSH_EVERY: u64 = 1024;
@@ -25,6 +26,12 @@ pub struct CaseArgs {
     /// What is measured: it stands between publisher and subscribers.
     #[arg(long, value_enum)]
     pub target: Target,
+    /// Felix and JetStream: the class of the stream. A durable JetStream stream is kept in files, with `sync_interval: always`.
+    #[arg(long, value_enum, default_value = "memory")]
+    pub class: Class,
+    /// Folder in which a durable stream is kept during the run. It needs up to 3 GiB.
+    #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
+    pub data_dir: PathBuf,
     /// 1: all in this process, on a runtime of two workers. 2: target, publisher and subscribers are a process each.
     #[arg(long, value_name = "NUMBER", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=2))]
     pub layout: u8,
@@ -97,6 +104,7 @@ impl CaseArgs {
     pub(crate) fn case(&self) -> Case {
         Case {
             target: self.target,
+            class: self.class,
             payload: self.payload,
             batch: self.batch,
             fanout: self.fanout,

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
+use super::Class;
+use crate::disk;
 use crate::latency::row::{self, Preset, Row, RowError};
 
 /// What a subscriber asks the broker to do when it cannot keep up.
@@ -65,7 +67,13 @@ pub struct LatencyArgs {
     /// Start a broker inside this process and measure that. The default where no address is given.
     #[arg(long)]
     pub embedded: bool,
-    /// What subscribers ask for when they lag.
+    /// Class of the embedded broker's stream. Another broker says what class its stream has.
+    #[arg(long, value_enum, default_value = "memory", conflicts_with = "address")]
+    pub class: Class,
+    /// Folder in which the embedded broker keeps a durable stream while it runs. It needs up to 3 GiB.
+    #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER, conflicts_with = "address")]
+    pub data_dir: PathBuf,
+    /// What subscribers of a memory stream ask for when they lag. Those of a durable stream ask for nothing.
     #[arg(long, value_enum, default_value = "block")]
     pub policy: PolicyChoice,
     /// Connections that the subscribers share. 0 gives each its own.
@@ -201,6 +209,7 @@ mod tests {
     fn a_flag_that_would_do_nothing_is_refused() {
         let all = [
             "--all --payload 1",
+            "--address a:1 --ca a.crt --class durable",
             "--preset quick --fanout 2",
             "--row payload=1 --batch 2",
             "--row payload=1 --total 9",

@@ -5,11 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use felix_client::{Client, ErrorCode, Publisher, SlowPolicy, SubscribeError, Subscription};
+use felix_client::{
+    Client, ErrorCode, MetadataError, Publisher, SlowPolicy, StreamClass, SubscribeError, Subscription,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::outcome::Measured;
 use super::row::Row;
+use crate::broker::WINDOW_BYTES;
+use crate::cli::Class;
 use crate::clock::now_ns;
 use crate::cpu;
 use crate::engine::arrivals::Arrivals;
@@ -29,6 +33,8 @@ pub(crate) struct Bench {
     pub(crate) subscribers: Vec<Client>,
     /// The stream.
     pub(crate) stream: String,
+    /// Its class.
+    pub(crate) class: Class,
     /// What subscribers ask for when they are slow; `None` for what the stream says.
     pub(crate) policy: Option<SlowPolicy>,
     /// At batch 1, wait for the deliveries too.
@@ -58,6 +64,23 @@ struct Published {
     cpu: Duration,
 }
 
+/// Asks the broker for the class of a stream. Every class that writes to a disk is measured as durable.
+pub(crate) async fn class_of(client: &Client, stream: &str) -> anyhow::Result<Class> {
+    match client.metadata(stream).await {
+        Ok(metadata) if metadata.class == StreamClass::Memory => Ok(Class::Memory),
+        Ok(_) => Ok(Class::Durable),
+        Err(
+            error @ MetadataError::Refused {
+                code: ErrorCode::UnknownStream,
+                ..
+            },
+        ) => Err(error).context(format!(
+            "the broker has no stream {stream:?}: create it, or name another one with --stream"
+        )),
+        Err(error) => Err(error).context(format!("asking for the class of stream {stream:?}")),
+    }
+}
+
 impl Bench {
     /// Measures a row. An error means that it could not begin; whatever happens later is in the result.
     pub(crate) async fn measure(&self, row: &Row, cancel: &CancellationToken) -> anyhow::Result<Measured> {
@@ -71,12 +94,7 @@ impl Bench {
         let builder = self.publisher.publisher(&self.stream);
         let publisher = builder.open().await.context("opening the publisher")?;
         let load = row.load(rand::random());
-        // Subscribers that ask for `block` pace the publisher by themselves.
-        let in_flight = if self.await_delivery && load.acked {
-            1
-        } else {
-            u64::MAX
-        };
+        let in_flight = self.in_flight(&load);
         let run = Run {
             row,
             publisher: &publisher,
@@ -115,6 +133,19 @@ impl Bench {
         })
     }
 
+    /// Records that the publisher may be ahead of the slowest subscriber.
+    fn in_flight(&self, load: &Load) -> u64 {
+        if self.await_delivery && load.acked {
+            return 1;
+        }
+        match self.class {
+            // Subscribers that ask for `block` pace the publisher by themselves.
+            Class::Memory => u64::MAX,
+            // The broker paces nobody here, and retention could overtake a subscriber that falls behind.
+            Class::Durable => (WINDOW_BYTES / load.value_bytes as u64).max(2 * load.batch),
+        }
+    }
+
     /// Closes all connections.
     pub(crate) async fn close(self) {
         for client in self.subscribers.iter().chain([&self.publisher]) {
@@ -146,26 +177,9 @@ impl Bench {
                 }
                 other => other,
             };
-            subscriptions.push(one.map_err(|error| self.explain(error))?);
+            subscriptions.push(one.with_context(|| format!("subscribing to stream {:?}", self.stream))?);
         }
         Ok(subscriptions)
-    }
-
-    fn explain(&self, error: SubscribeError) -> anyhow::Error {
-        let stream = &self.stream;
-        let unknown = matches!(
-            error,
-            SubscribeError::Refused {
-                code: ErrorCode::UnknownStream,
-                ..
-            }
-        );
-        let what = if unknown {
-            format!("the broker has no stream {stream:?}: create it, or name another one with --stream")
-        } else {
-            format!("subscribing to stream {stream:?}")
-        };
-        anyhow::Error::new(error).context(what)
     }
 
     async fn subscribe_one(

@@ -6,6 +6,7 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use super::row::Row;
+use crate::cli::Class;
 use crate::cpu;
 use crate::engine::meter::latency_histogram;
 use crate::engine::verify::Faults;
@@ -54,6 +55,9 @@ pub(crate) struct Workload {
     pub(crate) pacing: String,
     /// The slow-subscriber policy the subscriptions had.
     pub(crate) policy: String,
+    /// The class of the stream. Results of version 0.1.0 name none.
+    #[serde(default)]
+    pub(crate) class: Class,
 }
 
 /// The figures of a row that are copied into a FelixBenchmark's status. All numbers are whole, units in the names.
