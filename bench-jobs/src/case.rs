@@ -6,7 +6,7 @@
 //! layout 2 the target, the publisher and all subscribers are a process each.
 
 mod ends;
-mod felix;
+pub(crate) mod felix;
 mod forwarder;
 mod in_process;
 #[cfg(feature = "nats")]
@@ -18,7 +18,7 @@ pub(crate) mod plan;
 pub(crate) mod processes;
 mod raw;
 pub(crate) mod role;
-mod servers;
+pub(crate) mod servers;
 
 use std::path::{self, PathBuf};
 use std::sync::Arc;

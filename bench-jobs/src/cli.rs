@@ -1,6 +1,7 @@
 //! The command line of `felix-bench`: the only place that names a flag, and the checks that need no network.
 
 mod case;
+mod durable;
 mod latency;
 mod table;
 
@@ -9,8 +10,9 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde::{Deserialize, Serialize};
 
-use crate::loopback;
+use crate::{disk, loopback};
 pub use case::{CaseArgs, RoleArgs};
+pub use durable::{DurableArgs, Measurement, Source};
 pub use latency::{LatencyArgs, PolicyChoice};
 pub use table::{PairsArgs, TableArgs};
 
@@ -28,12 +30,14 @@ pub struct Cli {
 pub enum Command {
     /// Run rows of the latency matrix against a broker.
     Latency(Box<LatencyArgs>),
-    /// Measure what this machine allows: UDP and QUIC echoes, a relay and a fan-out that do nothing else.
+    /// Measure what this machine allows: UDP and QUIC echoes, a relay and a fan-out that do nothing else, synced writes.
     Limits(LimitsArgs),
     /// Compare two commands by many short pairs in random order.
     Pairs(PairsArgs),
     /// Measure one case for a second or two: a broker, or what it is compared with.
     Case(Box<CaseArgs>),
+    /// Measure acks on many shards, reading a log, or a start after a crash.
+    Durable(DurableArgs),
     /// Compare the broker with relays and NATS, case by case, and hold the ratios against their bounds.
     Table(Box<TableArgs>),
     /// A process of a case in layout 2; it is told by its input what to do.
@@ -69,6 +73,8 @@ pub enum Probe {
     RelayBulk,
     /// The same with the fan-out's subscribers.
     FanoutBulk,
+    /// A write into blocks that were written before, and a sync.
+    Disk,
 }
 
 /// `felix-bench limits`.
@@ -86,6 +92,12 @@ pub struct LimitsArgs {
     /// Subscribers of the fan-out.
     #[arg(long, value_name = "SUBSCRIBERS", default_value_t = 10, value_parser = subscribers)]
     pub fanout: usize,
+    /// Bytes that the disk probe writes for each sync.
+    #[arg(long, value_name = "BYTES", default_value_t = 4096, value_parser = parse_size)]
+    pub write: usize,
+    /// Folder on the disk that is probed. It needs up to 128 MiB.
+    #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
+    pub data_dir: PathBuf,
     /// Run this probe alone.
     #[arg(long, value_enum)]
     pub probe: Option<Probe>,

@@ -2,11 +2,14 @@
 //! by side, with their intervals and the bound that each must keep.
 
 mod cases;
+mod durable;
 mod lines;
 mod rounds;
+mod sides;
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
+use std::path::Path;
 
 use anyhow::{Context, bail};
 use felix_logging::{eprint, eprintln};
@@ -16,12 +19,15 @@ use serde_json::{Value, json};
 use crate::case::plan::Target;
 use crate::case::processes::beside;
 use crate::cli::TableArgs;
+use crate::disk;
 use crate::environment::{Environment, LONG_VERSION, Tool};
 use crate::loopback;
 use crate::pairs;
 use cases::{Comparison, Figure, Selection, flag, in_rounds};
+use durable::Row;
 use lines::{HEAD, Lines, Runs};
 use rounds::{Contender, Round, Rounds};
+use sides::Sides;
 
 /// Share of another program's relay that this one's must reach.
 const REFERENCE_BOUND: f64 = 0.95;
@@ -34,6 +40,9 @@ const PAIRS: usize = 21;
 
 /// The same where the whole table is to take 12 minutes.
 const PAIRS_SHORT: usize = 12;
+
+/// The same for durable streams, whose runs write gigabytes.
+const PAIRS_DURABLE: usize = 7;
 
 /// Seconds that a run takes beside those that it measures: half of one for the warm-up, the rest to start and end processes.
 const AROUND_A_RUN: f64 = 0.8;
@@ -52,32 +61,47 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
     {
         bail!("--only {wish}: no comparison has such a name; --list without --only shows them all");
     }
-    let comparisons = selection.comparisons();
+    let (comparisons, rows) = (selection.comparisons(), selection.durable_rows());
     if args.list {
         comparisons.iter().for_each(|one| println!("{}", one.name()));
+        rows.iter().for_each(|row| println!("{}", row.name));
         return Ok(());
     }
-    if args.broker.is_none() && comparisons.iter().any(|one| one.layout == 2) {
+    if args.broker.is_none() && (!rows.is_empty() || comparisons.iter().any(|one| one.layout == 2)) {
         beside("felix-broker")?;
+    }
+    if !rows.is_empty() {
+        if disk::is_in_memory(&args.data_dir) {
+            bail!(
+                "--data-dir {} is in memory: name a folder on a disk",
+                args.data_dir.display()
+            );
+        }
+        // A folder that cannot be used is found now, not after an hour.
+        disk::folder_in(&args.data_dir)?;
     }
     let seed = args.seed.unwrap_or_else(rand::random);
     eprintln!(
         "felix-bench: {} comparisons, about {:.0} min",
-        comparisons.len(),
-        minutes(&comparisons, args).ceil()
+        comparisons.len() + rows.len(),
+        minutes(&comparisons, &rows, args).ceil()
     );
     let mut table = Table::new(args, seed)?;
     table.references().await?;
     for comparisons in in_rounds(&comparisons) {
         table.compare(comparisons).await?;
     }
+    for row in rows {
+        table.compare_durable(row).await?;
+    }
     table.verdict()
 }
 
 /// How long it will take.
-fn minutes(comparisons: &[Comparison], args: &TableArgs) -> f64 {
+fn minutes(comparisons: &[Comparison], rows: &[&Row], args: &TableArgs) -> f64 {
     let runs: usize = in_rounds(comparisons).map(|round| round.len() + 1).sum();
-    (runs * pairs_of(args)) as f64 * (args.seconds + AROUND_A_RUN) / 60.0
+    let durable: usize = rows.iter().map(|row| row.commands.len()).sum();
+    (runs * pairs_of(args) + durable * durable_pairs_of(args)) as f64 * (args.seconds + AROUND_A_RUN) / 60.0
 }
 
 /// The sizes of packets to measure with. Where nobody asked for small ones and this user cannot have them, the rest is measured.
@@ -101,13 +125,18 @@ fn pairs_of(args: &TableArgs) -> usize {
     args.pairs.unwrap_or(if args.short { PAIRS_SHORT } else { PAIRS })
 }
 
+fn durable_pairs_of(args: &TableArgs) -> usize {
+    args.pairs.unwrap_or(PAIRS_DURABLE)
+}
+
 /// Where and how it was measured: a figure without these cannot be compared with another.
 fn describe_run(args: &TableArgs, seed: u64) -> String {
     format!(
-        "felix-bench {LONG_VERSION}; {}; {} pairs of {} s; seed {seed}",
+        "felix-bench {LONG_VERSION}; {}; {} pairs of {} s, {} for durable streams; seed {seed}",
         Environment::read().line(),
         pairs_of(args),
-        args.seconds
+        args.seconds,
+        durable_pairs_of(args)
     )
 }
 
@@ -133,6 +162,13 @@ struct Other<'a> {
     names: Names,
     figures: &'a [(Figure, f64)],
     contender: Contender,
+}
+
+/// Lines of the table that follow from the same commands of a round.
+struct Compared {
+    names: Names,
+    figures: Vec<(Figure, Option<f64>)>,
+    sides: Sides,
 }
 
 impl<'a> Table<'a> {
@@ -225,16 +261,42 @@ impl<'a> Table<'a> {
         if comparison.packet != loopback::USUAL_MTU {
             command.push_str(&format!(" --mtu {}", comparison.packet));
         }
-        let programs = [
-            ("--broker", &self.args.broker),
-            ("--nats-server", &self.args.nats_server),
-        ];
-        for (option, program) in programs {
-            if let Some(program) = program {
-                command.push_str(&format!(" {option} {}", quoted(&program.display().to_string())));
-            }
-        }
         command
+            + &option("--broker", self.args.broker.as_deref())
+            + &option("--nats-server", self.args.nats_server.as_deref())
+    }
+
+    /// Measures a row of durable streams in a folder that is removed afterwards, with all that its commands have kept there.
+    async fn compare_durable(&mut self, row: &Row) -> anyhow::Result<()> {
+        let args = self.args;
+        let folder = disk::folder_in(&args.data_dir)?;
+        let contenders = row.commands.iter().map(|arguments| {
+            let mut command = format!("{} {arguments} --seconds {}", quoted(&self.program), args.seconds);
+            command += &option("--data-dir", Some(folder.path()));
+            if !arguments.starts_with("limits") {
+                command += &option("--broker", args.broker.as_deref());
+            }
+            if arguments.starts_with("case") {
+                command += &option("--nats-server", args.nats_server.as_deref());
+            }
+            Contender {
+                command,
+                read: pairs::last_object,
+            }
+        });
+        let compared = row.lines.iter().map(|&(against, sides, figure, bound)| Compared {
+            names: Names {
+                name: row.name.into(),
+                title: row.title.into(),
+                layout: "2".into(),
+                against: against.into(),
+            },
+            figures: vec![(figure, bound)],
+            sides,
+        });
+        let (contenders, compared) = (contenders.collect(), compared.collect());
+        self.take_turns(contenders, compared, durable_pairs_of(args))
+            .await
     }
 
     /// Measures a command of ours with others in turn, and adds a comparison with each to the table.
@@ -243,58 +305,82 @@ impl<'a> Table<'a> {
             command: own.into(),
             read: pairs::last_object,
         };
-        let (compared, others): (Vec<_>, Vec<_>) = others
-            .into_iter()
-            .map(|other| ((other.names, other.figures), other.contender))
-            .unzip();
-        let mut rounds = Rounds::of(std::iter::once(own).chain(others).collect());
+        let (mut contenders, mut compared) = (vec![own], Vec::new());
+        for other in others {
+            compared.push(Compared {
+                names: other.names,
+                figures: other
+                    .figures
+                    .iter()
+                    .map(|&(figure, bound)| (figure, Some(bound)))
+                    .collect(),
+                sides: Sides::Runs(0, contenders.len()),
+            });
+            contenders.push(other.contender);
+        }
+        self.take_turns(contenders, compared, pairs_of(self.args)).await
+    }
+
+    /// Runs `all` rounds, and adds what is compared to the table.
+    async fn take_turns(
+        &mut self,
+        contenders: Vec<Contender>,
+        compared: Vec<Compared>,
+        all: usize,
+    ) -> anyhow::Result<()> {
+        let mut rounds = Rounds::of(contenders);
         let mut runs: Vec<Runs> = compared.iter().map(|_| Runs::default()).collect();
-        let all = pairs_of(self.args);
+        let mut names: Vec<_> = compared.iter().map(|one| one.names.name.as_str()).collect();
+        names.dedup();
         for number in 1..=all {
             if !rounds.can_go_on() {
                 break;
             }
-            let names = compared.iter().map(|(names, _)| names.name.as_str());
-            eprint!("\r{}: {number} of {all}  ", names.collect::<Vec<_>>().join(" "));
+            eprint!("\r{}: {number} of {all}  ", names.join(" "));
             let round = rounds.run_one(&mut self.random).await;
-            for (place, ((names, _), runs)) in compared.iter().zip(&mut runs).enumerate() {
-                self.keep_pair(&names.name, number, &round, place + 1, runs)?;
+            for (one, runs) in compared.iter().zip(&mut runs) {
+                self.keep_pair(one, number, &round, runs)?;
             }
         }
         eprintln!();
-        for (place, ((names, figures), runs)) in compared.iter().zip(&runs).enumerate() {
-            let failure = rounds.failure(0).or_else(|| rounds.failure(place + 1));
+        for (one, runs) in compared.iter().zip(&runs) {
+            // The rounds end early when the first command fails.
+            let failure = std::iter::once(0)
+                .chain(one.sides.places())
+                .find_map(|place| rounds.failure(place));
             let runs = failure.map_or(Ok(runs), |why| Err(anyhow::anyhow!("{why}")));
-            self.note(names, figures, runs)?;
+            self.note(&one.names, &one.figures, runs)?;
         }
         Ok(())
     }
 
-    /// Takes what our command and one of the others printed in a round, where both did.
+    /// Takes both sides of a comparison from a round, unless one of its commands has failed.
     fn keep_pair(
         &self,
-        name: &str,
+        compared: &Compared,
         number: usize,
         round: &Round,
-        other: usize,
         runs: &mut Runs,
     ) -> anyhow::Result<()> {
-        let (Some(a), Some(b)) = (&round.objects[0], &round.objects[other]) else {
+        let places = compared.sides.places();
+        if places.iter().any(|&place| round.objects[place].is_none()) {
             return Ok(());
-        };
+        }
+        let (a, b) = compared.sides.of(&round.objects)?;
         let line = json!({
             "commit": Tool::this().commit,
-            "comparison": name,
+            "comparison": compared.names.name,
+            "against": compared.names.against,
             "pair": number,
-            "aFirst": round.places[0] < round.places[other],
+            "aFirst": round.places[places[0]] < round.places[places[1]],
             "a": a,
             "b": b,
         });
         let path = &self.args.json;
         let mut file = OpenOptions::new().create(true).append(true).open(path)?;
         writeln!(file, "{line}").with_context(|| format!("writing {}", path.display()))?;
-        runs.a.push(a.clone());
-        runs.b.push(b.clone());
+        runs.a.push(a);
+        runs.b.push(b);
         Ok(())
     }
 
@@ -302,7 +388,7 @@ impl<'a> Table<'a> {
     fn note(
         &mut self,
         names: &Names,
-        figures: &[(Figure, f64)],
+        figures: &[(Figure, Option<f64>)],
         runs: anyhow::Result<&Runs>,
     ) -> anyhow::Result<()> {
         let lines = self.lines.of(names, figures, runs);
@@ -333,6 +419,13 @@ impl<'a> Table<'a> {
     }
 }
 
+/// A flag with its path, to be added to a command; nothing where there is no path.
+fn option(flag: &str, path: Option<&Path>) -> String {
+    path.map_or_else(String::new, |path| {
+        format!(" {flag} {}", quoted(&path.display().to_string()))
+    })
+}
+
 /// As the shell takes it for one word.
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
@@ -353,128 +446,4 @@ fn rate_of(output: &str) -> anyhow::Result<Value> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn args(directory: &std::path::Path) -> TableArgs {
-        TableArgs {
-            only: Vec::new(),
-            list: false,
-            strict: true,
-            short: false,
-            mtu: vec![loopback::USUAL_MTU],
-            pairs: Some(3),
-            seconds: 1.0,
-            output: directory.join("table.md"),
-            json: directory.join("table.jsonl"),
-            reference: None,
-            reference_fanout: None,
-            broker: None,
-            nats_server: None,
-            seed: Some(1),
-        }
-    }
-
-    fn other(name: &str, command: &str) -> Other<'static> {
-        let names = Names {
-            name: name.into(),
-            title: format!("case {name}"),
-            layout: "2".into(),
-            against: "relay".into(),
-        };
-        let contender = Contender {
-            command: command.into(),
-            read: pairs::last_object,
-        };
-        Other {
-            names,
-            figures: &[(Figure::Bytes, 0.8)],
-            contender,
-        }
-    }
-
-    #[tokio::test]
-    async fn comparisons_become_lines_with_their_bounds_and_keep_their_runs() {
-        let directory = tempfile::tempdir().unwrap();
-        let args = args(directory.path());
-        let mut table = Table::new(&args, 1).unwrap();
-        let own = r#"echo '{"deliveredBytesPerSecond": 9e8, "cpuSecondsPerGigabyte": 2}'"#;
-        let relay = r#"echo '{"deliveredBytesPerSecond": 1e9, "cpuSecondsPerGigabyte": 1}'"#;
-        table
-            .run_rounds(own, vec![other("x", relay), other("y", "exit 1")])
-            .await
-            .unwrap();
-        let text = std::fs::read_to_string(&args.output).unwrap();
-        let line = "| case x | 2 | relay | 900 MB/s | 1000 MB/s | 0.900 | 0.900 to 0.900 | 2.000 (2.000 to 2.000) | ≥ 0.80 | yes |";
-        assert!(text.contains(line), "{text}");
-        assert!(text.contains("| case y | 2 | relay | not measured"), "{text}");
-        let runs = std::fs::read_to_string(&args.json).unwrap();
-        assert_eq!(runs.matches(r#""comparison":"x""#).count(), 3, "{runs}");
-        assert_eq!(runs.lines().count(), 3, "{runs}");
-        let verdict = table.verdict().unwrap_err().to_string();
-        assert!(verdict.contains("not measured: y"), "{verdict}");
-    }
-
-    #[tokio::test]
-    async fn a_typing_error_in_only_is_no_table_without_lines() {
-        let directory = tempfile::tempdir().unwrap();
-        let args = TableArgs {
-            only: vec!["layout2,1to1-265".into()],
-            ..args(directory.path())
-        };
-        let error = run(&args).await.unwrap_err().to_string();
-        assert!(error.contains("1to1-265") && error.contains("--list"), "{error}");
-    }
-
-    #[tokio::test]
-    async fn a_missed_bound_is_an_error() {
-        let directory = tempfile::tempdir().unwrap();
-        let args = args(directory.path());
-        let mut table = Table::new(&args, 1).unwrap();
-        let rate = |rate: u32| format!("echo '{{\"deliveredBytesPerSecond\": {rate}}}'");
-        table
-            .run_rounds(&rate(7), vec![other("x", &rate(10))])
-            .await
-            .unwrap();
-        assert!(table.text.contains("| ≥ 0.80 | no |"), "{}", table.text);
-        assert!(table.verdict().is_err());
-    }
-
-    #[test]
-    fn the_short_table_takes_some_twelve_minutes() {
-        let directory = tempfile::tempdir().unwrap();
-        let args = TableArgs {
-            pairs: None,
-            short: true,
-            ..args(directory.path())
-        };
-        let selection = Selection {
-            only: &[],
-            short: true,
-            packets: vec![loopback::ETHERNET_MTU, loopback::USUAL_MTU],
-        };
-        let minutes = minutes(&selection.comparisons(), &args);
-        assert!((10.0..12.5).contains(&minutes), "{minutes}");
-    }
-
-    #[test]
-    fn the_table_says_which_udp_buffers_were_granted() {
-        let directory = tempfile::tempdir().unwrap();
-        let said = describe_run(&args(directory.path()), 1);
-        assert!(said.contains("UDP buffers granted"), "{said}");
-    }
-
-    #[test]
-    fn references_print_json_or_a_rate() {
-        let rate =
-            |output| rate_of(output).map(|object| pairs::figure(&object, Figure::Bytes.path()).unwrap());
-        assert_eq!(rate("relay bulk chunk=65536 mtu=4096 525 MB/s\n").unwrap(), 525e6);
-        assert_eq!(rate("text\n{\"deliveredBytesPerSecond\": 7}\n").unwrap(), 7.0);
-        assert!(rate("nothing").is_err());
-    }
-
-    #[test]
-    fn programs_are_one_word_for_the_shell() {
-        assert_eq!(quoted("a b'c"), r"'a b'\''c'");
-    }
-}
+mod tests;

@@ -7,6 +7,7 @@ mod clock;
 mod comparisons;
 mod cpu;
 mod disk;
+mod durable;
 mod engine;
 mod environment;
 mod latency;
@@ -17,6 +18,8 @@ mod report;
 mod units;
 
 use std::process::ExitCode;
+
+use tokio::signal::unix::{SignalKind, signal};
 
 use cli::Command;
 
@@ -34,13 +37,14 @@ pub fn enter_network(command: &Command) -> anyhow::Result<()> {
 }
 
 /// The runtime that a command is measured on: what runs in one process has two workers, a role of a measurement between
-/// processes has what it is told; the rest has a worker a core.
+/// processes has what it is told, `durable` has one thread; the rest has a worker a core.
 ///
 /// # Errors
 /// The system refuses a thread.
 pub fn runtime(command: &Command) -> std::io::Result<tokio::runtime::Runtime> {
     let mut builder = match command {
         Command::Role(role) if role.workers <= 1 => tokio::runtime::Builder::new_current_thread(),
+        Command::Durable(_) => tokio::runtime::Builder::new_current_thread(),
         Command::Role(_)
         | Command::Case(_)
         | Command::Latency(_)
@@ -58,16 +62,28 @@ pub fn runtime(command: &Command) -> std::io::Result<tokio::runtime::Runtime> {
     builder.enable_all().build()
 }
 
+/// Drops a measurement on SIGINT or SIGTERM, so that its folders are removed: they may hold gigabytes.
+async fn until_stopped(work: impl Future<Output = anyhow::Result<()>>) -> Result<(), (anyhow::Error, u8)> {
+    let watch = |kind| signal(kind).map_err(|error| (anyhow::Error::new(error), latency::FAILED));
+    let mut interrupt = watch(SignalKind::interrupt())?;
+    let mut terminate = watch(SignalKind::terminate())?;
+    let done = tokio::select! {
+        done = work => done,
+        _ = interrupt.recv() => Err(anyhow::anyhow!("stopped by SIGINT")),
+        _ = terminate.recv() => Err(anyhow::anyhow!("stopped by SIGTERM")),
+    };
+    done.map_err(|error| (error, latency::FAILED))
+}
+
 /// Runs a command. 0: all passed; 1: a row failed or results could not be written; 2: the flags do not describe a run.
 pub async fn run(command: Command) -> ExitCode {
     let done = match command {
         Command::Latency(args) => return latency::run(*args).await,
         Command::Limits(args) => limits::run(&args).await.map_err(|error| (error, latency::FAILED)),
         Command::Pairs(args) => pairs::run(&args).await.map_err(|error| (error, latency::FAILED)),
-        Command::Case(args) => case::run(&args).await.map_err(|error| (error, latency::FAILED)),
-        Command::Table(args) => comparisons::run(&args)
-            .await
-            .map_err(|error| (error, latency::FAILED)),
+        Command::Case(args) => until_stopped(case::run(&args)).await,
+        Command::Durable(args) => until_stopped(durable::run(&args)).await,
+        Command::Table(args) => until_stopped(comparisons::run(&args)).await,
         Command::Role(_) => case::role::run().await.map_err(|error| (error, latency::FAILED)),
         Command::Report(args) => report::run(&args).map_err(|error| (error, latency::BAD_INPUT)),
     };

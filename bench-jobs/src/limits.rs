@@ -1,8 +1,9 @@
 //! `felix-bench limits`: what this machine allows, so that a figure of the broker's can be read as a share of it.
 //!
-//! Nothing here parses, stores or checks anything: a UDP echo, a QUIC echo, a relay (publisher, relay, subscriber) and a
-//! fan-out, with the transport settings that the broker uses between loopback peers.
+//! Nothing here parses or checks anything: a UDP echo, a QUIC echo, a relay (publisher, relay, subscriber) and a
+//! fan-out, with the transport settings that the broker uses between loopback peers, and synced writes to a file.
 
+mod disk;
 pub(crate) mod quic;
 pub(crate) mod relay;
 mod udp;
@@ -38,15 +39,22 @@ enum Found {
         time: Duration,
         cpu: Duration,
     },
+    /// Writes of so many bytes, and the time that each took with its sync, in ns.
+    Syncs {
+        latency: Histogram<u64>,
+        per_second: f64,
+        bytes: usize,
+    },
 }
 
-const ALL: [Probe; 6] = [
+const ALL: [Probe; 7] = [
     Probe::UdpEcho,
     Probe::QuicEcho,
     Probe::RelayLatency,
     Probe::FanoutLatency,
     Probe::RelayBulk,
     Probe::FanoutBulk,
+    Probe::Disk,
 ];
 
 /// Runs the probes asked for, one after the other.
@@ -61,7 +69,14 @@ pub(crate) async fn run(args: &LimitsArgs) -> anyhow::Result<()> {
         .into_iter()
         .filter(|probe| args.probe.is_none_or(|wanted| wanted == *probe))
     {
-        let (name, found) = measure(probe, load).await?;
+        let (name, found) = match measure(probe, load, args).await {
+            // The network can be probed where nothing can be written, as in a pod.
+            Err(error) if probe == Probe::Disk && args.probe.is_none() => {
+                felix_logging::eprintln!("felix-bench: the disk was not probed: {error:#}");
+                continue;
+            }
+            measured => measured?,
+        };
         if args.json {
             println!("{}", object(&name, &found));
         } else {
@@ -71,7 +86,7 @@ pub(crate) async fn run(args: &LimitsArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn measure(probe: Probe, load: Load) -> anyhow::Result<(String, Found)> {
+async fn measure(probe: Probe, load: Load, args: &LimitsArgs) -> anyhow::Result<(String, Found)> {
     let Load {
         message,
         chunk,
@@ -100,6 +115,11 @@ async fn measure(probe: Probe, load: Load) -> anyhow::Result<(String, Found)> {
             format!("relay 1 to {fanout}, {chunk} B writes"),
             relay::bulk(load, fanout).await?,
         ),
+        Probe::Disk => {
+            let (folder, bytes) = (args.data_dir.clone(), args.write);
+            let found = tokio::task::spawn_blocking(move || disk::syncs(&folder, bytes, load.time)).await??;
+            (format!("disk, {bytes} B written and synced"), found)
+        }
     })
 }
 
@@ -117,6 +137,17 @@ fn object(name: &str, found: &Found) -> serde_json::Value {
             "probe": name,
             "deliveredBytesPerSecond": *bytes as f64 / time.as_secs_f64(),
             "cpuNanosecondsPerGigabyte": cpu::seconds_per_gigabyte(*cpu, *bytes).unwrap_or_default() * 1e9,
+        }),
+        Found::Syncs {
+            latency,
+            per_second,
+            bytes,
+        } => serde_json::json!({
+            "probe": name,
+            "p50Nanoseconds": latency.value_at_quantile(0.5),
+            "p99Nanoseconds": latency.value_at_quantile(0.99),
+            "syncsPerSecond": per_second,
+            "syncedBytesPerSecond": per_second * *bytes as f64,
         }),
     }
 }
@@ -138,6 +169,14 @@ fn describe(found: &Found) -> String {
             let price = cpu::seconds_per_gigabyte(*cpu, *bytes).unwrap_or_default();
             format!("{rate:.0} MB/s delivered, {price:.2} processor seconds a GB")
         }
+        Found::Syncs {
+            latency,
+            per_second,
+            bytes,
+        } => {
+            let rate = per_second * *bytes as f64 / 1e6;
+            format!("{rate:.1} MB/s, {}", describe(&Found::Latency(latency.clone())))
+        }
     }
 }
 
@@ -155,14 +194,14 @@ mod tests {
     fn latencies(found: Found) -> u64 {
         match found {
             Found::Latency(histogram) => histogram.len(),
-            Found::Rate { .. } => panic!("not a latency"),
+            Found::Rate { .. } | Found::Syncs { .. } => panic!("not a latency"),
         }
     }
 
     fn delivered(found: Found) -> u64 {
         match found {
             Found::Rate { bytes, .. } => bytes,
-            Found::Latency(_) => panic!("not a rate"),
+            Found::Latency(_) | Found::Syncs { .. } => panic!("not a rate"),
         }
     }
 

@@ -131,13 +131,12 @@ async fn run_both(a: &str, b: &str, a_first: bool) -> anyhow::Result<Outputs> {
     }
 }
 
-/// Runs a command by the shell; gives what it printed.
+/// Runs a command by the shell; gives what it printed. It is never killed, because it would leave its servers running.
 pub(crate) async fn run_one(command: &str) -> anyhow::Result<String> {
     let output = Command::new("sh")
         .args(["-c", command])
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
-        .kill_on_drop(true)
         .output()
         .await
         .with_context(|| format!("starting {command:?}"))?;

@@ -2,10 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[allow(dead_code, reason = "other tests use the rest")]
+mod support;
+
 use std::process::Command;
 
 use felix_broker::{EmbeddedConfig, StreamClass, StreamSpec, embedded};
 use serde_json::Value;
+use support::broker;
 
 /// Runs a command with a folder for its data, which it must leave empty. Returns the object that it prints.
 #[track_caller]
@@ -52,4 +56,44 @@ async fn latency_asks_another_brokers_durable_stream_for_no_policy() {
     assert_eq!(line["workload"]["policy"], "none");
     assert!(!line.to_string().contains("allowBlock"), "{line}");
     broker.shutdown().await;
+}
+
+#[test]
+fn the_probe_syncs() {
+    let found = run("limits --json --probe disk --write 256 --seconds 0.05");
+    assert!(found["syncsPerSecond"].as_f64().unwrap() > 0.0, "{found}");
+}
+
+#[test]
+fn each_publisher_has_a_shard_of_its_own() {
+    let found = run(&format!(
+        "durable acks --shards 66 --seconds 0.05 --broker {}",
+        broker()
+    ));
+    assert_eq!(found["shards"], 66);
+    assert!(found["acksPerSecond"].as_f64().unwrap() > 0.0, "{found}");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_past_is_read_from_where_it_was_asked_for() {
+    let broker = broker();
+    for from in ["ring", "cache", "disk"] {
+        let found = run(&format!(
+            "durable read --from {from} --log-mib 2 --seconds 0.05 --broker {broker}"
+        ));
+        assert_eq!(found["bytesReadFromLog"] == 0, from == "ring", "{found}");
+        assert!(found["ackP99Nanoseconds"].as_u64().unwrap() > 0, "{found}");
+    }
+}
+
+#[test]
+fn a_log_that_is_kept_is_not_filled_again() {
+    let line = format!("durable start --log-mib 2 --broker {}", broker());
+    let fresh = run(&line)["records"].as_u64().unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let keeping = format!("{line} --keep --data-dir {}", folder.path().display());
+    assert_eq!(printed(&keeping)["records"], fresh);
+    let again = printed(&keeping)["records"].as_u64().unwrap();
+    assert!(fresh < again && again < 2 * fresh, "{fresh}, then {again}");
 }

@@ -8,7 +8,7 @@ use super::plan::Case;
 use crate::cli::Class;
 
 /// The stream that is measured.
-pub(super) const STREAM: &str = "felix-bench";
+pub(crate) const STREAM: &str = "felix-bench";
 
 async fn connect(case: &Case, access: &Access) -> anyhow::Result<Client> {
     let mut client = Client::builder(&access.address.to_string())

@@ -116,6 +116,11 @@ impl Server {
         Ok((Self { child }, found))
     }
 
+    /// Sends it SIGKILL and waits until it is gone.
+    pub(super) async fn kill(mut self) -> anyhow::Result<()> {
+        self.child.kill().await.context("killing a server")
+    }
+
     pub(super) fn pid(&self) -> Option<u32> {
         self.child.id()
     }

@@ -3,15 +3,19 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
+use felix_broker::StreamSpec;
+use felix_client::{Builder, Client};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use serde::Deserialize;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -21,20 +25,81 @@ use super::plan::{Case, Target};
 use super::processes::Server;
 use crate::broker::stream_spec;
 use crate::cli::Class;
+use crate::cpu;
 
-/// Longest answer of the admin API that is read, in bytes.
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// Longest answer of a broker that is read, in bytes.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// Where a broker listens, as its log says.
 #[derive(Debug, Deserialize, Eq, PartialEq)]
 struct Listening {
     quic: SocketAddr,
     admin: SocketAddr,
+    metrics: SocketAddr,
 }
 
 #[derive(Deserialize)]
 struct LogLine {
     fields: Listening,
+}
+
+/// A broker that runs as a process. It is killed when this is dropped.
+pub(crate) struct BrokerProcess {
+    server: Server,
+    listening: Listening,
+    data: PathBuf,
+}
+
+impl BrokerProcess {
+    /// Starts a broker on a data directory, with `more` flags, and waits until it listens.
+    pub(crate) async fn start(program: &Path, more: &[String], data: &Path) -> anyhow::Result<Self> {
+        let (server, listening) = Server::start(program, broker_arguments(data, more), listening).await?;
+        Ok(Self {
+            server,
+            listening,
+            data: data.into(),
+        })
+    }
+
+    /// Creates a stream, unless it exists.
+    pub(crate) async fn create_stream(&self, name: &str, spec: &StreamSpec) -> anyhow::Result<()> {
+        let token = self.data.join("admin/token");
+        create_stream(self.listening.admin, &self.ca(), &token, name, spec).await
+    }
+
+    /// A client that asks for the lane of a stream's first shard, so that runs do not differ by the lane that they get.
+    pub(crate) fn client(&self, stream: &str) -> Builder {
+        Client::builder(&self.listening.quic.to_string())
+            .ca_file(self.ca())
+            .server_name("localhost")
+            .near_shard(stream, 0)
+    }
+
+    /// The value of one of its counters that have no labels.
+    pub(crate) async fn counter(&self, name: &str) -> anyhow::Result<u64> {
+        let request = Request::get("/metrics")
+            .header("host", "localhost")
+            .body(Full::default())?;
+        let text = exchange(TcpStream::connect(self.listening.metrics).await?, request).await?;
+        let value = text
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+        value.with_context(|| format!("the broker has no metric {name}"))
+    }
+
+    /// Processor time that it has used so far.
+    pub(crate) fn cpu(&self) -> anyhow::Result<Duration> {
+        cpu::of(self.server.pid().context("the broker has ended")?)
+    }
+
+    /// Sends it SIGKILL and waits until it is gone.
+    pub(crate) async fn kill(self) -> anyhow::Result<()> {
+        self.server.kill().await
+    }
+
+    fn ca(&self) -> PathBuf {
+        self.data.join("tls/ca.crt")
+    }
 }
 
 /// Starts a broker with its data in `directory`, and makes the stream.
@@ -44,15 +109,13 @@ pub(super) async fn felix(
     class: Class,
     directory: &Path,
 ) -> anyhow::Result<(Server, Access)> {
-    let data = directory.join("data");
-    let (server, listening) = Server::start(program, broker_arguments(&data, more), listening).await?;
-    let ca = data.join("tls/ca.crt");
-    create_stream(listening.admin, &ca, &data.join("admin/token"), class).await?;
+    let broker = BrokerProcess::start(program, more, &directory.join("data")).await?;
+    broker.create_stream(STREAM, &stream_spec(class)).await?;
     let access = Access {
-        address: listening.quic,
-        ca,
+        address: broker.listening.quic,
+        ca: broker.ca(),
     };
-    Ok((server, access))
+    Ok((broker.server, access))
 }
 
 fn broker_arguments(data: &Path, more: &[String]) -> Vec<String> {
@@ -70,7 +133,13 @@ fn listening(line: &str) -> Option<Listening> {
     serde_json::from_str::<LogLine>(line).ok().map(|line| line.fields)
 }
 
-async fn create_stream(admin: SocketAddr, ca: &Path, token: &Path, class: Class) -> anyhow::Result<()> {
+async fn create_stream(
+    admin: SocketAddr,
+    ca: &Path,
+    token: &Path,
+    name: &str,
+    spec: &StreamSpec,
+) -> anyhow::Result<()> {
     let mut roots = rustls::RootCertStore::empty();
     for certificate in
         CertificateDer::pem_file_iter(ca).with_context(|| format!("reading {}", ca.display()))?
@@ -89,27 +158,35 @@ async fn create_stream(admin: SocketAddr, ca: &Path, token: &Path, class: Class)
     let tls = TlsConnector::from(Arc::new(config))
         .connect(ServerName::try_from("localhost")?, tcp)
         .await?;
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake::<_, Full<Bytes>>(TokioIo::new(tls)).await?;
-    let driver = tokio::spawn(connection);
-    let body = serde_json::json!({"owner": "felix-bench", "spec": stream_spec(class)});
-    let request = Request::put(format!("/api/v1/streams/{STREAM}"))
+    let body = serde_json::json!({"owner": "felix-bench", "spec": spec});
+    let request = Request::put(format!("/api/v1/streams/{name}"))
         .header("host", "localhost")
         .header("authorization", format!("Bearer {}", token.trim()))
         .header("content-type", "application/json")
         .body(Full::new(Bytes::from(body.to_string())))?;
+    exchange(tls, request)
+        .await
+        .context("the broker did not take the stream")?;
+    Ok(())
+}
+
+/// Sends one request and returns the text of its answer. Fails unless that reports success.
+async fn exchange(
+    socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    request: Request<Full<Bytes>>,
+) -> anyhow::Result<String> {
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
+    let driver = tokio::spawn(connection);
     let answer = sender.send_request(request).await?;
     let status = answer.status();
     let text = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
     driver.abort();
+    let text = text.map(|text| text.to_bytes()).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
     if !status.is_success() {
-        let text = text.map(|text| text.to_bytes()).unwrap_or_default();
-        bail!(
-            "the broker did not take the stream: {status}: {}",
-            String::from_utf8_lossy(&text)
-        );
+        bail!("{status}: {text}");
     }
-    Ok(())
+    Ok(text.into_owned())
 }
 
 /// Starts a NATS server for one of the targets that have one.
@@ -170,7 +247,8 @@ mod tests {
         let line = r#"{"timestamp":"t","level":"INFO","fields":{"message":"the broker serves","version":"0.1.0",
             "quic":"127.0.0.1:41","metrics":"127.0.0.1:42","admin":"127.0.0.1:43"},"target":"felix_broker"}"#;
         let (quic, admin) = ("127.0.0.1:41".parse().unwrap(), "127.0.0.1:43".parse().unwrap());
-        assert_eq!(listening(line), Some(Listening { quic, admin }));
+        let metrics = "127.0.0.1:42".parse().unwrap();
+        assert_eq!(listening(line), Some(Listening { quic, admin, metrics }));
         assert_eq!(listening(r#"{"fields":{"message":"something else"}}"#), None);
         assert_eq!(listening("not JSON"), None);
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::{bounded, packet, seconds};
+use crate::disk;
 
 /// `felix-bench table`.
 #[derive(Clone, Debug, Args)]
@@ -26,12 +27,16 @@ pub struct TableArgs {
     /// the machine's own loopback. Other sizes than that need root, or a system that lets all users have network namespaces.
     #[arg(long, value_name = "BYTES", value_parser = packet)]
     pub mtu: Vec<u32>,
-    /// Number of pairs for each comparison; fewer than 21 say little. Without it 21, and 12 with --short.
+    /// Number of pairs for each comparison; fewer than 21 say little. Without it 21, 12 with --short, and 7 for durable
+    /// streams.
     #[arg(long, value_name = "PAIRS", value_parser = pairs)]
     pub pairs: Option<usize>,
     /// How long each run measures, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 1.0, value_parser = seconds)]
     pub seconds: f64,
+    /// Folder on the disk that durable streams are measured on. It needs 6 GiB during the run.
+    #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
+    pub data_dir: PathBuf,
     /// Where the table is written, in Markdown.
     #[arg(short, long, value_name = "FILE", default_value = "table.md")]
     pub output: PathBuf,

@@ -4,6 +4,7 @@ use std::slice;
 
 use clap::ValueEnum;
 
+use super::durable::{ROWS, Row};
 use crate::case::plan::Target;
 use crate::loopback::USUAL_MTU;
 use crate::units::{grouped, time};
@@ -19,6 +20,14 @@ pub(super) enum Figure {
     P50,
     /// Publish to delivery, 99th percentile.
     P99,
+    /// Records acknowledged a second.
+    Acks,
+    /// Publish to ack, median.
+    AckP50,
+    /// Publish to ack, 99th percentile.
+    AckP99,
+    /// From the start of a broker to its first ack.
+    Start,
 }
 
 impl Figure {
@@ -29,6 +38,10 @@ impl Figure {
             Self::Deliveries => "deliveriesPerSecond",
             Self::P50 => "p50Nanoseconds",
             Self::P99 => "p99Nanoseconds",
+            Self::Acks => "acksPerSecond",
+            Self::AckP50 => "ackP50Nanoseconds",
+            Self::AckP99 => "ackP99Nanoseconds",
+            Self::Start => "startNanoseconds",
         }
     }
 
@@ -36,25 +49,28 @@ impl Figure {
     pub(super) fn describe(self, value: f64) -> String {
         match self {
             Self::Bytes => format!("{:.0} MB/s", value / 1e6),
-            Self::Deliveries => format!("{value:.0}/s"),
+            Self::Deliveries | Self::Acks => format!("{value:.0}/s"),
             Self::P50 => format!("p50 {}", time(value as u64)),
             Self::P99 => format!("p99 {}", time(value as u64)),
+            Self::AckP50 => format!("ack p50 {}", time(value as u64)),
+            Self::AckP99 => format!("ack p99 {}", time(value as u64)),
+            Self::Start => time(value as u64),
         }
     }
 
     /// Whether a ratio keeps a bound.
     pub(super) fn keeps(self, ratio: f64, bound: f64) -> bool {
         match self {
-            Self::Bytes | Self::Deliveries => ratio >= bound,
-            Self::P50 | Self::P99 => ratio <= bound,
+            Self::Bytes | Self::Deliveries | Self::Acks => ratio >= bound,
+            Self::P50 | Self::P99 | Self::AckP50 | Self::AckP99 | Self::Start => ratio <= bound,
         }
     }
 
     /// The bound for people.
     pub(super) fn describe_bound(self, bound: f64) -> String {
         match self {
-            Self::Bytes | Self::Deliveries => format!("≥ {bound:.2}"),
-            Self::P50 | Self::P99 => format!("≤ {bound:.2}"),
+            Self::Bytes | Self::Deliveries | Self::Acks => format!("≥ {bound:.2}"),
+            Self::P50 | Self::P99 | Self::AckP50 | Self::AckP99 | Self::Start => format!("≤ {bound:.2}"),
         }
     }
 }
@@ -262,6 +278,14 @@ impl Selection<'_> {
         comparisons
     }
 
+    /// The rows of durable streams. They are about the disk, so they are measured on the machine's own loopback alone.
+    pub(super) fn durable_rows(&self) -> Vec<&'static Row> {
+        let wanted = !self.short && self.packets.contains(&USUAL_MTU);
+        ROWS.iter()
+            .filter(|row| wanted && is_asked_for(row.name, self.only))
+            .collect()
+    }
+
     fn holds(&self, comparison: &Comparison) -> bool {
         let shown = comparison.layout == 2 && SHOWN.contains(&comparison.case.name);
         let wanted = if self.short {
@@ -283,7 +307,7 @@ impl Selection<'_> {
                 packets: self.packets.clone(),
                 ..*self
             };
-            alone.comparisons().is_empty()
+            alone.comparisons().is_empty() && alone.durable_rows().is_empty()
         })
     }
 }

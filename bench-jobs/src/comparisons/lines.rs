@@ -51,13 +51,15 @@ impl Lines {
     pub(super) fn of(
         &mut self,
         names: &Names,
-        figures: &[(Figure, f64)],
+        figures: &[(Figure, Option<f64>)],
         runs: anyhow::Result<&Runs>,
     ) -> String {
         let lines = runs.and_then(|runs| self.measured(names, figures, runs));
         lines.unwrap_or_else(|error| {
             eprintln!("{}: {error:#}", names.name);
-            self.failed.push(names.name.clone());
+            if !self.failed.contains(&names.name) {
+                self.failed.push(names.name.clone());
+            }
             let Names {
                 title,
                 layout,
@@ -69,7 +71,12 @@ impl Lines {
         })
     }
 
-    fn measured(&mut self, names: &Names, figures: &[(Figure, f64)], runs: &Runs) -> anyhow::Result<String> {
+    fn measured(
+        &mut self,
+        names: &Names,
+        figures: &[(Figure, Option<f64>)],
+        runs: &Runs,
+    ) -> anyhow::Result<String> {
         let cost = self
             .ratio(runs, COST)
             .map_or_else(|_| "unknown".into(), |cost| describe(&cost));
@@ -78,23 +85,24 @@ impl Lines {
             let ratio = self.ratio(runs, figure.path())?;
             let middle = |runs| anyhow::Ok(figure.describe(pairs::median(values(runs, figure.path())?)));
             let (own, other) = (middle(&runs.a)?, middle(&runs.b)?);
-            let keeps = figure.keeps(ratio.median, bound);
-            self.measured += 1;
-            self.kept += usize::from(keeps);
+            let verdict =
+                bound.map_or_else(|| "– | –".into(), |bound| self.judge(figure, ratio.median, bound));
             writeln!(
                 lines,
-                "| {} | {} | {} | {own} | {other} | {:.3} | {:.3} to {:.3} | {cost} | {} | {} |",
-                names.title,
-                names.layout,
-                names.against,
-                ratio.median,
-                ratio.low,
-                ratio.high,
-                figure.describe_bound(bound),
-                if keeps { "yes" } else { "no" }
+                "| {} | {} | {} | {own} | {other} | {:.3} | {:.3} to {:.3} | {cost} | {verdict} |",
+                names.title, names.layout, names.against, ratio.median, ratio.low, ratio.high,
             )?;
         }
         Ok(lines)
+    }
+
+    /// Counts a ratio that has a bound, and returns the last two cells of its line.
+    fn judge(&mut self, figure: Figure, ratio: f64, bound: f64) -> String {
+        let keeps = figure.keeps(ratio, bound);
+        self.measured += 1;
+        self.kept += usize::from(keeps);
+        let reached = if keeps { "yes" } else { "no" };
+        format!("{} | {reached}", figure.describe_bound(bound))
     }
 
     /// The median of the pairs' ratios.

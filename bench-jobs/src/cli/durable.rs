@@ -1,0 +1,68 @@
+//! The flags of `durable`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum, value_parser};
+
+use super::{Class, seconds};
+use crate::disk;
+
+/// `felix-bench durable`.
+#[derive(Clone, Debug, Args)]
+pub struct DurableArgs {
+    /// What is measured.
+    #[command(subcommand)]
+    pub measurement: Measurement,
+    /// How long `acks` and `read` measure, in seconds.
+    #[arg(long, global = true, value_name = "SECONDS", default_value_t = 1.0, value_parser = seconds)]
+    pub seconds: f64,
+    /// Folder in which the broker's data is kept during the run.
+    #[arg(long, global = true, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
+    pub data_dir: PathBuf,
+    /// The broker's program. Without it, `felix-broker` beside this one.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub broker: Option<PathBuf>,
+}
+
+/// What `durable` can measure.
+#[derive(Clone, Copy, Debug, Subcommand)]
+pub enum Measurement {
+    /// Rate and latency of acks. Each shard has one publisher with one record of 256 B in flight, and nobody subscribes.
+    Acks {
+        /// Number of shards. Each 64 of them share a stream and a connection.
+        #[arg(long, value_name = "SHARDS", default_value_t = 1, value_parser = value_parser!(u16).range(1..=2000))]
+        shards: u16,
+        /// Class of the streams.
+        #[arg(long, value_enum, default_value = "durable")]
+        class: Class,
+    },
+    /// The rate at which a subscriber reads stored records, and the acks of a publisher to the same shard meanwhile.
+    Read {
+        /// Where the broker finds the records.
+        #[arg(long, value_enum)]
+        from: Source,
+        /// MiB that are stored, and then read again and again.
+        #[arg(long, value_name = "MIB", default_value_t = 256, value_parser = value_parser!(u64).range(1..=512))]
+        log_mib: u64,
+    },
+    /// The time from the start of a broker that was killed to its first ack.
+    Start {
+        /// MiB in the log of its shard.
+        #[arg(long, value_name = "MIB", default_value_t = 50, value_parser = value_parser!(u64).range(1..=1 << 20))]
+        log_mib: u64,
+        /// Leave the log in --data-dir, in a folder `felix-bench-log-MIB`, and use it again the next time.
+        #[arg(long)]
+        keep: bool,
+    },
+}
+
+/// Where a broker finds stored records.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum Source {
+    /// In the shard's ring.
+    Ring,
+    /// In the log, which the kernel has in its page cache.
+    Cache,
+    /// In the log, which has to be read from the device.
+    Disk,
+}

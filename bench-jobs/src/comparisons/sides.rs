@@ -1,0 +1,81 @@
+//! How the two sides of a ratio follow from what the commands of a round printed. Pure.
+
+use anyhow::Context;
+use serde_json::{Value, json};
+
+use super::cases::Figure;
+use crate::pairs;
+
+/// The place of the memory stream in a round with the disk probe. Our own command is always at place 0.
+pub(super) const MEMORY: usize = 1;
+
+/// The place of the disk probe.
+const PROBE: usize = 2;
+
+/// What is divided by what.
+#[derive(Clone, Copy)]
+pub(super) enum Sides {
+    /// The commands at these two places, as they are.
+    Runs(usize, usize),
+    /// Ours by the probe, each of whose syncs counts as so much of the figure.
+    Probe(Figure, f64),
+    /// Ours by the lower of that and the memory stream.
+    Lower(Figure, f64),
+    /// The time by which our median ack is later than the memory stream's, by the probe's median.
+    AddedToAck,
+}
+
+impl Sides {
+    /// The places of the commands that it needs.
+    pub(super) fn places(self) -> Vec<usize> {
+        match self {
+            Self::Runs(a, b) => vec![a, b],
+            Self::Probe(..) => vec![0, PROBE],
+            Self::Lower(..) | Self::AddedToAck => vec![0, MEMORY, PROBE],
+        }
+    }
+
+    /// Both sides, as objects with their figures.
+    pub(super) fn of(self, objects: &[Option<Value>]) -> anyhow::Result<(Value, Value)> {
+        let run = |place: usize| objects[place].clone().context("a command has failed");
+        let number = |place, path| pairs::figure(&run(place)?, path);
+        let object = |figure: Figure, value: f64| json!({figure.path(): value});
+        let syncs = || number(PROBE, "syncsPerSecond");
+        Ok(match self {
+            Self::Runs(a, b) => (run(a)?, run(b)?),
+            Self::Probe(figure, each) => (run(0)?, object(figure, syncs()? * each)),
+            Self::Lower(figure, each) => {
+                let lower = number(MEMORY, figure.path())?.min(syncs()? * each);
+                (run(0)?, object(figure, lower))
+            }
+            Self::AddedToAck => {
+                let added = number(0, Figure::AckP50.path())? - number(MEMORY, Figure::AckP50.path())?;
+                // Noise can make it negative, and a ratio needs a figure above 0.
+                (object(Figure::P50, added.max(1.0)), run(PROBE)?)
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_probe_and_the_memory_stream_are_combined_within_a_round() {
+        let round = [
+            json!({"acksPerSecond": 600, "ackP50Nanoseconds": 350}),
+            json!({"acksPerSecond": 1000, "ackP50Nanoseconds": 50}),
+            json!({"syncsPerSecond": 100, "p50Nanoseconds": 200}),
+        ]
+        .map(Some);
+        let ratio = |sides: Sides, figure: Figure| {
+            let (a, b) = sides.of(&round).unwrap();
+            pairs::figure(&a, figure.path()).unwrap() / pairs::figure(&b, figure.path()).unwrap()
+        };
+        assert_eq!(ratio(Sides::Lower(Figure::Acks, 8.0), Figure::Acks), 0.75);
+        assert_eq!(ratio(Sides::Lower(Figure::Acks, 12.0), Figure::Acks), 0.6);
+        assert_eq!(ratio(Sides::Probe(Figure::Acks, 12.0), Figure::Acks), 0.5);
+        assert_eq!(ratio(Sides::AddedToAck, Figure::P50), 1.5);
+    }
+}

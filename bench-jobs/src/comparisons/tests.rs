@@ -1,0 +1,125 @@
+//! Tests of the table, with commands that only print figures.
+
+use super::*;
+
+fn args(directory: &Path) -> TableArgs {
+    TableArgs {
+        only: Vec::new(),
+        list: false,
+        strict: true,
+        short: false,
+        mtu: vec![loopback::USUAL_MTU],
+        pairs: Some(3),
+        seconds: 1.0,
+        data_dir: directory.into(),
+        output: directory.join("table.md"),
+        json: directory.join("table.jsonl"),
+        reference: None,
+        reference_fanout: None,
+        broker: None,
+        nats_server: None,
+        seed: Some(1),
+    }
+}
+
+fn other(name: &str, command: &str) -> Other<'static> {
+    let names = Names {
+        name: name.into(),
+        title: format!("case {name}"),
+        layout: "2".into(),
+        against: "relay".into(),
+    };
+    let contender = Contender {
+        command: command.into(),
+        read: pairs::last_object,
+    };
+    Other {
+        names,
+        figures: &[(Figure::Bytes, 0.8)],
+        contender,
+    }
+}
+
+#[tokio::test]
+async fn comparisons_become_lines_with_their_bounds_and_keep_their_runs() {
+    let directory = tempfile::tempdir().unwrap();
+    let args = args(directory.path());
+    let mut table = Table::new(&args, 1).unwrap();
+    let own = r#"echo '{"deliveredBytesPerSecond": 9e8, "cpuSecondsPerGigabyte": 2}'"#;
+    let relay = r#"echo '{"deliveredBytesPerSecond": 1e9, "cpuSecondsPerGigabyte": 1}'"#;
+    table
+        .run_rounds(own, vec![other("x", relay), other("y", "exit 1")])
+        .await
+        .unwrap();
+    let text = std::fs::read_to_string(&args.output).unwrap();
+    let line = "| case x | 2 | relay | 900 MB/s | 1000 MB/s | 0.900 | 0.900 to 0.900 | 2.000 (2.000 to 2.000) | ≥ 0.80 | yes |";
+    assert!(text.contains(line), "{text}");
+    assert!(text.contains("| case y | 2 | relay | not measured"), "{text}");
+    let runs = std::fs::read_to_string(&args.json).unwrap();
+    assert_eq!(runs.matches(r#""comparison":"x""#).count(), 3, "{runs}");
+    assert_eq!(runs.lines().count(), 3, "{runs}");
+    let verdict = table.verdict().unwrap_err().to_string();
+    assert!(verdict.contains("not measured: y"), "{verdict}");
+}
+
+#[tokio::test]
+async fn a_typing_error_in_only_is_no_table_without_lines() {
+    let directory = tempfile::tempdir().unwrap();
+    let args = TableArgs {
+        only: vec!["layout2,1to1-265".into()],
+        ..args(directory.path())
+    };
+    let error = run(&args).await.unwrap_err().to_string();
+    assert!(error.contains("1to1-265") && error.contains("--list"), "{error}");
+}
+
+#[tokio::test]
+async fn a_missed_bound_is_an_error() {
+    let directory = tempfile::tempdir().unwrap();
+    let args = args(directory.path());
+    let mut table = Table::new(&args, 1).unwrap();
+    let rate = |rate: u32| format!("echo '{{\"deliveredBytesPerSecond\": {rate}}}'");
+    table
+        .run_rounds(&rate(7), vec![other("x", &rate(10))])
+        .await
+        .unwrap();
+    assert!(table.text.contains("| ≥ 0.80 | no |"), "{}", table.text);
+    assert!(table.verdict().is_err());
+}
+
+#[test]
+fn the_short_table_takes_some_twelve_minutes() {
+    let directory = tempfile::tempdir().unwrap();
+    let args = TableArgs {
+        pairs: None,
+        short: true,
+        ..args(directory.path())
+    };
+    let selection = Selection {
+        only: &[],
+        short: true,
+        packets: vec![loopback::ETHERNET_MTU, loopback::USUAL_MTU],
+    };
+    let minutes = minutes(&selection.comparisons(), &selection.durable_rows(), &args);
+    assert!((10.0..12.5).contains(&minutes), "{minutes}");
+}
+
+#[test]
+fn the_table_says_which_udp_buffers_were_granted() {
+    let directory = tempfile::tempdir().unwrap();
+    let said = describe_run(&args(directory.path()), 1);
+    assert!(said.contains("UDP buffers granted"), "{said}");
+}
+
+#[test]
+fn references_print_json_or_a_rate() {
+    let rate = |output| rate_of(output).map(|object| pairs::figure(&object, Figure::Bytes.path()).unwrap());
+    assert_eq!(rate("relay bulk chunk=65536 mtu=4096 525 MB/s\n").unwrap(), 525e6);
+    assert_eq!(rate("text\n{\"deliveredBytesPerSecond\": 7}\n").unwrap(), 7.0);
+    assert!(rate("nothing").is_err());
+}
+
+#[test]
+fn programs_are_one_word_for_the_shell() {
+    assert_eq!(quoted("a b'c"), r"'a b'\''c'");
+}

@@ -1,0 +1,59 @@
+//! `felix-bench durable`: what `case` cannot measure, because it is not the way of a new record to a subscriber: acks alone,
+//! reading the past, and a start. The broker is a process of its own, and the clients are in this one.
+
+mod acks;
+mod read;
+mod start;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use felix_client::Publisher;
+
+use crate::case::processes::beside;
+use crate::cli::{DurableArgs, Measurement};
+use crate::disk;
+use crate::engine::felix;
+use crate::engine::load::{Load, Span, Until};
+use crate::engine::pace::{Pace, STALL};
+
+/// What logs are filled with.
+const FILLING: Load = Load {
+    run: 1,
+    value_bytes: 4096,
+    batch: 64,
+    publishers: 1,
+    unanswered: 0,
+    acked: false,
+};
+
+/// Records of the filling in one MiB.
+const RECORDS_PER_MIB: u64 = (1 << 20) / FILLING.value_bytes as u64;
+
+/// Measures, and prints one JSON object.
+pub(crate) async fn run(args: &DurableArgs) -> anyhow::Result<()> {
+    let program = args.broker.clone().map_or_else(|| beside("felix-broker"), Ok)?;
+    let folder = disk::folder_in(&args.data_dir)?;
+    let (data, time) = (folder.path(), Duration::from_secs_f64(args.seconds));
+    let object = match args.measurement {
+        Measurement::Acks { shards, class } => acks::measure(&program, data, class, shards, time).await?,
+        Measurement::Read { from, log_mib } => read::measure(&program, data, from, log_mib, time).await?,
+        Measurement::Start { log_mib, keep } => {
+            let kept = args.data_dir.join(format!("felix-bench-log-{log_mib}"));
+            start::measure(&program, if keep { &kept } else { data }, log_mib).await?
+        }
+    };
+    println!("{object}");
+    Ok(())
+}
+
+/// Publishes so many records of the filling and waits for their acks.
+async fn fill(publisher: &Publisher, records: u64) -> anyhow::Result<()> {
+    let span = Span {
+        from: 0,
+        until: Until::Sequence(records),
+    };
+    let unpaced = Arc::new(Pace::new(u64::MAX, STALL));
+    felix::publish(publisher, &FILLING.pattern(), &FILLING, span, &unpaced).await?;
+    Ok(())
+}

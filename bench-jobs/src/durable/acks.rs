@@ -1,0 +1,151 @@
+//! Publishers that each have a shard of their own and one record in flight, and the time that their acks take.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use felix_broker::StreamSpec;
+use felix_client::{Publisher, Record};
+use felix_wire::{ShardId, shard_of_key};
+use hdrhistogram::Histogram;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use crate::broker::stream_spec;
+use crate::case::servers::BrokerProcess;
+use crate::cli::Class;
+use crate::clock::now_ns;
+use crate::cpu;
+use crate::engine::meter::latency_histogram;
+
+/// Bytes of a record's value.
+const VALUE_BYTES: usize = 256;
+
+/// Most shards that a stream can have.
+const SHARDS_OF_A_STREAM: u16 = 64;
+
+/// How long is published before the measurement. Each shard takes at least one record in it.
+const WARMUP: Duration = Duration::from_millis(250);
+
+/// The only publisher of a shard.
+pub(super) struct Sender {
+    publisher: Publisher,
+    /// Leads to the shard.
+    key: [u8; 4],
+    value: [u8; VALUE_BYTES],
+    next_offset: u64,
+    /// Publish to ack, in ns.
+    pub(super) latency: Histogram<u64>,
+}
+
+impl Sender {
+    /// A sender to one of a stream's `shards`, whose next record will have `next_offset`.
+    pub(super) fn new(
+        publisher: Publisher,
+        shard: u32,
+        shards: u32,
+        next_offset: u64,
+    ) -> anyhow::Result<Self> {
+        let key = (0..u32::MAX)
+            .map(u32::to_le_bytes)
+            .find(|key| shard_of_key(key, shards) == ShardId(shard));
+        Ok(Self {
+            publisher,
+            key: key.context("no key leads to the shard")?,
+            value: rand::random(),
+            next_offset,
+            latency: latency_histogram(),
+        })
+    }
+
+    /// Publishes one record after the other, and at least one. Fails if one is not stored right behind the last.
+    pub(super) async fn send_until(&mut self, done: impl Fn() -> bool) -> anyhow::Result<()> {
+        loop {
+            let before = now_ns();
+            let record = Record::new(&self.value).key(&self.key);
+            let receipt = self.publisher.send(record).await?.await?;
+            self.latency.saturating_record(now_ns() - before);
+            ensure!(
+                receipt.offset == self.next_offset,
+                "shard {} stored a record at offset {} instead of {}",
+                receipt.shard,
+                receipt.offset,
+                self.next_offset
+            );
+            self.next_offset += 1;
+            if done() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+pub(super) async fn measure(
+    program: &Path,
+    data: &Path,
+    class: Class,
+    shards: u16,
+    time: Duration,
+) -> anyhow::Result<Value> {
+    let broker = BrokerProcess::start(program, &[], data).await?;
+    let mut senders = send_for(open(&broker, class, shards).await?, WARMUP).await?;
+    senders.iter_mut().for_each(|sender| sender.latency.reset());
+    let (cpu_before, began) = (broker.cpu()? + cpu::time(), Instant::now());
+    let senders = send_for(senders, time).await?;
+    let seconds = began.elapsed().as_secs_f64();
+    let used = broker.cpu()? + cpu::time() - cpu_before;
+    broker.kill().await?;
+    let mut latency = latency_histogram();
+    for sender in &senders {
+        latency.add(&sender.latency)?;
+    }
+    Ok(json!({
+        "class": class,
+        "shards": senders.len(),
+        "seconds": seconds,
+        "acksPerSecond": latency.len() as f64 / seconds,
+        "ackP50Nanoseconds": latency.value_at_quantile(0.5),
+        "ackP99Nanoseconds": latency.value_at_quantile(0.99),
+        "cpuSecondsPerGigabyte": cpu::seconds_per_gigabyte(used, latency.len() * VALUE_BYTES as u64),
+    }))
+}
+
+/// Creates streams with so many shards in all, and a sender for each shard.
+async fn open(broker: &BrokerProcess, class: Class, all: u16) -> anyhow::Result<Vec<Sender>> {
+    let mut senders = Vec::with_capacity(all.into());
+    for first in (0..all).step_by(SHARDS_OF_A_STREAM.into()) {
+        let stream = format!("felix-bench-{first}");
+        let shards = SHARDS_OF_A_STREAM.min(all - first);
+        broker
+            .create_stream(
+                &stream,
+                &StreamSpec {
+                    shards,
+                    ..stream_spec(class)
+                },
+            )
+            .await?;
+        let publisher = broker
+            .client(&stream)
+            .connect()
+            .await?
+            .publisher(&stream)
+            .open()
+            .await?;
+        for shard in 0..shards {
+            senders.push(Sender::new(publisher.clone(), shard.into(), shards.into(), 0)?);
+        }
+    }
+    Ok(senders)
+}
+
+async fn send_for(senders: Vec<Sender>, time: Duration) -> anyhow::Result<Vec<Sender>> {
+    let (mut tasks, end) = (JoinSet::new(), Instant::now() + time);
+    for mut sender in senders {
+        tasks.spawn(async move {
+            sender.send_until(|| Instant::now() >= end).await?;
+            Ok(sender)
+        });
+    }
+    tasks.join_all().await.into_iter().collect()
+}

@@ -1,0 +1,139 @@
+//! A subscriber that reads stored records again and again, while a publisher sends single records to the same shard. Both
+//! are served by the same lane of the broker, where reading can delay acks most.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail, ensure};
+use felix_broker::StreamSpec;
+use felix_client::{BatchDelivery, Client, Start};
+use serde_json::{Value, json};
+use tokio::runtime::{self, Handle};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::acks::Sender;
+use super::{FILLING, RECORDS_PER_MIB, fill};
+use crate::broker::stream_spec;
+use crate::case::felix::STREAM;
+use crate::case::servers::BrokerProcess;
+use crate::cli::{Class, Source};
+use crate::engine::pace::STALL;
+use crate::engine::verify::Verifier;
+use crate::{cpu, disk};
+
+/// Holds the largest log that can be asked for, and what is published while it is read.
+const RING_BYTES: u64 = 1 << 30;
+
+/// The share of the rings in this budget is larger than that ring.
+const BUDGET: &str = "--memory-budget=4GiB";
+
+pub(super) async fn measure(
+    program: &Path,
+    data: &Path,
+    from: Source,
+    log_mib: u64,
+    time: Duration,
+) -> anyhow::Result<Value> {
+    let records = log_mib * RECORDS_PER_MIB;
+    disk::check_space(data, log_mib << 20)?;
+    let broker = filled(program, data, from, records).await?;
+    let subscriber = broker.client(STREAM).connect().await?;
+    // On the subscriber's thread, acks would wait for the subscriber's work.
+    let (thread, _running) = another_thread()?;
+    let client = broker.client(STREAM);
+    let opening =
+        thread.spawn(async move { anyhow::Ok(client.connect().await?.publisher(STREAM).open().await?) });
+    let mut sender = Sender::new(opening.await??, 0, 1, records)?;
+    let (mut bytes, mut spent, mut used) = (0, Duration::ZERO, Duration::ZERO);
+    while spent < time {
+        if from == Source::Disk {
+            disk::evict(data)?;
+        }
+        let (cpu_before, began) = (broker.cpu()? + cpu::time(), Instant::now());
+        let done = CancellationToken::new();
+        let reading = done.clone().drop_guard();
+        let sending = thread.spawn(async move {
+            sender.send_until(|| done.is_cancelled()).await?;
+            anyhow::Ok(sender)
+        });
+        read(&subscriber, records).await?;
+        spent += began.elapsed();
+        drop(reading);
+        used += broker.cpu()? + cpu::time() - cpu_before;
+        bytes += log_mib << 20;
+        sender = sending.await??;
+    }
+    let from_log = broker.counter("felix_log_read_bytes_total").await?;
+    broker.kill().await?;
+    let as_asked = match from {
+        Source::Ring => from_log == 0,
+        Source::Cache | Source::Disk => from_log >= bytes,
+    };
+    ensure!(
+        as_asked,
+        "the broker read {from_log} bytes of its log to deliver {bytes}, which is not what --from asks for"
+    );
+    Ok(json!({
+        "seconds": spent.as_secs_f64(),
+        "deliveredBytesPerSecond": bytes as f64 / spent.as_secs_f64(),
+        "bytesReadFromLog": from_log,
+        "acks": sender.latency.len(),
+        "ackP50Nanoseconds": sender.latency.value_at_quantile(0.5),
+        "ackP99Nanoseconds": sender.latency.value_at_quantile(0.99),
+        "cpuSecondsPerGigabyte": cpu::seconds_per_gigabyte(used, bytes),
+    }))
+}
+
+/// A broker that has so many records in its log, and in its ring only if they are to be read from there.
+async fn filled(program: &Path, data: &Path, from: Source, records: u64) -> anyhow::Result<BrokerProcess> {
+    let flags = [BUDGET.into()];
+    let broker = BrokerProcess::start(program, &flags, data).await?;
+    let spec = StreamSpec {
+        ring_bytes: RING_BYTES,
+        ..stream_spec(Class::Durable)
+    };
+    broker.create_stream(STREAM, &spec).await?;
+    let client = broker.client(STREAM).connect().await?;
+    fill(&client.publisher(STREAM).open().await?, records).await?;
+    client.close().await;
+    if from == Source::Ring {
+        return Ok(broker);
+    }
+    // A start leaves the ring empty.
+    broker.kill().await?;
+    BrokerProcess::start(program, &flags, data).await
+}
+
+/// Reads the first records of the stream and verifies them.
+async fn read(client: &Client, records: u64) -> anyhow::Result<()> {
+    let mut subscription = client.subscribe(STREAM).start(Start::Earliest).open().await?;
+    let mut verifier = Verifier::new(FILLING.pattern(), FILLING.publishers);
+    let mut taken = 0;
+    while taken < records {
+        let next = tokio::time::timeout(STALL, subscription.next_batch()).await;
+        let batch = match next.context("stored records did not arrive")?? {
+            Some(BatchDelivery::Batch(batch)) => batch,
+            Some(BatchDelivery::Gap(gap)) => bail!("stored records are missing: {gap}"),
+            None => bail!("the subscription was closed"),
+        };
+        for record in batch.records() {
+            verifier.take(batch.shard(), record?.value);
+            taken += 1;
+        }
+    }
+    let faults = verifier.finish(&[records]);
+    ensure!(
+        faults.none(),
+        "not everything arrived once, in order and unchanged: {faults:?}"
+    );
+    Ok(())
+}
+
+/// A runtime on a thread of its own, which runs until the guard is dropped.
+fn another_thread() -> anyhow::Result<(Handle, DropGuard)> {
+    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+    let (handle, stop) = (runtime.handle().clone(), CancellationToken::new());
+    let guard = stop.clone().drop_guard();
+    std::thread::spawn(move || runtime.block_on(stop.cancelled()));
+    Ok((handle, guard))
+}

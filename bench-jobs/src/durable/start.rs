@@ -1,0 +1,63 @@
+//! How long a broker takes to serve again after `kill -9`. Logs open after the ports, so the time ends with the first ack.
+
+use std::path::Path;
+
+use anyhow::ensure;
+use felix_broker::StreamSpec;
+use felix_client::{Publisher, Record};
+use serde_json::{Value, json};
+
+use super::{FILLING, RECORDS_PER_MIB, fill};
+use crate::broker::stream_spec;
+use crate::case::felix::STREAM;
+use crate::case::servers::BrokerProcess;
+use crate::cli::Class;
+use crate::clock::now_ns;
+use crate::disk;
+
+/// `data` may hold the log of an earlier run, which is then filled up.
+pub(super) async fn measure(program: &Path, data: &Path, log_mib: u64) -> anyhow::Result<Value> {
+    let broker = BrokerProcess::start(program, &[], data).await?;
+    let spec = StreamSpec {
+        retention: None,
+        ..stream_spec(Class::Durable)
+    };
+    broker.create_stream(STREAM, &spec).await?;
+    let (publisher, found) = publish_one(&broker).await?;
+    // A full log takes a batch, too: the broker is to die before its shard has fallen quiet.
+    let added = (log_mib * RECORDS_PER_MIB)
+        .saturating_sub(found)
+        .max(FILLING.batch);
+    disk::check_space(data, added * FILLING.value_bytes as u64)?;
+    fill(&publisher, added).await?;
+    drop(publisher);
+    broker.kill().await?;
+
+    let began = now_ns();
+    let broker = BrokerProcess::start(program, &[], data).await?;
+    let listening = now_ns();
+    let (_, kept) = publish_one(&broker).await?;
+    let serving = now_ns();
+    broker.kill().await?;
+    let acknowledged = found + 1 + added;
+    ensure!(
+        kept == acknowledged,
+        "{acknowledged} records were acknowledged, but the log has {kept} after the start"
+    );
+    Ok(json!({
+        "records": kept,
+        "listeningNanoseconds": listening - began,
+        "startNanoseconds": serving - began,
+    }))
+}
+
+/// Connects and publishes a record. Its offset tells how many the log had before.
+async fn publish_one(broker: &BrokerProcess) -> anyhow::Result<(Publisher, u64)> {
+    let client = broker.client(STREAM).connect().await?;
+    let publisher = client.publisher(STREAM).open().await?;
+    let receipt = publisher
+        .send(Record::new(&[0; FILLING.value_bytes]))
+        .await?
+        .await?;
+    Ok((publisher, receipt.offset))
+}

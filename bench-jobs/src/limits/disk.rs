@@ -1,0 +1,50 @@
+//! The least that a durable commit costs: one write into blocks that were written before, and one sync.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rand::Rng;
+
+use super::Found;
+use crate::clock::now_ns;
+use crate::disk::folder_in;
+use crate::engine::meter::latency_histogram;
+
+/// Writes after which the file is used again from its beginning, unless it reaches its largest size before.
+const WRITES_IN_FILE: usize = 4096;
+
+/// Largest size of the file, in bytes.
+const FILE_BYTES_MAX: usize = 128 << 20;
+
+/// Writes and syncs `bytes` at a time, one write behind the other, in a file below `data_dir`.
+pub(super) fn syncs(data_dir: &Path, bytes: usize, time: Duration) -> anyhow::Result<Found> {
+    // The folder is removed at once and the file stays open, so nothing is left however this process ends.
+    let file = File::create(folder_in(data_dir)?.path().join("probe"))?;
+    // Some devices take zeros faster than data.
+    let mut data = vec![0; bytes];
+    rand::rng().fill_bytes(&mut data);
+    let writes = (FILE_BYTES_MAX / bytes).clamp(1, WRITES_IN_FILE);
+    let places = (0..writes).map(|number| (number * bytes) as u64);
+    for place in places.clone() {
+        file.write_all_at(&data, place)?;
+    }
+    file.sync_all()?;
+    let (mut latency, began) = (latency_histogram(), Instant::now());
+    for place in places.cycle() {
+        let before = now_ns();
+        file.write_all_at(&data, place)?;
+        file.sync_data()?;
+        latency.saturating_record(now_ns() - before);
+        if began.elapsed() >= time {
+            break;
+        }
+    }
+    let per_second = latency.len() as f64 / began.elapsed().as_secs_f64();
+    Ok(Found::Syncs {
+        latency,
+        per_second,
+        bytes,
+    })
+}
