@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    BatchBuilder, Incarnation, MAX_UNACKED_BATCHES, Origin, ProducerEpoch, ProducerId, PushError,
+    BatchBuilder, ErrorCode, Incarnation, MAX_UNACKED_BATCHES, Origin, ProducerEpoch, ProducerId, PushError,
     SealedBatch, Sequence, ShardId,
 };
 
@@ -101,6 +101,8 @@ pub(crate) struct Outbox {
     /// The number that the shard expects after it has refused a batch. The outbox seals nothing until all that it had sent is answered,
     /// and then goes on from this number.
     rewind: Option<Sequence>,
+    /// What the broker has said is wrong with its disk, until it stores a batch again. Records that are given up name it.
+    disk_trouble: Option<ErrorCode>,
     /// The buffer that the next batch begins with, in bytes: large enough that it usually never grows.
     usual_bytes: usize,
     /// The failed records of which no [`Ack`] has told its user.
@@ -128,6 +130,7 @@ impl Outbox {
             sealed_bytes: 0,
             settled: 0,
             rewind: None,
+            disk_trouble: None,
             usual_bytes: BUFFER_FIRST,
             untold: Arc::default(),
         }

@@ -2,10 +2,10 @@
 
 use felix_wire::{ErrorCode, ErrorKind};
 
-/// How far a sealed batch has come. The later states stay until the batch gets a new number.
+/// How far a sealed batch has come.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Progress {
-    /// QUIC has not taken all of it, so the broker cannot have it.
+    /// The broker cannot have it: QUIC has not taken all of it, or the broker has refused every try.
     Held,
     /// It was sent on the stream that is open now.
     Sent,
@@ -23,6 +23,8 @@ pub(super) enum Fate {
     NextEpoch,
     /// It is sent again on a new stream, byte for byte. The broker recognises it if it is stored already.
     SendAgain,
+    /// It is not stored, and is sent again on a new stream until the disk has room.
+    Hold,
     /// It fails with everything behind it: nothing of that is stored. What follows belongs to a new epoch.
     FailAll,
     /// It fails with everything behind it, and may be stored. What follows belongs to a new epoch.
@@ -40,6 +42,7 @@ impl Fate {
             (ErrorCode::UnknownProducer, _) => Self::NextEpoch,
             (ErrorCode::DuplicateForgotten, _) => Self::FailStored,
             (_, ErrorKind::Unknown) => Self::SendAgain,
+            (ErrorCode::StorageFull, _) if progress != Progress::SentBefore => Self::Hold,
             (_, _) if progress != Progress::SentBefore => Self::Fail,
             // From here on, an earlier try may have been stored: a broker may refuse a batch before it looks whether it has it, and may
             // still read the batch from the earlier stream.
@@ -67,6 +70,7 @@ mod tests {
             (Code::Unlisted(0xffff), Fate::SendAgain, Fate::SendAgain),
             (Code::SequenceGap, Fate::Fail, Fate::FailAll),
             (Code::Overloaded, Fate::Fail, Fate::SendAgain),
+            (Code::StorageFull, Fate::Hold, Fate::SendAgain),
             (Code::NotLeader, Fate::Fail, Fate::SendAgain),
             (Code::StreamEnded, Fate::Fail, Fate::SendAgain),
             (Code::BatchTooLarge, Fate::Fail, Fate::FailAllUnknown),

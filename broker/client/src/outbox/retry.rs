@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use felix_wire::{
-    AckEntry, ErrorCode, Incarnation, MAX_UNACKED_BATCHES, Origin, ProducerEpoch, Refusal, Sequence,
+    AckEntry, ErrorCode, ErrorKind, Incarnation, MAX_UNACKED_BATCHES, Origin, ProducerEpoch, Refusal,
+    Sequence,
 };
 
 use super::fate::{Fate, Progress};
@@ -40,6 +41,7 @@ impl Outbox {
         }
         match entry {
             Ok(ack) => {
+                self.disk_trouble = None;
                 if let Some(sealed) = self.pop() {
                     sealed.ack.stored(ack.base_offset, ack.reached);
                 }
@@ -49,7 +51,13 @@ impl Outbox {
         }
     }
 
+    /// Notes why the broker has refused a batch or the publisher.
+    pub(crate) fn note_refusal(&mut self, code: ErrorCode) {
+        self.disk_trouble = matches!(code, ErrorCode::StorageFull | ErrorCode::LogFailed).then_some(code);
+    }
+
     fn refuse(&mut self, refusal: Refusal) -> Next {
+        self.note_refusal(refusal.code);
         let progress = self
             .sealed
             .front()
@@ -59,6 +67,12 @@ impl Outbox {
             Fate::Stop => return Next::Stop(error),
             Fate::NextEpoch => self.begin_anew(Progress::SentBefore, &error),
             Fate::SendAgain => {}
+            Fate::Hold => {
+                // Those behind it stay sent: once it is stored, the broker may still read them from this stream.
+                if let Some(oldest) = self.sealed.front_mut() {
+                    oldest.progress = Progress::Held;
+                }
+            }
             Fate::FailAll => self.end_epoch(&error),
             Fate::FailAllUnknown => self.end_epoch(&outcome_unknown(&error)),
             Fate::Fail => {
@@ -158,21 +172,44 @@ impl Outbox {
         if !self.sealed.front().is_some_and(|oldest| is_late(oldest.since)) {
             return false;
         }
-        let timed_out = PublishError::TimedOut { waited: patience };
-        let trouble = trouble().map_or_else(String::new, |trouble| format!(": {trouble}"));
+        let (not_stored, unanswered) = self.errors_of_late(patience, trouble());
+        // The broker stores nothing behind a batch that it does not have.
+        let none_is_stored = self
+            .sealed
+            .front()
+            .is_some_and(|oldest| oldest.progress == Progress::Held);
         while let Some(oldest) = self.sealed.front() {
-            let error = match (oldest.progress, is_late(oldest.since)) {
-                (Progress::Held, false) => break,
-                (Progress::Held, true) => not_sent(&format!("{NOT_IN_TIME}{trouble}")),
-                (Progress::Sent | Progress::SentBefore, true) => timed_out.clone(),
-                (Progress::Sent | Progress::SentBefore, false) => outcome_unknown(&timed_out),
+            let may_be_stored = !none_is_stored && oldest.progress != Progress::Held;
+            let error = match (may_be_stored, is_late(oldest.since)) {
+                (false, false) => break,
+                (false, true) => not_stored.clone(),
+                (true, true) if self.disk_trouble.is_none() => unanswered.clone(),
+                (true, _) => outcome_unknown(&unanswered),
             };
             if let Some(sealed) = self.pop() {
                 sealed.fail(error);
             }
         }
+        if self.is_idle() {
+            self.disk_trouble = None;
+        }
         self.number_anew();
         true
+    }
+
+    /// Why late records are given up: those that are not stored, and those that may be.
+    fn errors_of_late(&self, patience: Duration, trouble: Option<String>) -> (PublishError, PublishError) {
+        let disk = self.disk_trouble.map(|code| refused(code.into()));
+        let not_stored = match (trouble, &disk) {
+            (Some(trouble), _) => not_sent(&format!("{NOT_IN_TIME}: {trouble}")),
+            (None, Some(disk)) if disk.kind() == ErrorKind::Retry => disk.clone(),
+            (None, Some(disk)) => not_sent(&format!("{NOT_IN_TIME}: {disk}")),
+            (None, None) => not_sent(NOT_IN_TIME),
+        };
+        (
+            not_stored,
+            disk.unwrap_or(PublishError::TimedOut { waited: patience }),
+        )
     }
 
     /// Fails everything that is held: with `error` what never left, and as unknown what was sent.

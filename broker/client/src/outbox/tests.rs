@@ -537,3 +537,30 @@ fn a_record_that_fits_no_batch_leaves_no_trace() {
     let waiting = std::pin::Pin::new(&mut ack).poll(&mut Context::from_waker(Waker::noop()));
     assert!(matches!(waiting, Poll::Pending));
 }
+
+#[test]
+fn records_that_are_given_up_name_the_trouble_of_the_disk() {
+    for (code, sent_before, kind) in [
+        (ErrorCode::StorageFull, false, ErrorKind::Retry),
+        (ErrorCode::StorageFull, true, ErrorKind::Unknown),
+        (ErrorCode::LogFailed, false, ErrorKind::Unknown),
+    ] {
+        let mut outbox = outbox(limits());
+        let acks = [send_one(&mut outbox), send_one(&mut outbox)];
+        for attempt in 0..3 {
+            if sent_before || attempt > 0 {
+                outbox.opened(LIFE);
+                assert_eq!(write_all(&mut outbox).len(), 2);
+            }
+            assert!(matches!(outbox.answer(Err(code.into())), Next::Reopen));
+        }
+        assert!(outbox.expire(Instant::now() + PATIENCE, PATIENCE, || None));
+        for ack in acks {
+            let error = ack.try_take().unwrap().unwrap_err();
+            assert!(
+                error.kind() == kind && error.to_string().contains(code.name()),
+                "{error}"
+            );
+        }
+    }
+}

@@ -144,6 +144,9 @@ impl ShardPublisher {
             pause = match left {
                 Left::Reopen => Duration::ZERO,
                 Left::Later(reason) => {
+                    if let Some(PublishError::Refused { code, .. }) = &reason {
+                        self.lock().outbox.note_refusal(*code);
+                    }
                     self.lock().refused = reason;
                     let pause = refusals.next_pause(rand::random());
                     // Records that are sent during the pause must have a chance before their time is over.
@@ -306,7 +309,10 @@ impl ShardPublisher {
             }
             Ok(Frame::Error(error)) => match ended_by(error.code, error.detail) {
                 Left::Stopped(error) => Next::Stop(error),
-                Left::Reopen | Left::Later(_) | Left::Done => Next::Reopen,
+                Left::Reopen | Left::Later(_) | Left::Done => {
+                    self.lock().outbox.note_refusal(error.code);
+                    Next::Reopen
+                }
             },
             Ok(other) => Next::Stop(unexpected(other.kind())),
             Err(error) => Next::Stop(protocol(error.to_string())),
