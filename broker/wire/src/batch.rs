@@ -3,13 +3,15 @@
 
 use bytes::{Bytes, BytesMut};
 
+use crate::builder::BatchBuilder;
 use crate::error::ErrorCode;
 use crate::header::{
-    BATCH_VERSION, BatchHeader, HEADER_LEN, Stamp, append_time, attributes, base_offset, check_payload,
-    check_stamp, decode_header, decode_stamp, is_control, last_offset_delta, read_header, record_count,
-    write_stamp,
+    BATCH_VERSION, BatchHeader, HEADER_LEN, Origin, Stamp, append_time, attributes, base_offset,
+    check_payload, check_stamp, decode_header, decode_stamp, is_control, last_offset_delta, read_header,
+    record_count, write_header, write_stamp,
 };
 use crate::ids::{Nanos, Offset};
+use crate::limits::MAX_BATCH_BYTES;
 use crate::record::{RecordCursor, RecordError, Records};
 
 /// A batch from a producer: checked, not yet stamped.
@@ -36,6 +38,19 @@ impl IncomingBatch {
     pub fn trust(bytes: BytesMut) -> Result<Self, BatchError> {
         let header = read_header(&bytes)?;
         Ok(Self { bytes, header })
+    }
+
+    /// A control batch of one record, which no producer has sent. `None` if the record fits no batch.
+    pub fn control(now: Nanos, key: &[u8], value: &[u8]) -> Option<Self> {
+        let mut builder = BatchBuilder::new(BytesMut::new(), MAX_BATCH_BYTES);
+        builder.push(now, Some(key), core::iter::empty(), value).ok()?;
+        let mut bytes = BytesMut::from(&builder.seal(Origin::default())?.batch()[..]);
+        let header = BatchHeader {
+            control: true,
+            ..decode_header(&bytes)
+        };
+        write_header(&mut bytes, &header);
+        Some(Self { bytes, header })
     }
 
     /// The producer's part of the header.

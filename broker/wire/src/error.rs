@@ -138,6 +138,14 @@ errors! {
     Fenced = 0x0226;
     /// The stream does not permit this policy for slow subscriptions.
     PolicyNotAllowed = 0x0230;
+    /// A newer subscription of the same name has taken over.
+    Superseded = 0x0231;
+    /// The subscription's name was deleted, alone or with its stream.
+    UnknownName = 0x0232;
+    /// The stream keeps no positions: named subscriptions need a durable stream.
+    NameNotAllowed = 0x0233;
+    /// The stream or the broker has as many names of subscriptions as it may; delete one.
+    TooManyNames = 0x0234;
 
     /// The shard does not remember the producer, which has sent before: an earlier try may have been stored.
     UnknownProducer = 0x0301;

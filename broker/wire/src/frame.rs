@@ -6,6 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crate::batch::BatchError;
 use crate::error::ErrorCode;
 use crate::name::NameError;
+use crate::named::{Commit, SubscribeNamed, SubscribedNamed};
 use crate::publish::{Acks, OpenPublish, PublishOpened};
 use crate::session::{ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, Welcome};
 use crate::subscribe::{Credit, Deliver, Gap, Subscribe, Subscribed};
@@ -75,6 +76,14 @@ frame_kinds! {
     Gap = 0x23,
     /// [`Credit`], client to broker.
     Credit = 0x24,
+    /// [`SubscribeNamed`], client to broker.
+    SubscribeNamed = 0x25,
+    /// [`SubscribedNamed`], broker to client.
+    SubscribedNamed = 0x26,
+    /// [`Commit`], client to broker.
+    Commit = 0x27,
+    /// The answer to a [`Commit`], broker to client. It has no fields.
+    Committed = 0x28,
     /// [`ErrorFrame`], either way; nothing follows it on its stream.
     Error = 0x30,
     /// [`GoAway`], broker to client.
@@ -163,6 +172,14 @@ pub enum Frame {
     Gap(Gap),
     /// The subscriber has room for more.
     Credit(Credit),
+    /// The first frame of a named subscription's stream.
+    SubscribeNamed(SubscribeNamed),
+    /// The broker's answer to it.
+    SubscribedNamed(SubscribedNamed),
+    /// New positions of a name.
+    Commit(Commit),
+    /// The broker has taken them.
+    Committed,
     /// Why the stream ends.
     Error(ErrorFrame),
     /// Why the connection will end.
@@ -193,6 +210,10 @@ impl Frame {
             FrameKind::Deliver => Self::Deliver(Deliver::decode(body)?),
             FrameKind::Gap => Self::Gap(Gap::decode(body)?),
             FrameKind::Credit => Self::Credit(Credit::decode(body)?),
+            FrameKind::SubscribeNamed => Self::SubscribeNamed(SubscribeNamed::decode(body)?),
+            FrameKind::SubscribedNamed => Self::SubscribedNamed(SubscribedNamed::decode(body)?),
+            FrameKind::Commit => Self::Commit(Commit::decode(body)?),
+            FrameKind::Committed => Self::Committed,
             FrameKind::Error => Self::Error(ErrorFrame::decode(body)?),
             FrameKind::GoAway => Self::GoAway(GoAway::decode(body)?),
             FrameKind::Optional(kind) => Self::Optional { kind, body },
@@ -215,6 +236,10 @@ impl Frame {
             Self::Deliver(_) => FrameKind::Deliver,
             Self::Gap(_) => FrameKind::Gap,
             Self::Credit(_) => FrameKind::Credit,
+            Self::SubscribeNamed(_) => FrameKind::SubscribeNamed,
+            Self::SubscribedNamed(_) => FrameKind::SubscribedNamed,
+            Self::Commit(_) => FrameKind::Commit,
+            Self::Committed => FrameKind::Committed,
             Self::Error(_) => FrameKind::Error,
             Self::GoAway(_) => FrameKind::GoAway,
             Self::Optional { kind, .. } => FrameKind::Optional(*kind),
@@ -239,6 +264,10 @@ impl Frame {
             Self::Deliver(frame) => frame.encode(out),
             Self::Gap(frame) => frame.encode(out),
             Self::Credit(frame) => frame.encode(out),
+            Self::SubscribeNamed(frame) => frame.encode(out),
+            Self::SubscribedNamed(frame) => frame.encode(out),
+            Self::Commit(frame) => frame.encode(out),
+            Self::Committed => {}
             Self::Error(frame) => frame.encode(out),
             Self::GoAway(frame) => frame.encode(out),
             Self::Optional { body, .. } => out.put_slice(body),

@@ -22,6 +22,7 @@
 //! pairs, and [`GoAway`] from the broker. Each further bidirectional stream is one publisher or one subscription of one
 //! shard: [`OpenPublish`], [`PublishOpened`], then publish frames one way and [`Ack`]s in the same order the other way;
 //! or [`Subscribe`], [`Subscribed`], then [`Deliver`] and [`Gap`] frames one way and [`Credit`] the other way.
+//! A named subscription begins with [`SubscribeNamed`] and [`SubscribedNamed`], and sends its [`Commit`]s on the first stream.
 #![no_std]
 
 extern crate alloc;
@@ -36,6 +37,7 @@ mod header;
 mod ids;
 mod limits;
 mod name;
+mod named;
 mod publish;
 mod record;
 mod session;
@@ -50,6 +52,10 @@ pub use header::{BatchHeader, Codec, HEADER_LEN, Origin, Stamp};
 pub use ids::{Incarnation, Nanos, Offset, ParseIdError, ProducerEpoch, ProducerId, Sequence, ShardId, Term};
 pub use limits::*;
 pub use name::{NameError, StreamName};
+pub use named::{
+    Commit, FEATURE_NAMES, Generation, SubscribeNamed, SubscribedNamed, SubscriptionName,
+    SubscriptionNameError,
+};
 pub use publish::{Ack, AckEntry, Acks, OpenPublish, PublishOpened, Reached, Refusal};
 pub use record::{Header, Headers, Record, RecordCursor, RecordError, Records};
 pub use session::{

@@ -32,6 +32,12 @@ pub const MAX_KEY_BYTES: usize = (64 << 10) - 1;
 /// Longest stream name in bytes: what Kubernetes allows an object name to be, so every object name is a stream name.
 pub const MAX_STREAM_NAME_BYTES: usize = 253;
 
+/// Longest name of a subscription in bytes. Every shard keeps every name of its stream in memory.
+pub const MAX_SUBSCRIPTION_NAME_BYTES: usize = 63;
+
+/// Most positions in one commit. At 12 bytes each they fit into [`MAX_REQUEST_BYTES`] beside the longest names.
+pub const MAX_COMMIT_POSITIONS: usize = 256;
+
 /// Most shards of a stream that a client has to cope with. Brokers allow fewer.
 pub const MAX_SHARDS: u32 = 1024;
 

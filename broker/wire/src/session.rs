@@ -54,7 +54,7 @@ pub struct Hello {
     pub min_version: u16,
     /// The highest version that the client speaks.
     pub max_version: u16,
-    /// Abilities of the client, one bit each; none are defined yet.
+    /// Abilities of the client, one bit each, such as [`FEATURE_NAMES`](crate::FEATURE_NAMES).
     pub features: u64,
     /// Program and version, for logs.
     pub agent: String,

@@ -3,11 +3,12 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Ack, Acks, AuthMethod, Credit, DecodeError, Deliver, ErrorCode, ErrorFrame, FRAME_HEAD_LEN, Frame,
-    FrameHead, FrameKind, Gap, GapReason, GoAway, Hello, Incarnation, Lost, MAX_ACKS_PER_FRAME,
-    MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES, MAX_SHARDS, Metadata, MetadataRequest, Nanos,
-    Offset, OpenPublish, ProducerEpoch, ProducerId, PublishOpened, Reached, Refusal, Selection, ShardId,
-    SlowPolicy, Start, StreamClass, StreamName, Subscribe, Subscribed, Welcome, take_frame,
+    Ack, Acks, AuthMethod, Commit, Credit, DecodeError, Deliver, ErrorCode, ErrorFrame, FRAME_HEAD_LEN,
+    Frame, FrameHead, FrameKind, Gap, GapReason, Generation, GoAway, Hello, Incarnation, Lost,
+    MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES, MAX_SHARDS, Metadata,
+    MetadataRequest, Nanos, Offset, OpenPublish, ProducerEpoch, ProducerId, PublishOpened, Reached, Refusal,
+    Selection, ShardId, SlowPolicy, Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed,
+    SubscribedNamed, SubscriptionName, Welcome, take_frame,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -208,8 +209,44 @@ fn subscribing() -> impl Strategy<Value = Frame> {
     ]
 }
 
+fn named() -> impl Strategy<Value = Frame> {
+    let own_name = || "[a-z0-9]{1,63}".prop_map(|name| SubscriptionName::new(&name).unwrap());
+    let generation = || any::<u64>().prop_map(Generation);
+    let offset = || any::<u64>().prop_map(Offset);
+    let openings = (subscribing(), own_name(), generation(), option::of(offset()));
+    let openings = openings.prop_map(|(frame, name, generation, committed)| {
+        if let Frame::Subscribe(subscribe) = frame {
+            Frame::SubscribeNamed(SubscribeNamed {
+                name,
+                generation,
+                committed,
+                subscribe,
+            })
+        } else if let Frame::Subscribed(subscribed) = frame {
+            Frame::SubscribedNamed(SubscribedNamed {
+                generation,
+                subscribed,
+            })
+        } else {
+            Frame::Committed
+        }
+    });
+    let positions = vec((any::<u32>().prop_map(ShardId), offset()), 0..20);
+    let commits = (name(), any::<u128>(), own_name(), generation(), positions);
+    let commits = commits.prop_map(|(stream, life, name, generation, positions)| {
+        Frame::Commit(Commit {
+            stream,
+            incarnation: Incarnation(life),
+            name,
+            generation,
+            positions,
+        })
+    });
+    prop_oneof![openings, commits]
+}
+
 fn frame() -> impl Strategy<Value = Frame> {
-    prop_oneof![session(), publishing(), subscribing()]
+    prop_oneof![session(), publishing(), subscribing(), named()]
 }
 
 fn encode(frame: &Frame) -> BytesMut {

@@ -49,6 +49,10 @@ const FROZEN: &[(&str, u32)] = &[
     ("subscribed", 0x3ae6df3b),
     ("unknown-optional", 0x77735c63),
     ("welcome", 0x4008f1f9),
+    ("commit", 0x2a2d23bd),
+    ("committed", 0xea4ecc32),
+    ("subscribe-named", 0x04ca129c),
+    ("subscribed-named", 0x2ecd6cf1),
 ];
 
 fn folder() -> PathBuf {

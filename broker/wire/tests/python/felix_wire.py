@@ -430,6 +430,41 @@ def _credit(body):
     return {"limit": body.u64()}
 
 
+def _subscription_name(body: Fields) -> str:
+    name = body.stream_name()
+    _bounded(len(name), 1, 63, "the length of a subscription's name")
+    return name
+
+
+def _subscribe_named(body: Fields) -> dict[str, object]:
+    name, generation = _subscription_name(body), body.u64()
+    present, committed = _bounded(body.u8(), 0, 1, "whether something was committed"), body.u64()
+    return {
+        "name": name,
+        "generation": generation,
+        "committed": committed if present else None,
+        "rest": {"frame": "subscribe", **_subscribe(body)},
+    }
+
+
+def _subscribed_named(body: Fields) -> dict[str, object]:
+    return {"generation": body.u64(), "rest": {"frame": "subscribed", **_subscribed(body)}}
+
+
+def _commit(body: Fields) -> dict[str, object]:
+    return {
+        "stream name": body.stream_name(),
+        "incarnation": body.id(),
+        "name": _subscription_name(body),
+        "generation": body.u64(),
+        "positions": [[body.u32(), body.u64()] for _ in range(_bounded(body.u16(), 0, 256, "the number of positions"))],
+    }
+
+
+def _committed(_body: Fields) -> dict[str, object]:
+    return {}
+
+
 def _error(body):
     return {"code": body.u16(), "detail": body.u64(), "message": body.text()}
 
@@ -452,6 +487,10 @@ _FRAMES = {
     0x22: ("deliver", _deliver),
     0x23: ("gap", _gap),
     0x24: ("credit", _credit),
+    0x25: ("subscribe named", _subscribe_named),
+    0x26: ("subscribed named", _subscribed_named),
+    0x27: ("commit", _commit),
+    0x28: ("committed", _committed),
     0x30: ("error", _error),
     0x31: ("go away", _go_away),
 }

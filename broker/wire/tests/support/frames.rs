@@ -2,11 +2,12 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Ack, Acks, AuthMethod, Batch, BatchBuilder, Credit, Deliver, ErrorCode, ErrorFrame, FRAME_HEAD_LEN,
-    Frame, Gap, GapReason, GoAway, HEADER_LEN, Header, Hello, Incarnation, IncomingBatch, Lost, Metadata,
-    MetadataRequest, Nanos, Offset, OpenPublish, Origin, ProducerEpoch, ProducerId, PublishOpened, Reached,
-    Refusal, Selection, Sequence, ShardId, SlowPolicy, Stamp, Start, StreamClass, StreamName, Subscribe,
-    Subscribed, Term, Welcome,
+    Ack, Acks, AuthMethod, Batch, BatchBuilder, Commit, Credit, Deliver, ErrorCode, ErrorFrame,
+    FRAME_HEAD_LEN, Frame, Gap, GapReason, Generation, GoAway, HEADER_LEN, Header, Hello, Incarnation,
+    IncomingBatch, Lost, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Origin, ProducerEpoch,
+    ProducerId, PublishOpened, Reached, Refusal, Selection, Sequence, ShardId, SlowPolicy, Stamp, Start,
+    StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Term,
+    Welcome,
 };
 
 const LIFE: Incarnation = Incarnation(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
@@ -255,6 +256,46 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
     ]
 }
 
+fn named() -> Vec<(&'static str, Frame)> {
+    let (name, generation) = (SubscriptionName::new("billing").unwrap(), Generation(77));
+    let subscribe = SubscribeNamed {
+        name: name.clone(),
+        generation,
+        committed: Some(Offset(990)),
+        subscribe: Subscribe {
+            stream: stream(),
+            shard: ShardId(2),
+            start: Start::Offset(Offset(1000)),
+            incarnation: LIFE,
+            policy: None,
+            window: 0,
+            credit: 1 << 22,
+        },
+    };
+    let subscribed = SubscribedNamed {
+        generation,
+        subscribed: Subscribed {
+            incarnation: LIFE,
+            from: Offset(1000),
+            policy: None,
+            window: 0,
+        },
+    };
+    let commit = Commit {
+        stream: stream(),
+        incarnation: LIFE,
+        name,
+        generation,
+        positions: vec![(ShardId(0), Offset(78)), (ShardId(2), Offset(1003))],
+    };
+    vec![
+        ("subscribe-named", Frame::SubscribeNamed(subscribe)),
+        ("subscribed-named", Frame::SubscribedNamed(subscribed)),
+        ("commit", Frame::Commit(commit)),
+        ("committed", Frame::Committed),
+    ]
+}
+
 fn deliveries() -> Vec<(&'static str, Frame)> {
     let dense = stamped(&sealed(false).slice(FRAME_HEAD_LEN..)).into_bytes();
     vec![
@@ -307,5 +348,13 @@ fn gaps() -> Vec<(&'static str, Frame)> {
 
 /// Every golden frame and the name of its file.
 pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
-    [session(), publishing(), subscribing(), deliveries(), gaps()].concat()
+    [
+        session(),
+        publishing(),
+        subscribing(),
+        named(),
+        deliveries(),
+        gaps(),
+    ]
+    .concat()
 }

@@ -22,6 +22,9 @@ pub(crate) fn of(frame: &Frame) -> Value {
         Frame::Subscribe(_) | Frame::Subscribed(_) | Frame::Deliver(_) | Frame::Gap(_) | Frame::Credit(_) => {
             subscribing(frame)
         }
+        Frame::SubscribeNamed(_) | Frame::SubscribedNamed(_) | Frame::Commit(_) | Frame::Committed => {
+            named(frame)
+        }
     }
 }
 
@@ -160,6 +163,33 @@ fn subscribing(frame: &Frame) -> Value {
         }
         Frame::Credit(credit) => json!({ "frame": "credit", "limit": credit.limit }),
         _ => panic!("{:?} is not about subscribing", frame.kind()),
+    }
+}
+
+fn named(frame: &Frame) -> Value {
+    match frame {
+        Frame::SubscribeNamed(named) => json!({
+            "frame": "subscribe named",
+            "name": named.name.as_str(),
+            "generation": named.generation.0,
+            "committed": named.committed.map(|offset| offset.0),
+            "rest": subscribe(&named.subscribe),
+        }),
+        Frame::SubscribedNamed(named) => json!({
+            "frame": "subscribed named",
+            "generation": named.generation.0,
+            "rest": subscribing(&Frame::Subscribed(named.subscribed)),
+        }),
+        Frame::Commit(commit) => json!({
+            "frame": "commit",
+            "stream name": commit.stream.as_str(),
+            "incarnation": id(commit.incarnation.0),
+            "name": commit.name.as_str(),
+            "generation": commit.generation.0,
+            "positions": Vec::from_iter(commit.positions.iter().map(|(shard, offset)| (shard.0, offset.0))),
+        }),
+        Frame::Committed => json!({ "frame": "committed" }),
+        _ => panic!("{:?} is not about names", frame.kind()),
     }
 }
 
