@@ -40,8 +40,8 @@
 //! - Nothing is delivered before the log has said that it is safe.
 //! - Deliveries and gaps of a cursor, put together, are all offsets from its start on, each once.
 //! - A record that a policy drops is counted once, at the moment it can no longer be delivered.
-//! - The ring is within its budget. Beside it a cursor holds at most its window and two batches, and what it began behind
-//!   if the ring has since been made smaller.
+//! - The ring is within its budget, but for one control batch. Beside it a cursor holds at most its window and two batches, and
+//!   what it began behind if the ring has since been made smaller.
 #![no_std]
 
 extern crate alloc;
@@ -53,6 +53,7 @@ mod cursors;
 mod effect;
 mod history;
 mod limits;
+mod names;
 mod pins;
 mod producers;
 mod ring;
@@ -63,4 +64,5 @@ pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;
 pub use effect::{Effect, PublisherId, answer_at_once};
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL};
+pub use names::{Claim, MAX_NAMES, NAME_BYTES, NameRefusal, Names};
 pub use shard::{LogStart, Publish, Room, Shard, ShardConfig, Source};

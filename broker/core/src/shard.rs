@@ -1,5 +1,6 @@
 //! One shard: the ordered log of a stream, as its leader sees it.
 
+mod named;
 mod read;
 mod recall;
 
@@ -17,6 +18,7 @@ use crate::cursors::{Cursors, Dropped};
 use crate::effect::{Effect, PublisherId};
 use crate::history::History;
 use crate::limits::Limits;
+use crate::names::Names;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
 pub use read::{LogStart, Source};
@@ -70,6 +72,7 @@ pub struct Shard {
     /// The latest one that a batch was given. The batch may have been cut since.
     last_append_time: Nanos,
     producers: Producers,
+    names: Names,
     acks: Acks,
     cursors: Cursors,
     publishers_wait: bool,
@@ -89,6 +92,7 @@ impl Shard {
             last_term: config.term,
             last_append_time: Nanos(0),
             producers: Producers::new(config.limits.max_producers),
+            names: Names::default(),
             acks: Acks::default(),
             cursors: Cursors::new(),
             publishers_wait: false,
@@ -166,7 +170,8 @@ impl Shard {
                 return Publish::Wait(batch);
             }
             Verdict::Next => {
-                let base = self.append(batch, now, effects);
+                let base = self.end();
+                effects.push(Effect::Write(self.append(batch, now)));
                 self.producers.note(origin, records, base);
                 self.answer(publisher, self.end(), self.stored(base), effects);
             }
@@ -322,10 +327,10 @@ impl Shard {
         self.cursors.pinned().get()
     }
 
-    /// Bytes that the shard holds in all: ring, what slow subscriptions hold beside it, and what it remembers of producers that
+    /// Bytes that the shard holds in all: ring, what slow subscriptions hold beside it, names, and what it remembers of producers that
     /// have no publisher.
     pub fn held_bytes(&self) -> u64 {
-        self.ring_bytes() + self.pinned_bytes() + self.producers.absent_bytes()
+        self.ring_bytes() + self.pinned_bytes() + self.producers.absent_bytes() + self.names.bytes()
     }
 
     /// Memory is short: lets the ring go, then shortens the windows of slow subscriptions, largest first, until the shard
@@ -361,8 +366,8 @@ impl Shard {
     }
 
     /// Gives the batch its place at the end, for which older ones may have to go.
-    fn append(&mut self, batch: IncomingBatch, now: Nanos, effects: &mut Vec<Effect>) -> Offset {
-        self.let_go_beyond(self.config.ring_bytes - cost(batch.len()));
+    fn append(&mut self, batch: IncomingBatch, now: Nanos) -> Batch {
+        self.let_go_beyond(self.config.ring_bytes.saturating_sub(cost(batch.len())));
         self.last_append_time = self.last_append_time.max(now);
         let base_offset = self.end();
         let batch = batch.stamp(&Stamp {
@@ -379,8 +384,7 @@ impl Shard {
         });
         self.last_term = self.config.term;
         self.history.push(batch.clone());
-        effects.push(Effect::Write(batch));
-        base_offset
+        batch
     }
 
     /// Lets the oldest safe batches go until the ring holds at most `bytes`.
@@ -411,6 +415,7 @@ impl Shard {
         self.history.cut_behind(offset);
         self.last_term = self.history.last_term();
         self.producers.truncate(self.end());
+        self.names.cut(self.end());
         self.acks.fail_behind(self.end(), code);
         self.acks.release(self.tail(), effects);
         self.wake_publishers(effects);

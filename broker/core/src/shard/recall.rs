@@ -7,10 +7,12 @@ use felix_wire::{Batch, Nanos, Offset, Term};
 
 use super::Shard;
 use crate::history::History;
+use crate::names::Names;
 use crate::producers::Producers;
 
 /// The tags of a summary's sections. Sections with other tags are skipped.
 const PRODUCERS: u32 = 1;
+const NAMES: u32 = 2;
 
 impl Shard {
     /// What the shard has learnt from the batches that are safe.
@@ -20,6 +22,9 @@ impl Shard {
             self.producers
                 .write_summary(self.tail(), self.last_append_time, out)
         });
+        if self.names.written_to() > Offset::ZERO {
+            write_section(&mut out, NAMES, |out| self.names.summarize(self.tail(), out));
+        }
         out
     }
 
@@ -28,6 +33,8 @@ impl Shard {
         while let Some((tag, section)) = read_section(&mut summary) {
             if tag == PRODUCERS {
                 self.producers.read_summary(section);
+            } else if tag == NAMES {
+                self.names = Names::from_summary(section).unwrap_or_default();
             }
         }
     }
@@ -35,7 +42,9 @@ impl Shard {
     /// Knows again what the next batch of the log says.
     pub fn recall_batch(&mut self, batch: &Batch) {
         let header = batch.header();
-        if !header.control {
+        if header.control {
+            self.names.apply(batch, batch.base_offset());
+        } else {
             self.producers.restore(
                 header.origin,
                 header.offsets(),
@@ -45,8 +54,10 @@ impl Shard {
         }
     }
 
-    /// Batches of the log are missing. Any producer may have stored something there, so all are forgotten.
+    /// Batches of the log are missing. Any producer may have stored something there, so all are forgotten. Names stay: an older
+    /// position only makes records come again.
     pub fn recall_hole(&mut self) {
+        self.names.write_all_again();
         self.producers = Producers::new(self.config.limits.max_producers);
     }
 
@@ -58,6 +69,7 @@ impl Shard {
             self.config.term = self.config.term.max(Term(last_term.0 + 1));
         }
         self.last_append_time = last_time;
+        self.names.cut(offset);
         self.history = History::new(offset, self.last_term);
     }
 }

@@ -1,0 +1,105 @@
+//! The bytes of names in control batches and in a shard's summary. `docs/src/log.md` describes them.
+
+use alloc::vec::Vec;
+
+use felix_wire::{Batch, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
+
+use super::{Claim, Entry, Names, Standing};
+
+/// The key of the control record that holds names. Records with other keys are left for other uses.
+const KEY: &[u8] = b"names";
+
+/// What is written for a name that is deleted. No subscription has this generation.
+const DELETED: Standing = Standing {
+    claim: Claim {
+        created: Generation::NEW,
+        generation: Generation::NEW,
+    },
+    position: Offset::ZERO,
+};
+
+/// The control batch for some changes, if there are any. It has one record, so that it takes one offset.
+pub(super) fn control_batch<'a>(
+    changes: impl Iterator<Item = (&'a SubscriptionName, Option<Standing>)>,
+    now: Nanos,
+) -> Option<IncomingBatch> {
+    let mut value = Vec::new();
+    for (name, standing) in changes {
+        put_name(&mut value, name, standing.unwrap_or(DELETED));
+    }
+    if value.is_empty() {
+        return None;
+    }
+    IncomingBatch::control(now, KEY, &value)
+}
+
+/// The changes in a control batch, in their order. `None` deletes a name.
+pub(super) fn changes(batch: &Batch) -> impl Iterator<Item = (SubscriptionName, Option<Standing>)> {
+    let records = batch.records().map_while(Result::ok);
+    records
+        .filter(|record| record.key == Some(KEY))
+        .flat_map(|record| {
+            let mut rest = record.value;
+            core::iter::from_fn(move || take_name(&mut rest))
+        })
+        .map(|(name, standing)| (name, (standing != DELETED).then_some(standing)))
+}
+
+impl Names {
+    /// Appends the table as it holds for a log that a crash cuts at `tail`.
+    pub(crate) fn summarize(&self, tail: Offset, out: &mut Vec<u8>) {
+        for offset in [self.controls.start, self.controls.end] {
+            out.extend(offset.min(tail).0.to_le_bytes());
+        }
+        for (name, entry) in &self.entries {
+            let entry = entry.cut(tail);
+            put_name(out, name, entry.standing);
+            out.extend(entry.written_at.0.to_le_bytes());
+            out.push(entry.due.into());
+        }
+    }
+
+    /// Reads what [`Self::summarize`] wrote.
+    pub(crate) fn from_summary(mut bytes: &[u8]) -> Option<Self> {
+        let rest = &mut bytes;
+        let mut names = Self {
+            controls: Offset(take_u64(rest)?)..Offset(take_u64(rest)?),
+            ..Self::default()
+        };
+        while !rest.is_empty() {
+            let (name, standing) = take_name(rest)?;
+            let written_at = Offset(take_u64(rest)?);
+            let entry = Entry {
+                standing,
+                written_at,
+                fallback: written_at,
+                due: *rest.split_off_first()? != 0,
+            };
+            names.entries.insert(name, entry);
+        }
+        Some(names)
+    }
+}
+
+fn put_name(out: &mut Vec<u8>, name: &SubscriptionName, Standing { claim, position }: Standing) {
+    out.push(name.as_str().len() as u8);
+    out.extend(name.as_str().bytes());
+    for number in [claim.created.0, claim.generation.0, position.0] {
+        out.extend(number.to_le_bytes());
+    }
+}
+
+fn take_name(rest: &mut &[u8]) -> Option<(SubscriptionName, Standing)> {
+    let length = usize::from(*rest.split_off_first()?);
+    let name = SubscriptionName::new(str::from_utf8(rest.split_off(..length)?).ok()?).ok()?;
+    let claim = Claim {
+        created: Generation(take_u64(rest)?),
+        generation: Generation(take_u64(rest)?),
+    };
+    let position = Offset(take_u64(rest)?);
+    Some((name, Standing { claim, position }))
+}
+
+fn take_u64(rest: &mut &[u8]) -> Option<u64> {
+    rest.split_off(..8)?.try_into().ok().map(u64::from_le_bytes)
+}
