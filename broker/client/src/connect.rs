@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use felix_udp::{IDLE_TIMEOUT, congestion_control, first_round_trip};
-use felix_wire::{AuthMethod, ErrorKind, Frame, Hello, MAX_ANSWER_BYTES, VERSION, Welcome};
+use felix_wire::{AuthMethod, ErrorKind, FEATURE_NAMES, Frame, Hello, MAX_ANSWER_BYTES, VERSION, Welcome};
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ConnectionError, ConnectionId, Endpoint, EndpointConfig, SendStream, TransportConfig, VarInt};
 use rustls::pki_types::pem::PemObject;
@@ -187,7 +187,7 @@ impl Dialer {
         let hello = Frame::Hello(Hello {
             min_version: VERSION,
             max_version: VERSION,
-            features: 0,
+            features: FEATURE_NAMES,
             agent: self.agent.clone(),
             auth: AuthMethod::None,
             token: Bytes::new(),

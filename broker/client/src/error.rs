@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_wire::{ErrorCode, ErrorKind, NameError};
+use felix_wire::{ErrorCode, ErrorKind, NameError, SubscriptionNameError};
 use thiserror::Error;
 
 /// Where `main` returns an error, Rust prints its `Debug` form. So that of ours is the text with the advice in it, too.
@@ -322,7 +322,7 @@ impl From<MetadataError> for PublishError {
     }
 }
 
-/// Why a subscription could not be opened, or ended.
+/// Why a subscription could not be opened, could not commit, or ended.
 #[derive(Clone, Error)]
 #[non_exhaustive]
 pub enum SubscribeError {
@@ -352,6 +352,21 @@ pub enum SubscribeError {
         /// What is wrong with it.
         reason: String,
     },
+    /// The subscription's name breaks the grammar.
+    #[error("{name:?} cannot be used: {SubscriptionNameError}")]
+    SubscriptionName {
+        /// What was given.
+        name: String,
+    },
+    /// The subscription was given both a name and a position.
+    #[error("a named subscription goes on where its name stood; leave out either name() or resume()")]
+    NameAndPosition,
+    /// A subscription without a name was to commit.
+    #[error("only a named subscription can commit; open it with name(), or save its position() yourself")]
+    NotNamed,
+    /// The broker is of a version without named subscriptions.
+    #[error("the broker does not know named subscriptions; upgrade it, or use position() and resume()")]
+    NamesUnsupported,
 }
 
 impl SubscribeError {
@@ -366,7 +381,13 @@ impl SubscribeError {
         match self {
             Self::Connect(error) => error.kind(),
             Self::Refused { code, .. } => code.kind(),
-            Self::Name(_) | Self::ShardsChanged { .. } | Self::Damaged { .. } => ErrorKind::DoNotRetry,
+            Self::Name(_)
+            | Self::ShardsChanged { .. }
+            | Self::Damaged { .. }
+            | Self::SubscriptionName { .. }
+            | Self::NameAndPosition
+            | Self::NotNamed
+            | Self::NamesUnsupported => ErrorKind::DoNotRetry,
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
-use felix_wire::{ErrorKind, Frame, Metadata, StreamName, Welcome};
+use felix_wire::{Commit, ErrorFrame, ErrorKind, Frame, Metadata, MetadataRequest, StreamName, Welcome};
 use quinn::{RecvStream, SendStream, VarInt};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -18,10 +18,10 @@ use tokio_util::sync::CancellationToken;
 use crate::backoff::Backoff;
 use crate::connect::{Dialed, Dialer, encoded};
 use crate::credit::Credits;
-use crate::error::{ConnectError, MetadataError};
+use crate::error::{ConnectError, MetadataError, SubscribeError};
 use crate::frames::ReadEnd;
 use crate::watch::{AllWaiting, watch};
-use control::{CONTROL_QUEUE, Control, Request};
+use control::{Answer, CONTROL_QUEUE, Control, Request};
 
 /// How long a metadata request may take, reconnecting included.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
@@ -113,7 +113,7 @@ impl Links {
     }
 
     /// Why there was no answer within the time that was `waited`.
-    fn timed_out(&self, waited: Duration) -> ConnectError {
+    pub(crate) fn timed_out(&self, waited: Duration) -> ConnectError {
         let (last, address) = (
             self.connector.lock().last_error.clone(),
             self.address().to_owned(),
@@ -370,27 +370,46 @@ impl Link {
 
     /// Asks for a stream's metadata.
     pub(crate) async fn metadata(&self, stream: StreamName) -> Result<Metadata, MetadataError> {
-        let (request, answered) = Request::for_metadata(stream);
+        match self
+            .ask(Frame::MetadataRequest(MetadataRequest { stream }))
+            .await?
+        {
+            Ok(Frame::Metadata(metadata)) => Ok(metadata),
+            Ok(other) => Err(wrong_answer(&other).into()),
+            Err(ErrorFrame { code, message, .. }) => Err(MetadataError::Refused { code, message }),
+        }
+    }
+
+    /// Sends a commit and waits until the broker has taken it.
+    pub(crate) async fn commit(&self, commit: Commit) -> Result<(), SubscribeError> {
+        match self.ask(Frame::Commit(commit)).await? {
+            Ok(Frame::Committed) => Ok(()),
+            Ok(other) => Err(wrong_answer(&other).into()),
+            Err(ErrorFrame { code, message, .. }) => Err(SubscribeError::Refused { code, message }),
+        }
+    }
+
+    /// Sends a request on the control stream and waits for its answer.
+    async fn ask(&self, frame: Frame) -> Result<Answer, ConnectError> {
+        let (request, answered) = Request::new(frame);
         let gone = || {
             let reason = self
                 .connection
                 .close_reason()
                 .map_or_else(String::new, |error| error.to_string());
-            MetadataError::Connect(ConnectError::Lost {
+            ConnectError::Lost {
                 address: self.connection.remote_address().to_string(),
                 reason,
-            })
+            }
         };
         self.requests.send(request).await.map_err(|_| gone())?;
-        match answered.await {
-            Ok(Ok(metadata)) => Ok(metadata),
-            Ok(Err(error)) => Err(MetadataError::Refused {
-                code: error.code,
-                message: error.message,
-            }),
-            Err(_) => Err(gone()),
-        }
+        answered.await.map_err(|_| gone())
     }
+}
+
+fn wrong_answer(frame: &Frame) -> ConnectError {
+    let reason = format!("{:?} in answer to another request", frame.kind());
+    ConnectError::Protocol { reason }
 }
 
 impl Drop for Link {

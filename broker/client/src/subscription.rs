@@ -1,6 +1,7 @@
 //! Subscribing: one QUIC stream per shard, read directly by whoever calls `next`. There is no task and no queue behind it,
 //! so not calling `next` is the back-pressure.
 
+mod named;
 mod opening;
 
 use std::future::{Future, poll_fn};
@@ -11,6 +12,7 @@ use std::time::Instant;
 
 use felix_wire::{
     ErrorCode, ErrorKind, FrameKind, Nanos, Offset, ShardId, SlowPolicy, StreamName, Subscribed,
+    SubscriptionName,
 };
 
 use crate::client::Client;
@@ -22,6 +24,7 @@ use crate::inbox::{Inbox, Taken};
 use crate::position::{Place, Position};
 use crate::received::BatchDelivery;
 use crate::record::Delivery;
+use named::Named;
 use opening::{Lives, Opened, Wish, open_again, open_once};
 
 /// Where a subscription begins.
@@ -54,6 +57,7 @@ impl From<Start> for felix_wire::Start {
 pub struct SubscribeBuilder {
     client: Client,
     stream: String,
+    name: Option<String>,
     start: Start,
     position: Option<Position>,
     policy: Option<SlowPolicy>,
@@ -65,6 +69,7 @@ impl SubscribeBuilder {
         Self {
             client,
             stream: stream.to_owned(),
+            name: None,
             start: Start::Latest,
             position: None,
             policy: None,
@@ -79,6 +84,16 @@ impl SubscribeBuilder {
         self
     }
 
+    /// Goes on where the last subscription of this name has [committed](Subscription::commit), and ends that one if it is still open.
+    /// [`start`](Self::start) counts only if the name is new. The stream must be durable.
+    ///
+    /// A name has 1 to 63 ASCII letters, digits, `.`, `_` and `-`, and begins and ends with a letter or a digit.
+    #[must_use]
+    pub fn name(mut self, name: &str) -> Self {
+        self.name = Some(name.to_owned());
+        self
+    }
+
     /// Goes on where a former subscription stood, whatever [`start`](Self::start) says. What is no longer kept since then comes
     /// as a gap; so does the end of the stream's former life, and then the present one from its beginning.
     #[must_use]
@@ -87,7 +102,7 @@ impl SubscribeBuilder {
         self
     }
 
-    /// What happens when this subscription is slower than the publishers. Without it, what the stream says.
+    /// What happens when this subscription is slower than the publishers. Without it, what the stream says. Durable streams refuse it.
     #[must_use]
     pub fn policy(mut self, policy: SlowPolicy) -> Self {
         self.policy = Some(policy);
@@ -107,14 +122,25 @@ impl SubscribeBuilder {
         self.client.when_ready(|| self.open_once()).await
     }
 
+    fn checked_name(&self) -> Result<Option<SubscriptionName>, SubscribeError> {
+        let Some(name) = &self.name else { return Ok(None) };
+        if self.position.is_some() {
+            return Err(SubscribeError::NameAndPosition);
+        }
+        let checked = SubscriptionName::new(name).map(Some);
+        checked.map_err(|_| SubscribeError::SubscriptionName { name: name.clone() })
+    }
+
     async fn open_once(&self) -> Result<Subscription, SubscribeError> {
         let stream = StreamName::new(&self.stream)?;
+        let name = self.checked_name()?;
         let (links, patience) = (self.client.links(), self.client.delivery_timeout());
         let metadata = links.metadata(&stream).await?;
         let wish = Arc::new(Wish {
             stream,
             incarnation: metadata.incarnation,
             shards: metadata.shards,
+            named: name.map(|name| Named::new(name, metadata.shards)),
             policy: self.policy,
             window: self.window,
             patience,
@@ -122,6 +148,7 @@ impl SubscribeBuilder {
         });
         let mut shards = Vec::with_capacity(metadata.shards as usize);
         let opening = async {
+            // Shard 0 comes first: a named subscription gets its generation there.
             for shard in 0..metadata.shards {
                 let cursor = match &self.position {
                     None => Cursor::new(self.start.into()),
@@ -140,6 +167,7 @@ impl SubscribeBuilder {
         let opened = tokio::time::timeout(patience, opening).await;
         opened.unwrap_or_else(|_| Err(links.not_opened(patience).into()))?;
         Ok(Subscription {
+            wish,
             shards,
             turn: 0,
             failed: None,
@@ -156,6 +184,7 @@ type Take<T> = fn(&mut Inbox) -> Result<Option<T>, SubscribeError>;
 /// Within a shard, records come in the order of their offsets. After a lost connection it goes on where it was; what was no
 /// longer kept, or belonged to a former life of the stream, comes as a gap.
 pub struct Subscription {
+    wish: Arc<Wish>,
     shards: Vec<ShardReader>,
     /// The shard that was read last. What is left of its frame comes first, then a frame of the next shard that has one:
     /// so a busy shard does not starve the others.
@@ -208,7 +237,8 @@ impl Subscription {
         self.buffered_with(Inbox::next_batch)
     }
 
-    /// The policy and window in force at the broker, of the first shard, where this version knows the policy.
+    /// The policy and window in force at the broker, of the first shard, where this version knows the policy. Durable streams
+    /// have none.
     pub fn terms(&self) -> Option<(SlowPolicy, u64)> {
         let subscribed = self.shards.first()?.subscribed?;
         Some((subscribed.policy?, subscribed.window))
@@ -219,6 +249,26 @@ impl Subscription {
     /// [`SubscribeBuilder::resume`].
     pub fn position(&self) -> Position {
         Position::new(self.shards.iter().filter_map(ShardReader::place))
+    }
+
+    /// Says that everything that it has yielded is done, so that the next subscription of its [name](SubscribeBuilder::name) begins
+    /// behind it. This waits for the broker's answer, through a lost connection for up to the delivery time-out. If it has not moved
+    /// since the last commit, nothing is sent. The future may be dropped.
+    ///
+    /// The broker syncs positions once a second. So after its crash some records may come again; none is skipped.
+    pub async fn commit(&mut self) -> Result<(), SubscribeError> {
+        let named = self.wish.named.as_ref().ok_or(SubscribeError::NotNamed)?;
+        let position = |reader: &ShardReader| Some((reader.shard, reader.place()?.next));
+        let positions = self.shards.iter().filter_map(position).collect();
+        let committed = named.commit(&self.wish, positions).await;
+        if let Err(error) = &committed
+            && error.kind() == ErrorKind::DoNotRetry
+            && !self.ended
+        {
+            // What has arrived and was not yielded is now the work of whoever has the name.
+            self.failed = Some(error.clone());
+        }
+        committed
     }
 
     fn buffered_with<T>(&mut self, take: Take<T>) -> Option<T> {
@@ -384,7 +434,11 @@ impl ShardReader {
             }
             match &mut self.state {
                 State::Opening(opening) => {
-                    let opened = ready!(opening.as_mut().poll(cx))?;
+                    let opened = ready!(opening.as_mut().poll(cx)).inspect_err(|_| {
+                        // Unless the error is final, the next call tries again after a pause.
+                        self.lives.begin(Instant::now());
+                        self.resume();
+                    })?;
                     self.opened(opened);
                 }
                 State::Open(halves) => {
@@ -444,13 +498,13 @@ impl ShardReader {
         }
     }
 
-    /// What may pass is tried again by itself. That the subscription was too slow is something its user must know.
+    /// What may pass is tried again by itself. Its user must know that the subscription was too slow, or that the log has failed.
     fn refused(&mut self, code: ErrorCode, message: String) -> Result<(), SubscribeError> {
         if code.kind() == ErrorKind::DoNotRetry {
             return Err(SubscribeError::Refused { code, message });
         }
         self.resume();
-        if code == ErrorCode::TooSlow {
+        if matches!(code, ErrorCode::TooSlow | ErrorCode::LogFailed) {
             Err(SubscribeError::Refused { code, message })
         } else {
             Ok(())

@@ -140,3 +140,22 @@ async fn a_publisher_that_is_opened_after_the_time_out_stores_what_comes_next() 
     within(next).await.unwrap();
     assert_eq!(broker.stored(0), [b"late", b"next"]);
 }
+
+#[tokio::test]
+async fn mistakes_with_names_and_brokers_without_them_are_explained() {
+    let broker = Broker::start(1).await;
+    let orders = broker.client().await.subscribe(STREAM);
+    for name in ["", "a b", "-a", &"n".repeat(64)] {
+        let error = orders.clone().name(name).open().await.unwrap_err();
+        assert!(error.to_string().contains("name has 1 to 63"), "{error}");
+    }
+    let mut unnamed = orders.clone().open().await.unwrap();
+    assert!(matches!(unnamed.commit().await, Err(SubscribeError::NotNamed)));
+    let billing = orders.name("billing");
+    let both = billing.clone().resume(unnamed.position()).open().await;
+    assert!(matches!(both, Err(SubscribeError::NameAndPosition)));
+    assert!(matches!(
+        billing.open().await,
+        Err(SubscribeError::NamesUnsupported)
+    ));
+}

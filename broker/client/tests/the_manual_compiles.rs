@@ -61,6 +61,20 @@ async fn read(mut orders: Subscription, process: fn(Received)) -> Done {
     Ok(())
 }
 
+#[allow(dead_code, reason = "it is only compiled")]
+async fn consume_by_name(client: Client, handle: fn(Delivery) -> Done) -> Done {
+    let orders = client.subscribe("orders").name("billing");
+    let mut orders = orders.start(Start::Earliest).open().await?; // the start counts only if the name is new
+    while let Some(delivery) = orders.next().await? {
+        handle(delivery)?; // your own function
+        while let Some(delivery) = orders.next_buffered() {
+            handle(delivery)?; // what has arrived together is committed together
+        }
+        orders.commit().await?;
+    }
+    Ok(())
+}
+
 async fn consume(client: Client, handle: fn(Delivery) -> Done) -> Done {
     let mut orders = client.subscribe("orders").start(Start::Earliest); // where the very first run begins
     if let Some(saved) = Position::load("orders.position")? {
@@ -84,7 +98,7 @@ fn the_programs_are_those_of_the_manual() {
     let programs: Vec<_> = blocks
         .map(|block| block.split_once('\n').unwrap().1.split("```").next().unwrap())
         .collect();
-    assert_eq!(programs.len(), 4);
+    assert_eq!(programs.len(), 5);
     for program in programs {
         assert!(
             words(HERE).contains(&words(program)),

@@ -176,12 +176,19 @@ impl ShardLog {
         self.shared().retention = retention;
     }
 
-    /// How the log is now.
-    pub fn status(&self) -> Status {
+    /// The state of [`Self::status`], which costs less without the rest.
+    pub fn state(&self) -> ShardState {
         let shared = self.shared();
         let is_full = shared.state == ShardState::Open && shared.inbox.is_full();
+        if is_full { ShardState::Full } else { shared.state }
+    }
+
+    /// How the log is now.
+    pub fn status(&self) -> Status {
+        let state = self.state();
+        let shared = self.shared();
         Status {
-            state: if is_full { ShardState::Full } else { shared.state },
+            state,
             failure: shared.failure.clone(),
             offsets: shared.segments.first_offset()..shared.segments.end().offset,
             bytes: shared.segments.bytes(),

@@ -1,21 +1,21 @@
-//! The control stream of a connection: it carries requests for metadata and their answers, and the broker says there that it leaves.
+//! The control stream of a connection: it carries requests and their answers, and the broker says there that it leaves.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use felix_wire::{ErrorFrame, Frame, Metadata, MetadataRequest, StreamName};
+use felix_wire::{ErrorFrame, Frame, MetadataRequest, StreamName};
 use quinn::{SendStream, VarInt};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::connect::encoded;
 use crate::frames::FrameReader;
 
-/// Metadata requests that may wait for the broker at a time.
+/// Requests that may wait for the broker at a time.
 pub(super) const CONTROL_QUEUE: usize = 16;
 
 /// What the broker answers to a request.
-pub(super) type Answer = Result<Metadata, ErrorFrame>;
+pub(super) type Answer = Result<Frame, ErrorFrame>;
 
 /// A request, and where its answer goes.
 pub(super) struct Request {
@@ -25,8 +25,11 @@ pub(super) struct Request {
 
 impl Request {
     pub(super) fn for_metadata(stream: StreamName) -> (Self, oneshot::Receiver<Answer>) {
+        Self::new(Frame::MetadataRequest(MetadataRequest { stream }))
+    }
+
+    pub(super) fn new(frame: Frame) -> (Self, oneshot::Receiver<Answer>) {
         let (answer, answered) = oneshot::channel();
-        let frame = Frame::MetadataRequest(MetadataRequest { stream });
         (Self { frame, answer }, answered)
     }
 }
@@ -86,7 +89,7 @@ impl Control {
     )]
     fn take(&mut self, frame: Frame) -> bool {
         let answer = match frame {
-            Frame::Metadata(metadata) => Ok(metadata),
+            Frame::Metadata(_) | Frame::Committed => Ok(frame),
             Frame::Error(error) => Err(error),
             Frame::GoAway(going) => {
                 tracing::debug!(code = %going.code, message = going.message, "the broker leaves");

@@ -8,12 +8,13 @@ use felix_wire::{
     Subscribed,
 };
 
+use super::named::Named;
 use crate::backoff::Backoff;
 use crate::credit::CreditLine;
 use crate::cursor::Cursor;
 use crate::error::{MetadataError, SubscribeError};
 use crate::frames::{FrameReader, ReadEnd};
-use crate::link::Links;
+use crate::link::{Link, Links};
 
 /// A subscription that has lasted so long is opened again at once when it ends.
 const LASTING: Duration = Duration::from_secs(2);
@@ -52,6 +53,7 @@ pub(super) struct Wish {
     /// The life of the stream in which it had so many shards.
     pub(super) incarnation: Incarnation,
     pub(super) shards: u32,
+    pub(super) named: Option<Named>,
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
     /// How long the stream may be missing while the subscription lasts.
@@ -60,6 +62,32 @@ pub(super) struct Wish {
 }
 
 impl Wish {
+    /// The frame that opens a shard at a cursor.
+    fn first_frame(
+        &self,
+        link: &Link,
+        shard: ShardId,
+        cursor: Cursor,
+        credit: u64,
+    ) -> Result<Frame, SubscribeError> {
+        let (start, incarnation) = cursor.request();
+        let mut subscribe = Subscribe {
+            stream: self.stream.clone(),
+            shard,
+            start,
+            incarnation,
+            policy: self.policy,
+            window: self.window,
+            credit,
+        };
+        let Some(named) = &self.named else {
+            return Ok(Frame::Subscribe(subscribe));
+        };
+        // A generation means nothing in another life of the stream.
+        subscribe.incarnation = self.incarnation;
+        named.first_frame(link, subscribe)
+    }
+
     /// Looks whether a stream that was made anew has as many shards as before. Otherwise this would not read all of it.
     async fn count_shards(&self) -> Result<(), Refusal> {
         let asked = self.links.metadata(&self.stream).await;
@@ -110,6 +138,11 @@ pub(super) async fn open_again(
     loop {
         let refusal = match try_open(&wish, shard, cursor).await {
             Ok(opened) => return Ok(opened),
+            // Only an administrator can end this, so the user has to know why the shard yields nothing.
+            Err(Refusal::Broker {
+                code: code @ ErrorCode::LogFailed,
+                message,
+            }) => return Err(SubscribeError::Refused { code, message }),
             // Deleted, perhaps to be made again.
             Err(Refusal::Broker {
                 code: ErrorCode::UnknownStream,
@@ -145,54 +178,46 @@ impl Refusal {
     }
 }
 
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "every other frame is equally out of place"
-)]
 async fn try_open(wish: &Wish, shard: ShardId, cursor: Cursor) -> Result<Opened, Refusal> {
     let link = wish
         .links
         .get()
         .await
         .map_err(|error| Refusal::Final(error.into()))?;
-    let (start, incarnation) = cursor.request();
     let grant = wish.links.credits().grant();
-    let first = Frame::Subscribe(Subscribe {
-        stream: wish.stream.clone(),
-        shard,
-        start,
-        incarnation,
-        policy: wish.policy,
-        window: wish.window,
-        credit: grant.limit(),
-    });
+    let first = wish
+        .first_frame(&link, shard, cursor, grant.limit())
+        .map_err(Refusal::Final)?;
     let (send, recv) = link.open(&first).await.map_err(passing)?;
     let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
-    match reader.next().await.map_err(passing)? {
-        Frame::Subscribed(subscribed) => {
-            if subscribed.incarnation != cursor.life().unwrap_or(wish.incarnation) {
-                wish.count_shards().await?;
-            }
-            Ok(Opened {
-                reader,
-                credit: CreditLine::new(grant, send),
-                subscribed,
-            })
+    let subscribed = match (reader.next().await.map_err(passing)?, &wish.named) {
+        (Frame::Subscribed(subscribed), None) => subscribed,
+        (Frame::SubscribedNamed(answer), Some(named)) => {
+            named.opened(shard, &answer);
+            answer.subscribed
         }
-        Frame::Error(error) => {
+        (Frame::Error(error), _) => {
             if error.code == ErrorCode::UnknownShard {
                 wish.count_shards().await?;
             }
-            Err(Refusal::Broker {
+            return Err(Refusal::Broker {
                 code: error.code,
                 message: error.message,
-            })
+            });
         }
-        other => {
+        (other, _) => {
             let reason = format!("{:?} in answer to a subscription", other.kind());
-            Err(Refusal::Final(SubscribeError::Damaged { reason }))
+            return Err(Refusal::Final(SubscribeError::Damaged { reason }));
         }
+    };
+    if subscribed.incarnation != cursor.life().unwrap_or(wish.incarnation) {
+        wish.count_shards().await?;
     }
+    Ok(Opened {
+        reader,
+        credit: CreditLine::new(grant, send),
+        subscribed,
+    })
 }
 
 fn unanswered(error: MetadataError) -> Refusal {

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use felix_wire::{
-    ErrorCode, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata,
-    MetadataRequest, VERSION, Welcome,
+    ErrorCode, FEATURE_NAMES, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata,
+    MetadataRequest, Subscribe, VERSION, Welcome,
 };
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::{task::JoinSet, time};
@@ -16,7 +16,7 @@ use crate::{
     clients::frames::{FrameError, FrameReader},
     clients::publish,
     clients::refusal::{Refused, close_code, encode, refuse},
-    clients::subscribe,
+    clients::subscribe::{self, Named},
     process::broker::{Broker, Phase},
     process::gauge::{Counted, Gauge},
     process::memory::STREAM_BYTES,
@@ -135,7 +135,7 @@ async fn greet(broker: &Broker, connection: &Connection, entered: &Arc<Entered>)
     tracing::debug!(peer = %connection.remote_address(), agent = hello.agent, version, "a client says hello");
     let welcome = Frame::Welcome(Welcome {
         version,
-        features: 0,
+        features: hello.features & FEATURE_NAMES,
         cluster_id: broker.identity.cluster_id.clone(),
         broker_id: broker.identity.broker_id.clone(),
     });
@@ -188,6 +188,9 @@ impl Control {
             };
             let answer = match frame {
                 Ok(Frame::MetadataRequest(request)) => metadata(broker, request),
+                Ok(Frame::Commit(commit)) => {
+                    subscribe::commit(broker, &commit).map_or_else(Refused::frame, |()| Frame::Committed)
+                }
                 Ok(other) => return Err(out_of_place(other.kind())),
                 Err(FrameError::End | FrameError::Read(_)) => return Ok(()),
                 Err(error @ (FrameError::Cut | FrameError::Decode(_))) => return Err(error.into()),
@@ -220,6 +223,14 @@ struct StreamTask {
 }
 
 impl StreamTask {
+    async fn subscribe(self, request: Subscribe, named: Option<Named>, stream: (SendStream, FrameReader)) {
+        let _task = self.broker.stopping.subscription_tasks.token();
+        let span = debug_span!("subscription", stream = %request.stream, shard = request.shard.0);
+        subscribe::serve(self.broker, self.entered, request, named, stream)
+            .instrument(span)
+            .await;
+    }
+
     /// Reads the first frame of a stream and serves what it asks for.
     async fn serve(self, mut send: SendStream, recv: RecvStream) {
         let mut reader = FrameReader::new(Arc::clone(&self.entered), recv);
@@ -233,13 +244,16 @@ impl StreamTask {
                     .await;
                 return drop(tasks);
             }
-            Ok(Ok(Frame::Subscribe(subscribe))) => {
-                let tasks = self.broker.stopping.subscription_tasks.token();
-                let span = debug_span!("subscription", stream = %subscribe.stream, shard = subscribe.shard.0);
-                subscribe::serve(self.broker, self.entered, subscribe, (send, reader))
-                    .instrument(span)
+            Ok(Ok(Frame::Subscribe(request))) => return self.subscribe(request, None, (send, reader)).await,
+            Ok(Ok(Frame::SubscribeNamed(request))) => {
+                let named = Named {
+                    name: request.name,
+                    generation: request.generation,
+                    committed: request.committed,
+                };
+                return self
+                    .subscribe(request.subscribe, Some(named), (send, reader))
                     .await;
-                return drop(tasks);
             }
             Ok(Ok(other)) => out_of_place(other.kind()),
             // The client has changed its mind, or is gone.

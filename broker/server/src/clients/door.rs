@@ -37,10 +37,7 @@ pub(crate) async fn open_shard(
         return Err(Refused::stopping());
     }
     let stream = find_stream(broker, name)?;
-    let Some(shard) = stream.shard(shard).map(Arc::clone) else {
-        let message = format!("stream {name} has {} shards", stream.shards().len());
-        return Err(Refused::new(ErrorCode::UnknownShard, message));
-    };
+    let shard = Arc::clone(find_shard(&stream, shard)?);
     tokio::select! {
         biased;
         recovered = shard.recovered() => recovered.map_err(|reason| {
@@ -62,4 +59,12 @@ pub(crate) fn find_stream(broker: &Broker, name: &StreamName) -> Result<Arc<Stre
         Refused::new(ErrorCode::UnknownStream, message)
     };
     broker.catalogue.streams().get(name).ok_or_else(unknown)
+}
+
+/// Finds a shard of a stream.
+pub(crate) fn find_shard(stream: &Stream, shard: ShardId) -> Result<&Arc<ShardHandle>, Refused> {
+    stream.shard(shard).ok_or_else(|| {
+        let message = format!("stream {} has {} shards", stream.name(), stream.shards().len());
+        Refused::new(ErrorCode::UnknownShard, message)
+    })
 }

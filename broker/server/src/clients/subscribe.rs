@@ -1,6 +1,7 @@
 //! Serves one subscription: asks its cursor what comes next, hands the bytes to QUIC as they are stored, and waits for more.
 
 mod log_cursor;
+mod named;
 mod write;
 
 use std::{
@@ -14,11 +15,12 @@ use std::{
 
 use felix_core::{Attach, Delivery, MAX_BATCHES_PER_POLL, Source};
 use felix_store::{MIN_WINDOW_BYTES, SlowSubscriberPolicy, StreamSpec};
-use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, SlowPolicy, Subscribe, Subscribed};
+use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, SlowPolicy, Subscribe, Subscribed, SubscribedNamed};
 use quinn::SendStream;
 use tokio::time;
 
 use log_cursor::LogCursor;
+pub(crate) use named::{Named, commit};
 use write::{MAX_HEADS_BYTES, Write};
 
 use crate::{
@@ -49,9 +51,19 @@ pub(crate) async fn serve(
     broker: Arc<Broker>,
     connection: Arc<Entered>,
     request: Subscribe,
+    mut named: Option<Named>,
     (mut send, mut reader): (SendStream, FrameReader),
 ) {
-    let opened = Subscription::open(&broker, connection, &request).await;
+    // This comes first, so that a subscription without a place takes no name from another.
+    let Some(_counted) = broker.subscriptions.enter() else {
+        broker.note_refusal(Limit::Subscriptions);
+        let refused = Refused::new(
+            ErrorCode::TooManySubscriptions,
+            "the broker has as many subscriptions as it may",
+        );
+        return refuse(&broker, &mut send, reader.stream(), refused).await;
+    };
+    let opened = Subscription::open(&broker, connection, &request, named.as_mut()).await;
     let (mut subscription, subscribed, _in_use) = match opened {
         Ok(opened) => opened,
         Err(refused) => {
@@ -61,19 +73,18 @@ pub(crate) async fn serve(
             return refuse(&broker, &mut send, reader.stream(), refused).await;
         }
     };
-    let Some(_counted) = broker.subscriptions.enter() else {
-        // Publishers may be waiting for its place in the shard.
-        drop(subscription);
-        broker.note_refusal(Limit::Subscriptions);
-        let refused = Refused::new(
-            ErrorCode::TooManySubscriptions,
-            "the broker has as many subscriptions as it may",
-        );
-        return refuse(&broker, &mut send, reader.stream(), refused).await;
+    let answer = match &named {
+        Some(Named { generation, .. }) => Frame::SubscribedNamed(SubscribedNamed {
+            generation: *generation,
+            subscribed,
+        }),
+        None => Frame::Subscribed(subscribed),
     };
+    let name_lost = named::lost(named.as_ref(), Arc::clone(&subscription.shard));
     let patience = subscription.patience();
     let served = tokio::select! {
-        served = subscription.begin(subscribed, &mut send, &mut reader) => served,
+        served = subscription.begin(&answer, &mut send, &mut reader) => served,
+        refused = name_lost => Err(refused),
         () = patience => Err(Refused::new(
             ErrorCode::TooSlow,
             "the subscription reads too slowly for a policy that makes publishers wait",
@@ -146,6 +157,7 @@ impl Subscription {
         broker: &Arc<Broker>,
         connection: Arc<Entered>,
         request: &Subscribe,
+        named: Option<&mut Named>,
     ) -> Result<(Self, Subscribed, InUse), Refused> {
         let asked = (&request.stream, request.shard);
         let Opened {
@@ -153,7 +165,11 @@ impl Subscription {
             shard,
             in_use,
         } = open_shard(broker, &connection, asked, Use::Subscribe).await?;
-        let (from, policy, window, cursor) = if let Some(log) = shard.disk_log() {
+        let (from, policy, window, cursor) = if let Some(named) = named {
+            // Boxed, so that the tasks of other subscriptions stay small.
+            let cursor = Box::pin(named.begin(broker, &stream, &shard, request)).await?;
+            (cursor.next(), None, 0, Cursor::Log(Box::new(cursor)))
+        } else if let Some(log) = shard.disk_log() {
             let cursor = LogCursor::begin(broker, &shard, log, request).await?;
             (cursor.next(), None, 0, Cursor::Log(Box::new(cursor)))
         } else {
@@ -195,13 +211,13 @@ impl Subscription {
     /// Says what is in force, then serves.
     async fn begin(
         &mut self,
-        subscribed: Subscribed,
+        answer: &Frame,
         send: &mut SendStream,
         reader: &mut FrameReader,
     ) -> Result<(), Refused> {
         // Stays set where this is dropped.
         self.writing = true;
-        let written = write_frame(&self.broker, send, &Frame::Subscribed(subscribed)).await;
+        let written = write_frame(&self.broker, send, answer).await;
         self.writing = false;
         if written {
             self.serve(send, reader).await

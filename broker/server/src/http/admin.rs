@@ -2,6 +2,7 @@
 
 mod answer;
 mod storage;
+mod subscriptions;
 mod token;
 
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use storage::ShardsView;
 pub(crate) use token::AdminToken;
 pub use token::TokenError;
 
-use crate::{process::broker::Broker, shards::catalogue::NewStream};
+use crate::{process::broker::Broker, shards::catalogue::NewStream, shards::streams::Stream};
 
 /// Largest body of a request in bytes: a spec has a few hundred.
 const MAX_BODY_BYTES: usize = 64 << 10;
@@ -36,6 +37,15 @@ const MAX_BODY_BYTES: usize = 64 << 10;
 struct Api {
     broker: Arc<Broker>,
     token: Arc<AdminToken>,
+}
+
+impl Api {
+    fn live_stream(&self, name: &str) -> Result<Arc<Stream>, ApiError> {
+        let stream = StreamName::new(name)
+            .ok()
+            .and_then(|name| self.broker.catalogue().streams().get(&name));
+        stream.ok_or_else(ApiError::no_such_stream)
+    }
 }
 
 /// All of the API.
@@ -50,6 +60,11 @@ pub(crate) fn router(broker: Arc<Broker>, token: Arc<AdminToken>) -> Router {
         )
         .route("/api/v1/streams/{name}/owner", delete(release_owner))
         .route("/api/v1/streams/{name}/shards", get(list_shards))
+        .route("/api/v1/streams/{name}/subscriptions", get(subscriptions::list))
+        .route(
+            "/api/v1/streams/{name}/subscriptions/{subscription}",
+            delete(subscriptions::delete),
+        )
         .fallback(async || ApiError::no_such_path())
         .method_not_allowed_fallback(async || ApiError::method_not_allowed())
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
@@ -93,10 +108,7 @@ async fn show_stream(
 }
 
 async fn list_shards(State(api): State<Api>, Path(name): Path<String>) -> Result<Json<ShardsView>, ApiError> {
-    let stream = StreamName::new(&name)
-        .ok()
-        .and_then(|name| api.broker.catalogue().streams().get(&name));
-    let stream = stream.ok_or_else(ApiError::no_such_stream)?;
+    let stream = api.live_stream(&name)?;
     Ok(Json(ShardsView::of(&api.broker, &stream).await))
 }
 

@@ -28,6 +28,7 @@ use crate::{
     shards::catalogue::CatalogueService,
     shards::disk_reads::DiskReads,
     shards::memory_account::MemoryAccount,
+    shards::names,
     shards::storage_report::StorageReport,
 };
 
@@ -161,6 +162,7 @@ impl Broker {
             lanes: self.lanes.iter().zip(totals.lanes).map(with_load).collect(),
             certificate_expiry_seconds: self.certificate.not_after().saturating_sub(now_seconds),
             dropped: self.catalogue.streams().dropped(),
+            lags: names::lags(self.catalogue.streams()),
             storage: StorageReport::of(self.catalogue.streams()),
         })
     }

@@ -43,6 +43,7 @@ use crate::{
     shards::catalogue::{CatalogueError, CatalogueService},
     shards::disk_reads::DiskReads,
     shards::memory_account::MemoryAccount,
+    shards::names,
     shards::storage::Storage,
     shards::streams::LiveStreams,
 };
@@ -248,6 +249,8 @@ impl Server {
             // A task that panicked has already said so.
             task.await.ok();
         }
+        // The connections are closed, so this has every commit that was answered.
+        names::write_positions(broker.catalogue.streams(), broker.clock.now()).await;
         broker.catalogue.stop(LOGS_STOP_TIME).await;
     }
 }

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     clients::connections::LOOKS_A_ROUND, clients::refusal::close_code, http::admin::AdminToken,
     port::udp::BufferHandle, process::broker::Broker, process::metrics::WatchedFile,
-    process::tls::RELOAD_INTERVAL,
+    process::tls::RELOAD_INTERVAL, shards::names,
 };
 
 /// How often buffers are asked for while they are short.
@@ -83,7 +83,7 @@ const TICK: Duration = Duration::from_secs(1);
 /// Time between two tries to remove the logs of a deleted stream.
 const DELETION_PAUSE: Duration = Duration::from_secs(30);
 
-/// Lets time pass for the logs, and removes those of deleted streams.
+/// Lets time pass for the logs, gives them the positions of names, and removes those of deleted streams.
 pub(crate) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let ticks = async {
         loop {
@@ -91,6 +91,12 @@ pub(crate) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
             if let Some(volume) = broker.catalogue.streams().storage().volume() {
                 volume.tick();
             }
+        }
+    };
+    let positions = async {
+        loop {
+            time::sleep(TICK).await;
+            names::write_positions(broker.catalogue.streams(), broker.clock.now()).await;
         }
     };
     let deletions = async {
@@ -104,6 +110,7 @@ pub(crate) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}
         () = ticks => {}
+        () = positions => {}
         () = deletions => {}
     }
 }

@@ -34,6 +34,8 @@ const WINDOWS_RELIEF: (u64, u64) = (31, 32);
 /// For how long it is worth more to remember a producer that has left than to keep records in rings, in ns. A client sends a batch
 /// again for half as long, unless its user says otherwise.
 const REMEMBERED: u64 = 120 * 1_000_000_000;
+/// Names of subscriptions never give way, so they may take only one of so many parts of the budget.
+const NAMES_PART: u64 = 8;
 
 /// Somebody whose memory is counted here and who can give some of it up.
 pub(crate) trait Holder: Debug + Send + Sync {
@@ -61,6 +63,8 @@ struct Inner {
     used: AtomicU64,
     /// Of `used`, what writes hold.
     in_writes: AtomicU64,
+    /// Of `used`, what names of subscriptions take.
+    in_names: AtomicU64,
     written: Mutex<Written>,
     /// Whether it is worth asking the holders. After they were asked it is not, until something is added.
     may_give: AtomicBool,
@@ -78,6 +82,7 @@ impl MemoryAccount {
             budget,
             used: AtomicU64::new(0),
             in_writes: AtomicU64::new(0),
+            in_names: AtomicU64::new(0),
             written: Mutex::default(),
             may_give: AtomicBool::new(true),
             keeps_publishers_out: AtomicBool::new(false),
@@ -121,6 +126,16 @@ impl MemoryAccount {
             holders.retain(|known| known.strong_count() > 0);
         }
         holders.push(holder);
+    }
+
+    /// Whether names of subscriptions may take so many bytes more.
+    pub(crate) fn has_room_for_names(&self, bytes: u64) -> bool {
+        self.0.in_names.load(Relaxed) + bytes <= self.0.budget / NAMES_PART
+    }
+
+    /// Notes that the names of a holder went from so many bytes to another number.
+    pub(crate) fn change_names(&self, before: u64, after: u64) {
+        self.0.in_names.fetch_add(after.wrapping_sub(before), Relaxed);
     }
 
     /// Notes that a holder went from so many bytes to another number.
@@ -258,6 +273,15 @@ mod tests {
 
     use super::*;
     use crate::shards::shard::tests::{publish, shard, unread};
+
+    #[test]
+    fn names_leave_most_of_the_budget_to_records() {
+        let memory = MemoryAccount::new(8000);
+        memory.change_names(0, 900);
+        assert!(memory.has_room_for_names(100) && !memory.has_room_for_names(101));
+        memory.change_names(900, 400);
+        assert!(memory.has_room_for_names(600) && !memory.has_room_for_names(601));
+    }
 
     #[test]
     fn rings_give_way_also_after_a_panic_while_room_was_made() {

@@ -3,6 +3,7 @@
 mod attached;
 mod durable;
 mod mailbox;
+mod names;
 
 use std::{
     collections::HashMap,
@@ -27,6 +28,7 @@ use crate::shards::{
 pub(crate) use attached::{Attached, Ended};
 pub(crate) use mailbox::Mailbox;
 use mailbox::wake;
+pub(crate) use names::NamesError;
 
 /// One shard, shared by its publishers and subscriptions. Nobody waits while it is locked.
 #[derive(Debug)]
@@ -40,6 +42,8 @@ pub(crate) struct ShardHandle {
     pub(crate) publishers: Notify,
     /// Woken when publishers are told to wait, for this shard or for memory.
     pub(crate) held_up: Notify,
+    /// Woken when a name has changed hands or was deleted.
+    holders: Notify,
     /// When the last batch was taken, in nanoseconds since 1970.
     last_published: AtomicU64,
     /// Set under the lock, and seen without it too.
@@ -55,6 +59,8 @@ struct State {
     ring_bytes: u64,
     /// What the memory account counts for this shard.
     counted: u64,
+    /// Of that, what the names take.
+    counted_names: u64,
     /// Kept for its allocation.
     effects: Vec<Effect>,
     mailboxes: HashMap<PublisherId, Arc<Mailbox>>,
@@ -73,6 +79,7 @@ impl ShardHandle {
             core: Shard::new(config),
             ring_bytes: config.ring_bytes,
             counted: 0,
+            counted_names: 0,
             effects: Vec::new(),
             mailboxes: HashMap::new(),
         };
@@ -82,6 +89,7 @@ impl ShardHandle {
             over: Notify::new(),
             publishers: Notify::new(),
             held_up: Notify::new(),
+            holders: Notify::new(),
             last_published: AtomicU64::new(0),
             ended: AtomicBool::new(false),
             log,
@@ -352,6 +360,7 @@ impl Drop for ShardHandle {
     fn drop(&mut self) {
         let bytes = self.lock().counted;
         self.memory.change(bytes, 0);
+        self.memory.change_names(self.lock().counted_names, 0);
     }
 }
 

@@ -41,11 +41,17 @@ impl Write {
         let mut joined = BytesMut::with_capacity(deliveries.iter().map(joined_bytes).sum());
         for delivery in deliveries.drain(..) {
             match delivery {
+                // Subscribers would skip it, and it may hold the positions of a thousand others.
+                Delivery::Batch { from, to, batch } if batch.is_control() => {
+                    let before = joined.len();
+                    Deliver::encode_head(from, to, &Selection::All, 0, &mut joined);
+                    write.deliver_bytes += (joined.len() - before) as u64;
+                }
                 Delivery::Batch { from, to, batch } => {
                     if source == Source::Ring {
                         write.oldest.get_or_insert_with(|| batch.append_time());
                     }
-                    write.records += if batch.is_control() { 0 } else { to.0 - from.0 };
+                    write.records += to.0 - from.0;
                     write.bytes += batch.len() as u64;
                     let before = joined.len();
                     Deliver::encode_head(from, to, &Selection::All, batch.len(), &mut joined);

@@ -14,6 +14,7 @@ use crate::{
     port::udp::{Buffer, Buffers},
     process::broker::Broker,
     shards::catalogue::CatalogueError,
+    shards::shard::NamesError,
 };
 
 /// The broker itself.
@@ -201,6 +202,11 @@ impl ApiError {
         Self::new(StatusCode::NOT_FOUND, "NotFound", ErrorKind::DoNotRetry, message)
     }
 
+    pub(super) fn no_such_subscription() -> Self {
+        let message = "the stream has no subscription of this name".to_owned();
+        Self::new(StatusCode::NOT_FOUND, "NotFound", ErrorKind::DoNotRetry, message)
+    }
+
     pub(super) fn no_such_path() -> Self {
         let message = "there is nothing at this path; the API is below /api/v1".to_owned();
         Self::new(
@@ -234,6 +240,21 @@ impl From<CatalogueError> for ApiError {
                 error.to_string(),
             ),
         }
+    }
+}
+
+impl From<NamesError> for ApiError {
+    fn from(error: NamesError) -> Self {
+        let code = error.code();
+        if code.kind() == ErrorKind::DoNotRetry {
+            return Self::no_such_subscription();
+        }
+        Self::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            code.name(),
+            code.kind(),
+            error.to_string(),
+        )
     }
 }
 

@@ -17,7 +17,9 @@ use prometheus_client::{
 };
 
 use super::{FileLabel, Limit, Metrics, ResultLabel, WatchedFile, table::*};
-use crate::{port::mtu::DatagramSizes, port::udp::Buffers, shards::storage_report::StorageReport};
+use crate::{
+    port::mtu::DatagramSizes, port::udp::Buffers, shards::names::Lag, shards::storage_report::StorageReport,
+};
 
 /// What is read from the broker when somebody asks.
 #[derive(Debug)]
@@ -41,6 +43,7 @@ pub(crate) struct Snapshot {
     pub(crate) certificate_expiry_seconds: i64,
     pub(crate) dropped: Vec<Dropped>,
     pub(crate) storage: StorageReport,
+    pub(crate) lags: Vec<Lag>,
 }
 
 /// One share of the memory budget, in bytes.
@@ -137,6 +140,7 @@ impl Metrics {
         register_sizes(&mut registry, snapshot.sizes);
         register_lanes(&mut registry, &snapshot.lanes);
         register_dropped(&mut registry, &snapshot.dropped);
+        register_lags(&mut registry, &snapshot.lags);
         storage::register_storage(&mut registry, &self.log, &snapshot.storage);
         let mut text = String::new();
         // Writing to a string does not fail.
@@ -324,6 +328,16 @@ where
     family
 }
 
+fn register_lags(registry: &mut Registry, lags: &[Lag]) {
+    let series = |lag: &Lag| {
+        (
+            [("stream", lag.stream.clone()), ("name", lag.name.clone())],
+            lag.records,
+        )
+    };
+    register(registry, &LAG, gauges(lags.iter().map(series)));
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -337,6 +351,11 @@ mod tests {
         storage.bytes.push(("orders".into(), 9));
         Snapshot {
             storage,
+            lags: vec![Lag {
+                stream: "orders".into(),
+                name: "billing".into(),
+                records: 3,
+            }],
             cluster_id: "c".into(),
             broker_id: "b".into(),
             uptime_seconds: 1,

@@ -43,6 +43,8 @@ metrics! {
     LIMITED = "counter" "felix_limit_refusals_total" ["limit"]
         "Refusals by the limit that was reached";
     SUBSCRIPTIONS = "gauge" "felix_subscriptions" [""] "Subscriptions, one for each subscriber and shard";
+    LAG = "gauge" "felix_subscription_lag_records" ["stream, name"]
+        "Upper limit of the records that a name has not committed; beyond the 1,000 largest, names are summed as _others";
     PUBLISHERS = "gauge" "felix_publishers" [""] "Publishers, one for each publisher and shard";
     STREAMS = "gauge" "felix_streams" [""] "Streams in the catalogue";
     CATALOGUE_VERSION = "gauge" "felix_catalogue_version" [""] "Version of the catalogue";

@@ -133,6 +133,7 @@ impl Owner for ShardHandle {
     }
 
     fn opened(&self, end: End) {
+        self.count_names(&mut self.lock());
         self.hear_log(|core, _| core.resume(end.offset, end.term, end.time));
     }
 
@@ -153,8 +154,8 @@ impl Owner for ShardHandle {
         self.lock().core.summary()
     }
 
-    fn may_remove_below(&self, _offset: Offset) -> bool {
-        true
+    fn may_remove_below(&self, offset: Offset) -> bool {
+        self.lock().core.vacate_below(offset)
     }
 
     fn removed_below(&self, offset: Offset) {

@@ -1,0 +1,113 @@
+//! What a named subscription has beyond others: its generation, and the positions that it has committed.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use felix_wire::{
+    Commit, ErrorKind, FEATURE_NAMES, Frame, Generation, MAX_COMMIT_POSITIONS, Offset, ShardId, Subscribe,
+    SubscribeNamed, SubscribedNamed, SubscriptionName,
+};
+
+use super::opening::Wish;
+use crate::backoff::Backoff;
+use crate::error::SubscribeError;
+use crate::link::Link;
+
+/// The name of a subscription, shared by the readers of its shards.
+pub(super) struct Named {
+    name: SubscriptionName,
+    confirmed: Mutex<Confirmed>,
+}
+
+/// What the broker has confirmed.
+struct Confirmed {
+    generation: Generation,
+    /// The position in each shard, once that was open.
+    positions: Vec<Option<Offset>>,
+}
+
+impl Named {
+    pub(super) fn new(name: SubscriptionName, shards: u32) -> Self {
+        let confirmed = Mutex::new(Confirmed {
+            generation: Generation::NEW,
+            positions: vec![None; shards as usize],
+        });
+        Self { name, confirmed }
+    }
+
+    /// The frame that opens a shard. It repeats the last commit, which a broker that crashed may have lost.
+    pub(super) fn first_frame(&self, link: &Link, subscribe: Subscribe) -> Result<Frame, SubscribeError> {
+        check_feature(link)?;
+        let confirmed = self.lock();
+        Ok(Frame::SubscribeNamed(SubscribeNamed {
+            name: self.name.clone(),
+            generation: confirmed.generation,
+            committed: confirmed.positions[subscribe.shard.0 as usize],
+            subscribe,
+        }))
+    }
+
+    /// Notes that the broker has opened a shard.
+    pub(super) fn opened(&self, shard: ShardId, answer: &SubscribedNamed) {
+        let mut confirmed = self.lock();
+        confirmed.generation = answer.generation;
+        confirmed.positions[shard.0 as usize].get_or_insert(answer.subscribed.from);
+    }
+
+    /// Tells the broker those of the positions that have moved.
+    pub(super) async fn commit(
+        &self,
+        wish: &Wish,
+        mut positions: Vec<(ShardId, Offset)>,
+    ) -> Result<(), SubscribeError> {
+        let generation = {
+            let confirmed = self.lock();
+            positions.retain(|(shard, offset)| confirmed.positions[shard.0 as usize] < Some(*offset));
+            confirmed.generation
+        };
+        for some in positions.chunks(MAX_COMMIT_POSITIONS) {
+            let commit = Commit {
+                stream: wish.stream.clone(),
+                incarnation: wish.incarnation,
+                name: self.name.clone(),
+                generation,
+                positions: some.to_vec(),
+            };
+            send(wish, &commit).await?;
+            let mut confirmed = self.lock();
+            for (shard, offset) in some {
+                confirmed.positions[shard.0 as usize] = Some(*offset);
+            }
+        }
+        Ok(())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Confirmed> {
+        self.confirmed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Sends a commit until the broker takes it, an error will not pass, or the delivery time-out is over.
+async fn send(wish: &Wish, commit: &Commit) -> Result<(), SubscribeError> {
+    let mut last = None;
+    let attempts = async {
+        let mut failures = Backoff::default();
+        loop {
+            let link = wish.links.get().await?;
+            check_feature(&link)?;
+            match link.commit(commit.clone()).await {
+                Err(error) if error.kind() == ErrorKind::Retry => last = Some(error),
+                answered => return answered,
+            }
+            tokio::time::sleep(failures.next_pause(rand::random())).await;
+        }
+    };
+    let sent = tokio::time::timeout(wish.patience, attempts).await;
+    sent.unwrap_or_else(|_| Err(last.unwrap_or_else(|| wish.links.timed_out(wish.patience).into())))
+}
+
+fn check_feature(link: &Link) -> Result<(), SubscribeError> {
+    if link.welcome.features & FEATURE_NAMES == 0 {
+        return Err(SubscribeError::NamesUnsupported);
+    }
+    Ok(())
+}

@@ -1,0 +1,193 @@
+//! The names of one shard: their changes go through its log, and whoever asked for one waits until it is safe.
+
+use felix_core::{Claim, NAME_BYTES, NameRefusal, Names, Shard};
+use felix_log::{Need, NoRoom, ShardState};
+use felix_wire::{ErrorCode, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
+
+use super::{ShardHandle, State};
+
+/// Why something was not done under a name.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum NamesError {
+    #[error(transparent)]
+    Refused(#[from] NameRefusal),
+    #[error("a memory stream keeps no positions; use a stream of class durable, or subscribe without a name")]
+    NotDurable,
+    #[error(
+        "the broker has no memory for another name; delete one with the admin API, or give the broker more memory"
+    )]
+    NoMemory,
+    #[error("the log is still being opened; try again")]
+    Opening,
+    #[error("the disk is full; free some space, or shorten the retention of a stream")]
+    Full,
+    #[error("the log has failed and stores no positions; check the disk and restart the broker")]
+    Failed,
+}
+
+impl NamesError {
+    pub(crate) const fn code(self) -> ErrorCode {
+        match self {
+            Self::Refused(refusal) => refusal.code(),
+            Self::NotDurable => ErrorCode::NameNotAllowed,
+            Self::NoMemory => ErrorCode::TooManyNames,
+            Self::Opening => ErrorCode::NotLeader,
+            Self::Full => ErrorCode::StorageFull,
+            Self::Failed => ErrorCode::LogFailed,
+        }
+    }
+}
+
+/// The control batch for a change, or `None` if nothing has to change.
+type Prepared = Result<Option<IncomingBatch>, NamesError>;
+
+impl ShardHandle {
+    /// Looks at the names, and at the offset below which the log is safe.
+    pub(crate) fn with_names<T>(&self, look: impl FnOnce(&Names, Offset) -> T) -> T {
+        let core = &self.lock().core;
+        look(core.names(), core.tail())
+    }
+
+    /// The claim on a name, if `generation` holds it.
+    pub(crate) fn held_by(
+        &self,
+        name: &SubscriptionName,
+        generation: Generation,
+    ) -> Result<Claim, NameRefusal> {
+        self.lock().core.names().held_by(name, generation)
+    }
+
+    /// Waits until `generation` no longer holds a name, and says why.
+    pub(crate) async fn name_lost(&self, name: &SubscriptionName, generation: Generation) -> NameRefusal {
+        loop {
+            let changed = self.holders.notified();
+            match self.held_by(name, generation) {
+                Ok(_) => changed.await,
+                Err(refusal) => return refusal,
+            }
+        }
+    }
+
+    /// Gives a name to the claim that shard 0 has `granted`, or in shard 0 to a new one. A new name stands at `start`.
+    pub(crate) async fn claim_name(
+        &self,
+        name: &SubscriptionName,
+        granted: Option<Claim>,
+        start: Offset,
+        now: Nanos,
+    ) -> Result<Claim, NamesError> {
+        let mut taken = granted;
+        let prepare = |core: &Shard| {
+            let names = core.names();
+            if names.claim(name).is_none() && !self.memory.has_room_for_names(NAME_BYTES) {
+                return Err(NamesError::NoMemory);
+            }
+            if let Some(claim) = granted {
+                return Ok(names.prepare_claim(name, claim, start, now)?);
+            }
+            let (claim, batch) = names.prepare_takeover(name, core.end(), start, now)?;
+            taken = Some(claim);
+            Ok(batch)
+        };
+        self.change_holder(prepare, now).await?;
+        Ok(taken.ok_or(NameRefusal::Unknown)?)
+    }
+
+    /// Deletes the name that the generation `created` has made, if the shard still has it.
+    pub(crate) async fn delete_name(
+        &self,
+        name: &SubscriptionName,
+        created: Generation,
+        now: Nanos,
+    ) -> Result<(), NamesError> {
+        self.change_holder(|core| Ok(core.names().prepare_deletion(name, created, now)), now)
+            .await
+    }
+
+    /// See [`Shard::commit`].
+    pub(crate) fn commit(
+        &self,
+        name: &SubscriptionName,
+        generation: Generation,
+        offset: Offset,
+    ) -> Result<(), NameRefusal> {
+        self.lock().core.commit(name, generation, offset)
+    }
+
+    /// Gives the log the positions that it needs. Returns false if it has to make room first.
+    pub(crate) fn try_write_positions(&self, now: Nanos) -> Result<bool, NamesError> {
+        self.try_append(|core| Ok(core.names().prepare_positions(now)), now)
+    }
+
+    /// Gives the log the positions that it needs, as soon as it has room.
+    pub(crate) async fn write_positions(&self, now: Nanos) -> Result<(), NamesError> {
+        self.until(|| self.try_write_positions(now)).await
+    }
+
+    /// Fails unless the shard has a log that is open and works.
+    pub(crate) fn check_log(&self) -> Result<(), NamesError> {
+        match self.disk_log().ok_or(NamesError::NotDurable)?.state() {
+            _ if self.has_ended() => Err(NameRefusal::Unknown.into()),
+            ShardState::Opening => Err(NamesError::Opening),
+            ShardState::Open | ShardState::Full => Ok(()),
+            ShardState::Failed | ShardState::Unreadable => Err(NamesError::Failed),
+        }
+    }
+
+    /// Tells the memory account what the names take now.
+    pub(super) fn count_names(&self, state: &mut State) {
+        let bytes = state.core.names().bytes();
+        self.memory
+            .change_names(std::mem::replace(&mut state.counted_names, bytes), bytes);
+    }
+
+    /// Makes a change and waits until it is safe, also where an earlier request has made it.
+    async fn change_holder(
+        &self,
+        mut prepare: impl FnMut(&Shard) -> Prepared,
+        now: Nanos,
+    ) -> Result<(), NamesError> {
+        self.until(|| self.try_append(&mut prepare, now)).await?;
+        self.holders.notify_waiters();
+        let end = self.lock().core.names().written_to();
+        // A failed log is cut at its tail, which would look as if the change were safe.
+        self.until(|| self.check_log().map(|()| self.lock().core.tail() >= end))
+            .await
+    }
+
+    /// Prepares and appends a control batch under one lock. Returns false if there is no room yet.
+    fn try_append(&self, prepare: impl FnOnce(&Shard) -> Prepared, now: Nanos) -> Result<bool, NamesError> {
+        self.check_log()?;
+        let log = self.disk_log().ok_or(NamesError::NotDurable)?;
+        let mut state = self.lock();
+        let Some(batch) = prepare(&state.core)? else {
+            return Ok(true);
+        };
+        if !state.core.has_room_for_control() {
+            return Ok(false);
+        }
+        match log.reserve(batch.len(), Need::Control) {
+            Ok(slot) => slot.append(state.core.append_control(batch, now)),
+            Err(NoRoom::Coming) => return Ok(false),
+            Err(NoRoom::Full) => return Err(NamesError::Full),
+            Err(NoRoom::Failed) => return Err(NamesError::Failed),
+        }
+        self.count_names(&mut state);
+        self.count(&mut state);
+        Ok(true)
+    }
+
+    /// Repeats an attempt whenever the log has news, until it succeeds.
+    async fn until(&self, mut attempt: impl FnMut() -> Result<bool, NamesError>) -> Result<(), NamesError> {
+        loop {
+            let (synced, room_or_failure) = (self.readers.notified(), self.publishers.notified());
+            if attempt()? {
+                return Ok(());
+            }
+            tokio::select! {
+                () = synced => {}
+                () = room_or_failure => {}
+            }
+        }
+    }
+}
