@@ -22,13 +22,13 @@ pub(crate) mod servers;
 
 use std::path::{self, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use felix_path::{Counts, Path};
 
 use crate::broker::folder_for;
-use crate::cli::CaseArgs;
+use crate::cli::{CaseArgs, Class};
 use crate::clock::now_ns;
 use crate::cpu;
 use crate::engine::meter::Window;
@@ -49,7 +49,9 @@ pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
         apart(&case, args, directory.path()).await?
     };
     println!("{}", outcome.object(&case, args.layout));
-    if outcome.delivered.window_bytes == 0 {
+    // JetStream delivers nothing while messages wait for their syncs, so only its acks tell its rate.
+    let delivers_late = case.target == Target::JetStream && case.class == Class::Durable;
+    if outcome.delivered.window_bytes == 0 && !delivers_late {
         bail!("nothing arrived in the window: measure for longer");
     }
     if !outcome.delivered.faults.none() {
@@ -66,6 +68,8 @@ struct Outcome {
     window: Window,
     delivered: Delivered,
     published: u64,
+    /// From the first record of the warm-up to the last ack.
+    publishing: Duration,
     /// What the path between ends and target did, where there is one.
     path: Option<Counts>,
     /// Processor time of all processes that took part, for the window.
@@ -78,6 +82,7 @@ impl Outcome {
             window,
             delivered,
             published,
+            publishing,
             path,
             cpu,
         } = self;
@@ -101,6 +106,9 @@ impl Outcome {
             "dropped": delivered.faults.dropped,
             "faults": delivered.faults,
         });
+        if case.class == Class::Durable {
+            object["acksPerSecond"] = (*published as f64 / publishing.as_secs_f64()).into();
+        }
         if case.acked {
             object["p50Nanoseconds"] = delivered.p50_ns.into();
             object["p99Nanoseconds"] = delivered.p99_ns.into();
@@ -149,16 +157,19 @@ async fn here(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::R
     let window = window(args);
     let following = ends::begin(subscribers, case, window, Report::Here(pace.clone()));
     let cpu = tokio::spawn(used(window, || Ok(cpu::time())));
+    let began = Instant::now();
     let published = tokio::select! {
         published = publisher.publish(case, window, &pace) => published?,
         why = following.shared().arrivals.until_failed() => bail!("{why}"),
     };
+    let publishing = began.elapsed();
     let delivered = ends::finish(following, case, &published).await?;
     running.stop().await;
     Ok(Outcome {
         window,
         delivered,
         published: published.iter().sum(),
+        publishing,
         path: path.map(|path| path.counts()),
         cpu: cpu.await??,
     })
@@ -199,12 +210,13 @@ async fn apart(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::
         bail!("subscribers answered out of turn");
     };
     let cpu = tokio::spawn(used(window, move || pids.iter().map(|pid| cpu::of(*pid)).sum()));
-    let report_to = None;
+    let (report_to, began) = (None, Instant::now());
     publisher.ask(&Ask::Begin { window, report_to }).await?;
     let work = Duration::from_secs_f64(args.warmup + args.seconds);
     let Answer::Published(published) = publisher.answer_after(work).await? else {
         bail!("the publisher answered out of turn");
     };
+    let publishing = began.elapsed();
     let total = published.iter().sum();
     subscribers.ask(&Ask::Finish { published }).await?;
     let Answer::Delivered(delivered) = subscribers.answer().await? else {
@@ -214,6 +226,7 @@ async fn apart(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::
         window,
         delivered,
         published: total,
+        publishing,
         path: path.map(|path| path.counts()),
         cpu: cpu.await??,
     })

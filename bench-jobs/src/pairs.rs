@@ -137,9 +137,12 @@ pub(crate) async fn run_one(command: &str) -> anyhow::Result<String> {
         .args(["-c", command])
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
-        .output()
-        .await
-        .with_context(|| format!("starting {command:?}"))?;
+        .stdout(Stdio::piped())
+        // `output` would swallow standard error, which says why a command failed.
+        .spawn()
+        .with_context(|| format!("starting {command:?}"))?
+        .wait_with_output()
+        .await?;
     if !output.status.success() {
         bail!("{command:?} ended with {}", output.status);
     }

@@ -35,7 +35,8 @@ fn felix_with_a_durable_stream() {
         env!("CARGO_TARGET_TMPDIR")
     );
     measured(&format!("{durable} --layout 1 --acked"));
-    measured(&format!("{durable} --batch 64 --broker {}", broker()));
+    let batches = measured(&format!("{durable} --batch 64 --broker {}", broker()));
+    assert!(batches["acksPerSecond"].as_f64().unwrap() > 0.0, "{batches}");
 }
 
 #[test]

@@ -16,7 +16,6 @@ pub(super) struct Row {
 
 const ONE_RECORD: &str = "case --target felix --class durable --payload 256 --acked --near-shard";
 const MANY_PUBLISHERS: &str = "case --target felix --class durable --payload 256 --publishers 64";
-const BATCHES: &str = "case --target felix --class durable --payload 4096 --batch 64";
 
 pub(super) const ROWS: &[Row] = &[
     Row {
@@ -65,7 +64,7 @@ pub(super) const ROWS: &[Row] = &[
         title: "durable, batch 64, 1 to 1, 4 KiB",
         // The probe syncs at once all that the publisher may leave unanswered.
         commands: &[
-            BATCHES,
+            "case --target felix --class durable --payload 4096 --batch 64",
             "case --target felix --payload 4096 --batch 64",
             "limits --json --probe disk --write 8388608",
         ],
@@ -88,7 +87,7 @@ pub(super) const ROWS: &[Row] = &[
             ONE_RECORD,
             "case --target jetstream --class durable --payload 256 --acked",
         ],
-        lines: &[("jetstream", Runs(0, 1), Deliveries, Some(1.3))],
+        lines: &[("jetstream", Runs(0, 1), Acks, Some(1.3))],
     },
     Row {
         name: "durable/jetstream/64publishers",
@@ -97,16 +96,17 @@ pub(super) const ROWS: &[Row] = &[
             MANY_PUBLISHERS,
             "case --target jetstream --class durable --payload 256 --publishers 64",
         ],
-        lines: &[("jetstream", Runs(0, 1), Deliveries, Some(3.0))],
+        lines: &[("jetstream", Runs(0, 1), Acks, Some(3.0))],
     },
     Row {
         name: "durable/jetstream/batches",
         title: "durable, batch 64, 1 to 1, 4 KiB",
         commands: &[
-            BATCHES,
-            "case --target jetstream --class durable --payload 4096 --batch 64",
+            // JetStream syncs each message by itself. With more in flight, its subscriber would give up on a slow disk.
+            "case --target felix --class durable --payload 4096 --batch 64 --in-flight 2097152",
+            "case --target jetstream --class durable --payload 4096 --batch 64 --in-flight 2097152",
         ],
-        lines: &[("jetstream", Runs(0, 1), Bytes, Some(3.0))],
+        lines: &[("jetstream", Runs(0, 1), Acks, Some(3.0))],
     },
     Row {
         name: "durable/read",
