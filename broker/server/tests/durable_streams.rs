@@ -273,3 +273,26 @@ async fn only_the_folders_of_deleted_streams_are_removed_also_after_a_kill() {
     until(|| read()["deleted"].is_null()).await;
     assert!(!cut_off.exists() && unknown.exists());
 }
+
+#[tokio::test]
+async fn a_publisher_that_is_ahead_of_a_restored_backup_hears_it_once_and_goes_on() {
+    let (directory, broker) = broker().await;
+    let (backup, addresses) = (tempfile::tempdir().unwrap(), broker.addresses());
+    let client = broker.client().await;
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    let send = async || within(within(publisher.send(Record::new("value"))).await.unwrap()).await;
+    send().await.unwrap();
+    assert!(broker.terminate().await.success());
+    let mut copy = tokio::process::Command::new("cp");
+    copy.arg("-a").arg(directory.path().join(".")).arg(backup.path());
+    assert!(within(copy.status()).await.unwrap().success());
+    let broker = process::start_at(directory.path(), addresses).await;
+    send().await.unwrap();
+    assert!(broker.terminate().await.success());
+
+    let _restored = process::start_at(backup.path(), addresses).await;
+    // Once the client has its new connection, the next batch is a first try.
+    within(client.publisher(STREAM).open()).await.unwrap();
+    assert_eq!(send().await.unwrap_err().kind(), felix_client::ErrorKind::Retry);
+    assert_eq!(send().await.unwrap().offset, 1);
+}

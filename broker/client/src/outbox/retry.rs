@@ -75,6 +75,11 @@ impl Outbox {
             }
             Fate::FailAll => self.end_epoch(&error),
             Fate::FailAllUnknown => self.end_epoch(&outcome_unknown(&error)),
+            // No batch was refused before, so the broker lacks acknowledged ones, as after a restored backup. It would refuse every
+            // further number of this epoch.
+            Fate::Fail if refusal.code == ErrorCode::SequenceGap && self.rewind.is_none() => {
+                self.end_epoch(&error)
+            }
             Fate::Fail => {
                 self.fail_oldest(error, true);
                 return Next::Continue;
