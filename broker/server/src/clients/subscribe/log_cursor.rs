@@ -93,11 +93,7 @@ impl LogCursor {
         let read = read.map_err(unreadable)?;
         broker.metrics.log.observe_read(&read);
         match read {
-            Read::Batches(batches) => out.extend(
-                batches
-                    .into_iter()
-                    .map(|batch| Delivery::from_offset(self.next, batch)),
-            ),
+            Read::Batches(batches) => out.extend(self.shard.deliveries_of(self.next, batches)),
             Read::Gap(gap) => out.push(Delivery::Gap(gap)),
         }
         Ok(())

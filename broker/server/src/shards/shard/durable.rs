@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use felix_core::{AttachError, Delivery, Effect, LogStart, Publish, PublisherId, Shard, Source};
 use felix_log::{End, Need, NoRoom, Owner, Recalled, ShardLog, ShardState, Status};
-use felix_wire::{ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, Start};
+use felix_wire::{Batch, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, Start};
 
 use super::{Ended, ShardHandle, State};
 use crate::shards::log::Log;
@@ -110,6 +110,16 @@ impl ShardHandle {
         Ok(state.core.read(from, credit, out))
     }
 
+    /// What a subscription at `from` gets of batches from the log. The log has a batch a moment before the shard hears that it is
+    /// safe, and until then the shard would refuse a commit or a start behind it for good.
+    pub(crate) fn deliveries_of(&self, from: Offset, batches: Vec<Batch>) -> impl Iterator<Item = Delivery> {
+        let tail = self.lock().core.tail();
+        let known = batches
+            .into_iter()
+            .take_while(move |batch| batch.next_offset() <= tail);
+        known.map(move |batch| Delivery::from_offset(from, batch))
+    }
+
     fn hear_log(&self, report: impl FnOnce(&mut Shard, &mut Vec<Effect>)) {
         let mut state = self.lock();
         let State { core, effects, .. } = &mut *state;
@@ -160,5 +170,25 @@ impl Owner for ShardHandle {
 
     fn removed_below(&self, offset: Offset) {
         self.hear_log(|core, _| core.remove_below(offset));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use felix_wire::Offset;
+
+    use crate::shards::{
+        memory_account::MemoryAccount,
+        shard::tests::{publish, shard},
+    };
+
+    #[test]
+    fn no_reader_of_the_log_gets_ahead_of_its_shard() {
+        let memory = MemoryAccount::new(1 << 20);
+        let (has_heard, has_not) = (shard(&memory), shard(&memory));
+        publish(&has_heard);
+        let read = vec![has_heard.lock().core.oldest_in_ring().unwrap().clone()];
+        assert_eq!(has_not.deliveries_of(Offset::ZERO, read.clone()).count(), 0);
+        assert_eq!(has_heard.deliveries_of(Offset::ZERO, read).count(), 1);
     }
 }
