@@ -312,12 +312,17 @@ impl Subscription {
         // A read of the log may have brought thousands of small batches.
         self.deliveries.shrink_to(MAX_BATCHES_PER_POLL);
         self.sent += write.deliver_bytes;
-        self.write(send, write).await?;
+        self.write(send, write, source).await?;
         tokio::task::consume_budget().await;
         Ok(Some(()))
     }
 
-    async fn write(&mut self, send: &mut SendStream, mut write: Write) -> Result<(), Refused> {
+    async fn write(
+        &mut self,
+        send: &mut SendStream,
+        mut write: Write,
+        source: Source,
+    ) -> Result<(), Refused> {
         // The number is only compared with earlier values of itself, so no order with other memory is needed.
         let taken = |bytes| {
             self.taken.fetch_add(bytes as u64, Relaxed);
@@ -335,7 +340,7 @@ impl Subscription {
             biased;
             written = turns.write(send, &mut write.chunks, line, taken) => written,
             // This is polled only if QUIC has no room at once.
-            () = self.hold(own, shared) => return Err(self.in_the_way()),
+            () = self.hold(own, shared, source) => return Err(self.in_the_way()),
         };
         self.writing = false;
         written.map_err(|error| Refused::new(ErrorCode::ProtocolViolation, error.to_string()))?;
@@ -348,14 +353,16 @@ impl Subscription {
         Ok(())
     }
 
-    /// Counts what a write holds while QUIC has no room for it. Ends when publishers have waited for that memory for too long.
-    async fn hold(&self, own_bytes: u64, shared: Batches) {
-        let memory = &self.broker.memory;
+    /// Counts what a write holds while QUIC has no room for it. Ends when others have waited for that memory for too long.
+    async fn hold(&self, own_bytes: u64, shared: Batches, source: Source) {
+        let (memory, reads) = (&self.broker.memory, &self.broker.disk_reads);
+        let unsent = (source == Source::Log).then(|| reads.hold(own_bytes));
         let mut held = memory.hold(own_bytes);
         time::sleep(COUNTED_AFTER).await;
         held.share(&*self.shard, shared);
         let mut patience = Patience::new(self.broker.block_timeout, BLOCK_FLOOR);
-        let look = || (memory.keeps_publishers_out(), self.taken.load(Relaxed));
+        let others_wait = || memory.keeps_publishers_out() || (unsent.is_some() && reads.are_held_up());
+        let look = || (others_wait(), self.taken.load(Relaxed));
         while patience.watch(look).await == Watched::StandsAside {}
     }
 

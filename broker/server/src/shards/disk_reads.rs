@@ -6,28 +6,46 @@ use felix_log::{Read, Reader};
 use felix_wire::Offset;
 use tokio::{
     runtime::Handle,
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
 };
 
 use crate::shards::memory_account::MemoryAccount;
 
-/// So many reads run at the same time. Each takes a thread and a file descriptor.
+/// So many reads run at the same time, and as many searches. Each takes a thread and a file descriptor.
 const AT_ONCE: usize = 4;
 /// Most bytes of one read. Handing a read to another thread costs little beside so many.
 const LARGE_READ: u64 = 1 << 20;
 /// Most bytes of one read while slow subscribers hold much of what was read for them.
 const SMALL_READ: u64 = 16 << 10;
+/// What was read and waits for QUIC may take one of so many parts of the budget. Readers of a log lose nothing by waiting, so they
+/// must not take the memory of publishers and of memory streams.
+const UNSENT_PART: u64 = 2;
 
 pub(crate) struct DiskReads {
-    permits: Arc<Semaphore>,
+    reads: Arc<Semaphore>,
+    /// Searches have their own permits, because reads keep theirs while they wait for memory.
+    searches: Arc<Semaphore>,
+    /// Bytes that were read and wait for QUIC. Its receivers are the reads that wait for fewer.
+    unsent: watch::Sender<u64>,
     threads: Handle,
     memory: MemoryAccount,
+}
+
+/// Bytes that count as read and not yet sent until this is dropped.
+pub(crate) struct Unsent<'a>(&'a DiskReads, u64);
+
+impl Drop for Unsent<'_> {
+    fn drop(&mut self) {
+        self.0.unsent.send_modify(|unsent| *unsent -= self.1);
+    }
 }
 
 impl DiskReads {
     pub(crate) fn new(threads: Handle, memory: MemoryAccount) -> Self {
         Self {
-            permits: Arc::new(Semaphore::new(AT_ONCE)),
+            reads: Arc::new(Semaphore::new(AT_ONCE)),
+            searches: Arc::new(Semaphore::new(AT_ONCE)),
+            unsent: watch::Sender::new(0),
             threads,
             memory,
         }
@@ -35,7 +53,13 @@ impl DiskReads {
 
     /// Reads at most `credit` bytes, but one batch at least. The caller counts what it holds on to.
     pub(crate) async fn read(&self, reader: &mut Reader, from: Offset, credit: u64) -> io::Result<Read> {
-        let permit = self.permit().await?;
+        let permit = Self::permit(&self.reads).await?;
+        // The sender is a field of `self`, so the watch does not end.
+        self.unsent
+            .subscribe()
+            .wait_for(|unsent| self.has_room(*unsent))
+            .await
+            .ok();
         self.wait_for_memory().await;
         let budget = self.memory.budget();
         let most = if self.memory.held_by_writes() > budget / 4 {
@@ -54,18 +78,33 @@ impl DiskReads {
         read
     }
 
+    /// Counts bytes of a read that QUIC has no room for.
+    pub(crate) fn hold(&self, bytes: u64) -> Unsent<'_> {
+        self.unsent.send_modify(|unsent| *unsent += bytes);
+        Unsent(self, bytes)
+    }
+
+    /// Whether reads wait until earlier ones are sent.
+    pub(crate) fn are_held_up(&self) -> bool {
+        self.unsent.receiver_count() > 0 && !self.has_room(*self.unsent.borrow())
+    }
+
+    fn has_room(&self, unsent: u64) -> bool {
+        unsent <= self.memory.budget() / UNSENT_PART
+    }
+
     /// Runs a search that keeps nothing of what it reads.
     pub(crate) async fn search<T: Send + 'static>(
         &self,
         search: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let permit = self.permit().await?;
+        let permit = Self::permit(&self.searches).await?;
         self.threads.spawn_blocking(move || (search(), permit)).await?.0
     }
 
     /// The permit goes with the read, which runs on if its caller leaves.
-    async fn permit(&self) -> io::Result<OwnedSemaphorePermit> {
-        Arc::clone(&self.permits)
+    async fn permit(permits: &Arc<Semaphore>) -> io::Result<OwnedSemaphorePermit> {
+        Arc::clone(permits)
             .acquire_owned()
             .await
             .map_err(io::Error::other)

@@ -1,0 +1,98 @@
+//! Subscriptions of a durable stream's past that nobody reads stay within the memory budget, and other clients go on.
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod support;
+
+use std::time::Duration;
+
+use felix_broker::{
+    EmbeddedBroker, StreamClass,
+    settings::{Bytes, Millis},
+};
+use felix_client::Start;
+use felix_wire::Frame;
+use support::{
+    PATIENCE, STREAM, broker_of, client_of, metric, next_number, publish, until_metric,
+    wire::{encoded, greeted_by, narrow, read_frame, subscribe},
+    within,
+};
+
+const RECORD: usize = 400 << 10;
+const PAST: u64 = 8;
+/// With one record each, they would hold twice the share of the rings.
+const UNREAD: usize = 60;
+const READ: &str = "felix_log_read_bytes_total";
+
+/// A broker with the smallest budget, and more records than its ring holds.
+async fn broker(block_timeout: Duration) -> EmbeddedBroker {
+    let broker = broker_of(
+        |settings| {
+            settings.memory_budget = Some(Bytes(32 << 20));
+            settings.block_timeout_ms = Millis(block_timeout);
+        },
+        |spec| (spec.class, spec.ring_bytes) = (StreamClass::Durable, 1 << 20),
+    )
+    .await;
+    publish(&client_of(&broker).await, 0..PAST, RECORD).await;
+    broker
+}
+
+fn rings(broker: &EmbeddedBroker, what: &str) -> u64 {
+    let series = format!("felix_memory_{what}_bytes{{share=\"rings\"}}");
+    metric(&broker.metrics_text(), &series).unwrap()
+}
+
+/// Subscriptions that QUIC has no room for, so that the broker holds what it has read for them.
+async fn stalled(broker: &EmbeddedBroker) -> impl Sized + use<> {
+    let greeted = greeted_by(broker, narrow(broker, 1000)).await;
+    let Frame::Subscribe(mut request) = subscribe(None, 0) else {
+        panic!("another frame")
+    };
+    request.start = Start::Earliest.into();
+    let request = encoded(&Frame::Subscribe(request));
+    let mut streams = Vec::new();
+    for _ in 0..UNREAD {
+        let (mut send, mut recv) = within(greeted.1.open_bi()).await.unwrap();
+        within(send.write_all(&request)).await.unwrap();
+        assert!(matches!(read_frame(&mut recv).await, Frame::Subscribed(_)));
+        streams.push((send, recv));
+    }
+    until_metric(broker, READ, |read| read > rings(broker, "budget") / 2).await;
+    (greeted, streams)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn they_leave_memory_to_a_publisher_and_a_live_reader_without_being_ended() {
+    let broker = broker(2 * PATIENCE).await;
+    let stalled = stalled(&broker).await;
+    let client = client_of(&broker).await;
+    // A search for a time does not wait behind their reads either.
+    let live = client
+        .subscribe(STREAM)
+        .start(Start::Time(felix_wire::Nanos(u64::MAX)));
+    let mut live = within(live.open()).await.unwrap();
+    for number in PAST..PAST + 50 {
+        let (used, budget) = (rings(&broker, "used"), rings(&broker, "budget"));
+        assert!(used <= budget, "{used} of {budget}");
+        publish(&client, number..number + 1, 10_000).await;
+        assert_eq!(next_number(&mut live).await, number);
+    }
+    drop(stalled);
+    broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn they_are_ended_for_another_reader_of_the_past() {
+    let broker = broker(Duration::from_millis(200)).await;
+    let stalled = stalled(&broker).await;
+    let client = client_of(&broker).await;
+    let mut good = within(client.subscribe(STREAM).start(Start::Earliest).open())
+        .await
+        .unwrap();
+    for number in 0..2 * PAST {
+        publish(&client, PAST + number..PAST + number + 1, 10_000).await;
+        assert_eq!(next_number(&mut good).await, number);
+    }
+    drop(stalled);
+    broker.shutdown().await;
+}
