@@ -55,7 +55,7 @@ pub struct FelixBenchmarkSpec {
         "clusterRef cannot change: make another FelixBenchmark instead"
     ))]
     pub cluster_ref: ClusterReference,
-    /// The FelixStream to use, in the same namespace. It cannot change.
+    /// The FelixStream to use, in the same namespace. Its class is the one that is measured. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "streamRef cannot change: make another FelixBenchmark instead"
     ))]

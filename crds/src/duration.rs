@@ -33,7 +33,8 @@ impl DurationText {
     /// # Errors
     /// Where the text is empty or not of the form 1h30m45s.
     pub fn duration(&self) -> Result<Duration, DurationError> {
-        parse(&self.0).ok_or_else(|| DurationError { text: self.0.clone() })
+        parse(&self.0, &[('h', 3600), ('m', 60), ('s', 1)])
+            .ok_or_else(|| DurationError { text: self.0.clone() })
     }
 }
 
@@ -62,14 +63,15 @@ impl JsonSchema for DurationText {
     }
 }
 
-fn parse(text: &str) -> Option<Duration> {
+/// Reads numbers that are followed by `units`, in their order. Each unit comes with its seconds.
+pub(crate) fn parse(text: &str, units: &[(char, u64)]) -> Option<Duration> {
     let mut rest = text;
     let mut seconds = 0u64;
-    for (unit, factor) in [('h', 3600), ('m', 60), ('s', 1)] {
+    for &(unit, factor) in units {
         let Some((number, tail)) = rest.split_once(unit) else {
             continue;
         };
-        if number.is_empty() || number.len() > 6 || !number.bytes().all(|b| b.is_ascii_digit()) {
+        if number.is_empty() || number.len() > 9 || !number.bytes().all(|b| b.is_ascii_digit()) {
             return None;
         }
         seconds += number.parse::<u64>().ok()? * factor;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     condition::Condition,
     quantity::{at_most, byte_count, byte_count_schema},
+    retention::RetentionSpec,
     shared::{ClusterReference, DeletionPolicy},
 };
 
@@ -62,8 +63,16 @@ use crate::{
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new(at_most("self.slowSubscriber.windowBytes", "self.ringBytes")).message(
+#[x_kube(validation = Rule::new(window_fits()).message(
     "slowSubscriber.windowBytes: lower it to at most ringBytes, or raise ringBytes"
+))]
+#[x_kube(validation = Rule::new(
+    "self.class != 'durable' || (self.slowSubscriber.policy == 'drop_new' && !self.slowSubscriber.allowBlock)"
+).message(
+    "slowSubscriber: leave it out with class durable; slow subscribers read from the disk and lose nothing that retention keeps"
+))]
+#[x_kube(validation = Rule::new("self.class != 'memory' || !has(self.retention)").message(
+    "retention: leave it out, or make a stream with class durable; a memory stream keeps what fits into ringBytes"
 ))]
 #[x_kube(validation = Rule::new("has(self.streamName) == has(oldSelf.streamName)").message(
     "streamName cannot be added or removed later: make another FelixStream instead"
@@ -85,11 +94,11 @@ pub struct FelixStreamSpec {
         "streamName cannot change: make another FelixStream instead"
     ))]
     pub stream_name: Option<String>,
-    /// How safely an acknowledged record is stored. Only memory exists so far: records are lost when the broker
-    /// stops. It cannot change.
+    /// How safely an acknowledged record is stored. memory (the default): it is lost when the broker stops. durable:
+    /// it is on the broker's volume. quorum does not exist yet. It cannot change.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("self == 'memory'").message(
-        "class: use memory; durable and quorum streams do not exist yet"
+    #[x_kube(validation = Rule::new("self != 'quorum'").message(
+        "class: use memory or durable; quorum streams do not exist yet"
     ))]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "class cannot change: make another FelixStream instead"
@@ -102,8 +111,12 @@ pub struct FelixStreamSpec {
         "shards cannot change: records would move between shards; make another FelixStream instead"
     ))]
     pub shards: i32,
-    /// Number of bytes that each shard keeps, the newest ones. 64 MiB by default, fewer while the broker is short of
-    /// memory.
+    /// When the oldest records of a durable stream are deleted: beyond either limit, by whole files, so somewhat more
+    /// is kept. It can change at any time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<RetentionSpec>,
+    /// Number of bytes that each shard keeps in memory, the newest ones. 64 MiB by default, fewer while the broker is
+    /// short of memory. A durable stream reads older ones from the disk.
     #[serde(default = "sixty_four_mebibytes", deserialize_with = "byte_count")]
     #[schemars(schema_with = "ring")]
     pub ring_bytes: i64,
@@ -112,6 +125,7 @@ pub struct FelixStreamSpec {
     #[serde(default)]
     pub overload: OverloadPolicy,
     /// What happens to subscribers that cannot keep up. It holds for those that do not ask for something else.
+    /// Only for memory streams.
     #[serde(default)]
     pub slow_subscriber: SlowSubscriberSpec,
     /// Whether the stream stays on the broker or is deleted with this FelixStream.
@@ -126,7 +140,7 @@ pub enum StreamClass {
     /// The record is in the leader's memory.
     #[default]
     Memory,
-    /// The record is on the leader's disk. Not yet.
+    /// The record is on the leader's disk.
     Durable,
     /// The record is on two of three disks. Not yet.
     Quorum,
@@ -214,7 +228,8 @@ pub struct FelixStreamStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
-    /// Ready, and FitsMemory if the stream may keep more than the broker has memory for.
+    /// Ready. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
+    /// a durable one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
@@ -227,6 +242,17 @@ pub struct FelixStreamStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub incarnation: Option<String>,
+    /// The former incarnation of a durable stream whose records are gone, for example with their volume. It stays
+    /// until the annotation felix.dev/accept-loss has this value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub lost_incarnation: Option<String>,
+}
+
+/// The API server fills in a window for durable streams too, where it means nothing.
+fn window_fits() -> String {
+    let fits = at_most("self.slowSubscriber.windowBytes", "self.ringBytes");
+    format!("self.class != 'memory' || {fits}")
 }
 
 fn one() -> i32 {

@@ -389,7 +389,7 @@ fn bad_streams_are_refused_with_what_to_do() {
     )))
     .unwrap();
     for (pointer, value, message) in [
-        ("/class", json!("durable"), "do not exist yet"),
+        ("/retention", json!({ "age": "7d" }), "with class durable"),
         ("/class", json!("quorum"), "do not exist yet"),
         ("/streamName", json!("../../etc"), "ASCII letters"),
         ("/streamName", json!("заказы"), "ASCII letters"),
@@ -419,6 +419,7 @@ fn what_a_stream_is_made_of_cannot_change() {
         ),
         ("/streamName", json!("other"), "streamName cannot change"),
         ("/streamName", Value::Null, "cannot be added or removed"),
+        ("/class", json!("durable"), "class cannot change"),
         ("/shards", json!(2), "shards cannot change"),
     ] {
         let spec = with(
@@ -434,6 +435,48 @@ fn what_a_stream_is_made_of_cannot_change() {
     let mut other = stream(&with(small_stream(), "/ringBytes", json!(16_777_216)));
     other.spec.deletion_policy = felix_crds::DeletionPolicy::Delete;
     check_update(&other, &unnamed).unwrap();
+}
+
+fn durable(pointer: &str, value: Value) -> FelixStream {
+    stream(&with(
+        with(small_stream(), "/class", json!("durable")),
+        pointer,
+        value,
+    ))
+}
+
+#[test]
+fn a_durable_stream_has_no_policy_and_no_window() {
+    check(&durable("/ringBytes", json!(65_536))).unwrap();
+    for slow in [json!({ "policy": "drop_old" }), json!({ "allowBlock": true })] {
+        refused(&durable("/slowSubscriber", slow), "slowSubscriber: leave it out");
+    }
+}
+
+#[test]
+fn an_age_is_taken_as_people_write_it_from_a_minute_to_a_hundred_years() {
+    let aged = |age| durable("/retention/age", json!(age));
+    for (age, seconds) in [
+        ("7d", 604_800),
+        ("36h", 129_600),
+        ("1h30m", 5400),
+        ("1d08h1m1s", 115_261),
+        ("60s", 60),
+        ("2592000s", 2_592_000),
+        ("36500d", 3_153_600_000),
+    ] {
+        check_update(&aged(age), &aged("1d")).unwrap();
+        assert_eq!(
+            aged(age).spec.retention.unwrap().max_age().unwrap().as_secs(),
+            seconds
+        );
+    }
+    for age in ["7", "-1h", "1.5d", "1w", "7 days", "1h1d", "500ms", "d"] {
+        refused(&aged(age), "for example 7d");
+    }
+    for age in ["", "0d", "59s", "36500d1s", "999999999d"] {
+        refused(&aged(age), "at least 1m");
+    }
 }
 
 fn small_benchmark() -> Value {

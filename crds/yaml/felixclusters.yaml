@@ -543,7 +543,9 @@ spec:
                     - Delete
                     type: string
                   size:
-                    description: Size of the volume, for example 10Gi; at least 16Mi. Once there is a volume it can only grow.
+                    description: |-
+                      Size of the volume, for example 10Gi; at least 16Mi. All durable streams share it.
+                      Once there is a volume it can only grow.
                     maxLength: 24
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -702,7 +704,9 @@ spec:
                 minLength: 1
                 type: string
               conditions:
-                description: Ready, Progressing, StorageBound and UdpBuffersGranted.
+                description: |-
+                  Ready, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
+                  LogsIntact.
                 items:
                   description: One aspect of an object's state.
                   properties:

@@ -54,16 +54,16 @@ spec:
               class:
                 default: memory
                 description: |-
-                  How safely an acknowledged record is stored. Only memory exists so far: records are lost when the broker
-                  stops. It cannot change.
+                  How safely an acknowledged record is stored. memory (the default): it is lost when the broker stops. durable:
+                  it is on the broker's volume. quorum does not exist yet. It cannot change.
                 enum:
                 - memory
                 - durable
                 - quorum
                 type: string
                 x-kubernetes-validations:
-                - message: 'class: use memory; durable and quorum streams do not exist yet'
-                  rule: self == 'memory'
+                - message: 'class: use memory or durable; quorum streams do not exist yet'
+                  rule: self != 'quorum'
                 - message: 'class cannot change: make another FelixStream instead'
                   rule: self == oldSelf
               clusterRef:
@@ -96,11 +96,37 @@ spec:
                 - pace
                 - shed
                 type: string
+              retention:
+                description: |-
+                  When the oldest records of a durable stream are deleted: beyond either limit, by whole files, so somewhat more
+                  is kept. It can change at any time.
+                properties:
+                  age:
+                    description: |-
+                      How long records are kept, in days, hours, minutes and seconds: for example 7d, 36h or 1h30m. From 1m (one
+                      minute) to 36500d. The broker keeps them for 7 days unless this is set, also if bytes is set.
+                    maxLength: 40
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'retention.age: write whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m'
+                      rule: self.matches('^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: 'retention.age: use at least 1m (one minute) and at most 36500d (100 years), or leave it out for 7 days'
+                      rule: '!self.matches(''^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$'') || [int(''0'' + self.find(''[0-9]+d'').replace(''d'', '''')) * 86400 + int(''0'' + self.find(''[0-9]+h'').replace(''h'', '''')) * 3600 + int(''0'' + self.find(''[0-9]+m'').replace(''m'', '''')) * 60 + int(''0'' + self.find(''[0-9]+s'').replace(''s'', '''')) * 1].all(s, s >= 60 && s <= 3153600000)'
+                  bytes:
+                    description: Number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. No limit by default.
+                    maxLength: 24
+                    maximum: 1125899906842624.0
+                    minimum: 1048576.0
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: write bytes from 1Mi to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
+                      rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
+                type: object
               ringBytes:
                 default: 67108864
                 description: |-
-                  Number of bytes that each shard keeps, the newest ones. 64 MiB by default, fewer while the broker is short of
-                  memory.
+                  Number of bytes that each shard keeps in memory, the newest ones. 64 MiB by default, fewer while the broker is
+                  short of memory. A durable stream reads older ones from the disk.
                 maxLength: 24
                 maximum: 68719476736.0
                 minimum: 65536.0
@@ -123,7 +149,9 @@ spec:
                   allowBlock: false
                   policy: drop_new
                   windowBytes: 8388608
-                description: What happens to subscribers that cannot keep up. It holds for those that do not ask for something else.
+                description: |-
+                  What happens to subscribers that cannot keep up. It holds for those that do not ask for something else.
+                  Only for memory streams.
                 properties:
                   allowBlock:
                     default: false
@@ -168,14 +196,20 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: 'slowSubscriber.windowBytes: lower it to at most ringBytes, or raise ringBytes'
-              rule: '!(self.slowSubscriber.windowBytes != string(self.slowSubscriber.windowBytes) || isQuantity(self.slowSubscriber.windowBytes)) || !(self.ringBytes != string(self.ringBytes) || isQuantity(self.ringBytes)) || (self.slowSubscriber.windowBytes == string(self.slowSubscriber.windowBytes) ? quantity(self.slowSubscriber.windowBytes) : quantity(''0'').add(self.slowSubscriber.windowBytes)).compareTo((self.ringBytes == string(self.ringBytes) ? quantity(self.ringBytes) : quantity(''0'').add(self.ringBytes))) <= 0'
+              rule: 'self.class != ''memory'' || !(self.slowSubscriber.windowBytes != string(self.slowSubscriber.windowBytes) || isQuantity(self.slowSubscriber.windowBytes)) || !(self.ringBytes != string(self.ringBytes) || isQuantity(self.ringBytes)) || (self.slowSubscriber.windowBytes == string(self.slowSubscriber.windowBytes) ? quantity(self.slowSubscriber.windowBytes) : quantity(''0'').add(self.slowSubscriber.windowBytes)).compareTo((self.ringBytes == string(self.ringBytes) ? quantity(self.ringBytes) : quantity(''0'').add(self.ringBytes))) <= 0'
+            - message: 'slowSubscriber: leave it out with class durable; slow subscribers read from the disk and lose nothing that retention keeps'
+              rule: self.class != 'durable' || (self.slowSubscriber.policy == 'drop_new' && !self.slowSubscriber.allowBlock)
+            - message: 'retention: leave it out, or make a stream with class durable; a memory stream keeps what fits into ringBytes'
+              rule: self.class != 'memory' || !has(self.retention)
             - message: 'streamName cannot be added or removed later: make another FelixStream instead'
               rule: has(self.streamName) == has(oldSelf.streamName)
           status:
             description: What was found out about a stream.
             properties:
               conditions:
-                description: Ready, and FitsMemory if the stream may keep more than the broker has memory for.
+                description: |-
+                  Ready. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
+                  a durable one.
                 items:
                   description: One aspect of an object's state.
                   properties:
@@ -226,6 +260,12 @@ spec:
                 x-kubernetes-list-type: map
               incarnation:
                 description: ID of this life of the stream. A memory stream gets a new one when its broker restarts.
+                maxLength: 64
+                type: string
+              lostIncarnation:
+                description: |-
+                  The former incarnation of a durable stream whose records are gone, for example with their volume. It stays
+                  until the annotation felix.dev/accept-loss has this value.
                 maxLength: 64
                 type: string
               observedGeneration:

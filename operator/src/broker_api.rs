@@ -59,6 +59,22 @@ pub(crate) struct BrokerInfo {
     pub(crate) version: String,
     /// Its UDP socket buffers.
     pub(crate) udp_buffers: felix_crds::UdpBufferStatus,
+    /// The state of its logs, once it has a durable stream.
+    pub(crate) storage: Option<BrokerStorage>,
+}
+
+/// What is wrong with the logs of a broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct BrokerStorage {
+    /// Whether records are refused for lack of space.
+    pub(crate) full: bool,
+    /// Number of shards where a write or a sync has failed.
+    pub(crate) failed_shards: u32,
+    /// Number of shards whose logs could not be opened.
+    pub(crate) unreadable_shards: u32,
+    /// Number of shards where damage was found.
+    pub(crate) damaged_shards: u32,
 }
 
 /// The version of the catalogue after a change.

@@ -20,6 +20,7 @@ mod finalizer;
 mod gate;
 mod lasting;
 mod leader;
+mod log_conditions;
 mod metrics;
 mod names;
 mod patience;

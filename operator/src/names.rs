@@ -33,6 +33,8 @@ pub(crate) const RESTARTED_AT: &str = "felix.dev/restarted-at";
 pub(crate) const ROLLOUT_RESTART: &str = "kubectl.kubernetes.io/restartedAt";
 /// On a FelixCluster: the names of streams to delete with their records, separated by commas.
 pub(crate) const DELETE_STREAMS: &str = "felix.dev/delete-streams";
+/// On a FelixStream: the incarnation whose loss somebody has seen, so that the status need not tell it any longer.
+pub(crate) const ACCEPT_LOSS: &str = "felix.dev/accept-loss";
 /// What a claim was made for (class and size), on the claim template and so on each claim.
 pub(crate) const REQUESTED_STORAGE: &str = "felix.dev/requested-storage";
 /// The ConfigMap with the largest UDP buffers that any FelixCluster asks for, in the namespace of the node tuner.

@@ -24,7 +24,7 @@ pub(crate) struct ReadyMetrics {
 }
 
 impl ReadyMetrics {
-    /// Registers `felix_cluster_ready`, `felix_cluster_ready_brokers` and `felix_cluster_streams`.
+    /// Registers the metrics whose names begin with `felix_cluster_`.
     pub(crate) fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         registry.register_collector(Box::new(metrics.clone()));
@@ -48,6 +48,7 @@ struct Told {
     cluster: Option<ToldOfCluster>,
     ready_streams: i64,
     other_streams: i64,
+    lost_streams: i64,
 }
 
 /// What the status of a cluster says.
@@ -94,6 +95,7 @@ fn summary(
         }
         let cluster = told.entry(key).or_default();
         let status = stream.status.as_ref();
+        cluster.lost_streams += i64::from(status.is_some_and(|status| status.lost_incarnation.is_some()));
         if status.is_some_and(|status| is_ready(&status.conditions)) {
             cluster.ready_streams += 1;
         } else {
@@ -139,6 +141,12 @@ fn encode(
             ];
             streams.encode_family(&labels)?.encode_gauge(&count)?;
         }
+    }
+    let help = "Durable FelixStreams of the cluster that have lost all records, until the loss is accepted";
+    let mut lost = encoder.encode_descriptor("felix_cluster_lost_streams", help, None, MetricType::Gauge)?;
+    for ((namespace, cluster), told) in told {
+        lost.encode_family(&[("namespace", namespace), ("cluster", cluster)])?
+            .encode_gauge(&told.lost_streams)?;
     }
     Ok(())
 }
@@ -261,6 +269,8 @@ mod tests {
     fn the_brokers_and_streams_of_each_cluster_are_counted() {
         let mut leaving = cluster("leaving", Some("False"));
         leaving["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        let mut lost = stream("b", "main", Some("True"));
+        lost["status"]["lostIncarnation"] = json!("1");
         let mut stopped = cluster("stopped", Some("False"));
         stopped["spec"]["replicas"] = json!(0);
         let text = scrape(
@@ -272,7 +282,7 @@ mod tests {
             ],
             &[
                 stream("a", "main", Some("True")),
-                stream("b", "main", Some("True")),
+                lost,
                 stream("c", "main", Some("False")),
                 stream("d", "main", None),
                 stream("e", "gone", Some("False")),
@@ -290,6 +300,9 @@ mod tests {
             r#"felix_cluster_streams{namespace="team-a",cluster="gone",ready="false"} 1"#,
             r#"felix_cluster_streams{namespace="team-a",cluster="main",ready="true"} 2"#,
             r#"felix_cluster_streams{namespace="team-a",cluster="main",ready="false"} 2"#,
+            r#"felix_cluster_lost_streams{namespace="team-a",cluster="empty"} 0"#,
+            r#"felix_cluster_lost_streams{namespace="team-a",cluster="gone"} 0"#,
+            r#"felix_cluster_lost_streams{namespace="team-a",cluster="main"} 1"#,
         ];
         assert_eq!(samples(&text), expected);
     }

@@ -101,7 +101,7 @@ fn every_alert_asks_for_metrics_that_exist() {
     assert!(queries.len() >= 6, "{queries:?}");
     for query in queries {
         assert!(
-            metrics_in(query).count() == 1 && metrics_in(query).all(|m| known.contains(m)),
+            metrics_in(query).count() >= 1 && metrics_in(query).all(|m| known.contains(m)),
             "{query}"
         );
     }

@@ -12,7 +12,8 @@ use crate::{
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StorageSpec {
-    /// Size of the volume, for example 10Gi; at least 16Mi. Once there is a volume it can only grow.
+    /// Size of the volume, for example 10Gi; at least 16Mi. All durable streams share it.
+    /// Once there is a volume it can only grow.
     #[x_kube(validation = Rule::new(at_least("self", "16Mi")).message(
         "storage.size: ask for at least 16Mi; the catalogue, keys and certificates of a broker live there"
     ))]

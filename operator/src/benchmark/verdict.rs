@@ -114,7 +114,8 @@ fn checks_failed(summary: &Summary) -> Progress {
     );
     if first.dropped > 0 {
         message.push_str(
-            ". Nothing is dropped where the stream has slowSubscriber.allowBlock, or readers that keep up",
+            ". Nothing is dropped where readers keep up, a memory stream has slowSubscriber.allowBlock, or the retention of a \
+             durable stream keeps a whole row",
         );
     }
     Progress::failed("ChecksFailed", message)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_crds::{FelixStreamSpec, OverloadPolicy, StreamClass};
+use felix_crds::{FelixStreamSpec, OverloadPolicy, RetentionSpec, StreamClass};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -50,6 +50,23 @@ pub(crate) struct HeldStream {
     pub(crate) owner: Option<String>,
     /// What it is.
     pub(crate) spec: StreamSettings,
+    /// What is wrong with its logs. Nothing is for a memory stream.
+    #[serde(default)]
+    pub(crate) storage: StreamStorage,
+}
+
+/// What is wrong with the logs of a stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct StreamStorage {
+    /// Whether records are refused for lack of space.
+    pub(crate) full: bool,
+    /// The shards where a write or a sync has failed.
+    pub(crate) failed_shards: Vec<u32>,
+    /// The shards whose logs could not be opened.
+    pub(crate) unreadable_shards: Vec<u32>,
+    /// The shards where damage was found.
+    pub(crate) damaged_shards: Vec<u32>,
 }
 
 /// What a stream is asked to be.
@@ -67,6 +84,34 @@ pub(crate) struct StreamSettings {
     pub(crate) overload: OverloadSetting,
     /// The default for subscriptions that do not keep up.
     pub(crate) slow_subscriber: SlowSubscriberSettings,
+    /// What a durable stream keeps. It is left out unless it sets a limit, because older brokers refuse the field.
+    #[serde(default, skip_serializing_if = "RetentionSettings::is_empty")]
+    pub(crate) retention: RetentionSettings,
+}
+
+/// What a durable stream keeps. The broker has the defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RetentionSettings {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    age_seconds: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bytes: Option<u64>,
+}
+
+impl RetentionSettings {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl From<&RetentionSpec> for RetentionSettings {
+    fn from(spec: &RetentionSpec) -> Self {
+        Self {
+            age_seconds: spec.max_age().map(|age| age.as_secs()),
+            bytes: spec.bytes.map(i64::unsigned_abs),
+        }
+    }
 }
 
 /// What happens to publishers when memory is used up.
@@ -114,6 +159,7 @@ impl From<&FelixStreamSpec> for StreamSettings {
                 window_bytes: spec.slow_subscriber.window_bytes,
                 allow_block: spec.slow_subscriber.allow_block,
             },
+            retention: spec.retention.as_ref().map(Into::into).unwrap_or_default(),
         }
     }
 }

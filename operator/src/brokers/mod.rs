@@ -5,7 +5,7 @@ mod known;
 mod silence;
 
 pub(crate) use self::{
-    document::{HeldStream, PutStream, StreamAnswer, StreamSettings},
+    document::{HeldStream, PutStream, StreamAnswer, StreamSettings, StreamStorage},
     known::{Broker, Brokers, Look, Seen, SharedBroker},
     silence::Silences,
 };

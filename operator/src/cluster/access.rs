@@ -8,7 +8,7 @@ use kube::{ResourceExt, api::ListParams};
 
 use super::{dereference::secret_text, kept_streams::Held, restart::is_ready};
 use crate::{
-    broker_api::{BrokerApi, Endpoint},
+    broker_api::{BrokerApi, BrokerStorage, Endpoint},
     context::Context,
     names::{ClusterNames, selector_text},
     retry::ReconcileError,
@@ -67,6 +67,8 @@ pub(crate) async fn any_broker(
 pub(crate) struct Answers {
     /// Of one that is ready and does not answer, what it said before stays.
     pub(crate) brokers: Vec<BrokerStatus>,
+    /// The state of the logs, from each broker that has answered and has any.
+    pub(crate) storage: Vec<BrokerStorage>,
     /// Why one does not answer.
     pub(crate) failure: Option<String>,
     /// All streams, where they could be listed.
@@ -94,7 +96,8 @@ pub(crate) async fn ask_brokers(
     for pod in pods.iter().filter(|pod| is_ready(pod)) {
         let name = pod.name_any();
         match ask(context, pod, names, &credentials).await {
-            Some(Ok((broker, api))) => {
+            Some(Ok((broker, storage, api))) => {
+                answers.storage.extend(storage);
                 answers.brokers.push(broker);
                 if answers.streams.is_none() {
                     answers.streams = api.streams().await.ok();
@@ -116,7 +119,7 @@ async fn ask(
     pod: &Pod,
     names: &ClusterNames,
     credentials: &Credentials,
-) -> Option<Result<(BrokerStatus, BrokerApi), String>> {
+) -> Option<Result<(BrokerStatus, Option<BrokerStorage>, BrokerApi), String>> {
     let endpoint = endpoint(pod, context.admin_port, names, credentials)?;
     let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
     if let Some(error) = context.silences.of(&uid) {
@@ -134,7 +137,7 @@ async fn ask(
             version: info.version,
             udp_buffers: info.udp_buffers,
         };
-        (status, api)
+        (status, info.storage, api)
     });
     Some(status.map_err(|error| {
         tracing::warn!(pod = name, %error, "a broker does not answer");

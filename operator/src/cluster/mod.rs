@@ -20,7 +20,7 @@ mod validate;
 
 use std::sync::Arc;
 
-use felix_crds::FelixCluster;
+use felix_crds::{FelixCluster, FelixStream, StreamClass};
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
     core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service, ServiceAccount},
@@ -30,7 +30,12 @@ use k8s_openapi::api::{
 use kube::{
     Resource, ResourceExt,
     core::PartialObjectMeta,
-    runtime::{Controller, controller::Action, reflector::ObjectRef, watcher},
+    runtime::{
+        Controller,
+        controller::Action,
+        reflector::{ObjectRef, Store},
+        watcher,
+    },
 };
 use tokio_util::sync::CancellationToken;
 
@@ -91,6 +96,10 @@ pub(crate) async fn run(context: Arc<Context>, place: &Place, stop: Cancellation
 /// Watches clusters and everything that belongs to them.
 fn controller(context: &Arc<Context>, place: &Place) -> Controller<Guarded<FelixCluster>> {
     let roots = Controller::new(context.api_in(place), watcher::Config::default());
+    let (clusters, streams) = (roots.store(), context.api_in::<Guarded<FelixStream>>(place));
+    let roots = roots.watches(streams, watcher::Config::default(), move |stream| {
+        with_first_log(&clusters, &stream.0.ok()?)
+    });
     let roots = watch(roots, context.api_in(place), cluster_of::<StatefulSet>);
     let roots = watch(roots, context.api_in(place), reached_through::<Pod>(context));
     let roots = watch(roots, context.api_in(place), cluster_of::<PersistentVolumeClaim>);
@@ -105,6 +114,24 @@ fn controller(context: &Arc<Context>, place: &Place) -> Controller<Guarded<Felix
     let roots = watch(roots, context.api_in(place), cluster_of::<Role>);
     let roots = watch(roots, context.api_in(place), cluster_of::<RoleBinding>);
     watch(roots, context.api_in(place), cluster_of::<PodDisruptionBudget>)
+}
+
+/// The cluster of a durable stream that was made, unless it tells of logs already: from then on it asks its brokers regularly.
+fn with_first_log(
+    clusters: &Store<Guarded<FelixCluster>>,
+    stream: &FelixStream,
+) -> Option<ObjectRef<Guarded<FelixCluster>>> {
+    let has_log = stream.spec.class == StreamClass::Durable && stream.status.as_ref()?.incarnation.is_some();
+    let name = ObjectRef::new(&stream.spec.cluster_ref.name).within(&stream.namespace()?);
+    let cluster = clusters.get(&name)?;
+    let knows = cluster
+        .0
+        .as_ref()
+        .ok()?
+        .status
+        .as_ref()
+        .is_some_and(status::tells_of_logs);
+    (has_log && !knows).then_some(name)
 }
 
 /// The cluster of something that brokers are reached through, a pod, a CA or a token: what is known of them is looked at

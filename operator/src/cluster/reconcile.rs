@@ -39,6 +39,8 @@ const SOON: Duration = Duration::from_secs(15);
 const STREAMS_LATER: Duration = Duration::from_secs(1);
 /// While a broker has less UDP buffers than it asks for: it asks the kernel again this often.
 const BUFFERS_LATER: Duration = Duration::from_secs(60);
+/// While there are durable streams: a full volume, damage and failed writes are seen within this time.
+const LOGS_LATER: Duration = Duration::from_secs(60);
 
 /// Brings one cluster to what its object says.
 pub(crate) async fn reconcile(context: &Context, cluster: &FelixCluster) -> Result<Action, ReconcileError> {
@@ -334,7 +336,7 @@ fn conditions(cluster: &FelixCluster) -> &[Condition] {
     status.map_or(&[][..], |status| &status.conditions)
 }
 
-/// Buffers may be granted later, and a broker that starts has not spoken yet; nothing but asking tells.
+/// Buffers may be granted later, a volume may fill up, and a broker that starts has not spoken yet; nothing but asking tells.
 fn next_look(status: &FelixClusterStatus, resync: Duration) -> Duration {
     let is = |kind: &str| {
         let condition = status.conditions.iter().find(|c| c.kind == kind);
@@ -346,6 +348,9 @@ fn next_look(status: &FelixClusterStatus, resync: Duration) -> Duration {
         .any(|c| c.kind == status::READY && c.reason == status::STOPPED);
     match (is(status::READY), is(status::UDP_BUFFERS_GRANTED)) {
         (_, _) if stopped => resync,
+        (ConditionStatus::True, ConditionStatus::True) if status::tells_of_logs(status) => {
+            LOGS_LATER.min(resync)
+        }
         (ConditionStatus::True, ConditionStatus::True) => resync,
         (ConditionStatus::True, ConditionStatus::False) => BUFFERS_LATER.min(resync),
         (_, _) => SOON.min(resync),

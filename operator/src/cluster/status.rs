@@ -1,11 +1,13 @@
 //! Step five: from what is there now to conditions and status. Pure.
 
+mod logs;
 mod storage;
 mod workload;
 
 use felix_crds::{BrokerStatus, FelixClusterStatus, Finding, UdpBufferSpec, merge};
 use kube::ResourceExt;
 
+pub(crate) use self::logs::tells_of_logs;
 use self::{storage::storage_bound, workload::diagnose};
 use super::{
     access::Answers,
@@ -15,7 +17,10 @@ use super::{
     template::{self, Change},
     validate::ValidatedCluster,
 };
-use crate::names::{ADMIN_PORT, RESTARTED_AT, selector_text};
+use crate::{
+    log_conditions::point_out,
+    names::{ADMIN_PORT, RESTARTED_AT, selector_text},
+};
 
 /// Whether clients can use the cluster as it is written.
 pub(crate) const READY: &str = "Ready";
@@ -75,17 +80,15 @@ pub(crate) fn status(
 ) -> FelixClusterStatus {
     let storage = storage_bound(cluster, outcome);
     let change = template::choose(outcome.workload.stateful_set.as_ref(), cluster).change;
-    let findings = [
-        readiness(
-            cluster,
-            outcome,
-            &storage,
-            observed.cluster.spec.paused && change == Change::Wanted,
-        ),
+    let held_back = observed.cluster.spec.paused && change == Change::Wanted;
+    let logs = logs::findings(observed, &outcome.answers);
+    let mut findings = vec![
+        point_out(readiness(cluster, outcome, &storage, held_back), &logs),
         progress(observed, outcome, change),
         storage,
         udp_buffers(cluster, &outcome.answers),
     ];
+    findings.extend(logs);
     let known = observed.cluster.status.as_ref();
     let live = outcome.workload.stateful_set.as_ref();
     let image = live.and_then(|set| template::image(template::template_of(set)?));

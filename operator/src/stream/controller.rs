@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use felix_crds::FelixStream;
-use kube::{Resource, ResourceExt, runtime::controller::Action};
+use felix_crds::{FelixStream, StreamClass};
+use kube::{ResourceExt, runtime::controller::Action};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -16,7 +16,7 @@ use super::{
 use crate::{
     api_error::is_not_found,
     broker_api::{BrokerApiError, Refusal},
-    brokers::{Broker, Look, SharedBroker, StreamAnswer, StreamSettings},
+    brokers::{Broker, HeldStream, Look, SharedBroker, StreamAnswer, StreamSettings},
     cluster::how_to_delete_streams,
     context::Context,
     controllers::Reconciler,
@@ -53,9 +53,11 @@ impl Reconciler for StreamReconciler {
         Ok(Action::requeue(match outcome {
             Outcome::Ready { .. } => self.context.resync.min(DRIFT_CHECK),
             Outcome::ClusterNotReady(_) | Outcome::NameTaken { .. } => NOT_YET,
-            Outcome::Invalid(_) | Outcome::ClusterMissing(_) | Outcome::Refused(_) | Outcome::Leaving(_) => {
-                self.context.resync
-            }
+            Outcome::Invalid(_)
+            | Outcome::ClusterMissing(_)
+            | Outcome::BrokerTooOld
+            | Outcome::Refused(_)
+            | Outcome::Leaving(_) => self.context.resync,
         }))
     }
 }
@@ -72,9 +74,9 @@ impl StreamReconciler {
             Ok(broker) => broker,
             Err(outcome) => return Ok(outcome),
         };
-        if let Some(incarnation) = listed_as_told(stream, wanted, &broker).await {
+        if let Some(outcome) = listed_as_told(stream, wanted, &broker).await {
             deletion::keep_finalizer(&self.context, stream).await?;
-            return Ok(ready(wanted, incarnation, &broker));
+            return Ok(outcome);
         }
         let error = match self.carry_out(stream, wanted, &broker).await {
             Err(ReconcileError::Broker(error)) => error,
@@ -123,9 +125,9 @@ impl StreamReconciler {
         let found: Option<StreamAnswer> = broker.stream(&wanted.name).await?;
         self.context.silences.heed(&broker.endpoint().pod, None);
         match plan::plan(wanted, found.as_ref()) {
-            Plan::Keep { incarnation } => {
+            Plan::Keep(held) => {
                 deletion::keep_finalizer(&self.context, stream).await?;
-                Ok(ready(wanted, incarnation, shared))
+                Ok(ready(wanted, held, shared))
             }
             Plan::Put(request) => {
                 // First, so that nothing is made that nobody would delete.
@@ -137,7 +139,7 @@ impl StreamReconciler {
                         if found.is_some_and(|found| found.stream.owner.is_none()) {
                             deletion::list_kept_streams(&self.context, stream, broker).await;
                         }
-                        Ok(ready(wanted, answer.stream.incarnation, shared))
+                        Ok(ready(wanted, answer.stream, shared))
                     }
                     (Err(BrokerApiError::Refused { refusal, .. }), Some(found))
                         if refusal.code == "Immutable" =>
@@ -208,11 +210,10 @@ impl StreamReconciler {
         }
     }
 
-    /// Writes the status where it differs, and an event where Ready has another reason than before.
+    /// Writes the status where it differs, and an event where a condition has another reason than before.
     async fn write_status(&self, stream: &FelixStream, outcome: &Outcome) -> Result<(), ReconcileError> {
         let before = stream.status.clone().unwrap_or_default();
-        let generation = stream.meta().generation.unwrap_or_default();
-        let after = status::status(&before, outcome, generation, &now());
+        let after = status::next_status(stream, outcome, &now());
         let api = self
             .context
             .api::<FelixStream>(&stream.namespace().unwrap_or_default());
@@ -229,16 +230,18 @@ impl StreamReconciler {
     }
 }
 
-/// The life of the stream where the broker's list says of it what the status says, which needs no closer look.
+/// The outcome where the broker's list says of the stream what the status says, which needs no closer look.
 async fn listed_as_told(
     stream: &FelixStream,
     wanted: &ValidatedStream,
     broker: &SharedBroker,
-) -> Option<String> {
+) -> Option<Outcome> {
     let told = status::told(stream, &wanted.name)?;
     let held = broker.listed(&wanted.name).await?;
     let same = plan::is_kept(wanted, &held) && held.incarnation == told;
-    same.then_some(held.incarnation)
+    let outcome = same.then(|| ready(wanted, held, broker))?;
+    // The list may be older than the status, and must not bring back a trouble that has ended, or end a new one.
+    (stream.status == Some(status::next_status(stream, &outcome, &now()))).then_some(outcome)
 }
 
 fn not_ready(stream: &FelixStream, why: &str) -> Outcome {
@@ -265,6 +268,8 @@ fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, R
             name: wanted.name.clone(),
             owner: owner.clone(),
         }),
+        // These are the words of released brokers, which cannot read such a request. Their version number does not tell.
+        ("Invalid", _) if refusal.message.contains("unknown variant `durable`") => Ok(Outcome::BrokerTooOld),
         _ if matches!(status, 409 | 422) => Ok(Outcome::Refused(said(refusal))),
         _ => Ok(Outcome::ClusterNotReady(error.to_string())),
     }
@@ -287,10 +292,12 @@ fn cannot_change(stream: &FelixStream, refusal: &Refusal, held: &StreamSettings)
 }
 
 /// A stream that the broker holds as it is written, and whether it can hold as much as that allows.
-fn ready(wanted: &ValidatedStream, incarnation: String, broker: &SharedBroker) -> Outcome {
+fn ready(wanted: &ValidatedStream, held: HeldStream, broker: &SharedBroker) -> Outcome {
     let settings = &wanted.settings;
     let asked = settings.shards.saturating_mul(settings.ring_bytes);
-    let too_much = broker.memory.filter(|memory| asked > *memory).map(|memory| {
+    // A durable stream loses nothing with a smaller ring.
+    let memory = broker.memory.filter(|_| wanted.class == StreamClass::Memory);
+    let too_much = memory.filter(|memory| asked > *memory).map(|memory| {
         format!(
             "{} shards that keep {} bytes each are more than the {memory} bytes of memory that a broker of this cluster has for \
              everything: records go earlier. Lower spec.ringBytes to at most {}, or raise resources.limits.memory of the FelixCluster",
@@ -301,7 +308,8 @@ fn ready(wanted: &ValidatedStream, incarnation: String, broker: &SharedBroker) -
     });
     Outcome::Ready {
         name: wanted.name.clone(),
-        incarnation,
+        incarnation: held.incarnation,
+        storage: held.storage,
         too_much,
     }
 }
@@ -364,6 +372,20 @@ mod tests {
                 "{message}"
             );
         }
+    }
+
+    #[test]
+    fn a_released_broker_is_too_old_for_durable_streams() {
+        let answer = json!({
+            "code": "Invalid", "field": "body",
+            "message": "Failed to deserialize the JSON body into the target type: spec.class: unknown variant `durable`, expected `memory`",
+        });
+        let error = BrokerApiError::Refused {
+            host: "h".to_owned(),
+            status: 422,
+            refusal: serde_json::from_value(answer).unwrap(),
+        };
+        assert_eq!(refused(&wanted(), error).unwrap(), Outcome::BrokerTooOld);
     }
 
     #[test]

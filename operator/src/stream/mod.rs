@@ -3,6 +3,7 @@
 mod controller;
 mod deletion;
 mod dereference;
+mod logs;
 mod plan;
 mod status;
 #[cfg(test)]

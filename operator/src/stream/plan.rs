@@ -1,6 +1,6 @@
 //! What to ask of the broker for a stream: decided from the checked stream and what the broker holds. Pure.
 
-use felix_crds::{DeletionPolicy, FelixStream};
+use felix_crds::{DeletionPolicy, FelixStream, StreamClass};
 use kube::ResourceExt;
 
 use crate::{
@@ -15,6 +15,8 @@ pub(crate) struct ValidatedStream {
     pub(crate) name: String,
     /// Who asks: the object by name, so that one that was deleted and made again takes its stream back.
     pub(crate) owner: String,
+    /// What an ack means.
+    pub(crate) class: StreamClass,
     /// What it should be.
     pub(crate) settings: StreamSettings,
     /// What becomes of it when the object is deleted.
@@ -27,10 +29,7 @@ pub(crate) enum Plan {
     /// Ask the broker to create or change it.
     Put(PutStream),
     /// It is as it should be.
-    Keep {
-        /// The identity of its life.
-        incarnation: String,
-    },
+    Keep(HeldStream),
     /// Another owner was there first, by what the broker recorded.
     Taken {
         /// That owner.
@@ -78,6 +77,7 @@ pub(crate) fn identify(stream: &FelixStream) -> ValidatedStream {
     ValidatedStream {
         owner: owner_of(&stream.namespace().unwrap_or_default(), &stream.name_any()),
         name: stream_name(stream),
+        class: stream.spec.class,
         settings: StreamSettings::from(&stream.spec),
         deletion_policy: stream.spec.deletion_policy,
     }
@@ -95,9 +95,7 @@ pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamAnswer>) -> Pl
                 };
             }
             Some(_) if is_kept(stream, &found.stream) => {
-                return Plan::Keep {
-                    incarnation: found.stream.incarnation.clone(),
-                };
+                return Plan::Keep(found.stream.clone());
             }
             Some(_) | None => {}
         }
@@ -137,6 +135,7 @@ pub(crate) fn stream_of_owner(owner: &str) -> Option<(&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::brokers::StreamStorage;
 
     fn stream(spec: serde_json::Value) -> FelixStream {
         serde_json::from_value(serde_json::json!({
@@ -157,6 +156,7 @@ mod tests {
             incarnation: "1".to_owned(),
             owner: owner.map(str::to_owned),
             spec: settings.clone(),
+            storage: StreamStorage::default(),
         };
         StreamAnswer {
             catalogue_version: 7,
@@ -219,9 +219,7 @@ mod tests {
         let orders = orders();
         assert_eq!(
             plan(&orders, Some(&found(Some(&orders.owner), &orders.settings))),
-            Plan::Keep {
-                incarnation: "1".to_owned()
-            }
+            Plan::Keep(found(Some(&orders.owner), &orders.settings).stream)
         );
         let mut drifted = orders.settings.clone();
         drifted.ring_bytes += 1;

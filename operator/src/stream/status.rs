@@ -2,6 +2,9 @@
 
 use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, merge};
 
+use super::logs;
+use crate::{brokers::StreamStorage, log_conditions::point_out};
+
 /// What came of a reconcile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -13,6 +16,8 @@ pub(crate) enum Outcome {
         incarnation: String,
         /// Why the broker cannot keep as many records as the spec allows, if so.
         too_much: Option<String>,
+        /// What is wrong with its logs.
+        storage: StreamStorage,
     },
     /// The spec cannot be carried out as it is.
     Invalid(String),
@@ -27,6 +32,8 @@ pub(crate) enum Outcome {
         /// The owner that the broker recorded.
         owner: String,
     },
+    /// The broker does not know durable streams.
+    BrokerTooOld,
     /// The broker refused the request for good.
     Refused(String),
     /// The object is being deleted and the broker cannot be asked.
@@ -34,19 +41,6 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    /// As conditions. FitsMemory is there only while it does not hold.
-    fn findings(&self) -> Vec<Finding> {
-        let mut findings = vec![self.ready()];
-        if let Self::Ready {
-            too_much: Some(message),
-            ..
-        } = self
-        {
-            findings.push(Finding::no("FitsMemory", "RingsTooLarge", message.as_str()));
-        }
-        findings
-    }
-
     fn ready(&self) -> Finding {
         match self {
             Self::Ready { name, .. } => {
@@ -68,31 +62,49 @@ impl Outcome {
                     "stream {name} belongs to {owner}, which was first: choose another streamName, or delete that one"
                 ),
             ),
+            Self::BrokerTooOld => Finding::no(
+                "Ready",
+                "BrokerTooOld",
+                "the broker's image is too old for durable streams, and an upgrade of the operator does not change it. Set \
+                 spec.image of the FelixCluster to a newer one. That restarts the broker, which empties its memory streams",
+            ),
             Self::Refused(message) => Finding::no("Ready", "Refused", message.as_str()),
             Self::Leaving(message) => Finding::no("Ready", "Leaving", message.as_str()),
         }
     }
 }
 
-/// The status that follows `before`. `now` is an RFC 3339 time stamp.
-pub(crate) fn status(
-    before: &FelixStreamStatus,
-    outcome: &Outcome,
-    generation: i64,
-    now: &str,
-) -> FelixStreamStatus {
-    let mut status = FelixStreamStatus {
-        observed_generation: Some(generation),
-        conditions: merge(&before.conditions, &outcome.findings(), generation, now),
-        ..before.clone()
-    };
+/// The status that follows the one that `stream` has. `now` is an RFC 3339 time stamp.
+pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) -> FelixStreamStatus {
+    let mut status = stream.status.clone().unwrap_or_default();
+    let (mut troubles, mut fits_memory) = (Vec::new(), None);
     if let Outcome::Ready {
-        name, incarnation, ..
+        name,
+        incarnation,
+        too_much,
+        storage,
     } = outcome
     {
         status.stream_name = Some(name.clone());
         status.incarnation = Some(incarnation.clone());
+        troubles = logs::troubles(stream, storage);
+        fits_memory = too_much
+            .as_ref()
+            .map(|message| Finding::no("FitsMemory", "RingsTooLarge", message));
     }
+    status.lost_incarnation = logs::lost_incarnation(stream, status.incarnation.as_deref());
+    troubles.extend(
+        status
+            .lost_incarnation
+            .iter()
+            .map(|lost| logs::loss(stream, lost)),
+    );
+    let mut findings = vec![point_out(outcome.ready(), &troubles)];
+    findings.extend(troubles);
+    findings.extend(fits_memory);
+    let generation = stream.metadata.generation.unwrap_or_default();
+    status.observed_generation = Some(generation);
+    status.conditions = merge(&status.conditions, &findings, generation, now);
     status
 }
 
@@ -112,11 +124,24 @@ pub(crate) fn told<'a>(stream: &'a FelixStream, name: &str) -> Option<&'a str> {
 mod tests {
     use super::*;
 
+    fn status(
+        before: &FelixStreamStatus,
+        outcome: &Outcome,
+        generation: i64,
+        now: &str,
+    ) -> FelixStreamStatus {
+        let stream = serde_json::json!({
+            "metadata": { "generation": generation }, "spec": { "clusterRef": { "name": "main" } }, "status": before,
+        });
+        next_status(&serde_json::from_value(stream).unwrap(), outcome, now)
+    }
+
     fn ready() -> Outcome {
         Outcome::Ready {
             name: "orders".to_owned(),
             incarnation: "1".to_owned(),
             too_much: None,
+            storage: StreamStorage::default(),
         }
     }
 

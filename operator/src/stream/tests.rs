@@ -1,5 +1,7 @@
 //! Reconciles of many streams of one cluster, against an API server and a broker that count what they are asked.
 
+mod durable;
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},

@@ -190,7 +190,7 @@ spec:
                 - message: 'resources cannot change: make another FelixBenchmark instead'
                   rule: self == oldSelf
               streamRef:
-                description: The FelixStream to use, in the same namespace. It cannot change.
+                description: The FelixStream to use, in the same namespace. Its class is the one that is measured. It cannot change.
                 properties:
                   name:
                     description: metadata.name of the FelixStream.

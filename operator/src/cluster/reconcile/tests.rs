@@ -617,3 +617,14 @@ async fn a_certificate_that_is_due_is_renewed_although_the_spec_is_invalid() {
     assert_ne!(after["tls.crt"], before["tls.crt"]);
     assert_eq!(after["ca.crt"], before["ca.crt"]);
 }
+
+#[test]
+fn a_cluster_with_logs_is_looked_at_every_minute() {
+    let findings = ["Ready", "UdpBuffersGranted", "StorageWritable"]
+        .map(|kind| felix_crds::Finding::yes(kind, "Any", ""));
+    let status = FelixClusterStatus {
+        conditions: felix_crds::merge(&[], &findings, 1, "2026-01-01T00:00:00Z"),
+        ..FelixClusterStatus::default()
+    };
+    assert_eq!(next_look(&status, Duration::from_secs(300)).as_secs(), 60);
+}

@@ -359,3 +359,64 @@ fn paused_is_told() {
     assert_eq!(condition(&status, "Progressing").reason, "Paused");
     assert_eq!(condition(&status, "Ready").status, True);
 }
+
+#[test]
+fn the_state_of_logs_is_told_once_there_are_any_and_is_unknown_without_a_broker() {
+    let mut outcome = serving();
+    assert!(!super::tells_of_logs(&status_of(&outcome)));
+    for (said, kind, holds, reason, part) in [
+        (json!({}), "StorageWritable", True, "Writable", ""),
+        (json!({}), "LogsIntact", True, "NoDamageFound", ""),
+        (
+            json!({ "full": true, "failedShards": 1 }),
+            "StorageWritable",
+            False,
+            "DiskFull",
+            "storage.size",
+        ),
+        (
+            json!({ "full": true }),
+            "Ready",
+            True,
+            "DiskFull",
+            "StorageWritable",
+        ),
+        (
+            json!({ "failedShards": 2 }),
+            "StorageWritable",
+            False,
+            "WriteFailed",
+            "2 shards",
+        ),
+        (
+            json!({ "unreadableShards": 1 }),
+            "StorageWritable",
+            False,
+            "LogUnreadable",
+            "restarted-at",
+        ),
+        (
+            json!({ "unreadableShards": 1 }),
+            "LogsIntact",
+            Unknown,
+            "LogUnreadable",
+            "",
+        ),
+        (
+            json!({ "damagedShards": 1 }),
+            "LogsIntact",
+            False,
+            "Damaged",
+            "1 shard ",
+        ),
+    ] {
+        outcome.answers.storage = vec![serde_json::from_value(said).unwrap()];
+        expect(&outcome, kind, holds, reason, part);
+    }
+    let mut observed = observed(&spec());
+    observed.cluster.status = Some(status_of(&outcome));
+    let validated = validate(&observed, &defaults()).unwrap();
+    outcome.answers = Answers::default();
+    let silent = status(&observed, &validated, &outcome, NOW);
+    assert_eq!(condition(&silent, "LogsIntact").status, Unknown);
+}

@@ -1,0 +1,74 @@
+//! How long and how much a durable stream keeps.
+
+use std::time::Duration;
+
+use kube::KubeSchema;
+use schemars::{Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    duration::parse,
+    quantity::{byte_count_schema, optional_byte_count},
+};
+
+/// The grammar of an age, as the API server checks it.
+const AGE_PATTERN: &str = "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$";
+/// The units of an age, each with its seconds.
+const AGE_UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3600), ('m', 60), ('s', 1)];
+/// The shortest age that brokers take.
+const MIN_AGE_SECONDS: u64 = 60;
+/// The longest age that brokers take: 100 years.
+const MAX_AGE_SECONDS: u64 = 36_500 * 86_400;
+
+/// The limits beyond which the oldest records of a durable stream are deleted.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetentionSpec {
+    /// How long records are kept, in days, hours, minutes and seconds: for example 7d, 36h or 1h30m. From 1m (one
+    /// minute) to 36500d. The broker keeps them for 7 days unless this is set, also if bytes is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "age")]
+    pub age: Option<String>,
+    /// Number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. No limit by default.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "optional_byte_count"
+    )]
+    #[schemars(schema_with = "bytes")]
+    pub bytes: Option<i64>,
+}
+
+impl RetentionSpec {
+    /// The value of `age`. `None` if it is absent, or a text that [`crate::check`] refuses as no age.
+    pub fn max_age(&self) -> Option<Duration> {
+        parse(self.age.as_deref()?, &AGE_UNITS)
+    }
+}
+
+fn age(_: &mut SchemaGenerator) -> Schema {
+    let is_age = format!("self.matches('{AGE_PATTERN}')");
+    // CEL's own duration() knows no days.
+    let seconds = AGE_UNITS
+        .map(|(unit, seconds)| {
+            format!("int('0' + self.find('[0-9]+{unit}').replace('{unit}', '')) * {seconds}")
+        })
+        .join(" + ");
+    json_schema!({
+        "type": "string",
+        "maxLength": 40,
+        "x-kubernetes-validations": [
+            {
+                "rule": is_age,
+                "message": "retention.age: write whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m",
+            },
+            {
+                "rule": format!("!{is_age} || [{seconds}].all(s, s >= {MIN_AGE_SECONDS} && s <= {MAX_AGE_SECONDS})"),
+                "message": "retention.age: use at least 1m (one minute) and at most 36500d (100 years), or leave it out for 7 days",
+            },
+        ],
+    })
+}
+
+fn bytes(_: &mut SchemaGenerator) -> Schema {
+    byte_count_schema(1 << 20, 1 << 50)
+}

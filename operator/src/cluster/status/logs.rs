@@ -1,0 +1,46 @@
+//! The conditions StorageWritable and LogsIntact of a cluster.
+
+use felix_crds::{FelixClusterStatus, Finding};
+
+use crate::{
+    broker_api::BrokerStorage,
+    cluster::{access::Answers, dereference::Observed},
+    log_conditions::{LOGS_INTACT, STORAGE_WRITABLE, Troubles},
+};
+
+/// Whether a status has these conditions.
+pub(crate) fn tells_of_logs(status: &FelixClusterStatus) -> bool {
+    status
+        .conditions
+        .iter()
+        .any(|condition| condition.kind == STORAGE_WRITABLE)
+}
+
+/// A cluster without durable streams has none.
+pub(super) fn findings(observed: &Observed, answers: &Answers) -> Vec<Finding> {
+    if answers.storage.is_empty() {
+        let unanswered = answers.brokers.is_empty() || answers.failure.is_some();
+        if unanswered && observed.cluster.status.as_ref().is_some_and(tells_of_logs) {
+            let unknown = |kind| Finding::unknown(kind, "NoAnswer", "no broker can be asked at present");
+            return vec![unknown(STORAGE_WRITABLE), unknown(LOGS_INTACT)];
+        }
+        return Vec::new();
+    }
+    let shards = |count: fn(&BrokerStorage) -> u32| match answers
+        .storage
+        .iter()
+        .map(count)
+        .fold(0, u32::saturating_add)
+    {
+        0 => None,
+        1 => Some("1 shard (its FelixStream names it)".to_owned()),
+        many => Some(format!("{many} shards (their FelixStreams name them)")),
+    };
+    let troubles = Troubles {
+        full: answers.storage.iter().any(|storage| storage.full),
+        failed: shards(|storage| storage.failed_shards),
+        unreadable: shards(|storage| storage.unreadable_shards),
+        damaged: shards(|storage| storage.damaged_shards),
+    };
+    troubles.findings(&observed.names).into()
+}

@@ -1,0 +1,100 @@
+//! The conditions about the logs of durable streams, which clusters and streams tell in the same words. Pure.
+//!
+//! Messages hold no sizes or offsets: those change all the time, and each change would be a write to the API server.
+
+use felix_crds::{ConditionStatus, Finding};
+
+use crate::names::{ClusterNames, RESTARTED_AT};
+
+/// Whether all shards take records.
+pub(crate) const STORAGE_WRITABLE: &str = "StorageWritable";
+/// Whether all stored records can be read, as far as the broker knows.
+pub(crate) const LOGS_INTACT: &str = "LogsIntact";
+
+/// What is wrong with some logs. Each text names shards, such as "shards 0, 3" or "2 shards".
+pub(crate) struct Troubles {
+    /// Whether the volume is full.
+    pub(crate) full: bool,
+    /// Where a write or a sync has failed.
+    pub(crate) failed: Option<String>,
+    /// Where the log could not be opened.
+    pub(crate) unreadable: Option<String>,
+    /// Where damage was found.
+    pub(crate) damaged: Option<String>,
+}
+
+impl Troubles {
+    /// StorageWritable and LogsIntact.
+    pub(crate) fn findings(&self, cluster: &ClusterNames) -> [Finding; 2] {
+        [self.writable(cluster), self.intact()]
+    }
+
+    /// A full volume comes first, because a restart does not help before there is room.
+    fn writable(&self, cluster: &ClusterNames) -> Finding {
+        let (name, namespace) = (cluster.cluster(), cluster.namespace());
+        if self.full {
+            let message = format!(
+                "the broker's volume is full, so durable streams refuse records; reading still works. Raise spec.storage.size of \
+                 FelixCluster {name}, lower spec.retention of a FelixStream, or delete a stream with its records. Publishing then \
+                 resumes by itself"
+            );
+            return Finding::no(STORAGE_WRITABLE, "DiskFull", message);
+        }
+        let (reason, what) = match (&self.failed, &self.unreadable) {
+            (Some(shards), _) => (
+                "WriteFailed",
+                format!("a write or sync has failed, so nobody can publish to {shards}"),
+            ),
+            (None, Some(shards)) => (
+                "LogUnreadable",
+                format!(
+                    "the broker cannot read the files of {shards}, so nobody can publish or subscribe there"
+                ),
+            ),
+            (None, None) => {
+                return Finding::yes(STORAGE_WRITABLE, "Writable", "durable streams take records");
+            }
+        };
+        let message = format!(
+            "{what}. kubectl logs of the broker shows the error. Repair the volume, then restart the broker, which empties its \
+             memory streams: kubectl annotate felixcluster {name} --namespace {namespace} --overwrite {RESTARTED_AT}=\"$(date)\""
+        );
+        Finding::no(STORAGE_WRITABLE, reason, message)
+    }
+
+    fn intact(&self) -> Finding {
+        if let Some(shards) = &self.damaged {
+            let message = format!(
+                "stored records of {shards} are damaged. Subscribers get a gap in their place, and all other records. Check the \
+                 disk. This condition ends when retention has deleted the damaged records"
+            );
+            return Finding::no(LOGS_INTACT, "Damaged", message);
+        }
+        match &self.unreadable {
+            Some(shards) => Finding::unknown(
+                LOGS_INTACT,
+                "LogUnreadable",
+                format!("the broker cannot read the files of {shards}"),
+            ),
+            None => Finding::yes(
+                LOGS_INTACT,
+                "NoDamageFound",
+                "the broker has found no damage in what it has read",
+            ),
+        }
+    }
+}
+
+/// Gives a Ready that holds the reason of the first of `others` that does not, because `kubectl get` shows only Ready. It stays
+/// True: clients can still read, or use other shards.
+pub(crate) fn point_out(ready: Finding, others: &[Finding]) -> Finding {
+    let trouble = others.iter().find(|other| other.status == ConditionStatus::False);
+    match trouble.filter(|_| ready.status == ConditionStatus::True) {
+        Some(trouble) => Finding {
+            reason: trouble.reason,
+            message: format!("{}, but see condition {}", ready.message, trouble.kind),
+            ..ready
+        },
+        None => ready,
+    }
+}

@@ -1,0 +1,64 @@
+//! What the status of a durable stream says about its logs and about records that are gone. Pure.
+
+use felix_crds::{ConditionStatus, FelixStream, Finding, StreamClass};
+use kube::ResourceExt;
+
+use crate::{
+    brokers::StreamStorage,
+    log_conditions::Troubles,
+    names::{ACCEPT_LOSS, ClusterNames},
+};
+
+/// Only the conditions that do not hold: thousands of sound streams should not cost thousands of events.
+pub(super) fn troubles(stream: &FelixStream, storage: &StreamStorage) -> Vec<Finding> {
+    let troubles = Troubles {
+        full: storage.full,
+        failed: shards(&storage.failed_shards),
+        unreadable: shards(&storage.unreadable_shards),
+        damaged: shards(&storage.damaged_shards),
+    };
+    let cluster = ClusterNames::new(
+        stream.namespace().unwrap_or_default(),
+        stream.spec.cluster_ref.name.as_str(),
+    );
+    let findings = troubles.findings(&cluster).into_iter();
+    findings
+        .filter(|finding| finding.status == ConditionStatus::False)
+        .collect()
+}
+
+fn shards(numbers: &[u32]) -> Option<String> {
+    let numbers: Vec<String> = numbers.iter().map(u32::to_string).collect();
+    match numbers.as_slice() {
+        [] => None,
+        [one] => Some(format!("shard {one}")),
+        many => Some(format!("shards {}", many.join(", "))),
+    }
+}
+
+/// The last incarnation that was lost, until somebody accepts that. `present` is the broker's, where it is known.
+pub(super) fn lost_incarnation(stream: &FelixStream, present: Option<&str>) -> Option<String> {
+    if stream.spec.class == StreamClass::Memory {
+        return None;
+    }
+    let before = stream.status.as_ref()?;
+    let replaced = before
+        .incarnation
+        .as_ref()
+        .filter(|known| present.is_some_and(|present| present != *known));
+    let lost = replaced.or(before.lost_incarnation.as_ref());
+    lost.filter(|lost| stream.annotations().get(ACCEPT_LOSS) != Some(lost))
+        .cloned()
+}
+
+/// The condition RecordsKept of a stream that has lost this incarnation.
+pub(super) fn loss(stream: &FelixStream, incarnation: &str) -> Finding {
+    let message = format!(
+        "all records of incarnation {incarnation} are gone, and the stream has begun again: the broker's volume was lost or \
+         replaced, or somebody deleted the stream in the admin API. To accept the loss and remove this condition: kubectl \
+         annotate felixstream {} --namespace {} --overwrite {ACCEPT_LOSS}={incarnation}",
+        stream.name_any(),
+        stream.namespace().unwrap_or_default(),
+    );
+    Finding::no("RecordsKept", "RecordsLost", message)
+}
