@@ -103,8 +103,8 @@ monitoring:
     # As the Prometheus operator has them: for the labels of what is scraped, and for the samples.
     relabelings: []
     metricRelabelings: []
-  # Alerts: clusters or streams that are down or not ready, lost records, refused clients, an expiring certificate, an operator
-  # that is gone, fails, or cannot read a namespace. They need both monitors.
+  # Alerts: clusters or streams that are down or not ready, lost records, full or failing volumes, refused clients, an
+  # expiring certificate, an operator that is gone, fails, or cannot read a namespace. They need both monitors.
   prometheusRule:
     enabled: false
     labels: {}

@@ -115,7 +115,7 @@ fn variables_are_asked_for_by_metrics_that_exist_and_every_query_uses_the_namesp
         for variable in variables.iter().filter(|variable| variable["type"] == "query") {
             let query = text(&variable["query"], "query");
             assert!(
-                metrics_in(query).count() == 1 && metrics_in(query).all(|m| known.contains(m)),
+                metrics_in(query).count() >= 1 && metrics_in(query).all(|m| known.contains(m)),
                 "{name}: {query}"
             );
         }

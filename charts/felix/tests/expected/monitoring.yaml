@@ -373,6 +373,44 @@ spec:
             description: >-
               They read more slowly than others publish, or vanished within the last 30 s without closing their connections. Let them read
               faster, enlarge the window, or choose the policy block.
+        # Only with durable streams: the volume of another broker does not fill up, and may be a disk that its node shares.
+        - alert: FelixVolumeNearlyFull
+          expr: felix_volume_free_bytes / felix_volume_size_bytes < 0.15 and on (namespace, pod) felix_log_bytes
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: The volume of {{ $labels.pod }} in {{ $labels.namespace }} has only {{ $value | humanizePercentage }} free
+            description: Raise storage.size of the FelixCluster, lower the retention of a FelixStream, or delete a stream with its records.
+        # Retention frees a little now and then, which must not end the alert each time.
+        - alert: FelixVolumeFull
+          expr: max_over_time(felix_volume_full[5m]) == 1
+          labels:
+            severity: critical
+          annotations:
+            summary: The volume of {{ $labels.pod }} in {{ $labels.namespace }} is full, and durable streams refuse records
+            description: Raise storage.size of the FelixCluster, lower the retention of a FelixStream, or delete a stream with its records.
+        - alert: FelixShardsStopped
+          expr: felix_log_shards{state=~"failed|unreadable"} > 0
+          labels:
+            severity: critical
+          annotations:
+            summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has {{ $value }} {{ $labels.state }} shards, which take no records
+            description: A write, sync or read has failed; kubectl logs shows the error. Repair the volume, then restart the broker.
+        - alert: FelixLogsDamaged
+          expr: felix_log_damaged_shards > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has damaged records in {{ $value }} shards
+            description: Subscribers get gaps in their place. The condition LogsIntact of the FelixStreams names the shards. Check the disk.
+        - alert: FelixStreamsLost
+          expr: max by (namespace, cluster) (felix_cluster_lost_streams) > 0
+          labels:
+            severity: critical
+          annotations:
+            summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has lost all records of {{ $value }} durable streams
+            description: Its volume was probably lost or replaced. The condition RecordsKept of each FelixStream says how to accept the loss.
         - alert: FelixClientsRefused
           expr: sum by (namespace, limit) (increase(felix_limit_refusals_total{limit!="retry"}[10m])) > 0
           for: 10m
