@@ -92,6 +92,38 @@ fn an_unknown_storage_class_is_named_and_can_be_corrected() -> Result<()> {
 }
 
 #[test]
+fn retention_and_policy_must_fit_the_class_of_a_stream() -> Result<()> {
+    scenario("bad-retention", async |space| {
+        let durable = |field: &str, value| stream("s", "demo", &json!({ "class": "durable", field: value }));
+        for (field, value, words) in [
+            ("retention", json!({ "age": "1w" }), "for example 7d"),
+            ("retention", json!({ "age": "-1h" }), "for example 7d"),
+            ("retention", json!({ "age": "59s" }), "at least 1m"),
+            ("retention", json!({ "age": "36501d" }), "at most 36500d"),
+            ("retention", json!({ "bytes": 0 }), "retention.bytes"),
+            ("retention", json!({ "bytes": -1 }), "retention.bytes"),
+            ("retention", json!({ "bytes": "10Ki" }), "from 1Mi"),
+            ("slowSubscriber", json!({ "policy": "drop_old" }), "leave it out"),
+        ] {
+            space
+                .expect_refusal(Kind::Stream, &durable(field, value), words)
+                .await?;
+        }
+        let memory = stream("s", "demo", &json!({ "retention": { "age": "7d" } }));
+        space
+            .expect_refusal(Kind::Stream, &memory, "with class durable")
+            .await?;
+        for good in [
+            json!({ "age": "60s", "bytes": 1 << 20 }),
+            json!({ "age": "36500d", "bytes": "2Ti" }),
+        ] {
+            space.apply(Kind::Stream, &durable("retention", good)).await?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
 fn a_stream_that_cannot_be_is_refused_or_waits() -> Result<()> {
     scenario("bad-stream", async |space| {
         let refused = async |more, words: &str| {
@@ -99,7 +131,6 @@ fn a_stream_that_cannot_be_is_refused_or_waits() -> Result<()> {
                 .expect_refusal(Kind::Stream, &stream("s", "demo", &more), words)
                 .await
         };
-        refused(json!({ "class": "durable" }), "memory").await?;
         refused(json!({ "class": "quorum" }), "memory").await?;
         refused(json!({ "shards": 0 }), "shards").await?;
         refused(json!({ "shards": 65 }), "shards").await?;

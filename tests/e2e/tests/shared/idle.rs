@@ -1,10 +1,8 @@
 //! An operator that has nothing to do writes nothing.
 
 use anyhow::{Result, ensure};
-use felix_e2e::{AuditLog, QUICK, Samples, Space, USUAL, await_object, cluster, poll, scenario, stream};
+use felix_e2e::{AuditLog, Kind, QUICK, Samples, cluster, poll, resync_often, scenario, stream};
 use jiff::Timestamp;
-use k8s_openapi::api::apps::v1::Deployment;
-use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
 #[test]
@@ -16,8 +14,18 @@ fn two_resyncs_of_an_idle_cluster_write_nothing() -> Result<()> {
         space
             .ready_cluster(
                 &cluster("demo", &json!({})),
-                &[stream("orders", "demo", &json!({}))],
+                &[
+                    stream("orders", "demo", &json!({})),
+                    stream(
+                        "ledger",
+                        "demo",
+                        &json!({ "class": "durable", "retention": { "age": "36h" } }),
+                    ),
+                ],
             )
+            .await?;
+        space
+            .await_condition((Kind::Cluster, "demo"), "StorageWritable", ("True", None), QUICK)
             .await?;
         let user = format!("system:serviceaccount:{}:felix-operator", space.name);
 
@@ -49,33 +57,6 @@ fn two_resyncs_of_an_idle_cluster_write_nothing() -> Result<()> {
         );
         Ok(())
     })
-}
-
-/// Every two seconds instead of minutes: as a setting of the operator's pod, since the chart has no value for it.
-async fn resync_often(space: &Space) -> Result<()> {
-    let environment = json!([{ "name": "FELIX_OPERATOR_RESYNC_SECONDS", "value": "2" }]);
-    let container = json!({ "name": "operator", "env": environment });
-    let patch = json!({ "spec": { "template": { "spec": { "containers": [container] } } } });
-    let api = space.api::<Deployment>();
-    let patched = api
-        .patch(
-            "felix-operator",
-            &PatchParams::default(),
-            &Patch::Strategic(patch),
-        )
-        .await?;
-    await_object(
-        &api,
-        "felix-operator",
-        "the operator resyncs often",
-        USUAL,
-        |deployment| {
-            let status = deployment?.status.as_ref()?;
-            let current = status.observed_generation >= patched.metadata.generation;
-            (current && status.updated_replicas == Some(1) && status.ready_replicas == Some(1)).then_some(())
-        },
-    )
-    .await
 }
 
 fn of_cluster(samples: &Samples) -> f64 {

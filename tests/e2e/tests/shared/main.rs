@@ -5,6 +5,7 @@ mod bad_input;
 mod ca_key;
 mod chart_definitions;
 mod crash_points;
+mod durable;
 mod idle;
 mod life;
 mod replaced;

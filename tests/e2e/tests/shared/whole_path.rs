@@ -24,27 +24,24 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
                 "felix",
                 &json!({ "ringBytes": 1 << 20, "slowSubscriber": { "windowBytes": 1 << 18 } }),
             ),
+            stream("ledger", "felix", &json!({ "class": "durable" })),
         ];
         let ready = space
             .ready_cluster(&cluster("felix", &json!({})), &streams)
             .await?;
         check_conditions(&ready.data)?;
 
-        space.apply(Kind::Benchmark, &benchmark()).await?;
-        let done = space
-            .await_condition((Kind::Benchmark, "matrix"), "Complete", ("True", None), SLOW)
-            .await?;
-        let status = &done.data["status"];
-        ensure!(
-            status["phase"] == "Succeeded" && status["passed"] == true,
-            "the benchmark: {status:#}"
-        );
+        let status = &run_benchmark(space, "matrix", "bench").await?;
         let rows = status["rows"].as_array().context("the status has no rows")?;
         check_rows(rows)?;
         check_config_map(space, status, rows).await?;
         for row in rows {
             check_prometheus(&prometheus, &space.name, row).await?;
         }
+
+        let durable = run_benchmark(space, "durable", "ledger").await?;
+        check_rows(durable["rows"].as_array().context("the status has no rows")?)?;
+        eprintln!("whole-path: on a durable stream: {}", durable["message"]);
 
         let client = space.connect("felix").await?;
         let traffic = tokio::spawn(traffic(client));
@@ -60,11 +57,25 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
     })
 }
 
-fn benchmark() -> Value {
+/// Returns the status of a run that has passed.
+async fn run_benchmark(space: &Space, name: &str, stream: &str) -> Result<Value> {
+    space.apply(Kind::Benchmark, &benchmark(name, stream)).await?;
+    let done = space
+        .await_condition((Kind::Benchmark, name), "Complete", ("True", None), SLOW)
+        .await?;
+    let status = &done.data["status"];
+    ensure!(
+        status["phase"] == "Succeeded" && status["passed"] == true,
+        "the benchmark: {status:#}"
+    );
+    Ok(status.clone())
+}
+
+fn benchmark(name: &str, stream: &str) -> Value {
     let row = |payload: u32, fanout: u32| json!({ "payloadBytes": payload, "fanout": fanout, "batch": 1, "records": 1000, "warmupRecords": 100 });
     let spec = json!({
         "clusterRef": { "name": "felix" },
-        "streamRef": { "name": "bench" },
+        "streamRef": { "name": stream },
         "deadline": "5m",
         "resources": {
             "requests": { "cpu": "50m", "memory": "128Mi" },
@@ -72,7 +83,7 @@ fn benchmark() -> Value {
         },
         "latency": { "rows": [row(0, 1), row(0, 10), row(1024, 1), row(1024, 10)] },
     });
-    Kind::Benchmark.object("matrix", &spec)
+    Kind::Benchmark.object(name, &spec)
 }
 
 fn check_conditions(cluster: &Value) -> Result<()> {
@@ -186,6 +197,8 @@ async fn check_prometheus(prometheus: &Prometheus<'_>, namespace: &str, row: &Va
 /// Publishes and subscribes until it is aborted, with a subscription beside that never reads.
 async fn traffic(client: Client) -> Result<()> {
     let publisher = client.publisher("orders").open().await?;
+    let durable = client.publisher("ledger").open().await?;
+    let _lagging = client.subscribe("ledger").name("audit").open().await?;
     let _unread = client
         .subscribe("orders")
         .start(Start::Latest)
@@ -203,6 +216,7 @@ async fn traffic(client: Client) -> Result<()> {
     while !reader.is_finished() {
         pace.tick().await;
         publisher.send(Record::new(&[1; 512])).await?.await?;
+        durable.send(Record::new(&[1; 512])).await?.await?;
     }
     anyhow::bail!("the reader ended")
 }

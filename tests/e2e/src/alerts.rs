@@ -1,0 +1,24 @@
+//! Asks a Prometheus the expressions of the chart's alerts.
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use crate::{Prometheus, QUICK, chart_dir, poll};
+
+/// Awaits that the expression of an alert finds something, or nothing. The alert's `for` is not waited for.
+///
+/// # Errors
+/// If there is no such alert, or after a minute.
+pub async fn await_alert(prometheus: &Prometheus<'_>, name: &str, active: bool) -> Result<()> {
+    let file: Value = serde_yaml::from_str(&std::fs::read_to_string(chart_dir().join("alerts.yaml"))?)?;
+    let mut rules = file["groups"][0]["rules"].as_array().into_iter().flatten();
+    let rule = rules.find(|rule| rule["alert"] == name);
+    let expression = rule
+        .and_then(|rule| rule["expr"].as_str())
+        .with_context(|| format!("the chart has no alert {name}"))?;
+    let what = format!("alert {name} is {}", if active { "active" } else { "silent" });
+    poll(&what, QUICK, async || {
+        Ok((prometheus.query(expression).await?.is_empty() != active).then_some(()))
+    })
+    .await
+}

@@ -1,0 +1,150 @@
+//! What happens to a broker on its node, beneath Kubernetes: its process is killed, its volume fills up or decays. Needs
+//! `dev/kube` (FELIX_KUBE names it).
+
+use anyhow::{Context, Result};
+use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolume, PersistentVolumeClaim, Pod};
+use kube::{Api, ResourceExt};
+
+use crate::{Space, USUAL, await_object, run};
+
+/// The node with the volume of a cluster's only broker.
+pub struct BrokerNode<'a> {
+    space: &'a Space,
+    pod: String,
+    /// Nodes of `dev/kube` are called node-1 to node-3.
+    number: String,
+    /// The path of the volume on the node.
+    volume: String,
+}
+
+impl<'a> BrokerNode<'a> {
+    /// Finds it while the broker runs.
+    ///
+    /// # Errors
+    /// If node or volume are not those of `dev/kube`.
+    pub async fn of(space: &'a Space, cluster: &str) -> Result<Self> {
+        let pod = space.broker_pod(cluster).await?;
+        let name = pod.name_any();
+        let node = pod.spec.and_then(|spec| spec.node_name).unwrap_or_default();
+        let number = node
+            .strip_prefix("node-")
+            .with_context(|| format!("{node:?} is no node of dev/kube"))?;
+        let claim = space
+            .api::<PersistentVolumeClaim>()
+            .get(&format!("data-{name}"))
+            .await?;
+        let volume = claim
+            .spec
+            .and_then(|spec| spec.volume_name)
+            .context("the claim has no volume")?;
+        let volume = Api::<PersistentVolume>::all(space.client.clone())
+            .get(&volume)
+            .await?;
+        let local = volume
+            .spec
+            .and_then(|spec| spec.local)
+            .context("the volume is not local")?;
+        Ok(Self {
+            space,
+            pod: name,
+            number: number.to_owned(),
+            volume: local.path,
+        })
+    }
+
+    /// Sends the broker SIGKILL, and awaits that the kubelet has started it again and it is ready.
+    ///
+    /// # Errors
+    /// After the usual time-out.
+    pub async fn kill_broker(&self) -> Result<()> {
+        let pods = self.space.api::<Pod>();
+        let pod = pods.get(&self.pod).await?;
+        let id =
+            container(&pod).and_then(|broker| broker.container_id.as_ref()?.strip_prefix("containerd://"));
+        let id = id.context("the broker has no container")?;
+        let socket = format!("/run/felix-kube/node-{}/containerd.sock", self.number);
+        self.in_volume(&format!(
+            "ctr -a {socket} -n k8s.io tasks kill --signal SIGKILL {id}"
+        ))
+        .await?;
+        await_object(
+            &pods,
+            &self.pod,
+            "the killed broker is ready again",
+            USUAL,
+            |pod| {
+                let broker = container(pod?)?;
+                let end = broker.last_state.as_ref()?.terminated.as_ref()?;
+                (broker.ready && end.exit_code == 128 + 9 && end.container_id.as_ref()?.ends_with(id))
+                    .then_some(())
+            },
+        )
+        .await
+    }
+
+    /// Takes all free space of the volume but so many bytes.
+    ///
+    /// # Errors
+    /// If less is free.
+    pub async fn fill_volume(&self, leave: u64) -> Result<()> {
+        self.in_volume(&format!(
+            "fallocate --length $(($(stat -f -c '%a * %S' .) - {leave})) filler-{leave}"
+        ))
+        .await
+    }
+
+    /// Gives back what [`Self::fill_volume`] took.
+    ///
+    /// # Errors
+    /// If it took nothing.
+    pub async fn free_volume(&self) -> Result<()> {
+        self.in_volume("rm filler-*").await
+    }
+
+    /// Changes the first byte of a text in the segment that holds it.
+    ///
+    /// # Errors
+    /// If no segment does.
+    pub async fn damage(&self, text: &str) -> Result<()> {
+        let script = format!(
+            "at=$(grep -abo '{text}' $segment); printf '#' | dd of=$segment bs=1 seek=${{at%%:*}} conv=notrunc"
+        );
+        self.with_segment(text, &script).await
+    }
+
+    /// Takes all permissions from the segment that holds a text.
+    ///
+    /// # Errors
+    /// If no segment does.
+    pub async fn make_unreadable(&self, text: &str) -> Result<()> {
+        self.with_segment(text, "chmod 0 $segment").await
+    }
+
+    async fn with_segment(&self, text: &str, script: &str) -> Result<()> {
+        self.in_volume(&format!(
+            "segment=$(grep -rla --include '*.log' '{text}' .); {script}"
+        ))
+        .await
+    }
+
+    /// Runs a shell script as root in the folder of the volume.
+    async fn in_volume(&self, script: &str) -> Result<()> {
+        let kube = std::env::var("FELIX_KUBE")
+            .context("FELIX_KUBE must name dev/kube, which can reach the nodes")?;
+        let arguments = [
+            "exec-node",
+            &self.number,
+            "env",
+            "--chdir",
+            &self.volume,
+            "sh",
+            "-euc",
+            script,
+        ];
+        run(&kube, &arguments).await.map(drop)
+    }
+}
+
+fn container(pod: &Pod) -> Option<&ContainerStatus> {
+    pod.status.as_ref()?.container_statuses.as_ref()?.first()
+}

@@ -1,0 +1,241 @@
+//! A durable stream lives through `kill -9`, a full volume and damage. Conditions and alerts tell each trouble, and also the loss
+//! of the volume. Needs `dev/kube` (FELIX_KUBE names it).
+
+use std::{cell::Cell, ops::Range};
+
+use anyhow::{Context, Result, bail, ensure};
+use felix_client::{Client, Delivery, Gap, GapReason, Record, Start};
+use felix_e2e::{
+    BrokerNode, Kind, Prometheus, QUICK, SLOW, Space, USUAL, await_alert, cluster, poll, resync_often,
+    scenario, stream,
+};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use serde_json::json;
+
+const CLUSTER: (Kind, &str) = (Kind::Cluster, "demo");
+const ORDERS: (Kind, &str) = (Kind::Stream, "orders");
+/// The stream that runs into the full volume, and whose log is later unreadable.
+const BULK: (Kind, &str) = (Kind::Stream, "bulk");
+/// The number of records in `orders`.
+const RECORDS: u64 = 200;
+/// The record of `orders` that is damaged.
+const DAMAGED: u64 = 50;
+/// The last record of `bulk`.
+const LAST_OF_BULK: &str = "there is room again";
+
+#[test]
+fn a_durable_stream_keeps_its_records_and_each_trouble_is_told() -> Result<()> {
+    scenario("durable", async |space| {
+        let prometheus = Prometheus::install(space).await?;
+        space.install_operator(&[]).await?;
+        space.ready_cluster(&cluster("demo", &json!({})), &[]).await?;
+        let spec = json!({ "class": "durable", "ringBytes": "1Mi", "retention": { "age": "1d12h", "bytes": "10Gi" } });
+        for name in ["orders", "bulk"] {
+            space.apply(Kind::Stream, &stream(name, "demo", &spec)).await?;
+            space.await_ready(Kind::Stream, name).await?;
+        }
+        // The cluster learns of its first durable stream without a resync.
+        told(space, CLUSTER, "StorageWritable", ("True", "Writable")).await?;
+        resync_often(space).await?;
+        let node = BrokerNode::of(space, "demo").await?;
+
+        killed(space, &node).await.context("kill -9")?;
+        no_alert(&prometheus).await?;
+        full(space, &node, &prometheus).await.context("a full volume")?;
+        damaged(space, &node, &prometheus).await.context("damage")?;
+        lost(space, &prometheus).await.context("a lost volume")
+    })
+}
+
+async fn killed(space: &Space, node: &BrokerNode<'_>) -> Result<()> {
+    publish(space, 0..RECORDS / 2).await?;
+    node.kill_broker().await?;
+    publish(space, RECORDS / 2..RECORDS).await?;
+    let (numbers, gaps) = read(space).await?;
+    eprintln!(
+        "durable: after kill -9: {} records, {} gaps",
+        numbers.len(),
+        gaps.len()
+    );
+    ensure!(
+        numbers.iter().copied().eq(0..RECORDS) && gaps.is_empty(),
+        "{numbers:?} {gaps:?}"
+    );
+    told(space, ORDERS, "Ready", ("True", "Serving")).await
+}
+
+async fn no_alert(prometheus: &Prometheus<'_>) -> Result<()> {
+    // Without samples every alert is silent.
+    for metric in ["felix_log_bytes", "felix_cluster_lost_streams"] {
+        poll(metric, QUICK, async || Ok(prometheus.query(metric).await?.pop())).await?;
+    }
+    for alert in [
+        "FelixVolumeNearlyFull",
+        "FelixVolumeFull",
+        "FelixShardsStopped",
+        "FelixLogsDamaged",
+        "FelixStreamsLost",
+    ] {
+        await_alert(prometheus, alert, false).await?;
+    }
+    Ok(())
+}
+
+async fn full(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>) -> Result<()> {
+    node.fill_volume(120 << 20).await?;
+    await_alert(prometheus, "FelixVolumeNearlyFull", true).await?;
+    await_alert(prometheus, "FelixVolumeFull", false).await?;
+
+    node.fill_volume(8 << 20).await?;
+    let client = Client::builder(&space.client_address("demo").await?)
+        .ca_pem(space.ca_bundle("demo").await?)
+        .server_name("demo")
+        .delivery_timeout(SLOW)
+        .connect()
+        .await?;
+    let publisher = client.publisher("bulk").open().await?;
+    let was_full = Cell::new(false);
+    // The client holds the record that is refused, and gets its ack once there is room.
+    let publishing = async {
+        let large = vec![7; 256 << 10];
+        while !was_full.get() {
+            publisher.send(Record::new(large.as_slice())).await?.await?;
+        }
+        Ok(())
+    };
+    let watching = async {
+        for object in [CLUSTER, BULK] {
+            told(space, object, "StorageWritable", ("False", "DiskFull")).await?;
+        }
+        await_alert(prometheus, "FelixVolumeFull", true).await?;
+        ensure!(read(space).await?.1.is_empty(), "a reader got a gap");
+        was_full.set(true);
+        node.free_volume().await
+    };
+    tokio::try_join!(publishing, watching)?;
+
+    told(space, CLUSTER, "StorageWritable", ("True", "Writable")).await?;
+    told(space, BULK, "Ready", ("True", "Serving")).await?;
+    let receipt = publisher.send(Record::new(LAST_OF_BULK)).await?.await?;
+    eprintln!("durable: published again, at offset {}", receipt.offset);
+    client.close().await;
+    await_alert(prometheus, "FelixVolumeNearlyFull", false).await
+}
+
+async fn damaged(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>) -> Result<()> {
+    // After an orderly stop, neither ring nor journal has a sound copy of the record.
+    while_stopped(space, async || {
+        node.damage(&value(DAMAGED)).await?;
+        node.make_unreadable(LAST_OF_BULK).await
+    })
+    .await?;
+    let (numbers, gaps) = read(space).await?;
+    let [gap] = gaps.as_slice() else {
+        bail!("expected one gap: {gaps:?}")
+    };
+    eprintln!(
+        "durable: after a changed byte: {} records, and {gap}",
+        numbers.len()
+    );
+    ensure!(gap.reason == GapReason::Damaged, "{gap}");
+    ensure!(
+        numbers
+            .iter()
+            .copied()
+            .eq((0..RECORDS).filter(|number| *number != DAMAGED)),
+        "{numbers:?}"
+    );
+    for object in [CLUSTER, ORDERS] {
+        told(space, object, "LogsIntact", ("False", "Damaged")).await?;
+    }
+    for object in [CLUSTER, BULK] {
+        told(space, object, "StorageWritable", ("False", "LogUnreadable")).await?;
+    }
+    await_alert(prometheus, "FelixLogsDamaged", true).await?;
+    await_alert(prometheus, "FelixShardsStopped", true).await
+}
+
+async fn lost(space: &Space, prometheus: &Prometheus<'_>) -> Result<()> {
+    let claims = space.api::<PersistentVolumeClaim>();
+    while_stopped(space, async || {
+        space.delete_and_await(&claims, "data-demo-broker-0").await
+    })
+    .await?;
+    await_alert(prometheus, "FelixStreamsLost", true).await?;
+    for (kind, name) in [ORDERS, BULK] {
+        told(space, (kind, name), "RecordsKept", ("False", "RecordsLost")).await?;
+        let stream = space.felix(kind).get(name).await?;
+        let accept = json!({ "felix.dev/accept-loss": stream.data["status"]["lostIncarnation"] });
+        space
+            .patch(kind, name, &json!({ "metadata": { "annotations": accept } }))
+            .await?;
+        told(space, (kind, name), "Ready", ("True", "Serving")).await?;
+    }
+    await_alert(prometheus, "FelixStreamsLost", false).await
+}
+
+async fn told(
+    space: &Space,
+    object: (Kind, &str),
+    condition: &str,
+    (status, reason): (&str, &str),
+) -> Result<()> {
+    space
+        .await_condition(object, condition, (status, Some(reason)), USUAL)
+        .await?;
+    eprintln!("durable: {} has {condition}={status} ({reason})", object.1);
+    Ok(())
+}
+
+async fn while_stopped(space: &Space, meanwhile: impl AsyncFnOnce() -> Result<()>) -> Result<()> {
+    let scale = async |replicas: u32| {
+        space
+            .patch(
+                Kind::Cluster,
+                "demo",
+                &json!({ "spec": { "replicas": replicas } }),
+            )
+            .await
+    };
+    scale(0).await?;
+    told(space, CLUSTER, "Ready", ("False", "Stopped")).await?;
+    meanwhile().await?;
+    scale(1).await?;
+    space.await_ready(Kind::Cluster, "demo").await.map(drop)
+}
+
+fn value(number: u64) -> String {
+    format!("order {number:04}")
+}
+
+/// Each record waits for its ack, and so is a batch of its own.
+async fn publish(space: &Space, numbers: Range<u64>) -> Result<()> {
+    let client = space.connect("demo").await?;
+    let publisher = client.publisher("orders").open().await?;
+    for number in numbers {
+        publisher.send(Record::new(value(number).as_str())).await?.await?;
+    }
+    client.close().await;
+    Ok(())
+}
+
+/// Reads `orders` from its beginning to its last record, and returns the numbers of the records, and the gaps.
+async fn read(space: &Space) -> Result<(Vec<u64>, Vec<Gap>)> {
+    let client = space.connect("demo").await?;
+    let mut orders = client.subscribe("orders").start(Start::Earliest).open().await?;
+    let (mut numbers, mut gaps) = (Vec::new(), Vec::new());
+    while numbers.last() != Some(&(RECORDS - 1)) {
+        let next = tokio::time::timeout(QUICK, orders.next()).await;
+        match next.with_context(|| format!("nothing follows {numbers:?} {gaps:?}"))?? {
+            Some(Delivery::Record(record)) => numbers.push(
+                str::from_utf8(&record.value)?
+                    .trim_start_matches("order ")
+                    .parse()?,
+            ),
+            Some(Delivery::Gap(gap)) => gaps.push(gap),
+            None => bail!("the subscription ended"),
+        }
+    }
+    client.close().await;
+    Ok((numbers, gaps))
+}
