@@ -80,6 +80,14 @@ fn write_again(disk: &Disk, shard: ShardKey, batches: &[Framed]) -> io::Result<(
         // The removal has to last, or the segment could come back without these batches.
         return if_found(disk.machine.sync_folder(&shard.folder(&disk.root))).map(drop);
     };
+    let modified = disk
+        .machine
+        .info(&shard.segment(&disk.root, batches[0].place.segment))?
+        .modified;
     write_in_place(&*segment, batches)?;
+    // After a restart a closed segment ages from this time, which a power loss may have set back. If this fails, the segment is only
+    // kept for longer.
+    let times = batches.iter().map(|framed| framed.batch.append_time());
+    segment.set_modified(times.fold(modified, Ord::max)).ok();
     segment.sync()
 }
