@@ -54,7 +54,7 @@ impl Reader {
         let (to, reason) = if from < first {
             (first, GapReason::NotKept)
         } else if from < missing_to {
-            self.log.note_damage(from..missing_to);
+            self.log.note_damage(from..missing_to)?;
             (missing_to, GapReason::Damaged)
         } else {
             return Ok(Read::Batches(Vec::new()));

@@ -142,13 +142,16 @@ impl Segments {
         self.damaged.retain(|range| range.end > first);
     }
 
+    /// Whether all these offsets are known to be damaged.
+    pub(crate) fn is_damaged(&self, range: &Range<Offset>) -> bool {
+        self.damaged
+            .iter()
+            .any(|known| known.start <= range.start && range.end <= known.end)
+    }
+
     /// Notes that offsets cannot be read, and says whether that is news.
     pub(crate) fn note_damage(&mut self, mut range: Range<Offset>) -> bool {
-        let is_known = self
-            .damaged
-            .iter()
-            .any(|known| known.start <= range.start && range.end <= known.end);
-        if is_known || range.end <= self.first_offset() {
+        if self.is_damaged(&range) || range.end <= self.first_offset() {
             return false;
         }
         self.damaged.retain(|known| {

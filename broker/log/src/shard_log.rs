@@ -5,7 +5,7 @@ mod turn;
 mod upkeep;
 
 use std::{
-    fmt,
+    fmt, io,
     ops::Range,
     sync::{Arc, Mutex, MutexGuard, Weak},
 };
@@ -200,13 +200,23 @@ impl ShardLog {
         look(&self.shared().segments)
     }
 
-    pub(crate) fn note_damage(&self, range: Range<Offset>) {
+    /// Fails for new damage in a failed log, so that nobody skips those records: the kernel may have dropped pages that the next start
+    /// brings back from the journal.
+    pub(crate) fn note_damage(&self, range: Range<Offset>) -> io::Result<()> {
         let mut shared = self.shared();
+        if let Some(failure) = &shared.failure
+            && !shared.segments.is_damaged(&range)
+        {
+            return Err(io::Error::other(format!(
+                "records are missing since the log has failed ({failure}); restart the broker"
+            )));
+        }
         if shared.segments.note_damage(range.clone()) {
             shared.unsaved_for.get_or_insert(0);
             drop(shared);
             tracing::error!(shard = %self.key, from = range.start.0, to = range.end.0, "records of the log are damaged");
         }
+        Ok(())
     }
 
     /// Puts the log into the queue of the thread that can do what waits, unless it is in a queue or has its turn.
