@@ -1,0 +1,171 @@
+//! A broker without a network: a catalogue that is never lost, and one process after the other on the same machine.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use felix_log::{Need, Retention, ShardKey, Sizes, Volume, VolumeConfig, Worker};
+use felix_wire::{Incarnation, ShardId};
+
+use crate::{
+    file_system::Loss,
+    machine::FakeMachine,
+    shard::{Clients, PRODUCERS, Served},
+};
+
+pub(crate) const ROOT: &str = "logs";
+/// No test gives the threads nearly so much to do at once.
+const MAX_STEPS: usize = 10_000;
+
+/// How a process ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Ending {
+    Stop,
+    /// A stop without time for state files and the journal.
+    HastyStop,
+    Kill,
+    PowerLoss(Loss),
+}
+
+pub(crate) struct Broker {
+    pub(crate) machine: FakeMachine,
+    pub(crate) shards: Vec<Arc<Served>>,
+    pub(crate) catalogue: BTreeMap<ShardKey, Arc<Mutex<Clients>>>,
+    /// The deleted streams whose folders may still be there.
+    deleted: Arc<Mutex<BTreeSet<Incarnation>>>,
+    last_incarnation: u128,
+    sizes: Sizes,
+    volume: Option<Volume>,
+}
+
+impl Broker {
+    pub(crate) fn new(machine: FakeMachine, sizes: Sizes) -> Self {
+        let mut broker = Self {
+            machine,
+            shards: Vec::new(),
+            catalogue: BTreeMap::new(),
+            deleted: Arc::default(),
+            last_incarnation: 0,
+            sizes,
+            volume: None,
+        };
+        assert!(broker.start());
+        broker
+    }
+
+    pub(crate) fn volume(&self) -> &Volume {
+        self.volume.as_ref().unwrap()
+    }
+
+    /// Says whether the process runs. Its logs are yet to be recovered.
+    pub(crate) fn start(&mut self) -> bool {
+        let mut state = self.machine.state();
+        (state.has_crashed, state.failures) = (false, 0);
+        drop(state);
+        let config = VolumeConfig {
+            machine: Arc::new(self.machine.clone()),
+            root: ROOT.into(),
+            sizes: self.sizes,
+            observer: Box::new(drop),
+        };
+        let Ok(volume) = Volume::new(config) else {
+            return false;
+        };
+        self.volume = Some(volume);
+        for (key, clients) in self.catalogue.clone() {
+            self.serve(key, clients);
+        }
+        self.deleted
+            .lock()
+            .unwrap()
+            .iter()
+            .for_each(|incarnation| self.remove(*incarnation));
+        true
+    }
+
+    pub(crate) fn end(&mut self, ending: Ending) {
+        match ending {
+            Ending::Stop => self.volume().stop(Duration::MAX),
+            Ending::HastyStop => self.volume().stop(Duration::ZERO),
+            Ending::Kill => {}
+            Ending::PowerLoss(loss) => self.machine.state().lose_power(loss),
+        }
+        self.volume = None;
+        self.shards.clear();
+    }
+
+    pub(crate) fn restart(&mut self, ending: Ending) {
+        self.end(ending);
+        assert!(self.start());
+        self.settle();
+    }
+
+    /// Creates a stream, unless the disk fails.
+    pub(crate) fn create(&mut self, shards: u32, retention: Retention) {
+        self.last_incarnation += 1;
+        let incarnation = Incarnation(self.last_incarnation);
+        if self.volume().create(incarnation, shards).is_err() {
+            return self.delete(incarnation);
+        }
+        for shard in (0..shards).map(ShardId) {
+            self.serve(
+                ShardKey { incarnation, shard },
+                Arc::new(Mutex::new(Clients::new(retention))),
+            );
+        }
+    }
+
+    fn serve(&mut self, key: ShardKey, clients: Arc<Mutex<Clients>>) {
+        self.catalogue.insert(key, clients.clone());
+        self.shards
+            .push(Served::open(self.volume(), self.machine.clone(), key, clients));
+    }
+
+    pub(crate) fn delete(&mut self, incarnation: Incarnation) {
+        self.catalogue.retain(|key, _| key.incarnation != incarnation);
+        self.shards.retain(|shard| shard.key.incarnation != incarnation);
+        self.deleted.lock().unwrap().insert(incarnation);
+        self.remove(incarnation);
+    }
+
+    fn remove(&self, incarnation: Incarnation) {
+        let deleted = self.deleted.clone();
+        self.volume().remove(incarnation, move |result| {
+            if result.is_ok() {
+                deleted.lock().unwrap().remove(&incarnation);
+            }
+        });
+    }
+
+    pub(crate) fn tick_after(&self, time: Duration) {
+        self.machine.state().pass(time);
+        self.volume().tick();
+    }
+
+    /// Lets the threads work until they have nothing to do.
+    pub(crate) fn settle(&self) {
+        let step = || Worker::ALL.into_iter().any(|worker| self.volume().step(worker));
+        assert!((0..MAX_STEPS).any(|_| !step()), "the threads never come to rest");
+        for shard in &self.shards {
+            assert!(
+                !shard.keeps_somebody_waiting(),
+                "a publisher of {} waits for ever",
+                shard.key
+            );
+        }
+    }
+
+    /// Has the producers try until all is acknowledged, and says whether they got there.
+    pub(crate) fn flush(&self) -> bool {
+        // Each batch may have to wait for room once.
+        (0..20).any(|_| {
+            for shard in &self.shards {
+                (0..PRODUCERS).for_each(|producer| shard.send(producer, Need::Records, false));
+            }
+            self.settle();
+            self.shards.iter().all(|shard| shard.clients().have_all_acks())
+        })
+    }
+}

@@ -1,0 +1,203 @@
+//! Names and bytes twice: as processes see them, and as the disk has them. A change is sure to reach the disk only with a sync.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
+
+use felix_wire::Nanos;
+
+use crate::dice::Dice;
+
+/// So many bytes reach the disk together. Every batch is longer, so every batch can be torn.
+const PAGE: usize = 128;
+
+/// How much is lost of what was not synced.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Loss {
+    All,
+    Half,
+    Little,
+    Nothing,
+}
+
+impl Loss {
+    pub(crate) const EACH: [Self; 4] = [Self::All, Self::Half, Self::Little, Self::Nothing];
+
+    fn spares(self, dice: &mut Dice) -> bool {
+        match self {
+            Self::All => false,
+            Self::Half => dice.one_in(2),
+            Self::Little => !dice.one_in(8),
+            Self::Nothing => true,
+        }
+    }
+}
+
+/// A file. A folder is one without bytes.
+#[derive(Debug, Default)]
+pub(crate) struct Inode {
+    pub(crate) cached: Vec<u8>,
+    stored: Vec<u8>,
+    dirty_pages: BTreeSet<usize>,
+    /// The shortest length that the file was cut to, until the disk knows it.
+    cut_to: Option<usize>,
+    /// The bytes that are written or reserved.
+    pub(crate) allocated: u64,
+    pub(crate) modified: Nanos,
+}
+
+impl Inode {
+    pub(crate) fn write(&mut self, position: usize, bytes: &[u8]) {
+        let end = position + bytes.len();
+        lengthen(&mut self.cached, end);
+        self.cached[position..end].copy_from_slice(bytes);
+        self.dirty_pages.extend(position / PAGE..end.div_ceil(PAGE));
+    }
+
+    pub(crate) fn cut(&mut self, length: usize) {
+        self.cached.resize(length, 0);
+        self.cut_to = Some(self.cut_to.unwrap_or(length).min(length));
+        self.allocated = length as u64;
+    }
+
+    /// All pages count as clean afterwards, also those that were lost. Linux does the same.
+    pub(crate) fn write_back(&mut self, loss: Loss, dice: &mut Dice) {
+        if let Some(length) = self.cut_to.take_if(|_| loss.spares(dice)) {
+            self.stored.truncate(length);
+        }
+        if loss.spares(dice) {
+            lengthen(&mut self.stored, self.cached.len());
+        } else if loss.spares(dice) {
+            lengthen(&mut self.stored, dice.index(self.cached.len() + 1));
+        }
+        let length = self.stored.len().min(self.cached.len());
+        for page in mem::take(&mut self.dirty_pages) {
+            let bytes = page * PAGE..length.min((page + 1) * PAGE);
+            if !bytes.is_empty() && loss.spares(dice) {
+                self.stored[bytes.clone()].copy_from_slice(&self.cached[bytes]);
+            }
+        }
+    }
+
+    /// Clean pages are read from the disk again.
+    fn evict(&mut self) {
+        let mut fresh = self.stored.clone();
+        fresh.truncate(self.cut_to.unwrap_or(self.cached.len()));
+        lengthen(&mut fresh, self.cached.len());
+        for page in self.dirty_pages.range(..fresh.len().div_ceil(PAGE)) {
+            let bytes = page * PAGE..fresh.len().min((page + 1) * PAGE);
+            fresh[bytes.clone()].copy_from_slice(&self.cached[bytes]);
+        }
+        self.cached = fresh;
+    }
+
+    /// Processes see this once the page has left the cache.
+    pub(crate) fn flip_stored_bit(&mut self, position: usize, bit: u64) {
+        if let Some(byte) = self.stored.get_mut(position) {
+            *byte ^= 1 << bit;
+        }
+    }
+}
+
+/// Without optimisation, `resize` writes one byte at a time.
+fn lengthen(bytes: &mut Vec<u8>, length: usize) {
+    bytes.append(&mut vec![0; length.saturating_sub(bytes.len())]);
+}
+
+/// The number of the inode for each path.
+type Names = BTreeMap<String, usize>;
+/// Paths of one folder that change together, each with its new inode.
+type Change = Vec<(String, Option<usize>)>;
+
+#[derive(Debug, Default)]
+pub(crate) struct FileSystem {
+    pub(crate) inodes: Vec<Inode>,
+    pub(crate) names: Names,
+    stored_names: Names,
+    unsynced: Vec<Change>,
+}
+
+impl FileSystem {
+    /// The inode of a path, which is made if there is none.
+    pub(crate) fn create(&mut self, path: &str) -> usize {
+        if !self.names.contains_key(path) {
+            self.change(vec![(path.to_owned(), Some(self.inodes.len()))]);
+            self.inodes.push(Inode::default());
+        }
+        self.names[path]
+    }
+
+    pub(crate) fn change(&mut self, change: Change) {
+        apply(&mut self.names, change.clone());
+        self.unsynced.push(change);
+    }
+
+    /// The names in a folder.
+    pub(crate) fn list(&self, folder: &str) -> Vec<String> {
+        let prefix = format!("{folder}/");
+        let below = self
+            .names
+            .range(prefix.clone()..)
+            .map_while(|(path, _)| path.strip_prefix(&prefix));
+        below
+            .filter(|name| !name.contains('/'))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    pub(crate) fn sync_folder(&mut self, folder: &str) {
+        for change in self
+            .unsynced
+            .extract_if(.., |change| parent(&change[0].0) == folder)
+        {
+            apply(&mut self.stored_names, change);
+        }
+    }
+
+    /// Whether there is such a file or folder. The top folder has the empty path.
+    pub(crate) fn has(&self, path: &str) -> bool {
+        path.is_empty() || self.names.contains_key(path)
+    }
+
+    pub(crate) fn used(&self) -> u64 {
+        self.names
+            .values()
+            .map(|inode| self.inodes[*inode].allocated)
+            .sum()
+    }
+
+    pub(crate) fn evict(&mut self) {
+        self.names.values().for_each(|inode| self.inodes[*inode].evict());
+    }
+
+    pub(crate) fn lose_power(&mut self, loss: Loss, dice: &mut Dice) {
+        for change in self.unsynced.drain(..).filter(|_| loss.spares(dice)) {
+            apply(&mut self.stored_names, change);
+        }
+        self.names.clear();
+        for (path, number) in mem::take(&mut self.stored_names) {
+            if self.has(parent(&path)) {
+                self.names.insert(path, number);
+                let inode = &mut self.inodes[number];
+                inode.write_back(loss, dice);
+                (inode.cached, inode.cut_to) = (inode.stored.clone(), None);
+                inode.allocated = inode.allocated.max(inode.stored.len() as u64);
+            }
+        }
+        self.stored_names = self.names.clone();
+    }
+}
+
+fn apply(names: &mut Names, change: Change) {
+    for (path, inode) in change {
+        match inode {
+            Some(inode) => names.insert(path, inode),
+            None => names.remove(&path),
+        };
+    }
+}
+
+pub(crate) fn parent(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(parent, _)| parent)
+}

@@ -1,0 +1,356 @@
+//! A machine whose operations fail when a test says so, and whose clocks move only then.
+
+use std::{
+    fmt,
+    io::{self, ErrorKind, IoSlice},
+    path::Path,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use felix_log::{Access, File, FileInfo, Machine, Space};
+use felix_wire::Nanos;
+
+use crate::{
+    dice::Dice,
+    file_system::{FileSystem, Loss, parent},
+};
+
+/// Bytes of the volume, unless a test fills it.
+pub(crate) const VOLUME: u64 = 16 << 20;
+
+/// An operation that is going to fail.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Fault {
+    /// Only operations count whose name begins like this.
+    pub(crate) operation: &'static str,
+    /// Only paths count that contain this.
+    pub(crate) path: &'static str,
+    /// So many of them succeed first.
+    pub(crate) after: u64,
+    pub(crate) kind: FaultKind,
+    /// What is lost if the operation is a sync.
+    pub(crate) loss: Loss,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FaultKind {
+    Once,
+    /// It fails once, and blames a full disk.
+    NoSpace,
+    /// All later operations that count fail too.
+    ForGood,
+    /// The process ends here, so nothing that it does later has an effect.
+    Crash,
+}
+
+pub(crate) struct State {
+    pub(crate) files: FileSystem,
+    pub(crate) fault: Option<Fault>,
+    /// How many operations of this process a fault has hit.
+    pub(crate) failures: u64,
+    pub(crate) has_crashed: bool,
+    /// The bytes that foreign files leave for the log.
+    pub(crate) capacity: u64,
+    wall_time: Nanos,
+    pub(crate) clock_has_jumped: bool,
+    pub(crate) steady_time: Duration,
+    pub(crate) syncs: u64,
+    pub(crate) read_bytes: usize,
+    pub(crate) most_open_files: usize,
+    open_files: usize,
+    /// What other threads do while one waits for the disk.
+    pub(crate) meanwhile: Option<Arc<dyn Fn() + Send + Sync>>,
+    /// Whether each operation is printed.
+    pub(crate) traces: bool,
+    dice: Dice,
+}
+
+impl State {
+    pub(crate) fn lose_power(&mut self, loss: Loss) {
+        self.files.lose_power(loss, &mut self.dice);
+    }
+
+    pub(crate) fn pass(&mut self, time: Duration) {
+        self.steady_time += time;
+        self.wall_time.0 += time.as_nanos() as u64;
+    }
+
+    pub(crate) fn jump_clock(&mut self, seconds: i64) {
+        self.clock_has_jumped = true;
+        self.wall_time.0 = self.wall_time.0.saturating_add_signed(seconds * 1_000_000_000);
+    }
+
+    fn attempt(&mut self, operation: &str, path: &str) -> io::Result<()> {
+        if self.has_crashed {
+            return Err(io::Error::other("the process has crashed"));
+        }
+        if self.traces {
+            println!("    {operation} {path}");
+        }
+        let counts = |fault: &&mut Fault| operation.starts_with(fault.operation) && path.contains(fault.path);
+        let Some(fault) = self.fault.as_mut().filter(counts) else {
+            return Ok(());
+        };
+        if fault.after > 0 {
+            fault.after -= 1;
+            return Ok(());
+        }
+        let kind = fault.kind;
+        if self.traces {
+            println!("    fails: {kind:?}");
+        }
+        self.failures += 1;
+        self.has_crashed = kind == FaultKind::Crash;
+        self.fault.take_if(|_| kind != FaultKind::ForGood);
+        Err(if kind == FaultKind::NoSpace {
+            ErrorKind::StorageFull.into()
+        } else {
+            io::Error::other("the disk has failed")
+        })
+    }
+
+    fn find(&self, path: &str) -> io::Result<usize> {
+        Ok(*self.files.names.get(path).ok_or(ErrorKind::NotFound)?)
+    }
+
+    fn free(&self) -> u64 {
+        self.capacity.saturating_sub(self.files.used())
+    }
+
+    fn allocate(&mut self, inode: usize, end: u64) -> io::Result<()> {
+        let more = end.saturating_sub(self.files.inodes[inode].allocated);
+        if more > 0 && more > self.free() {
+            return Err(ErrorKind::StorageFull.into());
+        }
+        self.files.inodes[inode].allocated += more;
+        self.files.inodes[inode].modified = self.wall_time;
+        Ok(())
+    }
+
+    fn cut(&mut self, inode: usize, length: u64) {
+        self.files.inodes[inode].cut(length as usize);
+        self.files.inodes[inode].modified = self.wall_time;
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct FakeMachine(Arc<Mutex<State>>);
+
+impl FakeMachine {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            files: FileSystem::default(),
+            fault: None,
+            failures: 0,
+            has_crashed: false,
+            capacity: VOLUME,
+            wall_time: Nanos(1 << 60),
+            clock_has_jumped: false,
+            steady_time: Duration::ZERO,
+            syncs: 0,
+            read_bytes: 0,
+            most_open_files: 0,
+            open_files: 0,
+            meanwhile: None,
+            traces: false,
+            dice: Dice::new(seed),
+        })))
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Gives other threads a turn first.
+    fn wait(&self) -> MutexGuard<'_, State> {
+        let meanwhile = self.state().meanwhile.clone();
+        if let Some(meanwhile) = meanwhile {
+            meanwhile();
+        }
+        self.state()
+    }
+
+    fn begin(&self, operation: &str, path: &str) -> io::Result<MutexGuard<'_, State>> {
+        let mut state = self.wait();
+        state.attempt(operation, path)?;
+        Ok(state)
+    }
+}
+
+impl fmt::Debug for FakeMachine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("FakeMachine")
+    }
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+impl Machine for FakeMachine {
+    fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
+        let path = text(path).to_owned();
+        let mut state = self.begin("open", &path)?;
+        if access == Access::Create {
+            state.find(parent(&path))?;
+            let inode = state.files.create(&path);
+            state.cut(inode, 0);
+        }
+        let inode = state.find(&path)?;
+        state.open_files += 1;
+        state.most_open_files = state.most_open_files.max(state.open_files);
+        Ok(Arc::new(FakeFile {
+            machine: self.clone(),
+            path,
+            inode,
+        }))
+    }
+
+    fn info(&self, path: &Path) -> io::Result<FileInfo> {
+        let state = self.begin("info", text(path))?;
+        let inode = &state.files.inodes[state.find(text(path))?];
+        Ok(FileInfo {
+            length: inode.cached.len() as u64,
+            modified: inode.modified,
+        })
+    }
+
+    fn list(&self, folder: &Path) -> io::Result<Vec<String>> {
+        let state = self.begin("list", text(folder))?;
+        state.find(text(folder))?;
+        // The log must not count on their order.
+        Ok(state.files.list(text(folder)).into_iter().rev().collect())
+    }
+
+    fn create_folder(&self, folder: &Path) -> io::Result<()> {
+        self.begin("create folder", text(folder))?
+            .files
+            .create(text(folder));
+        Ok(())
+    }
+
+    fn sync_folder(&self, folder: &Path) -> io::Result<()> {
+        let mut state = self.begin("sync folder", text(folder))?;
+        if !state.files.has(text(folder)) {
+            return Err(ErrorKind::NotFound.into());
+        }
+        state.syncs += 1;
+        state.files.sync_folder(text(folder));
+        Ok(())
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut state = self.begin("rename to", text(to))?;
+        let inode = state.find(text(from))?;
+        state.files.change(vec![
+            (text(from).to_owned(), None),
+            (text(to).to_owned(), Some(inode)),
+        ]);
+        Ok(())
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        let mut state = self.begin("remove", text(path))?;
+        state.find(text(path))?;
+        state.files.change(vec![(text(path).to_owned(), None)]);
+        Ok(())
+    }
+
+    fn remove_folder(&self, folder: &Path) -> io::Result<()> {
+        for name in self.list(folder)? {
+            self.remove(&folder.join(name))?;
+        }
+        self.remove(folder)
+    }
+
+    fn space(&self, folder: &Path) -> io::Result<Space> {
+        let free = self.begin("space", text(folder))?.free();
+        Ok(Space { size: VOLUME, free })
+    }
+
+    fn wall_time(&self) -> Nanos {
+        self.state().wall_time
+    }
+
+    fn steady_time(&self) -> Duration {
+        self.state().steady_time
+    }
+
+    fn random(&self) -> u64 {
+        self.state().dice.any()
+    }
+}
+
+#[derive(Debug)]
+struct FakeFile {
+    machine: FakeMachine,
+    path: String,
+    inode: usize,
+}
+
+impl File for FakeFile {
+    fn read_at(&self, position: u64, length: usize) -> io::Result<Bytes> {
+        let mut state = self.machine.begin("read", &self.path)?;
+        let rest = state.files.inodes[self.inode]
+            .cached
+            .get(position as usize..)
+            .unwrap_or_default();
+        let bytes = Bytes::copy_from_slice(&rest[..length.min(rest.len())]);
+        state.read_bytes += bytes.len();
+        Ok(bytes)
+    }
+
+    fn write_at(&self, position: u64, parts: &mut [IoSlice<'_>]) -> io::Result<()> {
+        let mut state = self.machine.wait();
+        let had_crashed = state.has_crashed;
+        let attempt = state.attempt("write", &self.path);
+        if !had_crashed {
+            let mut bytes = Vec::new();
+            parts.iter().for_each(|part| bytes.extend_from_slice(part));
+            if attempt.is_err() {
+                bytes.truncate(state.dice.index(bytes.len() + 1));
+            }
+            state.allocate(self.inode, position + bytes.len() as u64)?;
+            state.files.inodes[self.inode].write(position as usize, &bytes);
+        }
+        attempt
+    }
+
+    fn reserve(&self, position: u64, length: u64) -> io::Result<()> {
+        self.machine
+            .begin("reserve", &self.path)?
+            .allocate(self.inode, position + length)
+    }
+
+    fn cut(&self, length: u64) -> io::Result<()> {
+        self.machine.begin("cut", &self.path)?.cut(self.inode, length);
+        Ok(())
+    }
+
+    fn set_modified(&self, time: Nanos) -> io::Result<()> {
+        self.machine.begin("set time", &self.path)?.files.inodes[self.inode].modified = time;
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let state = &mut *self.machine.wait();
+        let fault = state.fault;
+        let attempt = state.attempt("sync file", &self.path);
+        if !state.has_crashed {
+            let loss = fault
+                .filter(|_| attempt.is_err())
+                .map_or(Loss::Nothing, |fault| fault.loss);
+            state.syncs += 1;
+            state.files.inodes[self.inode].write_back(loss, &mut state.dice);
+        }
+        attempt
+    }
+}
+
+impl Drop for FakeFile {
+    fn drop(&mut self) {
+        self.machine.state().open_files -= 1;
+    }
+}

@@ -1,0 +1,12 @@
+//! Core and log on a disk that fails, without threads. A model checks every answer, read and recovery, both in the runs that a seed
+//! chooses and in the scenarios.
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod broker;
+mod dice;
+mod file_system;
+mod machine;
+mod model;
+mod scenarios;
+mod seeds;
+mod shard;

@@ -1,0 +1,171 @@
+//! What must be true of one shard, over all restarts: a list of batches, and how far it has been promised to somebody.
+
+use std::{ops::Range, time::Duration};
+
+use felix_log::{End, Retention};
+use felix_wire::{Batch, Nanos, Offset, Origin};
+
+/// Bytes before each batch in a segment.
+pub(crate) const FRAME: usize = 20;
+
+pub(crate) struct Entry {
+    pub(crate) batch: Batch,
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) origin: Origin,
+    /// When it was taken, by the clock that does not jump.
+    taken_at: Duration,
+    /// Whether a bit of it was flipped. Only then may it be told as damaged.
+    pub(crate) is_flipped: bool,
+}
+
+pub(crate) struct Model {
+    /// All batches that the log was given, but for those that a recovery has cut off.
+    pub(crate) entries: Vec<Entry>,
+    /// The records below were acknowledged or delivered, or a recovery has found them.
+    pub(crate) promised: Offset,
+    /// Retention has removed the records below.
+    pub(crate) removed: Offset,
+    pub(crate) retention: Retention,
+    /// Whether a start has followed a jump of the clock. The log cannot know the age of its segments then.
+    pub(crate) ages_are_unknown: bool,
+}
+
+impl Model {
+    pub(crate) const fn new(retention: Retention) -> Self {
+        Self {
+            entries: Vec::new(),
+            promised: Offset::ZERO,
+            removed: Offset::ZERO,
+            retention,
+            ages_are_unknown: false,
+        }
+    }
+
+    pub(crate) fn end(&self) -> Offset {
+        self.entries.last().map_or(Offset::ZERO, |last| last.offsets.end)
+    }
+
+    pub(crate) fn has(&self, origin: Origin) -> bool {
+        self.entries.iter().any(|entry| entry.origin == origin)
+    }
+
+    fn has_flips(&self) -> bool {
+        self.entries.iter().any(|entry| entry.is_flipped)
+    }
+
+    /// Whether the log must still have every batch.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.removed == Offset::ZERO && !self.has_flips()
+    }
+
+    /// The batches that have records in a range.
+    pub(crate) fn within(&self, range: Range<Offset>) -> &[Entry] {
+        let from = self
+            .entries
+            .partition_point(|entry| entry.offsets.end <= range.start);
+        let to = self
+            .entries
+            .partition_point(|entry| entry.offsets.start < range.end);
+        &self.entries[from..to]
+    }
+
+    fn promise(&mut self, base: Offset) -> &Entry {
+        let found = self
+            .entries
+            .binary_search_by_key(&base, |entry| entry.offsets.start);
+        let entry = &self.entries[found.expect("a batch begins at the offset")];
+        self.promised = self.promised.max(entry.offsets.end);
+        entry
+    }
+
+    pub(crate) fn taken(&mut self, batch: Batch, now: Duration) {
+        let (origin, offsets) = (batch.header().origin, batch.base_offset()..batch.next_offset());
+        assert!(!self.has(origin), "a retry is stored twice: {origin:?}");
+        assert_eq!(offsets.start, self.end(), "offsets are not dense");
+        self.entries.push(Entry {
+            batch,
+            offsets,
+            origin,
+            taken_at: now,
+            is_flipped: false,
+        });
+    }
+
+    pub(crate) fn acknowledged(&mut self, origin: Origin, base: Offset) {
+        assert_eq!(
+            self.promise(base).origin,
+            origin,
+            "an ack names the offset of another batch"
+        );
+    }
+
+    pub(crate) fn delivered(&mut self, from: Offset, batch: &Batch) {
+        let entry = self.promise(batch.base_offset());
+        assert!(
+            entry.offsets.contains(&from),
+            "a reader at {from:?} gets {:?}",
+            entry.offsets
+        );
+        assert!(
+            entry.batch == *batch,
+            "a reader at {from:?} gets other bytes than were stored"
+        );
+    }
+
+    pub(crate) fn told_damaged(&self, range: Range<Offset>) {
+        let is_true =
+            range.end <= self.end() && self.within(range.clone()).iter().all(|entry| entry.is_flipped);
+        assert!(is_true, "good records are told as damaged: {range:?}");
+    }
+
+    pub(crate) fn recovered(&mut self, end: End) {
+        assert!(
+            end.offset >= self.promised,
+            "promised records are gone: {:?}",
+            end.offset..self.promised
+        );
+        self.entries.retain(|entry| entry.offsets.end <= end.offset);
+        assert_eq!(end.offset, self.end(), "the log ends where no batch does");
+        self.promised = end.offset;
+        let count = self.entries.len() as u64;
+        assert!(end.number >= count, "the number of a batch is used again");
+        if self.is_whole()
+            && let Some(last) = self.entries.last()
+        {
+            let stamp = last.batch.stamp();
+            assert_eq!(
+                (end.number, end.term, end.time),
+                (count, stamp.term, stamp.append_time)
+            );
+        }
+    }
+
+    pub(crate) fn removed_below(&mut self, offset: Offset, now: Duration) {
+        let newest = self.within(Offset::ZERO..offset).last().unwrap();
+        let is_old = self.ages_are_unknown || now - newest.taken_at >= self.retention.age;
+        let later = self.within(offset..self.end());
+        let bytes: usize = later.iter().map(|entry| FRAME + entry.batch.len()).sum();
+        // A segment that ends in damage keeps a torn write behind it, and those bytes count too.
+        let is_surplus = self
+            .retention
+            .bytes
+            .is_some_and(|limit| bytes as u64 >= limit || self.has_flips());
+        assert!(
+            is_old || is_surplus,
+            "retention removes the records below {offset:?} too early"
+        );
+        self.removed = self.removed.max(offset);
+    }
+
+    pub(crate) fn found_time(&self, time: Nanos, found: Offset, kept: Range<Offset>) {
+        for entry in self.within(kept).iter().filter(|entry| !entry.is_flipped) {
+            let is_older = entry.batch.append_time() < time;
+            assert_eq!(
+                is_older,
+                entry.offsets.start < found,
+                "a search by time finds {found:?}, which is wrong for {:?}",
+                entry.offsets
+            );
+        }
+    }
+}

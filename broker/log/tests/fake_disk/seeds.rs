@@ -1,0 +1,464 @@
+//! Runs in which a seed chooses all: sizes, clients, the order of the threads, faults and crashes.
+//!
+//! `FELIX_SEEDS=0..20000` runs a range of seeds. `FELIX_SEEDS=7` runs one, and prints every operation on the disk.
+
+use std::{
+    env, fmt, panic,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use felix_log::{Finding, Need, Retention, ShardKey, ShardState, Sizes, Worker, check};
+use felix_wire::{Nanos, Offset};
+use memchr::memmem;
+
+use crate::{
+    broker::{Broker, Ending, ROOT},
+    dice::Dice,
+    file_system::Loss,
+    machine::{FakeMachine, Fault, FaultKind, VOLUME},
+    model::FRAME,
+    shard::{PRODUCERS, Served},
+};
+
+/// How long seeds are run unless a range is given.
+const DEFAULT_TIME: Duration = Duration::from_secs(20);
+const ACTIONS: usize = 200;
+
+#[test]
+fn core_and_log_agree_with_the_model() {
+    let number = |text: &str| -> u64 {
+        text.parse()
+            .expect("FELIX_SEEDS is a seed such as 7 or a range such as 0..20000")
+    };
+    let (seeds, time) = match env::var("FELIX_SEEDS") {
+        Ok(text) => match text.split_once("..") {
+            Some((from, to)) => (number(from)..number(to), Duration::MAX),
+            None => (number(&text)..number(&text) + 1, Duration::MAX),
+        },
+        Err(_) => (0..u64::MAX, DEFAULT_TIME),
+    };
+    let (began, traces) = (Instant::now(), seeds.end == seeds.start + 1);
+    let (mut runs, mut counts) = (0, Counts::default());
+    for seed in seeds.take_while(|_| began.elapsed() < time) {
+        counts = panic::catch_unwind(|| Run::new(seed, traces, counts).run())
+            .unwrap_or_else(|_| panic!("seed {seed} fails; FELIX_SEEDS={seed} runs it alone"));
+        runs += 1;
+    }
+    println!("{runs} seeds in {:.1?}: {counts:?}", began.elapsed());
+}
+
+/// What the runs have come across. The states of logs are counted when a process ends.
+#[derive(Clone, Copy, Debug, Default)]
+struct Counts {
+    batches: usize,
+    restarts: usize,
+    full: usize,
+    failed: usize,
+    unreadable: usize,
+    damaged: usize,
+    shortened: usize,
+}
+
+type Action = fn(&mut Run);
+
+struct Run {
+    broker: Broker,
+    dice: Dice,
+    /// Whether state files are damaged. If not, the last batches of a log are, which only its state file vouches for.
+    damages_state_files: bool,
+    counts: Counts,
+}
+
+impl Run {
+    fn new(seed: u64, traces: bool, counts: Counts) -> Self {
+        let mut dice = Dice::new(seed);
+        let sizes = Sizes {
+            smallest_segment: dice.pick(&[300, 1000, 4000]),
+            largest_segment: 4000,
+            smallest_reservation: dice.pick(&[100, 1000]),
+            largest_reservation: 2000,
+            margin: dice.pick(&[0, 1000]),
+            journal_file: dice.pick(&[2000, 3000, 6000]),
+            small_commit: dice.pick(&[0, 400, 900, 900]),
+            open_segments: dice.pick(&[1, 2, 8]),
+        };
+        let machine = FakeMachine::new(dice.any());
+        machine.state().traces = traces;
+        Self {
+            broker: Broker::new(machine, sizes),
+            damages_state_files: dice.one_in(2),
+            dice,
+            counts,
+        }
+    }
+
+    fn run(mut self) -> Counts {
+        let usual: [(usize, Action); 5] = [
+            (30, Self::act_as_client),
+            (25, Self::step),
+            (10, Self::settle),
+            (5, Self::tick),
+            (2, Self::restart),
+        ];
+        // Each run does without some of these, so that one kind of trouble does not always hide another.
+        let troubles: [Action; 9] = [
+            Self::plan_fault,
+            Self::plan_fault,
+            Self::evict,
+            Self::flip,
+            Self::fill,
+            Self::free,
+            Self::change_retention,
+            Self::change_streams,
+            Self::jump_clock,
+        ];
+        let weighted = usual
+            .into_iter()
+            .chain(troubles.map(|trouble| (self.dice.index(3), trouble)));
+        let actions: Vec<_> = weighted
+            .flat_map(|(weight, action)| vec![action; weight])
+            .collect();
+        for _ in 0..ACTIONS {
+            if self.broker.machine.state().has_crashed {
+                self.restart();
+            } else if self.broker.shards.is_empty() {
+                self.create();
+            } else {
+                self.dice.pick(&actions)(&mut self);
+            }
+        }
+        self.finish()
+    }
+
+    fn trace(&self, event: fmt::Arguments<'_>) {
+        if self.broker.machine.state().traces {
+            println!("{event}");
+        }
+    }
+
+    fn act_as_client(&mut self) {
+        act_as_client(&self.broker.shards, &self.broker.machine, &mut self.dice);
+    }
+
+    /// One thread works, and clients go on whenever it waits for the disk.
+    fn step(&mut self) {
+        let (shards, machine) = (self.broker.shards.clone(), self.broker.machine.clone());
+        let dice = Mutex::new(Dice::new(self.dice.any()));
+        self.broker.machine.state().meanwhile = Some(Arc::new(move || {
+            // It is locked if a client is the one that waits.
+            if let Ok(mut dice) = dice.try_lock()
+                && dice.one_in(5)
+            {
+                act_as_client(&shards, &machine, &mut dice);
+            }
+        }));
+        let workers = Worker::ALL
+            .into_iter()
+            .cycle()
+            .skip(self.dice.index(Worker::ALL.len()));
+        let worker = workers
+            .take(Worker::ALL.len())
+            .find(|worker| self.broker.volume().step(*worker));
+        self.trace(format_args!("that was a step of {worker:?}"));
+        self.broker.machine.state().meanwhile = None;
+    }
+
+    fn settle(&mut self) {
+        self.broker.settle();
+        for shard in &self.broker.shards {
+            let status = shard.log.status();
+            let has_reason = self.broker.machine.state().failures > 0;
+            assert!(
+                status.state != ShardState::Opening && (status.failure.is_none() || has_reason),
+                "{status:?}"
+            );
+            status
+                .damaged
+                .into_iter()
+                .for_each(|range| shard.clients().model.told_damaged(range));
+        }
+    }
+
+    fn tick(&mut self) {
+        self.broker
+            .tick_after(Duration::from_secs(self.dice.pick(&[1, 1, 10, 50])));
+    }
+
+    fn restart(&mut self) {
+        for status in self.broker.shards.iter().map(|shard| shard.log.status()) {
+            self.trace(format_args!("{status:?}"));
+            self.counts.full += usize::from(status.state == ShardState::Full);
+            self.counts.failed += usize::from(status.state == ShardState::Failed);
+            self.counts.unreadable += usize::from(status.state == ShardState::Unreadable);
+            self.counts.damaged += usize::from(!status.damaged.is_empty());
+            self.counts.shortened += usize::from(status.offsets.start > Offset::ZERO);
+        }
+        self.counts.restarts += 1;
+        let ending = self.dice.pick(&[
+            Ending::Stop,
+            Ending::HastyStop,
+            Ending::Kill,
+            Ending::Kill,
+            Ending::Kill,
+        ]);
+        self.trace(format_args!("{ending:?}"));
+        let shards = self.broker.shards.clone();
+        let served: Vec<_> = shards.into_iter().filter(|shard| shard.is_served()).collect();
+        self.broker.end(ending);
+        let state = self.broker.machine.state();
+        let is_saved = matches!(ending, Ending::Stop) && state.failures == 0 && state.capacity == VOLUME;
+        drop(state);
+        if is_saved && !self.damages_state_files && !served.is_empty() {
+            let shard = self.dice.pick(&served);
+            let end = shard.clients().model.promised;
+            self.flip_batch_below(&shard, end);
+        }
+        self.start();
+    }
+
+    fn start(&mut self) {
+        loop {
+            if self.dice.one_in(2) {
+                let loss = self.dice.pick(&Loss::EACH);
+                self.trace(format_args!("power loss: {loss:?}"));
+                self.broker.machine.state().lose_power(loss);
+            }
+            match self.dice.below(6) {
+                0 => {}
+                1 => self.plan_fault(),
+                _ => self.broker.machine.state().fault = None,
+            }
+            if self.broker.start() {
+                return;
+            }
+        }
+    }
+
+    fn plan_fault(&mut self) {
+        use FaultKind::{Crash, ForGood, NoSpace, Once};
+        let (operation, most) =
+            self.dice
+                .pick(&[("", 60), ("", 15), ("sync", 6), ("sync file", 3), ("write", 6)]);
+        self.broker.machine.state().fault = Some(Fault {
+            operation,
+            path: self.dice.pick(&["", "", "", ".log", "journal", "-0/"]),
+            after: self.dice.below(most),
+            kind: self
+                .dice
+                .pick(&[Crash, Crash, Crash, Once, Once, NoSpace, ForGood]),
+            loss: self.dice.pick(&Loss::EACH),
+        });
+    }
+
+    fn evict(&mut self) {
+        self.trace(format_args!("clean pages leave the cache"));
+        self.broker.machine.state().files.evict();
+    }
+
+    fn flip(&mut self) {
+        let shard = self.dice.pick(&self.broker.shards);
+        match self.dice.below(4) {
+            0 if self.damages_state_files => {
+                let position = self.dice.index(80);
+                self.flip_in(&format!("{ROOT}/{}/state", shard.key), position);
+            }
+            1 => {
+                let (file, in_first_key) = (self.dice.below(2), self.dice.index(8));
+                self.flip_in(&format!("{ROOT}/journal-{file}"), in_first_key);
+            }
+            _ => {
+                // Damage that no later batch vouches for cannot be told from a torn write.
+                let clients = shard.clients();
+                let last = clients.model.within(Offset::ZERO..clients.model.promised).last();
+                let mark = last.map_or(Offset::ZERO, |last| last.batch.stamp().synced);
+                drop(clients);
+                self.flip_batch_below(&shard, mark);
+            }
+        }
+    }
+
+    /// Damages a batch or its frame: in its segment, in the journal or in both.
+    fn flip_batch_below(&mut self, shard: &Served, mark: Offset) {
+        let model = &mut shard.clients().model;
+        let count = model.within(Offset::ZERO..mark).len();
+        if count == 0 {
+            return;
+        }
+        let any = self.dice.index(count);
+        let entry = &mut model.entries[self.dice.pick(&[any, count - 1])];
+        entry.is_flipped = true;
+        self.trace(format_args!(
+            "{:?} of {} may be damaged",
+            entry.offsets, shard.key
+        ));
+        let (names, folder) = (
+            self.broker.machine.state().files.names.clone(),
+            shard.key.to_string(),
+        );
+        let header = memmem::Finder::new(&entry.batch.bytes()[..felix_wire::HEADER_LEN]);
+        for (path, inode) in names {
+            if path.contains(&folder) || path.contains("journal") {
+                let found = header.find(&self.broker.machine.state().files.inodes[inode].cached);
+                if let Some(at) = found.filter(|_| !self.dice.one_in(4)) {
+                    let position = at - FRAME + self.dice.index(FRAME + entry.batch.len());
+                    self.flip_in(&path, position);
+                }
+            }
+        }
+        if self.dice.one_in(2) {
+            self.evict();
+        }
+    }
+
+    fn flip_in(&mut self, path: &str, position: usize) {
+        self.trace(format_args!("a bit flips at {position} in {path}"));
+        let files = &mut self.broker.machine.state().files;
+        if let Some(inode) = files.names.get(path) {
+            files.inodes[*inode].flip_stored_bit(position, self.dice.below(8));
+        }
+    }
+
+    fn fill(&mut self) {
+        let free = self.dice.pick(&[0, 500, 2000, 5000]);
+        self.trace(format_args!("{free} bytes are free"));
+        let mut state = self.broker.machine.state();
+        state.capacity = state.files.used() + free;
+    }
+
+    fn free(&mut self) {
+        self.trace(format_args!("the disk has space"));
+        self.broker.machine.state().capacity = VOLUME;
+        self.tick();
+        self.settle();
+        let has_resumed = self.broker.machine.state().failures == 0 && self.broker.flush();
+        assert!(
+            has_resumed || self.broker.machine.state().failures > 0,
+            "publishing does not resume"
+        );
+    }
+
+    fn retention(&mut self) -> Retention {
+        Retention {
+            age: Duration::from_secs(self.dice.pick(&[60, 400, 1 << 30])),
+            bytes: self.dice.pick(&[None, None, Some(500), Some(3000)]),
+        }
+    }
+
+    fn change_retention(&mut self) {
+        self.dice
+            .pick(&self.broker.shards)
+            .set_retention(self.retention());
+    }
+
+    fn create(&mut self) {
+        let retention = self.retention();
+        self.broker.create(self.dice.pick(&[1, 1, 2, 3, 6]), retention);
+    }
+
+    fn change_streams(&mut self) {
+        if self.broker.shards.len() < 4 {
+            self.create();
+        } else {
+            self.broker
+                .delete(self.dice.pick(&self.broker.shards).key.incarnation);
+        }
+    }
+
+    fn jump_clock(&mut self) {
+        self.broker
+            .machine
+            .state()
+            .jump_clock(self.dice.pick(&[-100_000, -20, 20, 100_000]));
+    }
+
+    /// After a last power loss the disk is well again. Then every log has all that it has promised, and takes more.
+    fn finish(mut self) -> Counts {
+        let loss = self.dice.pick(&Loss::EACH);
+        self.trace(format_args!("last power loss: {loss:?}"));
+        self.broker.end(Ending::PowerLoss(loss));
+        self.broker.machine.state().fault = None;
+        assert!(self.broker.start());
+        self.check_files();
+        self.settle();
+        assert_eq!(self.check_files(), 0, "recovery has left torn bytes");
+        self.broker
+            .shards
+            .iter()
+            .for_each(|shard| shard.produce(0, vec![1]));
+        self.free();
+        for shard in &self.broker.shards {
+            shard.read_whole_log().unwrap();
+            self.counts.batches += shard.clients().model.entries.len();
+        }
+        let left = self
+            .broker
+            .volume()
+            .unknown_names(|key| self.broker.catalogue.contains_key(&key))
+            .unwrap();
+        assert!(left.is_empty(), "deleted streams have left {left:?}");
+        self.counts
+    }
+
+    /// What a crash leaves is no damage to `felix-broker check`. Gives the bytes of torn writes.
+    fn check_files(&self) -> u64 {
+        let mut torn = 0;
+        let keys: Vec<ShardKey> = self.broker.shards.iter().map(|shard| shard.key).collect();
+        let checked = check(&self.broker.machine, ROOT.as_ref(), keys).unwrap();
+        for (shard, checked) in self.broker.shards.iter().zip(checked) {
+            for finding in checked.unwrap().findings {
+                match finding {
+                    Finding::Damaged(range) => shard.clients().model.told_damaged(range),
+                    Finding::DamagedStateFile => {
+                        assert!(self.damages_state_files, "a crash has damaged a state file")
+                    }
+                    Finding::IncompleteWrite(bytes) => torn += bytes,
+                }
+            }
+        }
+        torn
+    }
+}
+
+fn act_as_client(shards: &[Arc<Served>], machine: &FakeMachine, dice: &mut Dice) {
+    let shard = dice.pick(shards);
+    if !shard.is_served() {
+        return;
+    }
+    machine.state().pass(Duration::from_nanos(dice.below(3)));
+    let promised = shard.clients().model.promised;
+    let (from, bytes) = (Offset(dice.below(promised.0 + 1)), dice.pick(&[0, 600, 5000]));
+    let read = match dice.below(16) {
+        0 => shard.read(promised, bytes).map(drop),
+        1 => shard.read(from, bytes).map(drop),
+        2 => shard
+            .read_log(from, bytes)
+            .and_then(|next| shard.read_log(next, bytes))
+            .map(drop),
+        3 => {
+            let time = shard
+                .clients()
+                .model
+                .within(Offset::ZERO..from)
+                .last()
+                .map_or(0, |entry| entry.batch.append_time().0);
+            shard.find_time(Nanos(time + dice.below(2)))
+        }
+        _ => {
+            let (producer, longest) = (dice.index(PRODUCERS), dice.pick(&[20, 20, 20, 400]));
+            for _ in 0..dice.pick(&[1, 1, 3]) {
+                shard.produce(
+                    producer,
+                    (0..=dice.below(3)).map(|_| dice.index(longest)).collect(),
+                );
+            }
+            let need = if dice.one_in(10) {
+                Need::Control
+            } else {
+                Need::Records
+            };
+            return shard.send(producer, need, dice.one_in(4));
+        }
+    };
+    assert!(read.is_ok() || machine.state().failures > 0, "{read:?}");
+}

@@ -1,0 +1,380 @@
+//! One shard in one process: core and log, joined as the broker joins them, and clients that tell the model all they see.
+
+use std::{
+    collections::VecDeque,
+    io,
+    sync::{Arc, Mutex, MutexGuard, Weak},
+};
+
+use bytes::BytesMut;
+use felix_core::{Delivery, Effect, Limits, PublisherId, Shard, ShardConfig, Source};
+use felix_log::{
+    End, Machine, Need, NoRoom, Owner, Read, Reader, Recalled, Retention, ShardKey, ShardLog, ShardState,
+    Volume,
+};
+use felix_wire::{
+    AckEntry, BatchBuilder, ErrorCode, GapReason, IncomingBatch, Nanos, Offset, Origin, ProducerEpoch,
+    ProducerId, Reached, Sequence, Term,
+};
+
+use crate::{machine::FakeMachine, model::Model};
+
+pub(crate) const PRODUCERS: usize = 2;
+/// The most batches that a producer has without an ack.
+const UNACKNOWLEDGED: usize = 4;
+
+/// It sends each batch until that is acknowledged, or until the shard does not know the producer.
+struct Producer {
+    next: Origin,
+    /// Each batch with the length of its values.
+    unacknowledged: VecDeque<(Origin, Vec<usize>)>,
+}
+
+/// What outlives a process.
+pub(crate) struct Clients {
+    pub(crate) model: Model,
+    producers: [Producer; PRODUCERS],
+}
+
+impl Clients {
+    pub(crate) fn new(retention: Retention) -> Self {
+        let producer = |index| Producer {
+            next: Origin {
+                producer: ProducerId(index as u128 + 1),
+                ..Origin::default()
+            },
+            unacknowledged: VecDeque::new(),
+        };
+        Self {
+            model: Model::new(retention),
+            producers: std::array::from_fn(producer),
+        }
+    }
+
+    pub(crate) fn have_all_acks(&self) -> bool {
+        self.producers
+            .iter()
+            .all(|producer| producer.unacknowledged.is_empty())
+    }
+}
+
+struct State {
+    core: Shard,
+    unanswered: VecDeque<Origin>,
+    waits_for_room: bool,
+}
+
+pub(crate) struct Served {
+    pub(crate) key: ShardKey,
+    pub(crate) log: Arc<ShardLog>,
+    machine: FakeMachine,
+    clients: Arc<Mutex<Clients>>,
+    state: Mutex<State>,
+    reader: Mutex<Reader>,
+}
+
+impl Served {
+    pub(crate) fn open(
+        volume: &Volume,
+        machine: FakeMachine,
+        key: ShardKey,
+        clients: Arc<Mutex<Clients>>,
+    ) -> Arc<Self> {
+        let core = Shard::new(ShardConfig {
+            incarnation: key.incarnation,
+            shard: key.shard,
+            term: Term(1),
+            reached: Reached::Synced,
+            ring_bytes: 6000,
+            limits: Limits::default(),
+        });
+        let retention = clients.lock().unwrap().model.retention;
+        let served = Arc::new_cyclic(|this: &Weak<Self>| {
+            let log = volume.log(key, retention, this.clone());
+            Self {
+                key,
+                reader: Mutex::new(Reader::new(log.clone())),
+                log,
+                machine,
+                clients,
+                state: Mutex::new(State {
+                    core,
+                    unanswered: VecDeque::new(),
+                    waits_for_room: false,
+                }),
+            }
+        });
+        volume.open(&served.log);
+        served
+    }
+
+    pub(crate) fn clients(&self) -> MutexGuard<'_, Clients> {
+        self.clients.lock().unwrap()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+
+    pub(crate) fn is_served(&self) -> bool {
+        !matches!(
+            self.log.status().state,
+            ShardState::Opening | ShardState::Unreadable
+        )
+    }
+
+    pub(crate) fn keeps_somebody_waiting(&self) -> bool {
+        let state = self.state();
+        state.waits_for_room || !state.unanswered.is_empty()
+    }
+
+    pub(crate) fn set_retention(&self, retention: Retention) {
+        self.clients().model.retention = retention;
+        self.log.set_retention(retention);
+    }
+
+    /// Gives a producer a batch with values of these lengths, unless it has too many.
+    pub(crate) fn produce(&self, producer: usize, values: Vec<usize>) {
+        let producer = &mut self.clients().producers[producer];
+        if producer.unacknowledged.len() < UNACKNOWLEDGED {
+            let origin = producer.next;
+            producer.next.sequence = origin.sequence.plus(values.len() as u64);
+            producer.unacknowledged.push_back((origin, values));
+        }
+    }
+
+    /// Sends what a producer has no ack for. With `again`, also what the shard has yet to answer.
+    pub(crate) fn send(&self, producer: usize, need: Need, again: bool) {
+        let batches = self.clients().producers[producer].unacknowledged.clone();
+        let (mut state, mut effects) = (self.state(), Vec::new());
+        for (origin, values) in batches {
+            if !again && state.unanswered.contains(&origin) {
+                continue;
+            }
+            if !self.offer(
+                &mut state,
+                PublisherId(producer as u64),
+                batch(origin, &values),
+                need,
+                &mut effects,
+            ) {
+                break;
+            }
+            state.unanswered.push_back(origin);
+        }
+        self.act(&mut state, effects);
+    }
+
+    /// Says whether the batch is going to be answered.
+    fn offer(
+        &self,
+        state: &mut State,
+        publisher: PublisherId,
+        batch: IncomingBatch,
+        need: Need,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        match self.log.reserve(batch.len(), need) {
+            Ok(slot) => {
+                let published = state
+                    .core
+                    .publish(publisher, batch, self.machine.wall_time(), effects);
+                if let Some(Effect::Write(batch)) = effects
+                    .extract_if(.., |effect| matches!(effect, Effect::Write(_)))
+                    .next()
+                {
+                    self.clients()
+                        .model
+                        .taken(batch.clone(), self.machine.steady_time());
+                    slot.append(batch);
+                }
+                return !matches!(published, felix_core::Publish::Wait(_));
+            }
+            Err(NoRoom::Coming) => {
+                state.waits_for_room = true;
+                return false;
+            }
+            Err(NoRoom::Full) => {
+                let unread = (batch.header().origin, batch.header().offsets());
+                state
+                    .core
+                    .refuse_unread(publisher, unread, ErrorCode::StorageFull.into(), effects);
+            }
+            Err(NoRoom::Failed) => state.core.refuse(publisher, ErrorCode::LogFailed.into(), effects),
+        }
+        true
+    }
+
+    fn act(&self, state: &mut State, effects: Vec<Effect>) {
+        for effect in effects {
+            if let Effect::Answer { publisher, entry } = effect {
+                self.hear_answer(state, publisher.0 as usize, entry);
+            }
+        }
+    }
+
+    fn hear_answer(&self, state: &mut State, producer: usize, entry: AckEntry) {
+        let origin = state.unanswered.pop_front().unwrap();
+        let Clients { model, producers } = &mut *self.clients();
+        let producer = &mut producers[producer];
+        match entry.map_err(|refusal| refusal.code) {
+            Ok(ack) => model.acknowledged(origin, ack.base_offset),
+            Err(ErrorCode::DuplicateForgotten) => assert!(model.has(origin) && !model.is_whole()),
+            Err(ErrorCode::UnknownProducer) if origin.epoch == producer.next.epoch => {
+                let has_stored = model
+                    .entries
+                    .iter()
+                    .any(|entry| entry.origin.producer == origin.producer);
+                assert!(
+                    !has_stored || !model.is_whole(),
+                    "a producer is forgotten although the log has its batches"
+                );
+                (producer.next.epoch, producer.next.sequence) =
+                    (ProducerEpoch(origin.epoch.0 + 1), Sequence(0));
+                producer.unacknowledged.clear();
+                state
+                    .core
+                    .open_publisher(origin.producer, producer.next.epoch, false);
+            }
+            Err(
+                ErrorCode::UnknownProducer
+                | ErrorCode::LogFailed
+                | ErrorCode::StorageFull
+                | ErrorCode::SequenceGap,
+            ) => return,
+            Err(code) => panic!("{origin:?} is refused with {code:?}"),
+        }
+        producer.unacknowledged.retain(|(other, _)| *other != origin);
+    }
+
+    /// Reads as a subscription does: from the ring if that has the offset.
+    pub(crate) fn read(&self, mut from: Offset, bytes: usize) -> io::Result<Offset> {
+        let mut deliveries = Vec::new();
+        if self.state().core.read(from, bytes as u64, &mut deliveries) == Source::Log {
+            return self.read_log(from, bytes);
+        }
+        for delivery in deliveries {
+            let Delivery::Batch { batch, to, .. } = delivery else {
+                panic!("the ring gives a gap")
+            };
+            self.clients().model.delivered(from, &batch);
+            from = to;
+        }
+        Ok(from)
+    }
+
+    /// Reads once from the disk, and says where to go on.
+    pub(crate) fn read_log(&self, mut from: Offset, bytes: usize) -> io::Result<Offset> {
+        let read = self.reader.lock().unwrap().read(from, bytes)?;
+        let model = &mut self.clients().model;
+        match read {
+            Read::Batches(batches) => {
+                assert!(
+                    !batches.is_empty() || from >= model.promised,
+                    "promised records cannot be read at {from:?}"
+                );
+                let length: usize = batches.iter().map(felix_wire::Batch::len).sum();
+                assert!(
+                    batches.len() == 1 || length <= bytes,
+                    "a reader gets more than it has asked for"
+                );
+                for batch in batches {
+                    model.delivered(from, &batch);
+                    from = batch.next_offset();
+                }
+                Ok(from)
+            }
+            Read::Gap(gap) => {
+                let to = gap.to.unwrap();
+                assert!(gap.from == from && to > from, "a reader at {from:?} gets {gap:?}");
+                if gap.reason == GapReason::Damaged {
+                    model.told_damaged(from..to);
+                } else {
+                    assert!(to <= model.removed, "retention has not removed {gap:?}");
+                }
+                Ok(to)
+            }
+        }
+    }
+
+    pub(crate) fn read_whole_log(&self) -> io::Result<()> {
+        let mut from = Offset::ZERO;
+        while from < self.clients().model.promised {
+            from = self.read_log(from, 1 << 20)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn find_time(&self, time: Nanos) -> io::Result<()> {
+        let found = self.reader.lock().unwrap().find_time(time)?;
+        self.clients()
+            .model
+            .found_time(time, found, self.log.status().offsets);
+        Ok(())
+    }
+
+    fn hear_log(&self, report: impl FnOnce(&mut Shard, &mut Vec<Effect>)) {
+        let (mut state, mut effects) = (self.state(), Vec::new());
+        report(&mut state.core, &mut effects);
+        self.act(&mut state, effects);
+    }
+}
+
+impl Owner for Served {
+    fn recall(&self, recalled: Recalled<'_>) {
+        let core = &mut self.state().core;
+        match recalled {
+            Recalled::Summary(summary) => core.recall_summary(summary),
+            Recalled::Batch(batch) => core.recall_batch(batch),
+            Recalled::Hole => core.recall_hole(),
+        }
+    }
+
+    fn opened(&self, end: End) {
+        let (core, mut clients) = (&mut self.state().core, self.clients());
+        clients.model.recovered(end);
+        clients.model.ages_are_unknown = self.machine.state().clock_has_jumped;
+        core.resume(end.offset, end.term, end.time);
+        for Producer { next, .. } in &clients.producers {
+            core.open_publisher(next.producer, next.epoch, next.sequence > Sequence(0));
+        }
+    }
+
+    fn synced_to(&self, offset: Offset) {
+        self.hear_log(|core, effects| core.synced_to(offset, effects));
+    }
+
+    fn failed(&self) {
+        self.hear_log(Shard::sync_failed);
+        self.room_changed();
+    }
+
+    fn room_changed(&self) {
+        self.state().waits_for_room = false;
+    }
+
+    fn summary(&self) -> Vec<u8> {
+        self.state().core.summary()
+    }
+
+    fn may_remove_below(&self, _offset: Offset) -> bool {
+        true
+    }
+
+    fn removed_below(&self, offset: Offset) {
+        self.clients()
+            .model
+            .removed_below(offset, self.machine.steady_time());
+        self.state().core.remove_below(offset);
+    }
+}
+
+fn batch(origin: Origin, values: &[usize]) -> IncomingBatch {
+    let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 20);
+    for length in values {
+        // A search for the batch behind a damaged one must not stumble over values that begin like a batch.
+        let value = [&b"FLXB"[..], &vec![origin.sequence.0 as u8; *length]].concat();
+        builder.push(Nanos(1), None, [].into_iter(), &value).unwrap();
+    }
+    IncomingBatch::trust(BytesMut::from(&builder.seal(origin).unwrap().batch()[..])).unwrap()
+}
