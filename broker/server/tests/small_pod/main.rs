@@ -7,6 +7,7 @@
     reason = "a failed expectation is how a test fails"
 )]
 
+mod durable;
 mod hostile;
 mod many;
 #[allow(dead_code, reason = "the figures use the rest")]

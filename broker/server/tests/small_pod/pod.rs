@@ -59,6 +59,18 @@ impl Pod {
         self.data_dir
     }
 
+    /// Kills the broker and starts another in the same control group.
+    pub(crate) async fn kill_and_start(mut self) -> Self {
+        self.broker.kill().await;
+        self.broker =
+            process::start_in(&self.group.path.join("cgroup.procs"), self.data_dir.path(), &[]).await;
+        self
+    }
+
+    pub(crate) fn data_dir(&self) -> &Path {
+        self.data_dir.path()
+    }
+
     /// Time that the broker has had a core, in milliseconds.
     pub(crate) fn cpu_ms(&self) -> u64 {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.broker.id())).unwrap();
