@@ -16,6 +16,12 @@ run_tests() {
   case $count in 0\ *) fail "no test was run by: $*" ;; esac
 }
 
+# root_test_program NAME: builds those tests of the broker that need root, with optimisation, and prints the path of their program.
+root_test_program() {
+  cargo test --quiet --locked --release -p felix-broker --features small-pod --test "$1" --no-run --message-format json |
+    sed -n 's/.*"name":"'"$1"'".*"executable":"\([^"]*\)".*/\1/p'
+}
+
 # Sums the closing lines on standard input: "PASSED FAILED".
 count_tests() {
   awk '

@@ -182,7 +182,8 @@ pub(crate) async fn publisher_again(connection: &Connection, producer: u128) -> 
     opened_by(connection, first).await
 }
 
-async fn opened_by(connection: &Connection, first: Frame) -> (SendStream, RecvStream) {
+/// Opens a publisher with this first frame.
+pub(crate) async fn opened_by(connection: &Connection, first: Frame) -> (SendStream, RecvStream) {
     let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
     within(send.write_all(&encoded(&first))).await.unwrap();
     assert!(matches!(read_frame(&mut recv).await, Frame::PublishOpened(_)));

@@ -1,0 +1,259 @@
+//! `kill -9` and power loss in turn, under load. Nothing that was acknowledged or delivered is missing, moved or doubled.
+
+use std::{collections::BTreeMap, env, fs, time::Instant};
+
+use felix_client::{Delivery, Position, Start, Subscription};
+use felix_wire::{ErrorCode, Frame, ShardId};
+use quinn::Connection;
+use serde_json::json;
+use tokio::{sync::mpsc, task::JoinSet};
+
+use crate::{
+    admin,
+    image::Image,
+    support::{
+        STREAM, next, number_of, numbered,
+        process::{self, Process},
+        wire, within,
+    },
+};
+
+const SHARDS: usize = 4;
+const PRODUCERS: usize = 2 * SHARDS;
+/// Batches that each producer has under way.
+const IN_FLIGHT: u64 = 4;
+/// A new image is made after so many rounds, so that logs stay short and often begin a segment.
+const ROUNDS_PER_IMAGE: u64 = 20;
+
+/// Names a record, which is a batch of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Id {
+    producer: usize,
+    sequence: u64,
+}
+
+impl Id {
+    /// Half of the shards only use the journal. The others also have commits that are too large for it.
+    fn value(self) -> Vec<u8> {
+        let is_large = self.producer < SHARDS / 2 && self.sequence.is_multiple_of(2);
+        let bytes = if is_large {
+            100_000
+        } else {
+            self.sequence as usize * 997 % 5000
+        };
+        numbered(self.sequence * PRODUCERS as u64 + self.producer as u64, bytes)
+    }
+}
+
+/// All that clients have been told.
+#[derive(Default)]
+struct Told {
+    records: [BTreeMap<u64, Id>; SHARDS],
+    offsets: BTreeMap<Id, u64>,
+    acknowledged: [u64; PRODUCERS],
+}
+
+impl Told {
+    fn end(&self, shard: usize) -> u64 {
+        self.records[shard]
+            .last_key_value()
+            .map_or(0, |(offset, _)| offset + 1)
+    }
+
+    fn note(&mut self, id: Id, offset: u64) {
+        assert_eq!(
+            *self.offsets.entry(id).or_insert(offset),
+            offset,
+            "{id:?} has two offsets"
+        );
+        assert_eq!(
+            *self.records[id.producer % SHARDS].entry(offset).or_insert(id),
+            id,
+            "offset {offset} has two records"
+        );
+    }
+
+    fn delivered(&mut self, delivery: Delivery) {
+        let Delivery::Record(record) = delivery else {
+            panic!("{delivery:?}")
+        };
+        let number = number_of(&record.value);
+        let id = Id {
+            producer: number as usize % PRODUCERS,
+            sequence: number / PRODUCERS as u64,
+        };
+        assert!(
+            record.value == id.value(),
+            "{id:?} has other bytes than were sent"
+        );
+        self.note(id, record.offset);
+    }
+
+    /// Checks that a new process has all that was told, and says where its shards end.
+    async fn check_ends(&self, broker: &Process, round: u64) -> [u64; SHARDS] {
+        let shards = admin::shards_after(broker, STREAM, "opening").await;
+        std::array::from_fn(|shard| {
+            let told = self.end(shard);
+            let (shard, end) = (&shards[shard], shards[shard]["nextOffset"].as_u64().unwrap());
+            let is_whole = shard["state"] == "open" && shard["damaged"] == json!([]) && end >= told;
+            assert!(
+                is_whole,
+                "clients know {told} records, but {round} crashes have left {shard}"
+            );
+            end
+        })
+    }
+
+    async fn read(&mut self, subscription: &mut Subscription, records: u64) {
+        for _ in 0..records {
+            self.delivered(next(subscription).await);
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    kills: u64,
+    power_losses: u64,
+    acks: u64,
+    retries_of_stored_batches: u64,
+    live_deliveries: u64,
+    segments: usize,
+}
+
+#[tokio::test]
+async fn nothing_that_clients_were_told_is_taken_back() {
+    let rounds = env::var("ROUNDS").map_or(20, |text| text.parse().expect("ROUNDS is a number"));
+    let (began, mut counts) = (Instant::now(), Counts::default());
+    for first in (0..rounds).step_by(ROUNDS_PER_IMAGE as usize) {
+        crash_on_new_image(ROUNDS_PER_IMAGE.min(rounds - first), &mut counts).await;
+    }
+    eprintln!("{rounds} rounds in {:.1?}: {counts:?}", began.elapsed());
+}
+
+async fn crash_on_new_image(rounds: u64, counts: &mut Counts) {
+    let (image, mut told) = (Image::new(128 << 20), Told::default());
+    let mut broker = process::start(&image.data_dir(), None).await;
+    admin::put(&broker, STREAM, json!({"shards": SHARDS})).await;
+    let (mut position, mut read): (Option<Position>, u64) = (None, 0);
+    for round in 0..rounds {
+        let ends = told.check_ends(&broker, round).await;
+        // The subscriber reads the records of the last round again, now from the disk, and then stays for the live ones.
+        let client = broker.client().await;
+        let builder = match position {
+            Some(position) => client.subscribe(STREAM).resume(position),
+            None => client.subscribe(STREAM).start(Start::Earliest),
+        };
+        let mut subscription = within(builder.open()).await.unwrap();
+        let stored: u64 = ends.iter().sum();
+        told.read(&mut subscription, stored - read).await;
+        (position, read) = (Some(subscription.position()), stored);
+
+        let power_loss = round.is_multiple_of(2).then_some(&image);
+        crash_under_load(broker, subscription, power_loss, &mut told, counts).await;
+        broker = process::start(&image.data_dir(), None).await;
+    }
+    let stored = told.check_ends(&broker, rounds).await.iter().sum();
+    let client = broker.client().await;
+    let mut all = within(client.subscribe(STREAM).start(Start::Earliest).open())
+        .await
+        .unwrap();
+    told.read(&mut all, stored).await;
+    broker.kill().await;
+    counts.segments += count_segments(&image);
+}
+
+/// After a power loss the broker runs on until it has refused each producer, and all that it says until then has to hold too.
+async fn crash_under_load(
+    broker: Process,
+    mut subscription: Subscription,
+    power_loss: Option<&Image>,
+    told: &mut Told,
+    counts: &mut Counts,
+) {
+    let ends: [u64; SHARDS] = std::array::from_fn(|shard| told.end(shard));
+    let (_endpoint, connection, _send, _recv) = wire::greeted(&broker).await;
+    let (tell, mut answers) = mpsc::channel(PRODUCERS);
+    let mut producers = JoinSet::new();
+    for (producer, sequence) in told.acknowledged.into_iter().enumerate() {
+        producers.spawn(produce(
+            connection.clone(),
+            Id { producer, sequence },
+            tell.clone(),
+        ));
+    }
+    drop(tell);
+    let crash_at = counts.acks + rand::random_range(20..200);
+    // A broker that never syncs never hears of the power loss.
+    while counts.acks < crash_at + 1000 {
+        let answer = tokio::select! {
+            answer = answers.recv() => answer,
+            Ok(Some(delivery)) = subscription.next() => {
+                told.delivered(delivery);
+                counts.live_deliveries += 1;
+                continue;
+            }
+        };
+        let Some((id, answer)) = answer else { break };
+        if answer == Err(ErrorCode::LogFailed) && counts.acks >= crash_at {
+            continue;
+        }
+        let offset = answer.unwrap();
+        told.note(id, offset);
+        told.acknowledged[id.producer] += 1;
+        counts.acks += 1;
+        counts.retries_of_stored_batches += u64::from(offset < ends[id.producer % SHARDS]);
+        if counts.acks == crash_at {
+            let Some(image) = power_loss else { break };
+            image.lose_power();
+        }
+    }
+    broker.kill().await;
+    while let Some(ended) = producers.try_join_next() {
+        ended.unwrap();
+    }
+    if let Some(image) = power_loss {
+        image.mount_again();
+        counts.power_losses += 1;
+    } else {
+        counts.kills += 1;
+    }
+}
+
+/// Publishes from `first` on until it is refused, and tells of each answer.
+/// What the former process did not answer is thus sent again.
+async fn produce(connection: Connection, first: Id, answers: mpsc::Sender<(Id, Result<u64, ErrorCode>)>) {
+    let producer = first.producer as u128 + 1;
+    let mut frame = wire::open_publish(producer);
+    if let Frame::OpenPublish(open) = &mut frame {
+        (open.shard, open.sent_before) = (ShardId((first.producer % SHARDS) as u32), first.sequence > 0);
+    }
+    let (mut send, mut recv) = wire::opened_by(&connection, frame).await;
+    let (mut unsent, mut unanswered) = (first, first);
+    loop {
+        while unsent.sequence < unanswered.sequence + IN_FLIGHT {
+            within(send.write_all(&wire::batch(producer, unsent.sequence, &unsent.value())))
+                .await
+                .unwrap();
+            unsent.sequence += 1;
+        }
+        for answer in wire::answers(&mut recv, 1).await {
+            answers.send((unanswered, answer)).await.unwrap();
+            if answer.is_err() {
+                return;
+            }
+            unanswered.sequence += 1;
+        }
+    }
+}
+
+fn count_segments(image: &Image) -> usize {
+    let folders = fs::read_dir(image.data_dir().join("logs")).unwrap();
+    let files = folders
+        .flat_map(|folder| fs::read_dir(folder.unwrap().path()))
+        .flatten()
+        .flatten();
+    files
+        .filter(|file| file.path().extension() == Some("log".as_ref()))
+        .count()
+}
