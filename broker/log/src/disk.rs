@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     io::{self, IoSlice},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -46,6 +46,8 @@ pub(crate) struct Disk {
     pub(crate) machine: Arc<dyn Machine>,
     pub(crate) root: PathBuf,
     pub(crate) sizes: Sizes,
+    /// The memory of the batches that wait to be written to their segments.
+    pub(crate) unwritten_bytes: Arc<AtomicU64>,
     observer: Observer,
     /// The last segments of some shards.
     open: Mutex<BTreeMap<ShardKey, Arc<dyn File>>>,
@@ -57,6 +59,7 @@ impl Disk {
             machine,
             root,
             sizes,
+            unwritten_bytes: Arc::default(),
             observer,
             open: Mutex::default(),
         }

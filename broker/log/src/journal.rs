@@ -13,7 +13,7 @@ use std::{
 };
 
 use crate::{
-    disk::Disk,
+    disk::{CommitFile, Disk},
     lock,
     paths::ShardKey,
     shard_log::{ShardLog, Turn},
@@ -80,7 +80,7 @@ impl Current {
         let (mut batches, mut written) = (Vec::new(), Vec::new());
         let mut room = self.file.room();
         for mut turn in turns {
-            match turn.write_for_journal(room.min(disk.sizes.small_commit)) {
+            match turn.take_for_journal(room.min(disk.sizes.small_commit)) {
                 Ok(own) if own.is_empty() => {}
                 Ok(own) => {
                     room -= entry_bytes(&own);
@@ -105,9 +105,12 @@ impl Current {
                 .for_each(|log| log.fail(&error));
             return None;
         }
+        for (turn, own) in &written {
+            turn.confirm(&batches[own.clone()], CommitFile::Journal);
+        }
         written
             .into_iter()
-            .for_each(|(turn, own)| turn.confirm(&batches[own]));
+            .for_each(|(mut turn, _)| turn.follow_journal());
         Some(self)
     }
 }

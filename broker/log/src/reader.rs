@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use felix_wire::{Batch, Gap, GapReason, Lost, Nanos, Offset};
 
 use crate::{
-    frame::Place,
+    frame::{Framed, Place},
     machine::{Access, if_found},
     scanner::Scanner,
     segments::{Segments, Stretch},
@@ -43,7 +43,18 @@ impl Reader {
     /// Reads from an offset on: at most `bytes`, but one batch at least.
     pub fn read(&mut self, from: Offset, bytes: usize) -> io::Result<Read> {
         let mut missing_to = from;
-        if let Some(stretch) = self.log.segments(|segments| segments.find(from, self.known)) {
+        let (stretch, in_memory) = self.log.contents(|segments, unwritten| {
+            (
+                segments
+                    .find(from, self.known)
+                    .map(|stretch| before_unwritten(stretch, unwritten)),
+                read_unwritten(unwritten, from, bytes),
+            )
+        });
+        if !in_memory.is_empty() {
+            return Ok(Read::Batches(in_memory));
+        }
+        if let Some(stretch) = stretch {
             match self.read_stretch(stretch, from, bytes)? {
                 Ok(batches) => return Ok(Read::Batches(batches)),
                 Err(next_good) => missing_to = next_good,
@@ -168,4 +179,37 @@ impl Reader {
         }
         Ok(found)
     }
+}
+
+/// The part of a stretch that its file has.
+fn before_unwritten(stretch: Stretch, unwritten: &[Framed]) -> Stretch {
+    let first = unwritten
+        .first()
+        .filter(|first| first.place.segment == stretch.from.segment);
+    first.map_or(stretch, |first| Stretch {
+        end_position: first.place.position,
+        end_offset: first.batch.base_offset(),
+        ..stretch
+    })
+}
+
+/// The batches from `from` on if one of them holds it: at most `bytes`, but one at least.
+fn read_unwritten(unwritten: &[Framed], from: Offset, bytes: usize) -> Vec<Batch> {
+    if unwritten
+        .first()
+        .is_none_or(|first| from < first.batch.base_offset())
+    {
+        return Vec::new();
+    }
+    let mut taken = 0;
+    let fits = |batch: &&Batch| {
+        taken += batch.len() + HEAD_BYTES;
+        taken <= bytes || batch.base_offset() <= from
+    };
+    let batches = unwritten.iter().map(|framed| &framed.batch);
+    batches
+        .skip_while(|batch| batch.next_offset() <= from)
+        .take_while(fits)
+        .cloned()
+        .collect()
 }

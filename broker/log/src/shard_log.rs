@@ -2,6 +2,7 @@
 
 mod inbox;
 mod turn;
+mod unwritten;
 mod upkeep;
 
 use std::{
@@ -13,12 +14,13 @@ use std::{
 use felix_wire::{Batch, Offset};
 
 use crate::{
-    disk::Disk, lock, owner::Owner, paths::ShardKey, queue::Queue, retention::Retention, segments::Segments,
-    state_file::StateFile, writer::Writer,
+    disk::Disk, frame::Framed, lock, owner::Owner, paths::ShardKey, queue::Queue, retention::Retention,
+    segments::Segments, state_file::StateFile, writer::Writer,
 };
 use inbox::{Chores, Inbox};
 pub use inbox::{Need, NoRoom};
 pub(crate) use turn::Turn;
+use unwritten::Unwritten;
 
 /// The logs that wait for a thread. A log is in `journal` or in `segments`, never in both.
 #[derive(Default)]
@@ -51,6 +53,7 @@ struct Shared {
     failure: Option<String>,
     inbox: Inbox,
     segments: Segments,
+    unwritten: Unwritten,
     retention: Retention,
     waits_for_turn: bool,
     waits_for_upkeep: bool,
@@ -139,6 +142,7 @@ impl ShardLog {
             failure: None,
             inbox: Inbox::default(),
             segments: Segments::default(),
+            unwritten: Unwritten::new(Arc::clone(&disk.unwritten_bytes)),
             retention,
             waits_for_turn: false,
             waits_for_upkeep: false,
@@ -194,6 +198,12 @@ impl ShardLog {
             bytes: shared.segments.bytes(),
             damaged: shared.segments.damaged().to_vec(),
         }
+    }
+
+    /// Looks at the segments, and at the batches that the file of the last one does not have yet.
+    pub(crate) fn contents<T>(&self, look: impl FnOnce(&Segments, &[Framed]) -> T) -> T {
+        let shared = self.shared();
+        look(&shared.segments, shared.unwritten.batches())
     }
 
     pub(crate) fn segments<T>(&self, look: impl FnOnce(&Segments) -> T) -> T {

@@ -13,7 +13,8 @@ pub struct Sizes {
     pub largest_reservation: u64,
     /// Records are refused rather than leave less space free. It is for state files, control batches and the catalogue.
     pub margin: u64,
-    /// The length of each of the journal's two files. One at a time is read into memory.
+    /// The length of each of the journal's two files. One at a time is read into memory, and batches of half that length
+    /// may wait there for their segments.
     pub journal_file: u64,
     /// Commits up to this size go through the journal; `docs/src/figures.md` has the measurement.
     pub small_commit: u64,

@@ -45,13 +45,8 @@ impl Writer {
         self.needs_segment
     }
 
-    /// Writes batches without a sync. Gives the descriptor that a sync has to use to learn of their failure.
-    pub(crate) fn write(
-        &mut self,
-        disk: &Disk,
-        batches: Vec<Batch>,
-    ) -> io::Result<(Arc<dyn File>, Vec<Framed>)> {
-        let file = self.file(disk)?;
+    /// Gives batches their numbers and places.
+    pub(crate) fn frame(&mut self, batches: Vec<Batch>) -> Vec<Framed> {
         let frame = |batch| {
             self.number += 1;
             let framed = Framed {
@@ -62,9 +57,14 @@ impl Writer {
             self.place = framed.behind();
             framed
         };
-        let framed: Vec<Framed> = batches.into_iter().map(frame).collect();
-        write_in_place(&*file, &framed)?;
-        Ok((file, framed))
+        batches.into_iter().map(frame).collect()
+    }
+
+    /// Writes batches without a sync. Gives the descriptor that a sync has to use to learn of their failure.
+    pub(crate) fn write(&self, disk: &Disk, batches: &[Framed]) -> io::Result<Arc<dyn File>> {
+        let file = self.file(disk)?;
+        write_in_place(&*file, batches)?;
+        Ok(file)
     }
 
     /// Reserves so many bytes more, and says whether the disk had them.

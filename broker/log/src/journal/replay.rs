@@ -1,7 +1,7 @@
 //! Moves what a journal file holds into the segments. A start does this with all files, and a running broker with each that is full.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     io,
     path::{Path, PathBuf},
 };
@@ -58,12 +58,13 @@ fn replay(disk: &Disk, path: &Path, failures: &mut Failures) -> io::Result<()> {
     let mut kept = Vec::new();
     for batches in entries.chunk_by(|one, next| segment_of(one) == segment_of(next)) {
         let shard = ShardKey::of(&batches[0].batch);
-        if failures.contains_key(&shard) {
-            kept.extend_from_slice(batches);
-        } else if let Err(error) = write_again(disk, shard, batches) {
-            failures.insert(shard, error);
-            kept.extend_from_slice(batches);
+        if let Entry::Vacant(no_failure) = failures.entry(shard) {
+            let Err(error) = write_again(disk, shard, batches) else {
+                continue;
+            };
+            no_failure.insert(error);
         }
+        kept.extend_from_slice(batches);
     }
     if kept.is_empty() {
         return Ok(());
@@ -72,7 +73,7 @@ fn replay(disk: &Disk, path: &Path, failures: &mut Failures) -> io::Result<()> {
     write_whole(disk, &disk.root.join(name), &kept)
 }
 
-/// The segment has the same bytes already unless the machine has crashed. But it may have been closed since they were written, and
+/// The segment has most of these bytes already unless there was a crash. But it may have been closed since they were written, and
 /// then nobody would hear that they never reached the disk.
 fn write_again(disk: &Disk, shard: ShardKey, batches: &[Framed]) -> io::Result<()> {
     // The name of a segment is synced before its first batch, so a missing one was removed.

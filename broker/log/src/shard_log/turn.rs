@@ -69,6 +69,7 @@ impl Turn<'_> {
             self.commit_to_segment()?;
         }
         if chores.save {
+            self.write_unwritten()?;
             self.prepare_state_file();
         }
         Ok(())
@@ -84,8 +85,8 @@ impl Turn<'_> {
         self.log.shared().inbox.chores.sync_segment = true;
     }
 
-    /// Writes the batches that wait to the segment without a sync, if they take at most `room` bytes of the journal.
-    pub(crate) fn write_for_journal(&mut self, room: u64) -> io::Result<Vec<Framed>> {
+    /// Takes the batches that wait, if they need at most `room` bytes of the journal.
+    pub(crate) fn take_for_journal(&mut self, room: u64) -> io::Result<Vec<Framed>> {
         let log = self.log;
         let mut shared = log.shared();
         if !(1..=room).contains(&shared.inbox.journal_bytes()) {
@@ -93,23 +94,44 @@ impl Turn<'_> {
         }
         let batches = shared.inbox.take_batches();
         drop(shared);
-        Ok(self.writer()?.write(&log.disk, batches)?.1)
+        Ok(self.writer()?.frame(batches))
+    }
+
+    /// Writes to the segment what only the journal has, if that is due.
+    pub(crate) fn follow_journal(&mut self) {
+        let is_due = self.log.shared().unwritten.are_due(&self.log.disk.sizes);
+        if is_due && let Err(error) = self.write_unwritten() {
+            self.fail(&error);
+        }
+    }
+
+    fn write_unwritten(&mut self) -> io::Result<()> {
+        let log = self.log;
+        // Readers find the batches in memory until the file has them.
+        let batches = log.shared().unwritten.batches().to_vec();
+        if !batches.is_empty() {
+            self.writer()?.write(&log.disk, &batches)?;
+            log.shared().unwritten.clear();
+        }
+        Ok(())
     }
 
     pub(super) fn commit_to_segment(&mut self) -> io::Result<()> {
+        self.write_unwritten()?;
         let log = self.log;
         let batches = log.shared().inbox.take_batches();
         if batches.is_empty() {
             return Ok(());
         }
-        let (file, written) = self.writer()?.write(&log.disk, batches)?;
+        let written = self.writer()?.frame(batches);
+        let file = self.writer()?.write(&log.disk, &written)?;
         log.disk.commit(&*file, CommitFile::Segment, &written)?;
-        self.confirm(&written);
+        self.confirm(&written, CommitFile::Segment);
         Ok(())
     }
 
-    /// The batches that were written last are safe now.
-    pub(crate) fn confirm(&self, written: &[Framed]) {
+    /// The batches that were taken last are safe in `file` now.
+    pub(crate) fn confirm(&self, written: &[Framed], file: CommitFile) {
         let Some(last) = written.last() else { return };
         let (end, now) = (
             End::behind(&last.batch, last.number),
@@ -118,6 +140,9 @@ impl Turn<'_> {
         let mut shared = self.log.shared();
         // Readers have to find the batches here before the ring may let them go.
         shared.segments.extend(end, last.behind(), now);
+        if file == CommitFile::Journal {
+            shared.unwritten.extend(written);
+        }
         shared.unsaved_for = Some(0);
         drop(shared);
         self.log.tell(|owner| owner.synced_to(end.offset));

@@ -110,8 +110,9 @@ impl ShardLog {
         }
         turn.end_writing();
         // The files may be removed now, which a reader must not take for damage.
-        let segments = &mut self.shared().segments;
-        *segments = Segments::new(Vec::new(), segments.end());
+        let mut shared = self.shared();
+        shared.segments = Segments::new(Vec::new(), shared.segments.end());
+        shared.unwritten.clear();
     }
 
     fn write_state_file(&self) -> io::Result<()> {
