@@ -4,7 +4,9 @@ mod keeper;
 
 use std::{
     io,
+    panic::{AssertUnwindSafe, catch_unwind},
     path::PathBuf,
+    process,
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -115,7 +117,7 @@ impl Volume {
         })
     }
 
-    /// Starts the threads.
+    /// Starts the threads. A panic in one of them ends the process.
     pub fn start_threads(&self) -> io::Result<()> {
         for worker in Worker::ALL {
             let (name, count) = worker.threads();
@@ -123,7 +125,10 @@ impl Volume {
                 let work = Arc::clone(&self.work);
                 let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
                     while work.wait(worker) {
-                        work.step(worker);
+                        // Without this thread, commits would wait for ever. A restart loses nothing that was acknowledged.
+                        if catch_unwind(AssertUnwindSafe(|| work.step(worker))).is_err() {
+                            process::abort();
+                        }
                     }
                 })?;
                 lock(&self.threads).push(thread);
@@ -196,7 +201,6 @@ impl Volume {
         [journal, segments, upkeep].into_iter().for_each(Queue::close);
         self.work.jobs.close();
         for thread in lock(&self.threads).drain(..) {
-            // A thread that panicked has already said so.
             thread.join().ok();
         }
     }

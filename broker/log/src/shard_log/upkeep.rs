@@ -76,8 +76,9 @@ impl ShardLog {
             return Ok(());
         };
         let mut turn = self.turn();
-        let Recovered { segments, is_saved } =
-            recover(&self.disk, self.key, &*owner, || self.queues.upkeep.is_closed())?;
+        let Recovered { segments, is_saved } = recover(&self.disk, self.key, &*owner, || {
+            self.queues.upkeep.is_closed() || self.state() != ShardState::Opening
+        })?;
         *turn.writer = Some(Writer::new(self.key, &segments));
         owner.opened(segments.end());
         let mut shared = self.shared();
@@ -90,6 +91,8 @@ impl ShardLog {
 
     /// Makes safe what the log has taken, and takes no more. If `saves`, the state file is brought up to date.
     pub(crate) fn close(self: &Arc<Self>, saves: bool) {
+        // This makes a recovery give up. One that is just done opens the log again, so the state is set once more.
+        self.shared().state = ShardState::Failed;
         let _alone = lock(&self.upkeep);
         self.shared().state = ShardState::Failed;
         let mut turn = self.turn();
