@@ -244,6 +244,10 @@ async fn a_lost_folder_stops_its_shard_alone_and_is_not_taken_for_an_empty_log()
         shard["state"] == "unreadable" && shard["failure"].as_str().unwrap().contains("is missing"),
         "{shard}"
     );
+    assert!(
+        get(&broker, "lost/subscriptions").await["code"].is_string(),
+        "its names seem to be none"
+    );
     publish(&broker.client().await, 0..1, 8).await;
 }
 

@@ -5,6 +5,7 @@ use axum::{
     extract::{Path, State},
     http::StatusCode,
 };
+use felix_log::ShardState;
 use felix_wire::SubscriptionName;
 use serde::Serialize;
 
@@ -25,12 +26,12 @@ pub(super) async fn list(
 ) -> Result<Json<SubscriptionsView>, ApiError> {
     let stream = api.live_stream(&stream)?;
     // Until all logs are open, the list would lack names.
-    if stream
-        .shards()
-        .iter()
-        .any(|shard| matches!(shard.check_log(), Err(NamesError::Opening)))
-    {
-        return Err(NamesError::Opening.into());
+    for shard in stream.shards() {
+        match shard.status().state {
+            ShardState::Opening => return Err(NamesError::Opening.into()),
+            ShardState::Unreadable => return Err(NamesError::Failed.into()),
+            ShardState::Open | ShardState::Full | ShardState::Failed => {}
+        }
     }
     let subscriptions = names::list(&stream);
     Ok(Json(SubscriptionsView { subscriptions }))
