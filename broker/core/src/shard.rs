@@ -321,6 +321,11 @@ impl Shard {
         self.history.ring().bytes()
     }
 
+    /// Bytes in the ring that the log has yet to make safe.
+    pub const fn unsafe_bytes(&self) -> u64 {
+        self.history.unsafe_bytes()
+    }
+
     /// Bytes that the ring has let go and slow subscriptions still hold. A batch that several hold counts once, what each
     /// needs to hold it for each.
     pub fn pinned_bytes(&self) -> u64 {

@@ -37,6 +37,9 @@ const REMEMBERED: u64 = 120 * 1_000_000_000;
 /// Names of subscriptions never give way, so they may take only one of so many parts of the budget.
 const NAMES_PART: u64 = 8;
 
+/// Batches that wait for the disk may take one of so many parts of the budget, so that a slow disk does not stop memory streams.
+const UNSYNCED_PART: u64 = 4;
+
 /// Somebody whose memory is counted here and who can give some of it up.
 pub(crate) trait Holder: Debug + Send + Sync {
     /// When a batch was last stored. Rings give way in this order.
@@ -65,6 +68,8 @@ struct Inner {
     in_writes: AtomicU64,
     /// Of `used`, what names of subscriptions take.
     in_names: AtomicU64,
+    /// Of `used`, what waits for the disk.
+    unsynced: AtomicU64,
     written: Mutex<Written>,
     /// Whether it is worth asking the holders. After they were asked it is not, until something is added.
     may_give: AtomicBool,
@@ -83,6 +88,7 @@ impl MemoryAccount {
             used: AtomicU64::new(0),
             in_writes: AtomicU64::new(0),
             in_names: AtomicU64::new(0),
+            unsynced: AtomicU64::new(0),
             written: Mutex::default(),
             may_give: AtomicBool::new(true),
             keeps_publishers_out: AtomicBool::new(false),
@@ -155,6 +161,16 @@ impl MemoryAccount {
             self.0.keeps_publishers_out.store(false, SeqCst);
             self.0.freed.notify_waiters();
         }
+    }
+
+    /// Notes that what a shard has waiting for the disk went from so many bytes to another number.
+    pub(crate) fn change_unsynced(&self, before: u64, after: u64) {
+        self.0.unsynced.fetch_add(after.wrapping_sub(before), Relaxed);
+    }
+
+    /// Whether more waits for the disk than should.
+    pub(crate) fn disk_is_behind(&self) -> bool {
+        self.0.unsynced.load(Relaxed) > self.0.budget / UNSYNCED_PART
     }
 
     /// Notes that holders can give up something which they could not before.

@@ -61,6 +61,8 @@ struct State {
     counted: u64,
     /// Of that, what the names take.
     counted_names: u64,
+    /// Of that, what waits for the disk.
+    counted_unsynced: u64,
     /// Kept for its allocation.
     effects: Vec<Effect>,
     mailboxes: HashMap<PublisherId, Arc<Mailbox>>,
@@ -80,6 +82,7 @@ impl ShardHandle {
             ring_bytes: config.ring_bytes,
             counted: 0,
             counted_names: 0,
+            counted_unsynced: 0,
             effects: Vec::new(),
             mailboxes: HashMap::new(),
         };
@@ -103,6 +106,10 @@ impl ShardHandle {
         let mut state = self.lock();
         if self.has_ended() {
             return Room::Open;
+        }
+        // Only a shard that has a sync to come waits, because that sync wakes its publishers.
+        if state.counted_unsynced > 0 && self.memory.disk_is_behind() {
+            return Room::Wait;
         }
         let room = state.core.ask_for_room();
         drop(state);
@@ -266,6 +273,11 @@ impl ShardHandle {
         if before != held {
             self.memory.change(before, held);
         }
+        if self.disk_log().is_some() {
+            let unsynced = state.core.unsafe_bytes();
+            self.memory
+                .change_unsynced(std::mem::replace(&mut state.counted_unsynced, unsynced), unsynced);
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -360,6 +372,7 @@ impl Drop for ShardHandle {
     fn drop(&mut self) {
         let bytes = self.lock().counted;
         self.memory.change(bytes, 0);
+        self.memory.change_unsynced(self.lock().counted_unsynced, 0);
         self.memory.change_names(self.lock().counted_names, 0);
     }
 }
@@ -380,17 +393,20 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// A shard with a publisher.
-    pub(crate) fn shard(memory: &MemoryAccount) -> Arc<ShardHandle> {
-        let config = ShardConfig {
+    pub(super) fn config() -> ShardConfig {
+        ShardConfig {
             incarnation: Incarnation(1),
             shard: ShardId(0),
             term: Term(1),
             reached: Reached::InMemory,
             ring_bytes: 1 << 20,
             limits: Limits::default(),
-        };
-        let shard = Arc::new(ShardHandle::new(config, Log::Memory, memory.clone()));
+        }
+    }
+
+    /// A shard with a publisher.
+    pub(crate) fn shard(memory: &MemoryAccount) -> Arc<ShardHandle> {
+        let shard = Arc::new(ShardHandle::new(config(), Log::Memory, memory.clone()));
         let holder = Arc::downgrade(&shard);
         memory.register(holder);
         shard.enter_publisher(PublisherId(1), &of(1));
@@ -398,7 +414,7 @@ pub(crate) mod tests {
     }
 
     /// The first frame of a producer.
-    fn of(producer: u128) -> OpenPublish {
+    pub(super) fn of(producer: u128) -> OpenPublish {
         OpenPublish {
             stream: StreamName::new("s").unwrap(),
             shard: ShardId(0),
@@ -408,8 +424,8 @@ pub(crate) mod tests {
         }
     }
 
-    /// Stores the first record of a producer.
-    pub(crate) fn publish(shard: &Arc<ShardHandle>) {
+    /// Offers the first record of a producer, and gives the answers that come at once.
+    pub(super) fn offer(shard: &Arc<ShardHandle>) -> (Publish, Vec<AckEntry>) {
         let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 10);
         builder.push(Nanos(1), None, [].into_iter(), b"value").unwrap();
         let origin = Origin {
@@ -421,6 +437,12 @@ pub(crate) mod tests {
         let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 10).unwrap();
         let mut answers = Vec::new();
         let published = shard.publish(&Mailbox::new(PublisherId(1)), batch, Nanos(1), &mut answers);
+        (published, answers)
+    }
+
+    /// Stores the first record of a producer.
+    pub(crate) fn publish(shard: &Arc<ShardHandle>) {
+        let (published, answers) = offer(shard);
         assert!(matches!(published, Publish::Taken));
         assert!(matches!(answers[..], [Ok(_)]));
     }

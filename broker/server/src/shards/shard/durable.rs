@@ -149,6 +149,8 @@ impl Owner for ShardHandle {
 
     fn synced_to(&self, offset: Offset) {
         self.hear_log(|core, effects| core.synced_to(offset, effects));
+        // They may wait because the disk is behind, of which the core knows nothing.
+        self.publishers.notify_waiters();
     }
 
     fn failed(&self) {
@@ -175,12 +177,60 @@ impl Owner for ShardHandle {
 
 #[cfg(test)]
 mod tests {
-    use felix_wire::Offset;
+    use std::{pin::pin, sync::Weak, time::Duration};
 
+    use felix_core::Room;
+    use felix_log::{Retention, ShardKey, Sizes, ThisMachine, Volume, VolumeConfig, Worker};
+
+    use super::*;
     use crate::shards::{
         memory_account::MemoryAccount,
-        shard::tests::{publish, shard},
+        shard::tests::{config, of, offer, publish, shard},
     };
+
+    #[test]
+    fn a_disk_that_is_behind_holds_up_durable_streams_before_memory_is_full() {
+        let directory = tempfile::tempdir().unwrap();
+        let volume = Volume::new(VolumeConfig {
+            machine: Arc::new(ThisMachine),
+            root: directory.path().join("logs"),
+            sizes: Sizes::new(1 << 20, 0),
+            observer: Box::new(drop),
+        })
+        .unwrap();
+        let let_disk_work = || while Worker::ALL.into_iter().any(|worker| volume.step(worker)) {};
+        let key = ShardKey {
+            incarnation: config().incarnation,
+            shard: config().shard,
+        };
+        volume.create(key.incarnation, 1).unwrap();
+        let memory = MemoryAccount::new(1000);
+        let durable = Arc::new_cyclic(|owner: &Weak<ShardHandle>| {
+            let log = volume.log(
+                key,
+                Retention {
+                    age: Duration::MAX,
+                    bytes: None,
+                },
+                owner.clone(),
+            );
+            volume.open(&log);
+            ShardHandle::new(config(), Log::Disk(log), memory.clone())
+        });
+        let_disk_work();
+        durable.enter_publisher(PublisherId(1), &of(1));
+        while let (Publish::Wait(_), _) = offer(&durable) {
+            let_disk_work();
+        }
+        let woken = pin!(durable.publishers.notified());
+        assert_eq!(
+            (durable.ask_for_room(), shard(&memory).ask_for_room()),
+            (Room::Wait, Room::Open)
+        );
+        assert!(!memory.is_full());
+        let_disk_work();
+        assert!(woken.enable() && durable.ask_for_room() == Room::Open);
+    }
 
     #[test]
     fn no_reader_of_the_log_gets_ahead_of_its_shard() {
