@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, time::Duration};
 
-use felix_client::{Client, Delivery, Record, SlowPolicy, Start};
+use felix_client::{Client, Delivery, Record, Start};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -17,12 +17,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .connect()
         .await?;
 
-    let mut orders = client
-        .subscribe("orders")
-        .start(Start::Latest)
-        .policy(SlowPolicy::DropNew)
-        .open()
-        .await?; // registered at the broker when this returns
+    let mut orders = client.subscribe("orders").start(Start::Latest).open().await?; // registered at the broker when this returns
 
     let publisher = client.publisher("orders").open().await?;
     let ack = publisher.send(Record::new("two beers").key("table-4")).await?;
