@@ -75,6 +75,8 @@ pub enum Probe {
     FanoutBulk,
     /// A write into blocks that were written before, and a sync.
     Disk,
+    /// A write behind the end of a file, as a growing log makes it, and a sync.
+    DiskAppend,
 }
 
 /// `felix-bench limits`.
@@ -95,7 +97,7 @@ pub struct LimitsArgs {
     /// Bytes that the disk probe writes for each sync.
     #[arg(long, value_name = "BYTES", default_value_t = 4096, value_parser = parse_size)]
     pub write: usize,
-    /// Folder on the disk that is probed. It needs up to 128 MiB.
+    /// Folder on the disk that is probed. It needs up to 128 MiB, and 2 GiB for `disk-append`.
     #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
     pub data_dir: PathBuf,
     /// Run this probe alone.

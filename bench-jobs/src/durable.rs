@@ -36,7 +36,11 @@ pub(crate) async fn run(args: &DurableArgs) -> anyhow::Result<()> {
     let folder = disk::folder_in(&args.data_dir)?;
     let (data, time) = (folder.path(), Duration::from_secs_f64(args.seconds));
     let object = match args.measurement {
-        Measurement::Acks { shards, class } => acks::measure(&program, data, class, shards, time).await?,
+        Measurement::Acks {
+            shards,
+            payload,
+            class,
+        } => acks::measure(&program, data, class, shards, payload, time).await?,
         Measurement::Read { from, log_mib } => read::measure(&program, data, from, log_mib, time).await?,
         Measurement::Start { log_mib, keep } => {
             let kept = args.data_dir.join(format!("felix-bench-log-{log_mib}"));

@@ -115,10 +115,13 @@ async fn measure(probe: Probe, load: Load, args: &LimitsArgs) -> anyhow::Result<
             format!("relay 1 to {fanout}, {chunk} B writes"),
             relay::bulk(load, fanout).await?,
         ),
-        Probe::Disk => {
+        Probe::Disk | Probe::DiskAppend => {
             let (folder, bytes) = (args.data_dir.clone(), args.write);
-            let found = tokio::task::spawn_blocking(move || disk::syncs(&folder, bytes, load.time)).await??;
-            (format!("disk, {bytes} B written and synced"), found)
+            let appends = probe == Probe::DiskAppend;
+            let how = if appends { "appended" } else { "written" };
+            let found = tokio::task::spawn_blocking(move || disk::syncs(&folder, bytes, appends, load.time))
+                .await??;
+            (format!("disk, {bytes} B {how} and synced"), found)
         }
     })
 }

@@ -27,11 +27,14 @@ pub struct DurableArgs {
 /// What `durable` can measure.
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum Measurement {
-    /// Rate and latency of acks. Each shard has one publisher with one record of 256 B in flight, and nobody subscribes.
+    /// Rate and latency of acks. Each shard has one publisher with one record in flight, and nobody subscribes.
     Acks {
         /// Number of shards. Each 64 of them share a stream and a connection.
         #[arg(long, value_name = "SHARDS", default_value_t = 1, value_parser = value_parser!(u16).range(1..=2000))]
         shards: u16,
+        /// Bytes of each record's value.
+        #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = super::parse_size)]
+        payload: usize,
         /// Class of the streams.
         #[arg(long, value_enum, default_value = "durable")]
         class: Class,

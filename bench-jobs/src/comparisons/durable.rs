@@ -2,7 +2,7 @@
 
 use super::cases::Figure::{self, AckP50, AckP99, Acks, Bytes, Deliveries, P50, Start};
 use super::sides::MEMORY;
-use super::sides::Sides::{self, AddedToAck, Lower, Probe, Runs};
+use super::sides::Sides::{self, AddedToAck, Appending, Lower, Probe, Runs};
 
 /// Commands that take turns, and the lines of the table that follow from them.
 pub(super) struct Row {
@@ -67,11 +67,13 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --class durable --payload 4096 --batch 64",
             "case --target felix --payload 4096 --batch 64",
             "limits --json --probe disk --write 8388608",
+            "limits --json --probe disk-append --write 8388608",
         ],
         lines: &[
             ("memory", Runs(0, MEMORY), Bytes, None),
             ("probe", Probe(Bytes, 8_388_608.0), Bytes, None),
             ("the lower of both", Lower(Bytes, 8_388_608.0), Bytes, Some(0.9)),
+            ("probe that appends", Appending, Bytes, None),
         ],
     },
     Row {

@@ -12,6 +12,9 @@ pub(super) const MEMORY: usize = 1;
 /// The place of the disk probe.
 const PROBE: usize = 2;
 
+/// The place of the probe that appends.
+const APPENDING: usize = 3;
+
 /// What is divided by what.
 #[derive(Clone, Copy)]
 pub(super) enum Sides {
@@ -21,6 +24,8 @@ pub(super) enum Sides {
     Probe(Figure, f64),
     /// Ours by the lower of that and the memory stream.
     Lower(Figure, f64),
+    /// Ours by the probe that appends, in bytes a second.
+    Appending,
     /// The time by which our median ack is later than the memory stream's, by the probe's median.
     AddedToAck,
 }
@@ -31,6 +36,7 @@ impl Sides {
         match self {
             Self::Runs(a, b) => vec![a, b],
             Self::Probe(..) => vec![0, PROBE],
+            Self::Appending => vec![0, APPENDING],
             Self::Lower(..) | Self::AddedToAck => vec![0, MEMORY, PROBE],
         }
     }
@@ -48,6 +54,10 @@ impl Sides {
                 let lower = number(MEMORY, figure.path())?.min(syncs()? * each);
                 (run(0)?, object(figure, lower))
             }
+            Self::Appending => (
+                run(0)?,
+                object(Figure::Bytes, number(APPENDING, "syncedBytesPerSecond")?),
+            ),
             Self::AddedToAck => {
                 let added = number(0, Figure::AckP50.path())? - number(MEMORY, Figure::AckP50.path())?;
                 // Noise can make it negative, and a ratio needs a figure above 0.

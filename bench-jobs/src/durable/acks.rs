@@ -18,9 +18,6 @@ use crate::clock::now_ns;
 use crate::cpu;
 use crate::engine::meter::latency_histogram;
 
-/// Bytes of a record's value.
-const VALUE_BYTES: usize = 256;
-
 /// Most shards that a stream can have.
 const SHARDS_OF_A_STREAM: u16 = 64;
 
@@ -32,7 +29,7 @@ pub(super) struct Sender {
     publisher: Publisher,
     /// Leads to the shard.
     key: [u8; 4],
-    value: [u8; VALUE_BYTES],
+    value: Vec<u8>,
     next_offset: u64,
     /// Publish to ack, in ns.
     pub(super) latency: Histogram<u64>,
@@ -45,6 +42,7 @@ impl Sender {
         shard: u32,
         shards: u32,
         next_offset: u64,
+        value_bytes: usize,
     ) -> anyhow::Result<Self> {
         let key = (0..u32::MAX)
             .map(u32::to_le_bytes)
@@ -52,7 +50,7 @@ impl Sender {
         Ok(Self {
             publisher,
             key: key.context("no key leads to the shard")?,
-            value: rand::random(),
+            value: rand::random_iter().take(value_bytes).collect(),
             next_offset,
             latency: latency_histogram(),
         })
@@ -85,10 +83,11 @@ pub(super) async fn measure(
     data: &Path,
     class: Class,
     shards: u16,
+    value_bytes: usize,
     time: Duration,
 ) -> anyhow::Result<Value> {
     let broker = BrokerProcess::start(program, &[], data).await?;
-    let mut senders = send_for(open(&broker, class, shards).await?, WARMUP).await?;
+    let mut senders = send_for(open(&broker, class, shards, value_bytes).await?, WARMUP).await?;
     senders.iter_mut().for_each(|sender| sender.latency.reset());
     let (cpu_before, began) = (broker.cpu()? + cpu::time(), Instant::now());
     let senders = send_for(senders, time).await?;
@@ -106,12 +105,17 @@ pub(super) async fn measure(
         "acksPerSecond": latency.len() as f64 / seconds,
         "ackP50Nanoseconds": latency.value_at_quantile(0.5),
         "ackP99Nanoseconds": latency.value_at_quantile(0.99),
-        "cpuSecondsPerGigabyte": cpu::seconds_per_gigabyte(used, latency.len() * VALUE_BYTES as u64),
+        "cpuSecondsPerGigabyte": cpu::seconds_per_gigabyte(used, latency.len() * value_bytes as u64),
     }))
 }
 
 /// Creates streams with so many shards in all, and a sender for each shard.
-async fn open(broker: &BrokerProcess, class: Class, all: u16) -> anyhow::Result<Vec<Sender>> {
+async fn open(
+    broker: &BrokerProcess,
+    class: Class,
+    all: u16,
+    value_bytes: usize,
+) -> anyhow::Result<Vec<Sender>> {
     let mut senders = Vec::with_capacity(all.into());
     for first in (0..all).step_by(SHARDS_OF_A_STREAM.into()) {
         let stream = format!("felix-bench-{first}");
@@ -133,7 +137,13 @@ async fn open(broker: &BrokerProcess, class: Class, all: u16) -> anyhow::Result<
             .open()
             .await?;
         for shard in 0..shards {
-            senders.push(Sender::new(publisher.clone(), shard.into(), shards.into(), 0)?);
+            senders.push(Sender::new(
+                publisher.clone(),
+                shard.into(),
+                shards.into(),
+                0,
+                value_bytes,
+            )?);
         }
     }
     Ok(senders)

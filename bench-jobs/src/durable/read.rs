@@ -43,7 +43,7 @@ pub(super) async fn measure(
     let client = broker.client(STREAM);
     let opening =
         thread.spawn(async move { anyhow::Ok(client.connect().await?.publisher(STREAM).open().await?) });
-    let mut sender = Sender::new(opening.await??, 0, 1, records)?;
+    let mut sender = Sender::new(opening.await??, 0, 1, records, 256)?;
     let (mut bytes, mut spent, mut used) = (0, Duration::ZERO, Duration::ZERO);
     while spent < time {
         if from == Source::Disk {

@@ -1,4 +1,4 @@
-//! The least that a durable commit costs: one write into blocks that were written before, and one sync.
+//! The least that a durable commit costs: one write and one sync.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -18,21 +18,30 @@ const WRITES_IN_FILE: usize = 4096;
 /// Largest size of the file, in bytes.
 const FILE_BYTES_MAX: usize = 128 << 20;
 
-/// Writes and syncs `bytes` at a time, one write behind the other, in a file below `data_dir`.
-pub(super) fn syncs(data_dir: &Path, bytes: usize, time: Duration) -> anyhow::Result<Found> {
+/// Appending ends at this size of the file, in bytes.
+const APPENDED_MAX: usize = 2 << 30;
+
+/// Writes and syncs `bytes` at a time, one write behind the other, in a file below `data_dir`. Unless it `appends`, the blocks
+/// were written before, which thin and virtual disks take much faster.
+pub(super) fn syncs(data_dir: &Path, bytes: usize, appends: bool, time: Duration) -> anyhow::Result<Found> {
     // The folder is removed at once and the file stays open, so nothing is left however this process ends.
     let file = File::create(folder_in(data_dir)?.path().join("probe"))?;
     // Some devices take zeros faster than data.
     let mut data = vec![0; bytes];
     rand::rng().fill_bytes(&mut data);
-    let writes = (FILE_BYTES_MAX / bytes).clamp(1, WRITES_IN_FILE);
-    let places = (0..writes).map(|number| (number * bytes) as u64);
-    for place in places.clone() {
-        file.write_all_at(&data, place)?;
-    }
+    let place = |number: usize| (number * bytes) as u64;
+    let places: Box<dyn Iterator<Item = u64>> = if appends {
+        Box::new((0..APPENDED_MAX / bytes).map(place))
+    } else {
+        let places = (0..(FILE_BYTES_MAX / bytes).clamp(1, WRITES_IN_FILE)).map(place);
+        places
+            .clone()
+            .try_for_each(|place| file.write_all_at(&data, place))?;
+        Box::new(places.cycle())
+    };
     file.sync_all()?;
     let (mut latency, began) = (latency_histogram(), Instant::now());
-    for place in places.cycle() {
+    for place in places {
         let before = now_ns();
         file.write_all_at(&data, place)?;
         file.sync_data()?;
