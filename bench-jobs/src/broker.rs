@@ -4,8 +4,8 @@ use std::path::Path;
 
 use anyhow::Context;
 use felix_broker::{
-    EmbeddedBroker, EmbeddedConfig, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass,
-    StreamSpec, embedded,
+    EmbeddedBroker, EmbeddedConfig, FullStreamSpec, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec,
+    StreamClass, embedded,
 };
 use felix_client::{Client, SlowPolicy};
 use tempfile::TempDir;
@@ -61,7 +61,7 @@ impl Broker {
         };
         let broker = embedded(config).await.context("starting the embedded broker")?;
         broker
-            .create_stream(stream, stream_spec(class))
+            .put_stream(stream, stream_spec(class))
             .await
             .with_context(|| format!("creating stream {stream:?}"))?;
         Ok(Self {
@@ -112,13 +112,13 @@ pub(crate) fn folder_for(class: Class, data_dir: &Path) -> anyhow::Result<TempDi
 }
 
 /// The stream of a broker that is started for a measurement. Nothing is dropped: subscribers pace the publisher, or read the log.
-pub(crate) fn stream_spec(class: Class) -> StreamSpec {
-    let usual = StreamSpec {
+pub(crate) fn stream_spec(class: Class) -> FullStreamSpec {
+    let usual = FullStreamSpec {
         ring_bytes: RING_BYTES,
-        ..StreamSpec::default()
+        ..FullStreamSpec::default()
     };
     match class {
-        Class::Memory => StreamSpec {
+        Class::Memory => FullStreamSpec {
             slow_subscriber: SlowSubscriberSpec {
                 policy: SlowSubscriberPolicy::Block,
                 window_bytes: WINDOW_BYTES,
@@ -126,7 +126,7 @@ pub(crate) fn stream_spec(class: Class) -> StreamSpec {
             },
             ..usual
         },
-        Class::Durable => StreamSpec {
+        Class::Durable => FullStreamSpec {
             class: StreamClass::Durable,
             retention: Some(RetentionSpec {
                 age_seconds: None,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use felix_broker::StreamSpec;
+use felix_broker::FullStreamSpec;
 use felix_client::{Builder, Client};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
@@ -62,7 +62,7 @@ impl BrokerProcess {
     }
 
     /// Creates a stream, unless it exists.
-    pub(crate) async fn create_stream(&self, name: &str, spec: &StreamSpec) -> anyhow::Result<()> {
+    pub(crate) async fn create_stream(&self, name: &str, spec: &FullStreamSpec) -> anyhow::Result<()> {
         let token = self.data.join("admin/token");
         create_stream(self.listening.admin, &self.ca(), &token, name, spec).await
     }
@@ -138,7 +138,7 @@ async fn create_stream(
     ca: &Path,
     token: &Path,
     name: &str,
-    spec: &StreamSpec,
+    spec: &FullStreamSpec,
 ) -> anyhow::Result<()> {
     let mut roots = rustls::RootCertStore::empty();
     for certificate in

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use felix_broker::StreamSpec;
+use felix_broker::FullStreamSpec;
 use felix_client::{Publisher, Record};
 use felix_wire::{ShardId, shard_of_key};
 use hdrhistogram::Histogram;
@@ -123,7 +123,7 @@ async fn open(
         broker
             .create_stream(
                 &stream,
-                &StreamSpec {
+                &FullStreamSpec {
                     shards,
                     ..stream_spec(class)
                 },

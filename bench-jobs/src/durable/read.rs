@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-use felix_broker::StreamSpec;
+use felix_broker::FullStreamSpec;
 use felix_client::{BatchDelivery, Client, Start};
 use serde_json::{Value, json};
 use tokio::runtime::{self, Handle};
@@ -88,7 +88,7 @@ pub(super) async fn measure(
 async fn filled(program: &Path, data: &Path, from: Source, records: u64) -> anyhow::Result<BrokerProcess> {
     let flags = [BUDGET.into()];
     let broker = BrokerProcess::start(program, &flags, data).await?;
-    let spec = StreamSpec {
+    let spec = FullStreamSpec {
         ring_bytes: RING_BYTES,
         ..stream_spec(Class::Durable)
     };

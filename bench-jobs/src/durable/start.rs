@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::ensure;
-use felix_broker::StreamSpec;
+use felix_broker::FullStreamSpec;
 use felix_client::{Publisher, Record};
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ use crate::disk;
 /// `data` may hold the log of an earlier run, which is then filled up.
 pub(super) async fn measure(program: &Path, data: &Path, log_mib: u64) -> anyhow::Result<Value> {
     let broker = BrokerProcess::start(program, &[], data).await?;
-    let spec = StreamSpec {
+    let spec = FullStreamSpec {
         retention: None,
         ..stream_spec(Class::Durable)
     };

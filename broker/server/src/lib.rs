@@ -9,15 +9,13 @@ mod port;
 mod process;
 mod shards;
 
-pub use felix_store::{
-    OverloadPolicy, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass, StreamSpec,
-};
+pub use felix_store::{OverloadPolicy, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass};
 pub use http::admin::TokenError;
 pub use port::{lanes::LaneThreads, transport::ConfigError, udp::BindError};
 pub use process::{
     check::check,
     data_dir::DataDirError,
-    embedded::{EmbeddedBroker, EmbeddedConfig, EmbeddedError, embedded},
+    embedded::{EmbeddedBroker, EmbeddedConfig, EmbeddedError, FullStreamSpec, StreamSpec, embedded},
     logging, reference,
     server::{Addresses, Server, StartError},
     settings,

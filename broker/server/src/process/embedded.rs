@@ -1,5 +1,7 @@
 //! A broker inside another program, for tests and demonstrations: ports of the system's choice, a temporary directory.
 
+mod spec;
+
 use std::{
     fs,
     net::{Ipv4Addr, SocketAddr},
@@ -7,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use felix_store::StreamSpec;
 use felix_wire::{NameError, StreamName};
 use tokio::runtime::Handle;
 
@@ -17,6 +18,7 @@ use crate::{
     process::settings::{Millis, Settings},
     shards::catalogue::{CatalogueError, NewStream},
 };
+pub use spec::{FullStreamSpec, StreamSpec};
 
 /// Who owns streams that are made through the handle.
 const OWNER: &str = "embedded";
@@ -154,6 +156,14 @@ impl EmbeddedBroker {
     /// # Errors
     /// [`EmbeddedError::Name`] or [`EmbeddedError::Catalogue`].
     pub async fn create_stream(&self, name: &str, spec: StreamSpec) -> Result<(), EmbeddedError> {
+        self.put_stream(name, spec.full()).await
+    }
+
+    /// Does the same as [`Self::create_stream`], with a spec that can also set the retention.
+    ///
+    /// # Errors
+    /// [`EmbeddedError::Name`] or [`EmbeddedError::Catalogue`].
+    pub async fn put_stream(&self, name: &str, spec: FullStreamSpec) -> Result<(), EmbeddedError> {
         let name = StreamName::new(name)?;
         let new = NewStream {
             name: &name,
