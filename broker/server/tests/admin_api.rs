@@ -180,7 +180,7 @@ async fn bad_requests_name_the_field() {
         ),
         (
             "orders",
-            json!({"owner": "a", "spec": {"class": "durable"}}),
+            json!({"owner": "a", "spec": {"class": "quorum"}}),
             "body",
         ),
         ("orders", json!({"owner": "a", "specs": {}}), "body"),
