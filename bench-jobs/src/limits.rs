@@ -47,7 +47,8 @@ enum Found {
     },
 }
 
-const ALL: [Probe; 7] = [
+/// What runs unless one probe is named. Appending needs too much space for that.
+const USUAL: [Probe; 7] = [
     Probe::UdpEcho,
     Probe::QuicEcho,
     Probe::RelayLatency,
@@ -65,10 +66,7 @@ pub(crate) async fn run(args: &LimitsArgs) -> anyhow::Result<()> {
         chunk: args.chunk,
         fanout: args.fanout,
     };
-    for probe in ALL
-        .into_iter()
-        .filter(|probe| args.probe.is_none_or(|wanted| wanted == *probe))
-    {
+    for probe in args.probe.map_or_else(|| USUAL.to_vec(), |named| vec![named]) {
         let (name, found) = match measure(probe, load, args).await {
             // The network can be probed where nothing can be written, as in a pod.
             Err(error) if probe == Probe::Disk && args.probe.is_none() => {

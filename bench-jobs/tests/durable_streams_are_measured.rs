@@ -59,9 +59,13 @@ async fn latency_asks_another_brokers_durable_stream_for_no_policy() {
 }
 
 #[test]
-fn the_probe_syncs() {
-    let found = run("limits --json --probe disk --write 256 --seconds 0.05");
-    assert!(found["syncsPerSecond"].as_f64().unwrap() > 0.0, "{found}");
+fn the_probes_sync() {
+    for probe in ["disk", "disk-append"] {
+        let found = run(&format!(
+            "limits --json --probe {probe} --write 256 --seconds 0.05"
+        ));
+        assert!(found["syncsPerSecond"].as_f64().unwrap() > 0.0, "{found}");
+    }
 }
 
 #[test]
