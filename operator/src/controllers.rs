@@ -24,6 +24,7 @@ use crate::{
     retry::{ReconcileError, Retries},
     status,
     stores::Guarded,
+    watch_pause::WatchPause,
 };
 
 /// How long one reconcile may take: longer means that the API server or a broker hangs.
@@ -82,6 +83,7 @@ pub(crate) async fn run<R: Reconciler>(
                 .debounce(DEBOUNCE),
         )
         .graceful_shutdown_on(stop.cancelled_owned())
+        .trigger_backoff(WatchPause)
         .run(reconcile, error_policy, shared)
         .for_each(|result| {
             match result {

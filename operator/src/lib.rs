@@ -33,6 +33,7 @@ mod status;
 mod stores;
 mod stream;
 mod tune;
+mod watch_pause;
 
 pub use config::{Cli, Command, LogFormat, RunArgs, TuneNodeArgs};
 pub use run::run;
