@@ -105,6 +105,8 @@ errors! {
     StartBeyondEnd = 0x010a;
     /// The broker's volume is full; free space there, or shorten the retention of a stream.
     StorageFull = 0x010b;
+    /// The token may soon be accepted: its time has not begun, or the broker does not have its key yet.
+    TokenNotYetValid = 0x010c;
 
     /// The peer broke the protocol: a frame that has no place here, or one that cannot be decoded.
     ProtocolViolation = 0x0201;

@@ -10,6 +10,7 @@ use crate::named::{Commit, SubscribeNamed, SubscribedNamed};
 use crate::publish::{Acks, OpenPublish, PublishOpened};
 use crate::session::{ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, Welcome};
 use crate::subscribe::{Credit, Deliver, Gap, Subscribe, Subscribed};
+use crate::token::RenewToken;
 
 /// Length of a frame's head in bytes: the kind as `u16` and the body's length as `u32`, little-endian.
 pub const FRAME_HEAD_LEN: usize = 6;
@@ -58,6 +59,10 @@ frame_kinds! {
     MetadataRequest = 0x03,
     /// [`Metadata`], broker to client.
     Metadata = 0x04,
+    /// [`RenewToken`], client to broker.
+    RenewToken = 0x05,
+    /// The answer to a [`RenewToken`], broker to client. It has no fields.
+    TokenRenewed = 0x06,
     /// [`OpenPublish`], client to broker.
     OpenPublish = 0x10,
     /// [`PublishOpened`], broker to client.
@@ -154,6 +159,10 @@ pub enum Frame {
     MetadataRequest(MetadataRequest),
     /// These.
     Metadata(Metadata),
+    /// A new token for the connection.
+    RenewToken(RenewToken),
+    /// The broker has taken it.
+    TokenRenewed,
     /// The first frame of a publisher's stream.
     OpenPublish(OpenPublish),
     /// The broker's answer to it.
@@ -201,6 +210,8 @@ impl Frame {
             FrameKind::Welcome => Self::Welcome(Welcome::decode(body)?),
             FrameKind::MetadataRequest => Self::MetadataRequest(MetadataRequest::decode(body)?),
             FrameKind::Metadata => Self::Metadata(Metadata::decode(body)?),
+            FrameKind::RenewToken => Self::RenewToken(RenewToken::decode(body)?),
+            FrameKind::TokenRenewed => Self::TokenRenewed,
             FrameKind::OpenPublish => Self::OpenPublish(OpenPublish::decode(body)?),
             FrameKind::PublishOpened => Self::PublishOpened(PublishOpened::decode(body)?),
             FrameKind::Publish => Self::Publish(body),
@@ -227,6 +238,8 @@ impl Frame {
             Self::Welcome(_) => FrameKind::Welcome,
             Self::MetadataRequest(_) => FrameKind::MetadataRequest,
             Self::Metadata(_) => FrameKind::Metadata,
+            Self::RenewToken(_) => FrameKind::RenewToken,
+            Self::TokenRenewed => FrameKind::TokenRenewed,
             Self::OpenPublish(_) => FrameKind::OpenPublish,
             Self::PublishOpened(_) => FrameKind::PublishOpened,
             Self::Publish(_) => FrameKind::Publish,
@@ -255,6 +268,7 @@ impl Frame {
             Self::Welcome(frame) => frame.encode(out),
             Self::MetadataRequest(frame) => frame.encode(out),
             Self::Metadata(frame) => frame.encode(out),
+            Self::RenewToken(frame) => frame.encode(out),
             Self::OpenPublish(frame) => frame.encode(out),
             Self::PublishOpened(frame) => frame.encode(out),
             Self::Publish(batch) => out.put_slice(batch),
@@ -267,7 +281,7 @@ impl Frame {
             Self::SubscribeNamed(frame) => frame.encode(out),
             Self::SubscribedNamed(frame) => frame.encode(out),
             Self::Commit(frame) => frame.encode(out),
-            Self::Committed => {}
+            Self::TokenRenewed | Self::Committed => {}
             Self::Error(frame) => frame.encode(out),
             Self::GoAway(frame) => frame.encode(out),
             Self::Optional { body, .. } => out.put_slice(body),

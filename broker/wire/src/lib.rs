@@ -23,6 +23,7 @@
 //! shard: [`OpenPublish`], [`PublishOpened`], then publish frames one way and [`Ack`]s in the same order the other way;
 //! or [`Subscribe`], [`Subscribed`], then [`Deliver`] and [`Gap`] frames one way and [`Credit`] the other way.
 //! A named subscription begins with [`SubscribeNamed`] and [`SubscribedNamed`], and sends its [`Commit`]s on the first stream.
+//! [`RenewToken`] travels there too.
 #![no_std]
 
 extern crate alloc;
@@ -42,6 +43,7 @@ mod publish;
 mod record;
 mod session;
 mod subscribe;
+mod token;
 
 pub use batch::{Batch, BatchError, IncomingBatch};
 pub use builder::{BatchBuilder, PushError, SealedBatch};
@@ -64,3 +66,4 @@ pub use session::{
 pub use subscribe::{
     Credit, Deliver, Gap, GapReason, Lost, Selection, SlowPolicy, Start, Subscribe, Subscribed,
 };
+pub use token::{FEATURE_RENEWAL, RenewToken};

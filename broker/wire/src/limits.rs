@@ -7,7 +7,7 @@ pub const MAX_FRAME_BYTES: usize = 16 << 20;
 /// That is a range and at most 64 KiB of selection, a byte for each of [`MAX_BATCH_RECORDS`].
 pub const MAX_BATCH_BYTES: usize = MAX_FRAME_BYTES - (128 << 10);
 
-/// Longest body in bytes of a hello: the longest token and the longest text fit.
+/// Longest body in bytes of a hello or of the renewal of a token: the longest token and the longest text fit.
 pub const MAX_HELLO_BYTES: usize = 32 << 10;
 
 /// Longest body in bytes of what else a client sends beside batches: room for fields that newer versions add. A broker holds as much

@@ -1,6 +1,7 @@
 //! The frames of a connection as a whole: who speaks, what streams there are, and why it ends.
 
 use alloc::string::String;
+use core::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -10,6 +11,7 @@ use crate::frame::DecodeError;
 use crate::ids::Incarnation;
 use crate::limits::{MAX_SHARDS, MAX_TOKEN_BYTES};
 use crate::name::StreamName;
+use crate::token::Hidden;
 
 /// What both sides name in the TLS handshake.
 pub const ALPN: &[u8] = b"felix/1";
@@ -48,7 +50,7 @@ impl AuthMethod {
 }
 
 /// The first frame on the first stream of a client. Further streams may be opened without waiting for the answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Hello {
     /// The lowest version that the client speaks.
     pub min_version: u16,
@@ -84,6 +86,19 @@ impl Hello {
         put_text(out, &self.agent);
         out.put_u16_le(self.auth.to_wire());
         put_bytes(out, &self.token, MAX_TOKEN_BYTES);
+    }
+}
+
+impl fmt::Debug for Hello {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Hello")
+            .field("min_version", &self.min_version)
+            .field("max_version", &self.max_version)
+            .field("features", &self.features)
+            .field("agent", &self.agent)
+            .field("auth", &self.auth)
+            .field("token", &Hidden(&self.token))
+            .finish()
     }
 }
 

@@ -7,8 +7,8 @@ use felix_wire::{
     Frame, FrameHead, FrameKind, Gap, GapReason, Generation, GoAway, Hello, Incarnation, Lost,
     MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES, MAX_SHARDS, Metadata,
     MetadataRequest, Nanos, Offset, OpenPublish, ProducerEpoch, ProducerId, PublishOpened, Reached, Refusal,
-    Selection, ShardId, SlowPolicy, Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed,
-    SubscribedNamed, SubscriptionName, Welcome, take_frame,
+    RenewToken, Selection, ShardId, SlowPolicy, Start, StreamClass, StreamName, Subscribe, SubscribeNamed,
+    Subscribed, SubscribedNamed, SubscriptionName, Welcome, take_frame,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -44,6 +44,8 @@ fn session() -> impl Strategy<Value = Frame> {
         StreamClass::Unlisted(9),
     ]);
     prop_oneof![
+        payload().prop_map(|token| Frame::RenewToken(RenewToken { token })),
+        Just(Frame::TokenRenewed),
         (any::<[u16; 2]>(), any::<u64>(), text(), auth, payload()).prop_map(
             |([min_version, max_version], features, agent, auth, token)| {
                 Frame::Hello(Hello {

@@ -53,6 +53,8 @@ const FROZEN: &[(&str, u32)] = &[
     ("committed", 0xea4ecc32),
     ("subscribe-named", 0x04ca129c),
     ("subscribed-named", 0x2ecd6cf1),
+    ("renew-token", 0xab3fdbd0),
+    ("token-renewed", 0xa2ac9329),
 ];
 
 fn folder() -> PathBuf {
@@ -204,4 +206,10 @@ fn a_selection_of_more_records_than_a_batch_has_is_refused() {
     let refused = Err(DecodeError::Value { field: "selection" });
     assert_eq!(decode(&[MAX_BATCH_RECORDS]), refused);
     assert_eq!(decode(&[1, MAX_BATCH_RECORDS]), refused);
+}
+
+#[test]
+fn no_frame_shows_its_token() {
+    let shown = format!("{:?}", frames());
+    assert!(!shown.contains("secret"), "{shown}");
 }

@@ -31,7 +31,7 @@ def each_file_holds_the_values_beside_it():
         found = frame(data)
         assert found == values, f"{name}: {found} is not {values}"
         decoded += 1
-    assert decoded >= 27, f"only {decoded} files in {GOLDEN}"
+    assert decoded >= 29, f"only {decoded} files in {GOLDEN}"
     return f"decoded {decoded} golden files"
 
 

@@ -312,8 +312,11 @@ def _hello(body):
         "agent": body.text(),
         "authentication method": body.u16(),
     }
-    values["token"] = body.raw(_bounded(body.u16(), 0, 16384, "the length of the token")).hex()
-    return values
+    return values | _token(body)
+
+
+def _token(body: Fields) -> dict[str, object]:
+    return {"token": body.raw(_bounded(body.u16(), 0, 16384, "the length of the token")).hex()}
 
 
 def _welcome(body):
@@ -461,7 +464,7 @@ def _commit(body: Fields) -> dict[str, object]:
     }
 
 
-def _committed(_body: Fields) -> dict[str, object]:
+def _no_fields(_body: Fields) -> dict[str, object]:
     return {}
 
 
@@ -478,6 +481,8 @@ _FRAMES = {
     0x02: ("welcome", _welcome),
     0x03: ("metadata request", _metadata_request),
     0x04: ("metadata", _metadata),
+    0x05: ("renew token", _token),
+    0x06: ("token renewed", _no_fields),
     0x10: ("open publish", _open_publish),
     0x11: ("publish opened", _publish_opened),
     0x12: ("publish", _publish),
@@ -490,7 +495,7 @@ _FRAMES = {
     0x25: ("subscribe named", _subscribe_named),
     0x26: ("subscribed named", _subscribed_named),
     0x27: ("commit", _commit),
-    0x28: ("committed", _committed),
+    0x28: ("committed", _no_fields),
     0x30: ("error", _error),
     0x31: ("go away", _go_away),
 }

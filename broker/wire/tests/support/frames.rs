@@ -5,9 +5,9 @@ use felix_wire::{
     Ack, Acks, AuthMethod, Batch, BatchBuilder, Commit, Credit, Deliver, ErrorCode, ErrorFrame,
     FRAME_HEAD_LEN, Frame, Gap, GapReason, Generation, GoAway, HEADER_LEN, Header, Hello, Incarnation,
     IncomingBatch, Lost, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Origin, ProducerEpoch,
-    ProducerId, PublishOpened, Reached, Refusal, Selection, Sequence, ShardId, SlowPolicy, Stamp, Start,
-    StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Term,
-    Welcome,
+    ProducerId, PublishOpened, Reached, Refusal, RenewToken, Selection, Sequence, ShardId, SlowPolicy, Stamp,
+    Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName,
+    Term, Welcome,
 };
 
 const LIFE: Incarnation = Incarnation(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
@@ -296,6 +296,14 @@ fn named() -> Vec<(&'static str, Frame)> {
     ]
 }
 
+fn renewal() -> Vec<(&'static str, Frame)> {
+    let token = Bytes::from_static(b"the next secret");
+    vec![
+        ("renew-token", Frame::RenewToken(RenewToken { token })),
+        ("token-renewed", Frame::TokenRenewed),
+    ]
+}
+
 fn deliveries() -> Vec<(&'static str, Frame)> {
     let dense = stamped(&sealed(false).slice(FRAME_HEAD_LEN..)).into_bytes();
     vec![
@@ -350,6 +358,7 @@ fn gaps() -> Vec<(&'static str, Frame)> {
 pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
     [
         session(),
+        renewal(),
         publishing(),
         subscribing(),
         named(),

@@ -16,6 +16,8 @@ pub(crate) fn of(frame: &Frame) -> Value {
         | Frame::Error(_)
         | Frame::GoAway(_)
         | Frame::Optional { .. } => session(frame),
+        Frame::RenewToken(renewal) => json!({ "frame": "renew token", "token": hex(&renewal.token) }),
+        Frame::TokenRenewed => json!({ "frame": "token renewed" }),
         Frame::OpenPublish(_) | Frame::PublishOpened(_) | Frame::Publish(_) | Frame::Acks(_) => {
             publishing(frame)
         }
