@@ -1,6 +1,8 @@
 //! What a user may set about a client, checked where it is set.
 
+use std::fmt::Display;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +13,7 @@ use crate::client::Client;
 use crate::connect::{Authorities, Dialer, tls_config};
 use crate::credit;
 use crate::error::ConnectError;
+use crate::token::{RENEWAL_INTERVAL, Source, Tokens};
 
 /// How long the first connection may take, refusals and lost packets included.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -37,6 +40,8 @@ pub struct Builder {
     ca_pem: Option<Bytes>,
     ca_file: Option<PathBuf>,
     server_name: Option<String>,
+    token: Option<Source>,
+    renewal_interval: Duration,
     connect_timeout: Duration,
     ready_timeout: Duration,
     delivery_timeout: Duration,
@@ -52,6 +57,8 @@ impl Builder {
             ca_pem: None,
             ca_file: None,
             server_name: None,
+            token: None,
+            renewal_interval: RENEWAL_INTERVAL,
             connect_timeout: CONNECT_TIMEOUT,
             ready_timeout: Duration::ZERO,
             delivery_timeout: DELIVERY_TIMEOUT,
@@ -87,6 +94,38 @@ impl Builder {
         self
     }
 
+    /// Proves who this client is with the token in a file, such as the one that Kubernetes keeps fresh in a pod. The file is read for
+    /// each connection and each minute, and a new token goes over the living connection. While the file cannot be used, the client
+    /// goes on with the last token.
+    #[must_use]
+    pub fn token_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.token = Some(Source::File(path.into()));
+        self
+    }
+
+    /// As [`token_file`](Self::token_file), from a function. It is called for each attempt to connect and each minute, so it should
+    /// keep a token until some minutes before that expires. A call may take 10 s.
+    #[must_use]
+    pub fn token_from<F, E>(mut self, fetch: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+        E: Display,
+    {
+        self.token = Some(Source::Function(Arc::new(move || {
+            let fetching = fetch();
+            Box::pin(async { fetching.await.map_err(|error| format!("{error:#}")) })
+        })));
+        self
+    }
+
+    /// For tests, which cannot wait a minute.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn renew_token_every(mut self, interval: Duration) -> Self {
+        self.renewal_interval = interval;
+        self
+    }
+
     /// How long the first connection may take (15 s unless set). Later ones are tried until they stand.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
@@ -95,12 +134,12 @@ impl Builder {
     }
 
     /// How long each call waits for what is not there yet (not at all unless set): [`connect`](Self::connect) for the file of the
-    /// certificate authorities, for the broker's name and for the broker; publishers, subscriptions and
-    /// [`Client::metadata`] for the broker and for the stream. So a program may start before them, as where one manifest
+    /// certificate authorities, for the token, for the broker's name and for the broker; publishers, subscriptions and
+    /// [`Client::metadata`] for the broker, the stream and the right to it. So a program may start before them, as where one manifest
     /// creates all.
     ///
     /// Without it, [`connect`](Self::connect) waits for the broker for the [`connect_timeout`](Self::connect_timeout), and a stream
-    /// that does not exist is an error at once.
+    /// that does not exist or is forbidden is an error at once.
     #[must_use]
     pub fn ready_timeout(mut self, timeout: Duration) -> Self {
         self.ready_timeout = timeout.min(TIMEOUT_MAX);
@@ -108,7 +147,7 @@ impl Builder {
     }
 
     /// How long a record may wait for its acknowledgement, a publisher or subscription until it is open, and an open subscription
-    /// for a stream that was deleted to be made again (60 s unless set). After that a record's outcome is unknown.
+    /// for a deleted stream or a lost right to come back (60 s unless set). After that a record's outcome is unknown.
     #[must_use]
     pub fn delivery_timeout(mut self, timeout: Duration) -> Self {
         self.delivery_timeout = timeout.min(TIMEOUT_MAX);
@@ -173,7 +212,9 @@ impl Builder {
         if self.ready_timeout.is_zero() {
             authorities.tls()?;
         }
+        let tokens = |source| Tokens::new(source, self.renewal_interval, !self.ready_timeout.is_zero());
         Ok(Dialer {
+            tokens: self.token.map(tokens).map(Arc::new),
             authorities,
             address: self.address,
             server_name,

@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use felix_udp::{IDLE_TIMEOUT, congestion_control, first_round_trip};
-use felix_wire::{AuthMethod, ErrorKind, FEATURE_NAMES, Frame, Hello, MAX_ANSWER_BYTES, VERSION, Welcome};
+use felix_wire::{
+    AuthMethod, ErrorKind, FEATURE_NAMES, FEATURE_RENEWAL, Frame, Hello, MAX_ANSWER_BYTES, VERSION, Welcome,
+};
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ConnectionError, ConnectionId, Endpoint, EndpointConfig, SendStream, TransportConfig, VarInt};
 use rustls::pki_types::pem::PemObject;
@@ -24,6 +26,7 @@ use crate::error::ConnectError;
 use crate::farewell::Farewell;
 use crate::frames::{FrameReader, ReadEnd, code_of};
 use crate::mtu;
+use crate::token::Tokens;
 
 /// How long one attempt at one address may take. A lost first packet is sent again well within it.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -71,6 +74,7 @@ pub(crate) struct Dialer {
     pub(crate) address: String,
     pub(crate) server_name: ServerName<'static>,
     pub(crate) authorities: Authorities,
+    pub(crate) tokens: Option<Arc<Tokens>>,
     pub(crate) agent: String,
     /// What connections ask for instead of one thread of the broker after the other.
     pub(crate) wish: Option<u8>,
@@ -115,7 +119,11 @@ pub(crate) struct Dialed {
 
 impl Dialer {
     /// Tries the name's addresses; first `good`, where the latest connection went, if the name still has it.
-    pub(crate) async fn dial(&self, good: Option<SocketAddr>) -> Result<Dialed, ConnectError> {
+    pub(crate) async fn dial(
+        &self,
+        good: Option<SocketAddr>,
+        token: Option<&Bytes>,
+    ) -> Result<Dialed, ConnectError> {
         let tls = self.authorities.tls()?;
         let mut addresses = self.resolve().await?;
         addresses.sort_by_key(|address| Some(*address) != good);
@@ -126,7 +134,7 @@ impl Dialer {
         };
         let attempts = addresses
             .into_iter()
-            .map(|address| self.attempt(address, tls.clone()));
+            .map(|address| self.attempt(address, tls.clone(), token));
         race(attempts, none).await
     }
 
@@ -140,8 +148,13 @@ impl Dialer {
         Ok(found.map_err(|error| failed(error.to_string()))?.collect())
     }
 
-    async fn attempt(&self, address: SocketAddr, tls: Arc<QuicClientConfig>) -> Result<Dialed, ConnectError> {
-        let dialed = timeout(ATTEMPT_TIMEOUT, self.dial_one(address, tls)).await;
+    async fn attempt(
+        &self,
+        address: SocketAddr,
+        tls: Arc<QuicClientConfig>,
+        token: Option<&Bytes>,
+    ) -> Result<Dialed, ConnectError> {
+        let dialed = timeout(ATTEMPT_TIMEOUT, self.dial_one(address, tls, token)).await;
         dialed.unwrap_or_else(|_| {
             Err(ConnectError::TimedOut {
                 address: self.address.clone(),
@@ -154,6 +167,7 @@ impl Dialer {
         &self,
         address: SocketAddr,
         tls: Arc<QuicClientConfig>,
+        token: Option<&Bytes>,
     ) -> Result<Dialed, ConnectError> {
         let farewell = Farewell::default();
         let endpoint = endpoint(address.ip(), &farewell).map_err(|error| ConnectError::Socket {
@@ -168,7 +182,7 @@ impl Dialer {
             .connect_with(config, address, &self.server_name.to_str())
             .map_err(|error| self.lost(error.to_string()))?;
         let connection = connecting.await.map_err(|error| self.explain(error))?;
-        let (control_send, control_recv, welcome) = self.greet(&connection).await?;
+        let (control_send, control_recv, welcome) = self.greet(&connection, token).await?;
         Ok(Dialed {
             endpoint,
             farewell,
@@ -182,15 +196,16 @@ impl Dialer {
     async fn greet(
         &self,
         connection: &quinn::Connection,
+        token: Option<&Bytes>,
     ) -> Result<(SendStream, FrameReader, Welcome), ConnectError> {
         let (mut send, recv) = connection.open_bi().await.map_err(|error| self.explain(error))?;
         let hello = Frame::Hello(Hello {
             min_version: VERSION,
             max_version: VERSION,
-            features: FEATURE_NAMES,
+            features: FEATURE_NAMES | FEATURE_RENEWAL,
             agent: self.agent.clone(),
-            auth: AuthMethod::None,
-            token: Bytes::new(),
+            auth: token.map_or(AuthMethod::None, |_| AuthMethod::Token),
+            token: token.cloned().unwrap_or_default(),
         });
         send.write_chunk(encoded(&hello))
             .await

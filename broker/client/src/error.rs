@@ -49,6 +49,14 @@ pub enum ConnectError {
         /// What is wrong with it.
         reason: String,
     },
+    /// The file or function that was to give the token has not given one.
+    #[error("the token from {from} cannot be used: {reason}")]
+    Token {
+        /// Names the file or the function.
+        from: String,
+        /// What is wrong with it.
+        reason: String,
+    },
     /// The host name did not resolve.
     #[error("{address} does not resolve: {reason}")]
     Resolve {
@@ -123,6 +131,7 @@ impl ConnectError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::CaFile { .. }
+            | Self::Token { .. }
             | Self::Resolve { .. }
             | Self::Socket { .. }
             | Self::TimedOut { .. }
@@ -139,10 +148,21 @@ impl ConnectError {
     }
 }
 
+/// Whether the stream or the right to it is missing. Either may be on its way, and a client without the right is not told which it is.
+pub(crate) fn is_missing(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::UnknownStream | ErrorCode::Forbidden)
+}
+
 /// An error that may only mean that something is not there yet.
 pub(crate) trait MayCome: std::fmt::Display {
-    /// Whether the broker or the stream may still come.
+    /// Whether the broker, the stream or the right to it may still come.
     fn may_come(&self) -> bool;
+}
+
+impl MayCome for ErrorCode {
+    fn may_come(&self) -> bool {
+        is_missing(*self) || *self == Self::ShuttingDown
+    }
 }
 
 impl MayCome for ConnectError {
@@ -155,7 +175,7 @@ impl MayCome for MetadataError {
     fn may_come(&self) -> bool {
         match self {
             Self::Connect(error) => error.may_come(),
-            Self::Refused { code, .. } => matches!(code, ErrorCode::UnknownStream | ErrorCode::ShuttingDown),
+            Self::Refused { code, .. } => code.may_come(),
             Self::Name(_) => false,
         }
     }
@@ -166,13 +186,7 @@ impl MayCome for PublishError {
         if let Self::Connect(error) = self {
             return error.may_come();
         }
-        matches!(
-            self,
-            Self::Refused {
-                code: ErrorCode::UnknownStream | ErrorCode::ShuttingDown,
-                ..
-            }
-        )
+        matches!(self, Self::Refused { code, .. } if code.may_come())
     }
 }
 
@@ -181,13 +195,7 @@ impl MayCome for SubscribeError {
         if let Self::Connect(error) = self {
             return error.may_come();
         }
-        matches!(
-            self,
-            Self::Refused {
-                code: ErrorCode::UnknownStream | ErrorCode::ShuttingDown,
-                ..
-            }
-        )
+        matches!(self, Self::Refused { code, .. } if code.may_come())
     }
 }
 
@@ -274,6 +282,8 @@ pub enum PublishError {
 fn refusal(code: ErrorCode, detail: u64) -> String {
     let meaning = if code == ErrorCode::UnknownStream {
         "there is no stream of this name; create it, or let the client wait for it with ready_timeout."
+    } else if code == ErrorCode::Forbidden {
+        "this client may not publish to the stream, or there is no such stream; check the name, and add a rule for the client to the stream's access."
     } else {
         code.meaning().trim_start()
     };
@@ -466,7 +476,11 @@ mod tests {
             address: address(),
             reason: reason(),
         };
-        for error in [MetadataError::from(unresolved), refused(ErrorCode::UnknownStream)] {
+        for error in [
+            MetadataError::from(unresolved),
+            refused(ErrorCode::UnknownStream),
+            refused(ErrorCode::Forbidden),
+        ] {
             assert!(error.may_come(), "{error}");
             assert!(SubscribeError::from(error.clone()).may_come(), "{error}");
             assert!(PublishError::from(error).may_come());
@@ -476,7 +490,7 @@ mod tests {
             reason: reason(),
         };
         let full = ConnectError::NoStreamLeft { address: address() };
-        for error in [untrusted.into(), full.into(), refused(ErrorCode::Forbidden)] {
+        for error in [untrusted.into(), full.into(), refused(ErrorCode::Unauthenticated)] {
             assert!(!MetadataError::may_come(&error), "{error}");
             assert!(!SubscribeError::from(error.clone()).may_come(), "{error}");
             assert!(!PublishError::from(error).may_come());

@@ -48,6 +48,7 @@ mod received;
 mod record;
 mod shard_publisher;
 mod subscription;
+mod token;
 mod watch;
 
 pub use ack::Ack;

@@ -1,15 +1,19 @@
 //! The client's one connection, which all its publishers and subscriptions share. When it is lost, the next one is made.
 
 mod control;
+mod renewal;
 
 use std::future::Future;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
-use felix_wire::{Commit, ErrorFrame, ErrorKind, Frame, Metadata, MetadataRequest, StreamName, Welcome};
+use felix_wire::{
+    Commit, ErrorFrame, ErrorKind, FEATURE_RENEWAL, Frame, Metadata, MetadataRequest, StreamName, Welcome,
+};
 use quinn::{RecvStream, SendStream, VarInt};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -29,7 +33,7 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long closing a connection may take. The broker is told at once, and told again if that gets lost.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a client that was connected before tries again although the broker refuses it for good. The broker's certificate may just be
+/// How long a client that was connected before tries again although the broker refuses it for good. A certificate or token may just be
 /// renewed, and Kubernetes takes minutes to bring a new one to a pod.
 const PATIENCE: Duration = Duration::from_secs(5 * 60);
 
@@ -231,12 +235,28 @@ impl Connector {
             .as_ref()
             .map(|link| link.connection.remote_address());
         loop {
-            let pause = match self.dialer.dial(good).await {
-                Ok(dialed) => return self.keep(Link::start(dialed, self.waiting.clone())),
+            let pause = match self.attempt(good).await {
+                Ok(link) => return self.keep(link),
                 Err(error) => self.failed(error)?,
             };
             tokio::time::sleep(pause).await;
         }
+    }
+
+    /// Connects once, with the newest token.
+    async fn attempt(&self, good: Option<SocketAddr>) -> Connected {
+        let token = match &self.dialer.tokens {
+            Some(tokens) => Some(tokens.newest().await?),
+            None => None,
+        };
+        let dialed = self.dialer.dial(good, token.as_ref()).await?;
+        let link = Link::start(dialed, self.waiting.clone());
+        if let Some((tokens, token)) = self.dialer.tokens.clone().zip(token)
+            && link.welcome.features & FEATURE_RENEWAL != 0
+        {
+            tokio::spawn(renewal::run(tokens, token, link.requests.clone()));
+        }
+        Ok(link)
     }
 
     fn keep(&self, link: Arc<Link>) -> Connected {
@@ -259,14 +279,23 @@ impl Connector {
     fn failed(&self, error: ConnectError) -> Result<Duration, ConnectError> {
         let mut slot = self.lock();
         let failures = slot.failures.backoff.failures();
-        if failures == 0 && slot.link.is_some() {
+        // A refusal is told even after other failures, since somebody has to act on it.
+        let is_first_refusal = error.kind() == ErrorKind::DoNotRetry && slot.failures.refused_since.is_none();
+        if (failures == 0 || is_first_refusal) && slot.link.is_some() {
             tracing::warn!(%error, "the connection to the broker is lost; trying again");
         } else {
             tracing::debug!(%error, failures, "connecting failed");
         }
         let patience = slot.link.as_ref().map_or(Duration::ZERO, |_| PATIENCE);
         let refused = slot.failures.refused(error.kind(), Instant::now());
-        if refused.is_some_and(|refused| refused >= patience) {
+        // A token that nobody waits for has to be there.
+        let lacks_token = matches!(error, ConnectError::Token { .. })
+            && self
+                .dialer
+                .tokens
+                .as_ref()
+                .is_some_and(|tokens| !tokens.is_awaited);
+        if lacks_token || refused.is_some_and(|refused| refused >= patience) {
             slot.connecting = None;
             return Err(error);
         }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use felix_wire::{BatchBuilder, Incarnation, ProducerId, ShardId, StreamName};
+use felix_wire::{BatchBuilder, ErrorCode, Incarnation, ProducerId, ShardId, StreamName};
 use quinn::{SendStream, WriteError};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
@@ -392,6 +392,10 @@ impl State {
             Poll::Ready(Ok(written)) => {
                 self.outbox.written(written.chunks);
                 Ok(Poll::Ready(()))
+            }
+            // The last answers may still be on their way, and say what is stored. The task leaves the stream when it has read them.
+            Poll::Ready(Err(WriteError::Stopped(code))) if code_of(code) == ErrorCode::Forbidden => {
+                Ok(Poll::Pending)
             }
             Poll::Ready(Err(error)) => {
                 self.stream = None;

@@ -500,7 +500,12 @@ impl ShardReader {
 
     /// What may pass is tried again by itself. Its user must know that the subscription was too slow, or that the log has failed.
     fn refused(&mut self, code: ErrorCode, message: String) -> Result<(), SubscribeError> {
-        if code.kind() == ErrorKind::DoNotRetry {
+        if code == ErrorCode::Forbidden {
+            tracing::warn!(
+                reason = message,
+                "the subscription has lost its right; waiting for it to come back"
+            );
+        } else if code.kind() == ErrorKind::DoNotRetry {
             return Err(SubscribeError::Refused { code, message });
         }
         self.resume();

@@ -114,14 +114,16 @@ async fn a_subscription_outlives_its_stream() {
 }
 
 #[tokio::test]
-async fn a_subscription_ends_if_its_stream_does_not_come_back() {
-    let broker = Broker::start(1).await;
-    let builder = broker.builder().delivery_timeout(Duration::from_millis(300));
-    let client = builder.connect().await.unwrap();
-    let mut subscription = client.subscribe(STREAM).open().await.unwrap();
-    broker.close_door(Some(ErrorCode::UnknownStream));
-    broker.drop_connections();
-    let error = subscription.next().await.unwrap_err();
-    assert!(error.to_string().contains("UnknownStream"), "{error}");
-    assert!(subscription.next().await.unwrap().is_none(), "it is over");
+async fn a_subscription_ends_if_its_stream_or_right_does_not_come_back() {
+    for code in [ErrorCode::UnknownStream, ErrorCode::Forbidden] {
+        let broker = Broker::start(1).await;
+        let builder = broker.builder().delivery_timeout(Duration::from_millis(300));
+        let client = builder.connect().await.unwrap();
+        let mut subscription = client.subscribe(STREAM).open().await.unwrap();
+        broker.close_door(Some(code));
+        broker.drop_connections();
+        let error = subscription.next().await.unwrap_err();
+        assert!(error.to_string().contains(code.name()), "{error}");
+        assert!(subscription.next().await.unwrap().is_none(), "it is over");
+    }
 }

@@ -110,14 +110,14 @@ async fn a_refusal_that_passes_is_waited_out_and_a_final_one_is_told() {
     publish(&client, 5..6).await;
     let (values, mut subscription) = waiting.await.unwrap();
     assert_eq!(values, [5]);
-    broker.close_door(Some(ErrorCode::Forbidden));
+    broker.close_door(Some(ErrorCode::PolicyNotAllowed));
     broker.drop_connections();
     let error = subscription.next().await.unwrap_err();
     assert!(
         matches!(
             error,
             SubscribeError::Refused {
-                code: ErrorCode::Forbidden,
+                code: ErrorCode::PolicyNotAllowed,
                 ..
             }
         ),

@@ -38,6 +38,16 @@ async fn publish(client: Client) -> Done {
 }
 
 #[allow(dead_code, reason = "it is only compiled")]
+async fn present_a_token() -> Done {
+    let client = Client::builder("demo.felix.svc:5000")
+        .ca_file("/etc/felix/ca.crt")
+        .token_file("/etc/felix/token")
+        .connect()
+        .await?;
+    publish(client).await
+}
+
+#[allow(dead_code, reason = "it is only compiled")]
 async fn start() -> Done {
     let client = Client::builder("demo.felix.svc:5000")
         .ca_file("/etc/felix/ca/ca.crt")
@@ -98,7 +108,7 @@ fn the_programs_are_those_of_the_manual() {
     let programs: Vec<_> = blocks
         .map(|block| block.split_once('\n').unwrap().1.split("```").next().unwrap())
         .collect();
-    assert_eq!(programs.len(), 5);
+    assert_eq!(programs.len(), 6);
     for program in programs {
         assert!(
             words(HERE).contains(&words(program)),

@@ -89,7 +89,7 @@ impl Control {
     )]
     fn take(&mut self, frame: Frame) -> bool {
         let answer = match frame {
-            Frame::Metadata(_) | Frame::Committed => Ok(frame),
+            Frame::Metadata(_) | Frame::Committed | Frame::TokenRenewed => Ok(frame),
             Frame::Error(error) => Err(error),
             Frame::GoAway(going) => {
                 tracing::debug!(code = %going.code, message = going.message, "the broker leaves");

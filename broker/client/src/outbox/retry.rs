@@ -56,6 +56,17 @@ impl Outbox {
         self.disk_trouble = matches!(code, ErrorCode::StorageFull | ErrorCode::LogFailed).then_some(code);
     }
 
+    /// Notes that the broker has ended the stream with `Forbidden`. It has answered all that it took, so the rest is not stored, unless
+    /// it was sent on an earlier stream too.
+    pub(crate) fn revoked(&mut self) -> Next {
+        for sealed in &mut self.sealed {
+            if sealed.progress == Progress::Sent {
+                sealed.progress = Progress::Held;
+            }
+        }
+        Next::Stop(refused(ErrorCode::Forbidden.into()))
+    }
+
     fn refuse(&mut self, refusal: Refusal) -> Next {
         self.note_refusal(refusal.code);
         let progress = self
@@ -230,6 +241,8 @@ impl Outbox {
             }
         };
         self.fail_sealed(of_sent, error);
+        // If the publisher goes on, the shard must not wait for the numbers of these batches.
+        self.begin_epoch();
         if let Some(open) = self.open.take() {
             self.settled += 1;
             open.ack.failed(error.clone(), open.builder.records());

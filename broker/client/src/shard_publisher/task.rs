@@ -16,7 +16,7 @@ use tokio::time::Sleep;
 
 use super::{ShardPublisher, State, Task};
 use crate::backoff::Backoff;
-use crate::error::{ConnectError, PublishError};
+use crate::error::{ConnectError, PublishError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
 use crate::outbox::{GATHERING, Next};
 
@@ -153,8 +153,10 @@ impl ShardPublisher {
                     pause.min(self.patience / 4).max(REOPEN_PAUSE)
                 }
                 Left::Done => return,
-                // The stream was deleted and may be created again. What is sent until then fails, and the publisher goes on.
-                Left::Stopped(error) if opened.is_none() && is_unknown_stream(&error) => {
+                // The stream or its rule was deleted and may come back. What is sent until then fails, and the publisher goes on.
+                Left::Stopped(error @ PublishError::Refused { code, .. })
+                    if opened.is_none() && is_missing(code) =>
+                {
                     self.give_up_all(error);
                     self.until_needed().await;
                     refusals.next_pause(rand::random()).max(REOPEN_PAUSE)
@@ -307,6 +309,12 @@ impl ShardPublisher {
                 self.unlock_and_wake(state);
                 next
             }
+            Ok(Frame::Error(error)) if error.code == ErrorCode::Forbidden => {
+                tracing::warn!(reason = error.message, "the publisher has lost its right");
+                let mut state = self.lock();
+                state.stream = None;
+                state.outbox.revoked()
+            }
             Ok(Frame::Error(error)) => match ended_by(error.code, error.detail) {
                 Left::Stopped(error) => Next::Stop(error),
                 Left::Reopen | Left::Later(_) | Left::Done => {
@@ -318,16 +326,6 @@ impl ShardPublisher {
             Err(error) => Next::Stop(protocol(error.to_string())),
         }
     }
-}
-
-fn is_unknown_stream(error: &PublishError) -> bool {
-    matches!(
-        error,
-        PublishError::Refused {
-            code: ErrorCode::UnknownStream,
-            ..
-        }
-    )
 }
 
 /// What the publisher does when there are no more answers on a stream.

@@ -12,7 +12,7 @@ use super::named::Named;
 use crate::backoff::Backoff;
 use crate::credit::CreditLine;
 use crate::cursor::Cursor;
-use crate::error::{MetadataError, SubscribeError};
+use crate::error::{MetadataError, SubscribeError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
 use crate::link::{Link, Links};
 
@@ -56,7 +56,7 @@ pub(super) struct Wish {
     pub(super) named: Option<Named>,
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
-    /// How long the stream may be missing while the subscription lasts.
+    /// How long the stream or the right to it may be missing while the subscription lasts.
     pub(super) patience: Duration,
     pub(super) links: Arc<Links>,
 }
@@ -143,11 +143,12 @@ pub(super) async fn open_again(
                 code: code @ ErrorCode::LogFailed,
                 message,
             }) => return Err(SubscribeError::Refused { code, message }),
-            // Deleted, perhaps to be made again.
-            Err(Refusal::Broker {
-                code: ErrorCode::UnknownStream,
-                ..
-            }) if missing.get_or_insert_with(Instant::now).elapsed() < wish.patience => Refusal::Passing,
+            // The stream or its rule was deleted, perhaps to be made again.
+            Err(Refusal::Broker { code, .. })
+                if is_missing(code) && missing.get_or_insert_with(Instant::now).elapsed() < wish.patience =>
+            {
+                Refusal::Passing
+            }
             Err(refusal) => refusal,
         };
         tokio::time::sleep(refusal.pause(&mut failures, rand::random())?).await;

@@ -70,6 +70,14 @@ struct World {
     closed_door: Option<ErrorCode>,
     /// The batch of this offset is delivered with a bit changed.
     damaged: Option<Offset>,
+    /// The feature bits that it offers.
+    features: u64,
+    /// The tokens of all hellos and renewals, in order.
+    tokens: Vec<Bytes>,
+    /// Refuse this token with this code.
+    bad_token: Option<(&'static str, ErrorCode)>,
+    /// Publishers lose their right when so many batches have been received.
+    revoke_after: Option<usize>,
 }
 
 #[derive(Default)]
@@ -106,6 +114,10 @@ impl Broker {
             closed_to_publishers: None,
             closed_door: None,
             damaged: None,
+            features: felix_wire::FEATURE_RENEWAL,
+            tokens: Vec::new(),
+            bad_token: None,
+            revoke_after: None,
         };
         let broker = Self {
             address: endpoint.local_addr().unwrap(),
@@ -151,6 +163,32 @@ impl Broker {
         for connection in self.world.lock().unwrap().connections.drain(..) {
             connection.close(0_u32.into(), b"dropped by the test");
         }
+    }
+
+    /// Closes every connection with an error.
+    pub(crate) fn close_connections(&self, code: ErrorCode) {
+        for connection in self.world.lock().unwrap().connections.drain(..) {
+            close(&connection, code);
+        }
+    }
+
+    pub(crate) fn offer_features(&self, features: u64) {
+        self.change(|world| world.features = features);
+    }
+
+    pub(crate) fn refuse_token(&self, token: &'static str, code: ErrorCode) {
+        self.change(|world| world.bad_token = Some((token, code)));
+    }
+
+    /// Takes the right to publish away when so many batches have been received in all.
+    pub(crate) fn revoke_after(&self, batches: usize) {
+        self.change(|world| world.revoke_after = Some(batches));
+    }
+
+    /// Waits until so many tokens have come, and returns all.
+    pub(crate) async fn tokens(&self, tokens: usize) -> Vec<Bytes> {
+        self.until(|world| world.tokens.len() >= tokens).await;
+        self.world.lock().unwrap().tokens.clone()
     }
 
     /// Stops listening; the address stays known.
@@ -352,13 +390,32 @@ async fn serve(connection: Connection, world: Shared, changed: watch::Sender<u64
         let (connection, world, changed) = (connection.clone(), world.clone(), changed.clone());
         tokio::spawn(async move {
             let mut frames = Frames::new(recv);
-            match frames.next().await {
+            let first = frames.next().await;
+            if let Some(Frame::Hello(hello)) = &first
+                && hello.auth == felix_wire::AuthMethod::Token
+                && let Some(code) = judge(&hello.token, &world, &changed)
+            {
+                return close(&connection, code);
+            }
+            match first {
                 Some(first) => drop(serve_stream(first, send, frames, world, changed).await),
                 None if frames.cut => connection.close(1_u32.into(), b"the first frame was cut"),
                 None => {}
             }
         });
     }
+}
+
+/// Notes a token, and says why it is refused if it is.
+fn judge(token: &Bytes, world: &Shared, changed: &watch::Sender<u64>) -> Option<ErrorCode> {
+    world.lock().unwrap().tokens.push(token.clone());
+    changed.send_modify(|n| *n += 1);
+    let (bad, code) = world.lock().unwrap().bad_token?;
+    (token == bad).then_some(code)
+}
+
+fn close(connection: &Connection, code: ErrorCode) {
+    connection.close(code.to_wire().into(), b"told to by the test");
 }
 
 /// The connection may break at any point: then the stream is simply over.
@@ -370,19 +427,29 @@ async fn serve_stream(
     changed: watch::Sender<u64>,
 ) -> Option<()> {
     match first {
-        Frame::Hello(_) => {
+        Frame::Hello(hello) => {
+            let features = hello.features & world.lock().unwrap().features;
             let (cluster_id, broker_id) = ("test-cluster".into(), "test-broker".into());
             write(
                 &mut send,
                 &Frame::Welcome(Welcome {
                     version: VERSION,
-                    features: 0,
+                    features,
                     cluster_id,
                     broker_id,
                 }),
             )
             .await?;
-            while let Frame::MetadataRequest(request) = frames.next().await? {
+            loop {
+                let request = match frames.next().await? {
+                    Frame::MetadataRequest(request) => request,
+                    Frame::RenewToken(renewal) => {
+                        let refusal = judge(&renewal.token, &world, &changed);
+                        write(&mut send, &refusal.map_or(Frame::TokenRenewed, error)).await?;
+                        continue;
+                    }
+                    _ => break,
+                };
                 let missing = {
                     let mut world = world.lock().unwrap();
                     world.questions += 1;
@@ -472,10 +539,18 @@ async fn publisher(
             let entry = world.take(&open, batch);
             (world.received, (!silent).then_some(entry))
         };
+        let is_revoked = world.lock().unwrap().revoke_after == Some(number);
+        if is_revoked {
+            world.lock().unwrap().closed_to_publishers = Some(ErrorCode::Forbidden);
+            frames.recv.stop(ErrorCode::Forbidden.to_wire().into()).ok();
+        }
         changed.send_modify(|n| *n += 1);
         until(world, changed, |world| number <= world.answers).await;
         if let Some(entry) = entry {
             write(send, &Frame::Acks(Acks::take_from(&mut vec![entry]))).await?;
+        }
+        if is_revoked {
+            return write(send, &error(ErrorCode::Forbidden)).await;
         }
     }
     Some(())
@@ -592,6 +667,9 @@ async fn subscriber(
         Frame::Gap(gap).encode(&mut out);
     }
     loop {
+        if world.lock().unwrap().closed_door == Some(ErrorCode::Forbidden) {
+            return write(send, &error(ErrorCode::Forbidden)).await;
+        }
         let present = {
             let world = world.lock().unwrap();
             (world.incarnation == life).then(|| {

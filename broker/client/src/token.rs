@@ -1,0 +1,166 @@
+//! Where the client's token comes from: a file or a function of the user's. No message or log line made here holds a token.
+
+use std::fmt;
+use std::future::Future;
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use felix_wire::MAX_TOKEN_BYTES;
+use tokio::io::AsyncReadExt;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::error::ConnectError;
+
+/// How often a connected client looks for a new token. Kubernetes replaces one at least two minutes before it expires.
+pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How long a source may take: less than the first connection may, so that its error names the source.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Most bytes that are read of a file: the longest token, and room for white space around it.
+const FILE_BYTES: usize = MAX_TOKEN_BYTES + 1024;
+
+/// Some editors begin a file in UTF-8 with this.
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+type Fetching = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
+
+/// What the user has named as the source of tokens.
+#[derive(Clone)]
+pub(crate) enum Source {
+    File(PathBuf),
+    Function(Arc<dyn Fn() -> Fetching + Send + Sync>),
+}
+
+// A `Builder` may cross `catch_unwind`, as it could before it held a function. That runs in a task, which catches its panics.
+impl std::panic::UnwindSafe for Source {}
+impl std::panic::RefUnwindSafe for Source {}
+
+impl Source {
+    async fn fetch(self) -> Result<Bytes, String> {
+        match self {
+            Self::File(path) => token_in(&read(&path).await.map_err(|error| error.to_string())?),
+            Self::Function(function) => token_in(function().await?.as_bytes()),
+        }
+    }
+
+    async fn fetch_in_time(&self) -> Result<Bytes, ConnectError> {
+        // In a task of its own, a function that panics does not end the task that connects.
+        let fetching = AbortOnDropHandle::new(tokio::spawn(self.clone().fetch()));
+        let reason = match tokio::time::timeout(SOURCE_TIMEOUT, fetching).await {
+            Ok(Ok(Ok(token))) => return Ok(token),
+            Ok(Ok(Err(reason))) => reason,
+            Ok(Err(_)) => "the call panicked or was cancelled".into(),
+            Err(_) => format!("it did not come within {SOURCE_TIMEOUT:?}"),
+        };
+        let from = format!("{self:?}");
+        Err(ConnectError::Token { from, reason })
+    }
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(path) => write!(f, "the file {}", path.display()),
+            Self::Function(_) => f.write_str("the function of token_from"),
+        }
+    }
+}
+
+/// A source, and the last token that it gave.
+pub(crate) struct Tokens {
+    source: Source,
+    last: Mutex<Option<Bytes>>,
+    /// The time between two looks for a new token.
+    pub(crate) interval: Duration,
+    /// Whether the user waits for a first token that is not there yet.
+    pub(crate) is_awaited: bool,
+}
+
+impl Tokens {
+    pub(crate) fn new(source: Source, interval: Duration, is_awaited: bool) -> Self {
+        Self {
+            source,
+            last: Mutex::default(),
+            interval,
+            is_awaited,
+        }
+    }
+
+    /// Asks the source. While that fails, the last token is returned: it may well outlast a fault of the identity provider.
+    pub(crate) async fn newest(&self) -> Result<Bytes, ConnectError> {
+        let fetched = self.source.fetch_in_time().await;
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        match (fetched, &*last) {
+            (Ok(token), _) => Ok(last.insert(token).clone()),
+            (Err(error), Some(token)) => {
+                tracing::warn!(%error, "there is no new token; going on with the last one");
+                Ok(token.clone())
+            }
+            (Err(error), None) => Err(error),
+        }
+    }
+}
+
+async fn read(path: &Path) -> std::io::Result<Vec<u8>> {
+    let mut text = Vec::new();
+    let file = tokio::fs::File::open(path).await?;
+    file.take(FILE_BYTES as u64).read_to_end(&mut text).await?;
+    Ok(text)
+}
+
+/// The token without what editors and shells put around it. Other text is refused, so that a wrong file is not sent to the broker.
+fn token_in(text: &[u8]) -> Result<Bytes, String> {
+    let token = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text).trim_ascii();
+    if token.len() > MAX_TOKEN_BYTES || text.len() >= FILE_BYTES {
+        Err(format!(
+            "it is longer than {MAX_TOKEN_BYTES} bytes; ask for a token with fewer claims"
+        ))
+    } else if token.is_empty() {
+        Err("it is empty".into())
+    } else if matches!(token, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+        Err("it is written in UTF-16; save it as UTF-8".into())
+    } else if !token.iter().all(u8::is_ascii_graphic) {
+        Err("it is not one word of ASCII; give the token alone, on one line and without \"Bearer\"".into())
+    } else {
+        Ok(Bytes::copy_from_slice(token))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_stands_around_a_token_is_left_out() {
+        for token in ["a.b.c", &"x".repeat(MAX_TOKEN_BYTES)] {
+            for (before, behind) in [("", ""), ("", "\n"), ("\u{feff}", "\r\n"), (" \t", "\n\n")] {
+                assert_eq!(
+                    token_in(format!("{before}{token}{behind}").as_bytes()).unwrap(),
+                    token
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn what_is_no_token_is_refused_without_being_shown() {
+        let cut_off = " ".repeat(FILE_BYTES - 6) + "secret";
+        for (text, told) in [
+            (&b""[..], "empty"),
+            (b"\xef\xbb\xbf\r\n", "empty"),
+            (&[b'x'; MAX_TOKEN_BYTES + 1], "longer"),
+            (cut_off.as_bytes(), "longer"),
+            (b"\xff\xfea\0", "UTF-16"),
+            (b"Bearer secret", "one word"),
+            (b"secret\nsecret", "one word"),
+            (b"secret\xff", "one word"),
+        ] {
+            let reason = token_in(text).unwrap_err();
+            assert!(reason.contains(told) && !reason.contains("secret"), "{reason}");
+        }
+    }
+}
