@@ -1,6 +1,6 @@
 //! The broker that is measured: one at an address, or one inside this process.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use felix_broker::{
@@ -28,6 +28,7 @@ pub(crate) struct Broker {
     address: String,
     ca_pem: Vec<u8>,
     server_name: Option<String>,
+    token_file: Option<PathBuf>,
     embedded: Option<EmbeddedBroker>,
     /// Holds the data of an embedded broker.
     _folder: Option<TempDir>,
@@ -47,6 +48,7 @@ impl Broker {
             address: address.clone(),
             ca_pem,
             server_name: args.server_name.clone(),
+            token_file: args.token_file.clone(),
             embedded: None,
             _folder: None,
         })
@@ -68,6 +70,7 @@ impl Broker {
             address: broker.addr().to_string(),
             ca_pem: broker.ca_pem().to_vec(),
             server_name: Some("localhost".into()),
+            token_file: None,
             embedded: Some(broker),
             _folder: Some(folder),
             name: "embedded".into(),
@@ -81,6 +84,9 @@ impl Broker {
             .agent(concat!("felix-bench/", env!("CARGO_PKG_VERSION")));
         if let Some(name) = &self.server_name {
             builder = builder.server_name(name);
+        }
+        if let Some(path) = &self.token_file {
+            builder = builder.token_file(path);
         }
         Ok(builder.connect().await?)
     }

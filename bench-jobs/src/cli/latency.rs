@@ -61,6 +61,9 @@ pub struct LatencyArgs {
     /// Name the broker's certificate must carry. Without it, the host part of the address.
     #[arg(long, value_name = "NAME", requires = "address")]
     pub server_name: Option<String>,
+    /// File with the token for a broker that asks for one. Its owner must be allowed to publish to the stream and to subscribe.
+    #[arg(long, value_name = "FILE", requires = "address")]
+    pub token_file: Option<PathBuf>,
     /// Stream to publish to and subscribe from. It must exist, except for an embedded broker.
     #[arg(long, value_name = "NAME", default_value = "felix-bench")]
     pub stream: String,
