@@ -1,6 +1,8 @@
 //! FelixCluster: a cluster of brokers, its storage, its certificates and what it reports.
 
+mod authentication;
 mod broker_config;
+mod external;
 mod image;
 mod network;
 mod node_affinity;
@@ -14,11 +16,11 @@ use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    authentication::{AuthenticationKind, AuthenticationSpec, AuthenticationStatus, IssuerSpec},
     broker_config::{BrokerConfigSpec, LogFormat, LogLevel},
+    external::{ExternalKind, ExternalSpec},
     image::{ImageSpec, PullPolicy, SecretReference},
-    network::{
-        AuthenticationKind, AuthenticationSpec, ClientServiceSpec, ManagedTls, TlsSpec, UdpBufferSpec,
-    },
+    network::{ClientServiceSpec, ManagedTls, TlsSpec, UdpBufferSpec},
     node_affinity::{
         NodeAffinitySpec, NodeOperator, NodeRequirementSpec, NodeSelectorSpec, NodeSelectorTermSpec,
         PreferredNodesSpec,
@@ -74,6 +76,12 @@ pub const MAX_CLUSTER_NAME: usize = 40;
         description = "Brokers that serve clients"
     ),
     printcolumn(
+        name = "Access",
+        type_ = "string",
+        json_path = ".status.authentication",
+        description = "What the brokers ask of clients: Open, Audit or Token"
+    ),
+    printcolumn(
         name = "UDP-Buffers",
         type_ = "string",
         json_path = r#".status.conditions[?(@.type=="UdpBuffersGranted")].status"#,
@@ -90,6 +98,13 @@ pub const MAX_CLUSTER_NAME: usize = 40;
         type_ = "string",
         json_path = ".status.address",
         description = "Where clients connect"
+    ),
+    printcolumn(
+        name = "External",
+        type_ = "string",
+        json_path = ".status.externalAddress",
+        description = "Where clients outside of Kubernetes connect",
+        priority = 1
     ),
     printcolumn(
         name = "Image",
@@ -114,6 +129,9 @@ pub const MAX_CLUSTER_NAME: usize = 40;
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new(budget_fits_memory()).message("config.memoryBudgetBytes: lower it below resources.limits.memory (1Gi unless set)"))]
+#[x_kube(validation = Rule::new("!has(self.external) || self.authentication.type == 'Token'").message(
+    "external: set authentication.type to Token, or remove external; otherwise everybody outside could use every stream"
+))]
 pub struct FelixClusterSpec {
     /// Number of brokers: 1, or 0 to stop the cluster and keep its volumes and certificates. Several brokers need
     /// replication, which does not exist yet.
@@ -144,12 +162,15 @@ pub struct FelixClusterSpec {
     /// The server certificate and the CA that signs it.
     #[serde(default)]
     pub tls: TlsSpec,
-    /// How clients prove who they are.
+    /// How clients prove who they are. A change restarts nothing.
     #[serde(default)]
     pub authentication: AuthenticationSpec,
     /// The Service that clients connect to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_service: Option<ClientServiceSpec>,
+    /// A second Service, NAME-outside, for clients outside of Kubernetes. It needs authentication.type Token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external: Option<ExternalSpec>,
     /// Where the brokers and benchmarks of this cluster may run. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<SchedulingSpec>,
@@ -172,7 +193,7 @@ pub struct FelixClusterSpec {
     #[schemars(schema_with = "bounds::annotations")]
     pub pod_annotations: BTreeMap<String, String>,
     /// While this is true, the operator only writes the status of this cluster. It does not renew the server
-    /// certificate either, which expires after 30 to 90 days.
+    /// certificate either, which expires after 30 to 90 days, or hand new signing keys to the brokers.
     #[serde(default)]
     pub paused: bool,
     /// Settings of the brokers. A change restarts them, one at a time, which empties their memory streams.

@@ -9,6 +9,7 @@
     reason = "the KubeSchema derive repeats each public struct inside a function"
 )]
 
+mod access;
 mod benchmark;
 mod bounds;
 mod cluster;
@@ -21,14 +22,16 @@ mod schema;
 mod shared;
 mod stream;
 
+pub use access::{AccessRule, Right};
 pub use benchmark::{
     BenchmarkEnvironment, BenchmarkPhase, FelixBenchmark, FelixBenchmarkSpec, FelixBenchmarkStatus,
     LatencyPreset, LatencyResult, LatencyRow, LatencySpec, ResultReference, StreamReference,
 };
 pub use cluster::{
-    AuthenticationKind, AuthenticationSpec, BrokerConfigSpec, BrokerStatus, BufferStatus, ClientServiceSpec,
-    FelixCluster, FelixClusterSpec, FelixClusterStatus, ImageSpec, LogFormat, LogLevel, MAX_CLUSTER_NAME,
-    ManagedTls, NodeAffinitySpec, NodeOperator, NodeRequirementSpec, NodeSelectorSpec, NodeSelectorTermSpec,
+    AuthenticationKind, AuthenticationSpec, AuthenticationStatus, BrokerConfigSpec, BrokerStatus,
+    BufferStatus, ClientServiceSpec, ExternalKind, ExternalSpec, FelixCluster, FelixClusterSpec,
+    FelixClusterStatus, ImageSpec, IssuerSpec, LogFormat, LogLevel, MAX_CLUSTER_NAME, ManagedTls,
+    NodeAffinitySpec, NodeOperator, NodeRequirementSpec, NodeSelectorSpec, NodeSelectorTermSpec,
     PreferredNodesSpec, PullPolicy, SchedulingSpec, SecretReference, StorageSpec, TaintEffect, TlsSpec,
     TolerationOperator, TolerationSpec, UdpBufferSpec, UdpBufferStatus,
 };

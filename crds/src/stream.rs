@@ -5,6 +5,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    access::{AccessRule, Right},
     condition::Condition,
     quantity::{at_most, byte_count, byte_count_schema},
     retention::RetentionSpec,
@@ -131,6 +132,26 @@ pub struct FelixStreamSpec {
     /// Whether the stream stays on the broker or is deleted with this FelixStream.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
+    /// Who may use the stream if its FelixCluster asks for tokens, beside those whom the cluster's own rules allow. By
+    /// default every pod of this namespace may publish and subscribe; an empty list allows nobody.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub access: Option<Vec<AccessRule>>,
+}
+
+impl FelixStream {
+    /// `spec.access`, or the rule that stands for it where it is absent.
+    pub fn rules(&self) -> Vec<AccessRule> {
+        let namespace = self.metadata.namespace.as_deref().unwrap_or_default();
+        self.spec.access.clone().unwrap_or_else(|| {
+            vec![AccessRule {
+                service_account: Some(format!("{namespace}/*")),
+                user: None,
+                group: None,
+                may: vec![Right::Publish, Right::Subscribe],
+            }]
+        })
+    }
 }
 
 /// What an ack means.
@@ -229,7 +250,7 @@ pub struct FelixStreamStatus {
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
     /// Ready. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
-    /// a durable one.
+    /// a durable one; AccessChecked of one with spec.access.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]

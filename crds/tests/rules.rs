@@ -479,6 +479,85 @@ fn an_age_is_taken_as_people_write_it_from_a_minute_to_a_hundred_years() {
     }
 }
 
+#[test]
+fn bad_access_rules_are_refused_by_field() {
+    let with_rule = |rule: Value| stream(&with(small_stream(), "/access", json!([rule])));
+    let naming = |field: &str, who: &str| with_rule(json!({ field: who, "may": ["publish"] }));
+    for (field, good, bad) in [
+        (
+            "serviceAccount",
+            ["shop/check.out", "shop/*"],
+            ["checkout", "*/*", "shop/check*", "shop/"],
+        ),
+        (
+            "user",
+            ["company:ann@example.com", "a:urn:x"],
+            ["ann", "company:", "company:*", ":ann"],
+        ),
+        (
+            "group",
+            ["company:Büro Nord", "a:/b"],
+            ["platform", "Company:a", "company:a\nb", ""],
+        ),
+    ] {
+        for who in good {
+            check(&naming(field, who)).unwrap();
+        }
+        for who in bad {
+            refused(&naming(field, who), &format!("{field}: write"));
+        }
+    }
+    for (rule, message) in [
+        (json!({ "may": ["publish"] }), "exactly one"),
+        (
+            json!({ "user": "a:b", "group": "a:b", "may": ["publish"] }),
+            "exactly one",
+        ),
+        (json!({ "user": "a:b", "may": [] }), "may: list"),
+    ] {
+        refused(&with_rule(rule), message);
+    }
+}
+
+#[test]
+fn issuers_and_access_from_outside_are_checked() {
+    let issuer = |name: &str, url: &str| json!({ "name": name, "url": url, "audience": "felix" });
+    let company = issuer("company", "https://login.example.com/tenant/v2.0/");
+    let rules = |field: &str, who: &str| json!([{ field: who, "may": ["publish"] }]);
+    let good = json!({
+        "storage": { "size": "1Gi" },
+        "authentication": { "type": "Token", "issuers": [company], "access": rules("user", "company:ann") },
+        "external": { "type": "NodePort", "names": ["felix.example.com", "192.0.2.1", "fd00::1"] },
+    });
+    check(&cluster(&good)).unwrap();
+    for (pointer, value, message) in [
+        ("/authentication/issuers", Value::Null, "access[].user"),
+        (
+            "/authentication/access",
+            rules("group", "company2:a"),
+            "access[].group",
+        ),
+        ("/authentication/issuers", json!([company, company]), "of its own"),
+        (
+            "/authentication/issuers",
+            json!([issuer("company", "http://example.com")]),
+            "only HTTPS",
+        ),
+        (
+            "/authentication/issuers",
+            json!([issuer("a:b", "https://example.com")]),
+            "name: use",
+        ),
+        ("/authentication/type", json!("Audit"), "type to Token"),
+        ("/authentication", Value::Null, "type to Token"),
+        ("/external/names", json!([]), "with NodePort"),
+        ("/external/names", json!(["192.0.2.1:5000"]), "without a port"),
+        ("/external/names", json!(["*.example.com"]), "wildcards"),
+    ] {
+        refused(&cluster(&with(good.clone(), pointer, value)), message);
+    }
+}
+
 fn small_benchmark() -> Value {
     json!({ "clusterRef": { "name": "demo" }, "streamRef": { "name": "s" }, "latency": { "preset": "quick" } })
 }

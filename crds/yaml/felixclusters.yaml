@@ -28,6 +28,10 @@ spec:
       jsonPath: .status.readyReplicas
       name: Brokers
       type: integer
+    - description: 'What the brokers ask of clients: Open, Audit or Token'
+      jsonPath: .status.authentication
+      name: Access
+      type: string
     - description: Whether the node grants the UDP buffers that were asked for
       jsonPath: .status.conditions[?(@.type=="UdpBuffersGranted")].status
       name: UDP-Buffers
@@ -39,6 +43,11 @@ spec:
     - description: Where clients connect
       jsonPath: .status.address
       name: Address
+      type: string
+    - description: Where clients outside of Kubernetes connect
+      jsonPath: .status.externalAddress
+      name: External
+      priority: 1
       type: string
     - description: The broker image in use
       jsonPath: .status.image
@@ -59,15 +68,124 @@ spec:
               authentication:
                 default:
                   type: None
-                description: How clients prove who they are.
+                description: How clients prove who they are. A change restarts nothing.
                 properties:
+                  access:
+                    description: Rules for all streams of this cluster, in addition to those of each FelixStream.
+                    items:
+                      description: Allows one ServiceAccount, user or group to publish, to subscribe, or both.
+                      properties:
+                        group:
+                          description: '`ISSUER:GROUP`, for all users whose tokens name that group.'
+                          maxLength: 256
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'group: write the name of an issuer, a colon and one group, such as company:platform'
+                            rule: self.matches(r'^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?:[^\x00-\x1f\x7f-\x9f]+$') && !self.endsWith(':*')
+                        may:
+                          description: publish, subscribe, or both.
+                          items:
+                            description: What a rule allows.
+                            enum:
+                            - publish
+                            - subscribe
+                            type: string
+                          maxItems: 2
+                          type: array
+                          x-kubernetes-validations:
+                          - message: 'may: list publish, subscribe or both; to allow nothing, remove the rule'
+                            rule: size(self) > 0
+                        serviceAccount:
+                          description: '`NAMESPACE/NAME` of a ServiceAccount, or `NAMESPACE/*` for all of that namespace.'
+                          maxLength: 317
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'serviceAccount: write namespace and name, such as shop/checkout, or shop/* for all of that namespace'
+                            rule: self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/([*]|[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?)$')
+                        user:
+                          description: '`ISSUER:USER`, where ISSUER is a name in authentication.issuers of the FelixCluster.'
+                          maxLength: 256
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'user: write the name of an issuer, a colon and one user, such as company:ann'
+                            rule: self.matches(r'^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?:[^\x00-\x1f\x7f-\x9f]+$') && !self.endsWith(':*')
+                      required:
+                      - may
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'access: give each rule exactly one of serviceAccount, user and group'
+                        rule: '(has(self.serviceAccount) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) == 1'
+                    maxItems: 64
+                    type: array
+                  issuers:
+                    description: OpenID Connect providers whose tokens are accepted, beside those of this Kubernetes.
+                    items:
+                      description: An OpenID Connect provider.
+                      properties:
+                        audience:
+                          description: What the claim `aud` of a token must contain.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        caConfigMap:
+                          description: |-
+                            A ConfigMap of this namespace whose key `ca.crt` holds the CA of the provider's certificate. By default the
+                            public CAs are trusted.
+                          maxLength: 253
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'caConfigMap: write the name of a ConfigMap in the namespace of the FelixCluster'
+                            rule: self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        groupsClaim:
+                          description: The claim that lists the user's groups. `groups` by default.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        name:
+                          description: 'What rules call it: `company` in `user: company:ann`.'
+                          maxLength: 63
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'name: use lower-case letters, digits and ''-'', with a letter or a digit at both ends'
+                            rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                        url:
+                          description: Its HTTPS address, exactly as in the claim `iss` of its tokens.
+                          maxLength: 512
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'url: write the claim iss of the provider''s tokens, such as https://login.example.com; only HTTPS, and no query'
+                            rule: self.matches(r'^https://([-a-zA-Z0-9._]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?(/[-a-zA-Z0-9._~%/:@+=]*)?$')
+                        userClaim:
+                          description: The claim that names the user. `sub` by default.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - audience
+                      - name
+                      - url
+                      type: object
+                    maxItems: 4
+                    type: array
+                    x-kubernetes-validations:
+                    - message: 'issuers: give each issuer a name of its own, and another url or audience than the others'
+                      rule: self.all(a, self.exists_one(b, a.name == b.name || (a.url == b.url && a.audience == b.audience)))
                   type:
                     default: None
-                    description: 'None: everybody who can reach UDP port 5000 may publish to and subscribe to every stream.'
+                    description: |-
+                      None: everybody who can reach UDP port 5000 may use every stream. Token: a client needs a token, and a rule
+                      that allows what it does. Audit: everybody gets in, and the broker tells whom Token would refuse.
                     enum:
                     - None
+                    - Audit
+                    - Token
                     type: string
                 type: object
+                x-kubernetes-validations:
+                - message: 'access[].user: the name before the colon is not in authentication.issuers; correct it, or add that issuer'
+                  rule: '!has(self.access) || self.access.all(r, !has(r.user) || (has(self.issuers) && self.issuers.exists(i, r.user.startsWith(i.name + '':''))))'
+                - message: 'access[].group: the name before the colon is not in authentication.issuers; correct it, or add that issuer'
+                  rule: '!has(self.access) || self.access.all(r, !has(r.group) || (has(self.issuers) && self.issuers.exists(i, r.group.startsWith(i.name + '':''))))'
               clientService:
                 description: The Service that clients connect to.
                 properties:
@@ -192,6 +310,47 @@ spec:
                 x-kubernetes-validations:
                 - message: 'config: lower initialMtu to at most mtuUpperBound'
                   rule: '!has(self.initialMtu) || !has(self.mtuUpperBound) || self.initialMtu <= self.mtuUpperBound'
+              external:
+                description: A second Service, NAME-outside, for clients outside of Kubernetes. It needs authentication.type Token.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Annotations of the Service, by which a cloud chooses the kind of load balancer.
+                    maxProperties: 32
+                    type: object
+                  names:
+                    description: |-
+                      DNS names and IP addresses that clients connect to. The server certificate gets them, and what the load
+                      balancer reports. NodePort needs at least one.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-validations:
+                    - message: 'external.names: write DNS names or IP addresses without a port; wildcards belong in tls.extraNames'
+                      rule: self.all(n, isIP(n) || n.matches('^([a-zA-Z0-9]([-a-zA-Z0-9]*[a-zA-Z0-9])?[.])*[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$'))
+                  nodePort:
+                    description: The UDP port on each node, usually from 30000 to 32767. By default Kubernetes chooses one.
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1.0
+                    type: integer
+                  type:
+                    description: Type of the Service.
+                    enum:
+                    - LoadBalancer
+                    - NodePort
+                    type: string
+                required:
+                - type
+                type: object
+                x-kubernetes-validations:
+                - message: 'external.names: with NodePort, list the DNS names or IP addresses by which clients reach the nodes; the certificate needs them'
+                  rule: self.type != 'NodePort' || (has(self.names) && size(self.names) > 0)
               image:
                 description: |-
                   The broker image. By default that of the operator; the cluster keeps it when the operator is upgraded
@@ -252,7 +411,7 @@ spec:
                 default: false
                 description: |-
                   While this is true, the operator only writes the status of this cluster. It does not renew the server
-                  certificate either, which expires after 30 to 90 days.
+                  certificate either, which expires after 30 to 90 days, or hand new signing keys to the brokers.
                 type: boolean
               podAnnotations:
                 additionalProperties:
@@ -616,12 +775,21 @@ spec:
             x-kubernetes-validations:
             - message: 'config.memoryBudgetBytes: lower it below resources.limits.memory (1Gi unless set)'
               rule: '!has(self.config.memoryBudgetBytes) || !(self.config.memoryBudgetBytes != string(self.config.memoryBudgetBytes) || isQuantity(self.config.memoryBudgetBytes)) || (has(self.resources) ? !has(self.resources.limits) || !has(self.resources.limits.memory) || !(self.resources.limits.memory != string(self.resources.limits.memory) || isQuantity(self.resources.limits.memory)) || (self.resources.limits.memory == string(self.resources.limits.memory) ? quantity(self.resources.limits.memory) : quantity(''0'').add(self.resources.limits.memory)).isGreaterThan((self.config.memoryBudgetBytes == string(self.config.memoryBudgetBytes) ? quantity(self.config.memoryBudgetBytes) : quantity(''0'').add(self.config.memoryBudgetBytes))) : (self.config.memoryBudgetBytes == string(self.config.memoryBudgetBytes) ? quantity(self.config.memoryBudgetBytes) : quantity(''0'').add(self.config.memoryBudgetBytes)).isLessThan(quantity(''1Gi'')))'
+            - message: 'external: set authentication.type to Token, or remove external; otherwise everybody outside could use every stream'
+              rule: '!has(self.external) || self.authentication.type == ''Token'''
           status:
             description: What was found out about a cluster.
             properties:
               address:
                 description: Host and UDP port for clients in this Kubernetes cluster.
                 maxLength: 512
+                type: string
+              authentication:
+                description: What the brokers ask of clients at present.
+                enum:
+                - Open
+                - Audit
+                - Token
                 type: string
               brokers:
                 description: State of each broker.
@@ -706,7 +874,7 @@ spec:
               conditions:
                 description: |-
                   Ready, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
-                  LogsIntact.
+                  LogsIntact, with Audit or Token AuthenticationApplied, and with spec.external ExternalReady.
                 items:
                   description: One aspect of an object's state.
                   properties:
@@ -761,6 +929,10 @@ spec:
                   ready.
                 maxLength: 512
                 minLength: 1
+                type: string
+              externalAddress:
+                description: Host and UDP port for clients outside of Kubernetes.
+                maxLength: 512
                 type: string
               image:
                 description: The broker image in use.

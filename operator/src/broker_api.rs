@@ -3,6 +3,7 @@
 use std::{error::Error, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use felix_crds::AuthenticationKind;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{Method, Request, StatusCode, header};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
@@ -61,6 +62,31 @@ pub(crate) struct BrokerInfo {
     pub(crate) udp_buffers: felix_crds::UdpBufferStatus,
     /// The state of its logs, once it has a durable stream.
     pub(crate) storage: Option<BrokerStorage>,
+    /// What it asks of clients. A broker that knows no tokens does not say.
+    pub(crate) authentication: Option<Mode>,
+}
+
+/// What a broker asks of clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Mode {
+    /// It asks nothing, and keeps no keys or rules.
+    #[default]
+    None,
+    /// It checks tokens and rights, but refuses nobody.
+    Audit,
+    /// It asks for a token and a right.
+    Token,
+}
+
+impl From<AuthenticationKind> for Mode {
+    fn from(kind: AuthenticationKind) -> Self {
+        match kind {
+            AuthenticationKind::None => Self::None,
+            AuthenticationKind::Audit => Self::Audit,
+            AuthenticationKind::Token => Self::Token,
+        }
+    }
 }
 
 /// What is wrong with the logs of a broker.
@@ -194,6 +220,26 @@ impl BrokerApi {
     /// See [`BrokerApiError`].
     pub(crate) async fn broker(&self) -> Result<BrokerInfo, BrokerApiError> {
         self.call(Method::GET, "/api/v1/broker", None::<&()>).await
+    }
+
+    /// Whom the broker lets in.
+    ///
+    /// # Errors
+    /// See [`BrokerApiError`].
+    pub(crate) async fn authentication<T: DeserializeOwned>(&self) -> Result<T, BrokerApiError> {
+        self.call(Method::GET, "/api/v1/authentication", None::<&()>)
+            .await
+    }
+
+    /// Changes whom the broker lets in.
+    ///
+    /// # Errors
+    /// See [`BrokerApiError`].
+    pub(crate) async fn put_authentication<T>(&self, body: &T) -> Result<T, BrokerApiError>
+    where
+        T: Serialize + DeserializeOwned + Sync,
+    {
+        self.call(Method::PUT, "/api/v1/authentication", Some(body)).await
     }
 
     /// One stream; `None` where there is none of that name.

@@ -10,6 +10,7 @@ use crate::{
     events::Events,
     metrics::Metrics,
     names::ADMIN_PORT,
+    signing_keys::SigningKeys,
 };
 
 /// Where one controller runs.
@@ -53,6 +54,8 @@ pub(crate) struct Context {
     pub(crate) brokers: Brokers,
     /// The brokers that are not asked about themselves for a while.
     pub(crate) silences: Silences,
+    /// The keys with which the API server signs tokens.
+    pub(crate) signing_keys: SigningKeys,
 }
 
 impl Context {
@@ -77,6 +80,7 @@ impl Context {
             metrics,
             brokers: Brokers::default(),
             silences: Silences::default(),
+            signing_keys: SigningKeys::default(),
             client,
         }
     }

@@ -18,7 +18,7 @@ use rustls::{
     ServerConfig,
     pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
@@ -123,6 +123,15 @@ impl FakeBroker {
     pub(crate) fn take_requests(&self) -> Vec<String> {
         std::mem::take(&mut self.seen.lock().unwrap().requests)
     }
+}
+
+/// What a broker says of itself. `mode` is null for one that knows no tokens.
+pub(crate) fn about_itself(mode: &Value) -> Value {
+    let buffer = json!({ "askedBytes": 1, "grantedBytes": 1 });
+    json!({
+        "clusterId": "c", "brokerId": "b", "version": "0.1.0", "authentication": mode,
+        "udpBuffers": { "receive": buffer, "send": buffer },
+    })
 }
 
 /// A CA (PEM) and a server configuration with a certificate of it for [`HOST`].

@@ -29,6 +29,7 @@ mod probes;
 mod ready_metrics;
 mod retry;
 mod run;
+mod signing_keys;
 mod status;
 mod stores;
 mod stream;

@@ -95,6 +95,16 @@ impl ClusterNames {
         self.cluster.clone()
     }
 
+    /// The Service for clients outside of Kubernetes. Users may have a `-external` of their own.
+    pub(crate) fn outside_service(&self) -> String {
+        format!("{}-outside", self.cluster)
+    }
+
+    /// The audience that the token of a ServiceAccount must have.
+    pub(crate) fn audience(&self) -> String {
+        format!("{}.{}.svc", self.cluster, self.namespace)
+    }
+
     /// The ConfigMap with the settings of the brokers (key `config.yaml`).
     pub(crate) fn config(&self) -> String {
         format!("{}-config", self.cluster)

@@ -1,4 +1,4 @@
-//! How clients reach the brokers: UDP buffers, certificates, authentication, the Service.
+//! How clients reach the brokers: UDP buffers, certificates, the Service.
 
 use std::collections::BTreeMap;
 
@@ -69,31 +69,6 @@ impl Default for TlsSpec {
 /// Certificates from the operator's own CA for this cluster. It has no settings yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ManagedTls {}
-
-/// How clients prove who they are.
-#[derive(KubeSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct AuthenticationSpec {
-    /// None: everybody who can reach UDP port 5000 may publish to and subscribe to every stream.
-    #[serde(rename = "type", default)]
-    pub kind: AuthenticationKind,
-}
-
-impl Default for AuthenticationSpec {
-    fn default() -> Self {
-        Self {
-            kind: AuthenticationKind::None,
-        }
-    }
-}
-
-/// The ways of authentication.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum AuthenticationKind {
-    /// Nobody is asked.
-    #[default]
-    None,
-}
 
 /// The Service that clients connect to.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

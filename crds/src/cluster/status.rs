@@ -3,6 +3,7 @@
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
+use super::AuthenticationStatus;
 use crate::condition::Condition;
 
 /// What was found out about a cluster.
@@ -14,7 +15,7 @@ pub struct FelixClusterStatus {
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
     /// Ready, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
-    /// LogsIntact.
+    /// LogsIntact, with Audit or Token AuthenticationApplied, and with spec.external ExternalReady.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
@@ -48,6 +49,13 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub address: Option<String>,
+    /// Host and UDP port for clients outside of Kubernetes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512))]
+    pub external_address: Option<String>,
+    /// What the brokers ask of clients, by their own word.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authentication: Option<AuthenticationStatus>,
     /// Number of streams that stay on the brokers although their FelixStream was deleted. Clients can still use them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 1_000_000))]

@@ -10,8 +10,9 @@ use k8s_openapi::{
         core::v1::{
             Affinity, Capabilities, ConfigMap, ConfigMapVolumeSource, Container, ContainerPort, EnvVar,
             EnvVarSource, NodeAffinity, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity,
-            PodSecurityContext, PodSpec, PodTemplateSpec, SeccompProfile, SecurityContext, ServiceAccount,
-            Volume, VolumeMount, WeightedPodAffinityTerm,
+            PodSecurityContext, PodSpec, PodTemplateSpec, ProjectedVolumeSource, SeccompProfile,
+            SecurityContext, ServiceAccount, ServiceAccountTokenProjection, Volume, VolumeMount,
+            VolumeProjection, WeightedPodAffinityTerm,
         },
         rbac::v1::{PolicyRule, Role, RoleBinding, RoleRef, Subject},
     },
@@ -186,15 +187,48 @@ fn pod(run: &ValidatedRun) -> PodSpec {
             ..PodSecurityContext::default()
         }),
         containers: vec![container(run)],
-        volumes: Some(vec![Volume {
-            name: "ca".to_owned(),
-            config_map: Some(ConfigMapVolumeSource {
-                name: ClusterNames::new(&run.namespace, &run.cluster).ca(),
-                ..ConfigMapVolumeSource::default()
+        volumes: Some(volumes(run)),
+        ..scheduled
+    }
+}
+
+/// The CA, and a token unless the cluster is open. Each is mounted under its name in /etc/felix.
+fn volumes(run: &ValidatedRun) -> Vec<Volume> {
+    let mut volumes = vec![Volume {
+        name: "ca".to_owned(),
+        config_map: Some(ConfigMapVolumeSource {
+            name: ClusterNames::new(&run.namespace, &run.cluster).ca(),
+            ..ConfigMapVolumeSource::default()
+        }),
+        ..Volume::default()
+    }];
+    if run.audience.is_some() {
+        let token = VolumeProjection {
+            service_account_token: Some(ServiceAccountTokenProjection {
+                audience: run.audience.clone(),
+                path: "token".to_owned(),
+                expiration_seconds: None,
+            }),
+            ..VolumeProjection::default()
+        };
+        volumes.push(Volume {
+            name: "identity".to_owned(),
+            projected: Some(ProjectedVolumeSource {
+                sources: Some(vec![token]),
+                default_mode: None,
             }),
             ..Volume::default()
-        }]),
-        ..scheduled
+        });
+    }
+    volumes
+}
+
+fn mount(volume: Volume) -> VolumeMount {
+    VolumeMount {
+        mount_path: format!("/etc/felix/{}", volume.name),
+        name: volume.name,
+        read_only: Some(true),
+        ..VolumeMount::default()
     }
 }
 
@@ -256,12 +290,7 @@ fn container(run: &ValidatedRun) -> Container {
         }),
         // The last lines of a failed run reach the status this way, without a right to read logs.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
-        volume_mounts: Some(vec![VolumeMount {
-            name: "ca".to_owned(),
-            mount_path: "/etc/felix/ca".to_owned(),
-            read_only: Some(true),
-            ..VolumeMount::default()
-        }]),
+        volume_mounts: Some(volumes(run).into_iter().map(mount).collect()),
         ..Container::default()
     }
 }
@@ -277,6 +306,9 @@ fn arguments(run: &ValidatedRun) -> Vec<String> {
             SocketAddr::new(run.any_address, METRICS_PORT)
         ),
     ];
+    if run.audience.is_some() {
+        arguments.push("--token-file=/etc/felix/identity/token".to_owned());
+    }
     arguments.extend(run.rows.iter().cloned());
     arguments
 }
@@ -359,6 +391,35 @@ mod tests {
         insta::assert_yaml_snapshot!("binding", objects.binding);
         insta::assert_yaml_snapshot!("results", objects.results);
         insta::assert_yaml_snapshot!("job", objects.job);
+    }
+
+    #[test]
+    fn a_run_has_a_token_and_waits_for_both_rights() {
+        const ACCOUNT: &str = "team-a/nightly-0b8b5b0e-7d5c-4c06-9c1a-0d6f3f5d4a11";
+        let run = |authentication, access| {
+            let mut found = found();
+            found.cluster.as_mut().unwrap().spec.authentication =
+                serde_json::from_value(authentication).unwrap();
+            found.stream.as_mut().unwrap().spec.access = serde_json::from_value(access).unwrap();
+            validate(
+                &benchmark("nightly", json!({ "preset": "quick" })),
+                &found,
+                &DEFAULTS,
+            )
+        };
+        let pod = json!(pod(&run(json!({ "type": "Token" }), json!(null)).unwrap()));
+        let token = &pod["volumes"][1]["projected"]["sources"][0]["serviceAccountToken"];
+        assert_eq!(token["audience"], "main.team-a.svc");
+        assert!(pod["containers"][0]["args"].to_string().contains("--token-file="));
+
+        let publish = json!([{ "serviceAccount": ACCOUNT, "may": ["publish"] }]);
+        let readers =
+            |who| json!({ "type": "Token", "access": [{ "serviceAccount": who, "may": ["subscribe"] }] });
+        let waiting = run(readers("team-b/*"), publish.clone()).unwrap_err();
+        assert_eq!(waiting.reason, "RuleMissing");
+        assert!(waiting.message.contains(ACCOUNT), "{}", waiting.message);
+        run(readers("team-a/*"), publish).unwrap();
+        run(json!({ "type": "Audit" }), json!([])).unwrap();
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
-    BenchmarkPhase, Condition, ConditionStatus, FelixBenchmark, FelixCluster, FelixStream, LatencySpec,
-    PullPolicy, ResourceAmounts, ResourceSpec, SchedulingSpec,
+    AuthenticationKind, BenchmarkPhase, Condition, ConditionStatus, FelixBenchmark, FelixCluster,
+    FelixStream, LatencySpec, PullPolicy, ResourceAmounts, ResourceSpec, Right, SchedulingSpec,
 };
 use k8s_openapi::{
     api::core::v1::{LocalObjectReference, ResourceRequirements},
@@ -50,6 +50,8 @@ pub(crate) struct ValidatedRun {
     pub(crate) cluster: String,
     /// Host and UDP port to dial.
     pub(crate) address: String,
+    /// The audience of its token, unless the cluster is open.
+    pub(crate) audience: Option<String>,
     /// The stream's name at the broker.
     pub(crate) stream: String,
     /// Command-line arguments that say which rows to run.
@@ -107,12 +109,17 @@ pub(crate) fn validate(
     if deadline.is_zero() {
         return Err(invalid("spec.deadline: give the run at least 1s"));
     }
+    if let Some(stream) = &found.stream {
+        check_rights(benchmark, cluster, stream)?;
+    }
+    let names = ClusterNames::new(&namespace, cluster.name_any());
     Ok(ValidatedRun {
         name: run_name(benchmark),
         benchmark: benchmark.name_any(),
         owner,
         cluster: cluster.name_any(),
-        address: ClusterNames::new(&namespace, cluster.name_any()).client_address(),
+        address: names.client_address(),
+        audience: (cluster.spec.authentication.kind != AuthenticationKind::None).then(|| names.audience()),
         namespace,
         stream,
         rows: rows(&spec.latency)?,
@@ -134,6 +141,27 @@ pub(crate) fn validate(
         },
         suspend: spec.suspend,
     })
+}
+
+/// A run waits for its rule. The operator adds none, or everybody who may make a benchmark could write to every stream.
+fn check_rights(
+    benchmark: &FelixBenchmark,
+    cluster: &FelixCluster,
+    stream: &FelixStream,
+) -> Result<(), Progress> {
+    let authentication = &cluster.spec.authentication;
+    let (namespace, account) = (benchmark.namespace().unwrap_or_default(), run_name(benchmark));
+    let rules = [stream.rules(), authentication.access.clone()].concat();
+    let may = |right| rules.iter().any(|rule| rule.allows(&namespace, &account, right));
+    if authentication.kind != AuthenticationKind::Token || (may(Right::Publish) && may(Right::Subscribe)) {
+        return Ok(());
+    }
+    let message = format!(
+        "the run may not use its stream: add {{serviceAccount: {namespace}/{account}, may: [publish, subscribe]}} to spec.access of \
+         FelixStream {}. Each run has its own ServiceAccount; {namespace}/* allows all of them, and every other pod of this namespace",
+        stream.name_any()
+    );
+    Err(pending("RuleMissing", message))
 }
 
 fn invalid(message: impl Into<String>) -> Progress {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_crds::{FelixStreamSpec, OverloadPolicy, RetentionSpec, StreamClass};
+use felix_crds::{AccessRule, FelixStreamSpec, OverloadPolicy, RetentionSpec, StreamClass};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -87,6 +87,9 @@ pub(crate) struct StreamSettings {
     /// What a durable stream keeps. It is left out unless it sets a limit, because older brokers refuse the field.
     #[serde(default, skip_serializing_if = "RetentionSettings::is_empty")]
     pub(crate) retention: RetentionSettings,
+    /// Who may use it. An open broker refuses the field, so a stream that has it is on a broker that checks rights.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) access: Option<Vec<AccessRule>>,
 }
 
 /// What a durable stream keeps. The broker has the defaults.
@@ -160,6 +163,7 @@ impl From<&FelixStreamSpec> for StreamSettings {
                 allow_block: spec.slow_subscriber.allow_block,
             },
             retention: spec.retention.as_ref().map(Into::into).unwrap_or_default(),
+            access: None,
         }
     }
 }

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use felix_crds::AuthenticationSpec;
 use tokio::{sync::Mutex, time::Instant};
 
 use super::document::{HeldStream, StreamsAnswer};
@@ -43,6 +44,10 @@ pub(crate) struct SharedBroker {
     pub(crate) leaves: bool,
     /// What it may hold in memory, in bytes, where that is known.
     pub(crate) memory: Option<i64>,
+    /// What its cluster's spec says about tokens.
+    pub(crate) authentication: Arc<AuthenticationSpec>,
+    /// Whether both spec and status of its cluster say that it lets everybody in.
+    pub(crate) is_open: bool,
     list: Arc<Mutex<Option<List>>>,
     list_age: Duration,
 }
@@ -81,6 +86,10 @@ pub(crate) struct Seen {
     pub(crate) leaves: bool,
     /// See [`SharedBroker`].
     pub(crate) memory: Option<i64>,
+    /// See [`SharedBroker`].
+    pub(crate) authentication: Arc<AuthenticationSpec>,
+    /// See [`SharedBroker`].
+    pub(crate) is_open: bool,
     /// Or why none can be asked.
     pub(crate) broker: Result<BrokerApi, String>,
     /// What the broker holds.
@@ -141,6 +150,8 @@ impl Seen {
                 looked_at: self.looked_at,
                 leaves: self.leaves,
                 memory: self.memory,
+                authentication: self.authentication.clone(),
+                is_open: self.is_open,
                 list: self.list.clone(),
                 list_age: LIST_AGE.min(resync),
             })),

@@ -5,7 +5,7 @@ mod known;
 mod silence;
 
 pub(crate) use self::{
-    document::{HeldStream, PutStream, StreamAnswer, StreamSettings, StreamStorage},
+    document::{HeldStream, PutStream, StreamAnswer, StreamSettings, StreamStorage, StreamsAnswer},
     known::{Broker, Brokers, Look, Seen, SharedBroker},
     silence::Silences,
 };

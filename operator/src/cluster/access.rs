@@ -8,7 +8,7 @@ use kube::{ResourceExt, api::ListParams};
 
 use super::{dereference::secret_text, kept_streams::Held, restart::is_ready};
 use crate::{
-    broker_api::{BrokerApi, BrokerStorage, Endpoint},
+    broker_api::{BrokerApi, BrokerStorage, Endpoint, Mode},
     context::Context,
     names::{ClusterNames, selector_text},
     retry::ReconcileError,
@@ -73,6 +73,17 @@ pub(crate) struct Answers {
     pub(crate) failure: Option<String>,
     /// All streams, where they could be listed.
     pub(crate) streams: Option<Held>,
+    /// The first broker that has answered.
+    pub(crate) reached: Option<Reached>,
+}
+
+/// A broker that has just answered.
+#[derive(Clone, Debug)]
+pub(crate) struct Reached {
+    /// Its admin API.
+    pub(crate) api: BrokerApi,
+    /// What it asks of clients, unless it is too old to know tokens.
+    pub(crate) mode: Option<Mode>,
 }
 
 /// Asks the ready brokers about themselves.
@@ -96,12 +107,13 @@ pub(crate) async fn ask_brokers(
     for pod in pods.iter().filter(|pod| is_ready(pod)) {
         let name = pod.name_any();
         match ask(context, pod, names, &credentials).await {
-            Some(Ok((broker, storage, api))) => {
+            Some(Ok((broker, storage, reached))) => {
                 answers.storage.extend(storage);
                 answers.brokers.push(broker);
                 if answers.streams.is_none() {
-                    answers.streams = api.streams().await.ok();
+                    answers.streams = reached.api.streams().await.ok();
                 }
+                answers.reached.get_or_insert(reached);
             }
             Some(Err(error)) => {
                 answers.failure = Some(error);
@@ -119,7 +131,7 @@ async fn ask(
     pod: &Pod,
     names: &ClusterNames,
     credentials: &Credentials,
-) -> Option<Result<(BrokerStatus, Option<BrokerStorage>, BrokerApi), String>> {
+) -> Option<Result<(BrokerStatus, Option<BrokerStorage>, Reached), String>> {
     let endpoint = endpoint(pod, context.admin_port, names, credentials)?;
     let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
     if let Some(error) = context.silences.of(&uid) {
@@ -137,7 +149,8 @@ async fn ask(
             version: info.version,
             udp_buffers: info.udp_buffers,
         };
-        (status, info.storage, api)
+        let mode = info.authentication;
+        (status, info.storage, Reached { api, mode })
     });
     Some(status.map_err(|error| {
         tracing::warn!(pod = name, %error, "a broker does not answer");

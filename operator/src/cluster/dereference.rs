@@ -5,7 +5,7 @@ use k8s_openapi::{
     ByteString,
     api::{
         apps::v1::StatefulSet,
-        core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret},
+        core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service},
     },
 };
 use kube::{Api, ResourceExt, api::ListParams};
@@ -31,6 +31,8 @@ pub(crate) struct Observed {
     pub(crate) admin_token: Option<Secret>,
     /// The CAs that clients trust.
     pub(crate) ca_bundle: Option<ConfigMap>,
+    /// The Service for clients outside of Kubernetes.
+    pub(crate) outside_service: Option<Service>,
     /// The brokers' StatefulSet, pods and claims.
     pub(crate) workload: Workload,
 }
@@ -57,6 +59,7 @@ pub(crate) async fn dereference(
     };
     let names = ClusterNames::new(namespace, name);
     let secrets: Api<Secret> = context.api(namespace);
+    let services: Api<Service> = context.api(namespace);
     Ok(Some(Observed {
         ca: ours(secrets.get_opt(&names.ca()).await?, name).filter(|ca| {
             !lasting::goes_with_another(ca, cluster.metadata.uid.as_deref().unwrap_or_default())
@@ -67,6 +70,7 @@ pub(crate) async fn dereference(
             context.api::<ConfigMap>(namespace).get_opt(&names.ca()).await?,
             name,
         ),
+        outside_service: ours(services.get_opt(&names.outside_service()).await?, name),
         workload: workload(context, &names).await?,
         cluster,
         names,

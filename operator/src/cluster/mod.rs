@@ -1,6 +1,7 @@
 //! FelixCluster: brokers that are as their object says.
 
 mod access;
+mod authentication;
 mod build;
 mod deletion;
 mod dereference;
@@ -8,6 +9,7 @@ mod facts;
 mod growth;
 mod kept_streams;
 mod material;
+mod outside;
 mod reconcile;
 mod restart;
 mod status;

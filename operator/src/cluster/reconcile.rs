@@ -15,10 +15,12 @@ use kube::{Api, ResourceExt, api::PropagationPolicy, runtime::controller::Action
 use time::OffsetDateTime;
 
 use super::{
-    access, build,
+    access,
+    authentication::{self, Limits},
+    build,
     deletion::{self, Farewell},
     dereference::{Observed, dereference, workload},
-    facts, growth, kept_streams, material,
+    facts, growth, kept_streams, material, outside,
     restart::{self, RestartStep},
     status::{self, Obstacle, Outcome},
     storage::{self, ClaimTemplate, Correction},
@@ -41,6 +43,8 @@ const STREAMS_LATER: Duration = Duration::from_secs(1);
 const BUFFERS_LATER: Duration = Duration::from_secs(60);
 /// While there are durable streams: a full volume, damage and failed writes are seen within this time.
 const LOGS_LATER: Duration = Duration::from_secs(60);
+/// While brokers check tokens: they get the API server's new keys within this time.
+const KEYS_LATER: Duration = Duration::from_secs(60);
 
 /// Brings one cluster to what its object says.
 pub(crate) async fn reconcile(context: &Context, cluster: &FelixCluster) -> Result<Action, ReconcileError> {
@@ -252,7 +256,7 @@ async fn delete_waiting_pods(context: &Context, observed: &Observed) -> Result<(
     Ok(())
 }
 
-/// Reads what has become of it, restarts a pod if one must be, and asks the brokers.
+/// Reads what has become of it, asks the brokers, tells them whom to let in, and restarts a pod if one must be.
 async fn look_again(
     context: &Context,
     observed: &Observed,
@@ -260,6 +264,16 @@ async fn look_again(
     obstacle: Option<Obstacle>,
 ) -> Result<Outcome, ReconcileError> {
     let mut workload = workload(context, &cluster.names).await?;
+    let answers = access::ask_brokers(context, &cluster.names, &workload.pods, &observed.cluster).await?;
+    let limits = Limits {
+        paused: observed.cluster.spec.paused,
+        exposed: outside::remove_unwanted(context, observed, cluster).await?,
+    };
+    // This comes before a restart, which may bring an older image that reads only the catalogue of an open broker.
+    let authentication = match &answers.reached {
+        Some(broker) => Some(authentication::keep(context, cluster, broker, limits).await),
+        None => None,
+    };
     let restart = restart::next(&workload, cluster.replicas);
     let mut refusals = Vec::new();
     if obstacle.is_none() && !observed.cluster.spec.paused {
@@ -268,13 +282,16 @@ async fn look_again(
         refusals = growth::grow(context, cluster, &mut workload, refused).await?;
         restart_pod(context, observed, &restart).await?;
     }
-    let answers = access::ask_brokers(context, &cluster.names, &workload.pods, &observed.cluster).await?;
+    let broker = answers.reached.as_ref().map(|broker| &broker.api);
+    let outside = outside::keep(context, observed, cluster, broker.zip(authentication.as_ref())).await?;
     let said = facts::gather(context, cluster, &workload).await?;
     Ok(Outcome {
         workload,
         obstacle,
         restart,
         answers,
+        authentication,
+        outside,
         refusals,
         said,
     })
@@ -348,6 +365,18 @@ fn next_look(status: &FelixClusterStatus, resync: Duration) -> Duration {
         .any(|c| c.kind == status::READY && c.reason == status::STOPPED);
     match (is(status::READY), is(status::UDP_BUFFERS_GRANTED)) {
         (_, _) if stopped => resync,
+        (_, _)
+            if [status::AUTHENTICATION_APPLIED, outside::EXTERNAL_READY]
+                .map(is)
+                .contains(&ConditionStatus::False) =>
+        {
+            SOON.min(resync)
+        }
+        (ConditionStatus::True, ConditionStatus::True)
+            if is(status::AUTHENTICATION_APPLIED) == ConditionStatus::True =>
+        {
+            KEYS_LATER.min(resync)
+        }
         (ConditionStatus::True, ConditionStatus::True) if status::tells_of_logs(status) => {
             LOGS_LATER.min(resync)
         }

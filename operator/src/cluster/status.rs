@@ -1,5 +1,6 @@
 //! Step five: from what is there now to conditions and status. Pure.
 
+mod authentication;
 mod logs;
 mod storage;
 mod workload;
@@ -7,12 +8,14 @@ mod workload;
 use felix_crds::{BrokerStatus, FelixClusterStatus, Finding, UdpBufferSpec, merge};
 use kube::ResourceExt;
 
-pub(crate) use self::logs::tells_of_logs;
+pub(crate) use self::{authentication::AUTHENTICATION_APPLIED, logs::tells_of_logs};
 use self::{storage::storage_bound, workload::diagnose};
 use super::{
     access::Answers,
+    authentication::Applied,
     dereference::{Observed, Workload},
     growth::Refusal,
+    outside::Outside,
     restart::{self, RestartStep},
     template::{self, Change},
     validate::ValidatedCluster,
@@ -45,6 +48,10 @@ pub(crate) struct Outcome {
     pub(crate) restart: RestartStep,
     /// What the brokers said of themselves.
     pub(crate) answers: Answers,
+    /// What they ask of clients, if one has answered.
+    pub(crate) authentication: Option<Applied>,
+    /// How they are reached from outside.
+    pub(crate) outside: Outside,
     /// Why claims cannot be asked for larger volumes.
     pub(crate) refusals: Vec<Refusal>,
     /// What Kubernetes says about what is missing.
@@ -82,13 +89,17 @@ pub(crate) fn status(
     let change = template::choose(outcome.workload.stateful_set.as_ref(), cluster).change;
     let held_back = observed.cluster.spec.paused && change == Change::Wanted;
     let logs = logs::findings(observed, &outcome.answers);
+    let applied = authentication::finding(observed, cluster, outcome);
+    let ready = readiness(cluster, outcome, &storage, held_back);
     let mut findings = vec![
-        point_out(readiness(cluster, outcome, &storage, held_back), &logs),
+        point_out(authentication::readiness(ready, applied.as_ref(), outcome), &logs),
         progress(observed, outcome, change),
         storage,
         udp_buffers(cluster, &outcome.answers),
     ];
     findings.extend(logs);
+    findings.extend(applied);
+    findings.extend(outcome.outside.finding.clone());
     let known = observed.cluster.status.as_ref();
     let live = outcome.workload.stateful_set.as_ref();
     let image = live.and_then(|set| template::image(template::template_of(set)?));
@@ -102,6 +113,8 @@ pub(crate) fn status(
         ready_replicas: ready_pods(&outcome.workload),
         selector: Some(selector_text(&cluster.names.selector())),
         address: Some(cluster.names.client_address()),
+        external_address: outcome.outside.address.clone(),
+        authentication: authentication::column(observed, cluster, outcome),
         brokers: outcome.answers.brokers.clone(),
         // What was known stays until a broker lists its streams again.
         kept_stream_count: known.and_then(|known| known.kept_stream_count),

@@ -23,9 +23,10 @@ use crate::{
 };
 
 /// Fields of the spec that decide nothing about pods.
-const NOT_ABOUT_PODS: [&str; 6] = [
+const NOT_ABOUT_PODS: [&str; 7] = [
     "authentication",
     "clientService",
+    "external",
     "paused",
     "replicas",
     "storage",

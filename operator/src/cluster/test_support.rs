@@ -40,6 +40,7 @@ pub(super) fn observed(spec: &Value) -> Observed {
         server_certificate: None,
         admin_token: None,
         ca_bundle: None,
+        outside_service: None,
         workload: Workload::default(),
     }
 }

@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
-    BrokerConfigSpec, DeletionPolicy, FelixCluster, FelixClusterSpec, ImageSpec, PullPolicy, QuantityError,
-    ResourceAmounts, SchedulingSpec, UdpBufferSpec,
+    AuthenticationSpec, BrokerConfigSpec, DeletionPolicy, ExternalSpec, FelixCluster, FelixClusterSpec,
+    ImageSpec, PullPolicy, QuantityError, ResourceAmounts, SchedulingSpec, UdpBufferSpec,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt};
 
-use super::{dereference::Observed, template};
+use super::{dereference::Observed, outside::reported_names, template};
 use crate::names::{CLUSTER_ID_LABEL, ClusterNames, RESTARTED_AT};
 
 /// How long a broker stays reachable after it was asked to go, so that clients and endpoints can follow, in seconds.
@@ -49,6 +49,8 @@ pub(crate) struct ValidatedCluster {
     pub(crate) storage: StorageRequest,
     pub(crate) deletion_policy: DeletionPolicy,
     pub(crate) udp_buffers: UdpBufferSpec,
+    pub(crate) authentication: AuthenticationSpec,
+    pub(crate) external: Option<ExternalSpec>,
     /// Every name that the server certificate carries.
     pub(crate) certificate_names: Vec<String>,
     /// For every object but the claims.
@@ -143,7 +145,9 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         storage: storage(spec)?,
         deletion_policy: spec.storage.deletion_policy,
         udp_buffers: spec.udp_buffers,
-        certificate_names: certificate_names(&observed.names, spec, defaults.cluster_domain.as_deref()),
+        authentication: spec.authentication.clone(),
+        external: spec.external.clone(),
+        certificate_names: certificate_names(observed, defaults.cluster_domain.as_deref()),
         common_labels: spec.common_labels.clone(),
         service_labels: service.labels,
         service_annotations: service.annotations,
@@ -271,8 +275,9 @@ fn storage(spec: &FelixClusterSpec) -> Result<StorageRequest, InvalidCluster> {
     })
 }
 
-/// The Services and the pods behind the headless one, short and long, and what the user adds.
-fn certificate_names(names: &ClusterNames, spec: &FelixClusterSpec, domain: Option<&str>) -> Vec<String> {
+/// The Services and the pods behind the headless one, short and long, what the user adds, and what a load balancer reports.
+fn certificate_names(observed: &Observed, domain: Option<&str>) -> Vec<String> {
+    let (names, spec) = (&observed.names, &observed.cluster.spec);
     let namespace = names.namespace();
     let mut all = Vec::new();
     for base in [names.client_service(), format!("*.{}", names.headless_service())] {
@@ -281,7 +286,9 @@ fn certificate_names(names: &ClusterNames, spec: &FelixClusterSpec, domain: Opti
         all.push(format!("{base}.{namespace}.svc"));
         all.extend(domain.map(|domain| format!("{base}.{namespace}.svc.{domain}")));
     }
-    for extra in &spec.tls.extra_names {
+    let external = spec.external.iter().flat_map(|external| &external.names);
+    let reported = observed.outside_service.iter().flat_map(reported_names);
+    for extra in spec.tls.extra_names.iter().chain(external).chain(reported) {
         if !all.contains(extra) {
             all.push(extra.clone());
         }

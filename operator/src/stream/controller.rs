@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use felix_crds::{FelixStream, StreamClass};
+use felix_crds::{AuthenticationKind, FelixStream, StreamClass};
 use kube::{ResourceExt, runtime::controller::Action};
 use serde_json::json;
 use tokio::time::Instant;
@@ -11,11 +11,12 @@ use super::{
     deletion::{self, Claim, Progress},
     dereference::find,
     plan::{self, Plan, ValidatedStream},
+    rules,
     status::{self, Outcome},
 };
 use crate::{
     api_error::is_not_found,
-    broker_api::{BrokerApiError, Refusal},
+    broker_api::{BrokerApiError, Mode, Refusal},
     brokers::{Broker, HeldStream, Look, SharedBroker, StreamAnswer, StreamSettings},
     cluster::how_to_delete_streams,
     context::Context,
@@ -29,6 +30,8 @@ use crate::{
 const DRIFT_CHECK: Duration = Duration::from_secs(60);
 /// How often a broker that cannot be asked, or a name that is taken, is looked at again.
 const NOT_YET: Duration = Duration::from_secs(5);
+/// How often a change is tried again at once when changes of other streams have come in between.
+const CONFLICTS: usize = 16;
 
 /// Keeps FelixStreams.
 pub(crate) struct StreamReconciler {
@@ -114,8 +117,25 @@ impl StreamReconciler {
         })
     }
 
-    /// With a fresh look at the broker's stream.
+    /// One command may take a rule from many streams. Their changes then overtake each other, and none may wait for a back-off.
     async fn carry_out(
+        &self,
+        stream: &mut FelixStream,
+        wanted: &ValidatedStream,
+        shared: &SharedBroker,
+    ) -> Result<Outcome, ReconcileError> {
+        for _ in 0..CONFLICTS {
+            match self.try_once(stream, wanted, shared).await {
+                Err(ReconcileError::Broker(BrokerApiError::Refused { refusal, .. }))
+                    if refusal.code == "VersionConflict" => {}
+                result => return result,
+            }
+        }
+        self.try_once(stream, wanted, shared).await
+    }
+
+    /// With a fresh look at the broker's stream.
+    async fn try_once(
         &self,
         stream: &mut FelixStream,
         wanted: &ValidatedStream,
@@ -124,10 +144,16 @@ impl StreamReconciler {
         let broker = &shared.api;
         let found: Option<StreamAnswer> = broker.stream(&wanted.name).await?;
         self.context.silences.heed(&broker.endpoint().pod, None);
+        let checks = checks_rights(shared, found.as_ref()).await?;
+        if found.is_none() && !checks && shared.authentication.kind != AuthenticationKind::None {
+            let why = "its broker gets no new stream before it checks tokens; the condition Ready there says why it does not";
+            return Ok(not_ready(stream, why));
+        }
+        let wanted = &wanted.with_rules(stream, checks);
         match plan::plan(wanted, found.as_ref()) {
             Plan::Keep(held) => {
                 deletion::keep_finalizer(&self.context, stream).await?;
-                Ok(ready(wanted, held, shared))
+                Ok(ready(stream, wanted, held, shared))
             }
             Plan::Put(request) => {
                 // First, so that nothing is made that nobody would delete.
@@ -139,7 +165,7 @@ impl StreamReconciler {
                         if found.is_some_and(|found| found.stream.owner.is_none()) {
                             deletion::list_kept_streams(&self.context, stream, broker).await;
                         }
-                        Ok(ready(wanted, answer.stream, shared))
+                        Ok(ready(stream, wanted, answer.stream, shared))
                     }
                     (Err(BrokerApiError::Refused { refusal, .. }), Some(found))
                         if refusal.code == "Immutable" =>
@@ -230,6 +256,16 @@ impl StreamReconciler {
     }
 }
 
+/// Whether the broker takes rules. Its own word decides, because it may be ahead of what is known of its cluster, or behind:
+/// a stream that is put without rules at the wrong moment would lose all its clients.
+async fn checks_rights(broker: &SharedBroker, found: Option<&StreamAnswer>) -> Result<bool, BrokerApiError> {
+    let has_rules = found.is_some_and(|found| found.stream.spec.access.is_some());
+    if has_rules || broker.is_open {
+        return Ok(has_rules);
+    }
+    Ok(broker.api.broker().await?.authentication.unwrap_or_default() != Mode::None)
+}
+
 /// The outcome where the broker's list says of the stream what the status says, which needs no closer look.
 async fn listed_as_told(
     stream: &FelixStream,
@@ -238,8 +274,9 @@ async fn listed_as_told(
 ) -> Option<Outcome> {
     let told = status::told(stream, &wanted.name)?;
     let held = broker.listed(&wanted.name).await?;
+    let wanted = &wanted.with_rules(stream, !broker.is_open);
     let same = plan::is_kept(wanted, &held) && held.incarnation == told;
-    let outcome = same.then(|| ready(wanted, held, broker))?;
+    let outcome = same.then(|| ready(stream, wanted, held, broker))?;
     // The list may be older than the status, and must not bring back a trouble that has ended, or end a new one.
     (stream.status == Some(status::next_status(stream, &outcome, &now()))).then_some(outcome)
 }
@@ -292,7 +329,7 @@ fn cannot_change(stream: &FelixStream, refusal: &Refusal, held: &StreamSettings)
 }
 
 /// A stream that the broker holds as it is written, and whether it can hold as much as that allows.
-fn ready(wanted: &ValidatedStream, held: HeldStream, broker: &SharedBroker) -> Outcome {
+fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: HeldStream, broker: &SharedBroker) -> Outcome {
     let settings = &wanted.settings;
     let asked = settings.shards.saturating_mul(settings.ring_bytes);
     // A durable stream loses nothing with a smaller ring.
@@ -308,6 +345,8 @@ fn ready(wanted: &ValidatedStream, held: HeldStream, broker: &SharedBroker) -> O
     });
     Outcome::Ready {
         name: wanted.name.clone(),
+        bad_rule: rules::unknown_issuer(stream, &broker.authentication),
+        unchecked: rules::unchecked(stream, &held),
         incarnation: held.incarnation,
         storage: held.storage,
         too_much,

@@ -4,7 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use felix_crds::{DeletionPolicy, FelixCluster, FelixStream};
+use felix_crds::{AuthenticationKind, AuthenticationStatus, DeletionPolicy, FelixCluster, FelixStream};
 use kube::ResourceExt;
 use tokio::time::Instant;
 
@@ -55,6 +55,8 @@ pub(crate) async fn find(
         looked_at,
         leaves: cluster.metadata.deletion_timestamp.is_some(),
         memory: memory(&cluster),
+        is_open: is_open(&cluster),
+        authentication: Arc::new(cluster.spec.authentication),
         broker,
         list: Arc::default(),
     });
@@ -87,6 +89,12 @@ async fn look_at(
 fn has_use_for_streams(cluster: &FelixCluster) -> bool {
     cluster.metadata.deletion_timestamp.is_none()
         || (finalizer::is_on(cluster) && cluster.spec.storage.deletion_policy == DeletionPolicy::Retain)
+}
+
+fn is_open(cluster: &FelixCluster) -> bool {
+    let told = cluster.status.as_ref().and_then(|status| status.authentication);
+    cluster.spec.authentication.kind == AuthenticationKind::None
+        && told.is_none_or(|told| told == AuthenticationStatus::Open)
 }
 
 /// The memory budget of each broker, in bytes: half of its limit unless the spec says otherwise.

@@ -5,6 +5,7 @@ mod deletion;
 mod dereference;
 mod logs;
 mod plan;
+mod rules;
 mod status;
 #[cfg(test)]
 mod tests;

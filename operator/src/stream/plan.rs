@@ -23,6 +23,15 @@ pub(crate) struct ValidatedStream {
     pub(crate) deletion_policy: DeletionPolicy,
 }
 
+impl ValidatedStream {
+    /// The same with the rules of its object, if the broker `checks` rights.
+    pub(crate) fn with_rules(&self, stream: &FelixStream, checks: bool) -> Self {
+        let mut wanted = self.clone();
+        wanted.settings.access = checks.then(|| stream.rules());
+        wanted
+    }
+}
+
 /// What to do about a stream that should exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Plan {

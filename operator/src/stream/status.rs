@@ -18,6 +18,10 @@ pub(crate) enum Outcome {
         too_much: Option<String>,
         /// What is wrong with its logs.
         storage: StreamStorage,
+        /// Which rule names an issuer that the cluster lacks, if one does.
+        bad_rule: Option<String>,
+        /// That the broker checks no rules although the spec has some, if so.
+        unchecked: Option<Finding>,
     },
     /// The spec cannot be carried out as it is.
     Invalid(String),
@@ -43,10 +47,14 @@ pub(crate) enum Outcome {
 impl Outcome {
     fn ready(&self) -> Finding {
         match self {
+            Self::Invalid(message)
+            | Self::Ready {
+                bad_rule: Some(message),
+                ..
+            } => Finding::no("Ready", "Invalid", message.as_str()),
             Self::Ready { name, .. } => {
                 Finding::yes("Ready", "Serving", format!("clients can use stream {name}"))
             }
-            Self::Invalid(message) => Finding::no("Ready", "Invalid", message.as_str()),
             Self::ClusterMissing(cluster) => Finding::no(
                 "Ready",
                 "ClusterMissing",
@@ -77,20 +85,23 @@ impl Outcome {
 /// The status that follows the one that `stream` has. `now` is an RFC 3339 time stamp.
 pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) -> FelixStreamStatus {
     let mut status = stream.status.clone().unwrap_or_default();
-    let (mut troubles, mut fits_memory) = (Vec::new(), None);
+    let (mut troubles, mut remarks) = (Vec::new(), Vec::new());
     if let Outcome::Ready {
         name,
         incarnation,
         too_much,
         storage,
+        unchecked,
+        ..
     } = outcome
     {
         status.stream_name = Some(name.clone());
         status.incarnation = Some(incarnation.clone());
         troubles = logs::troubles(stream, storage);
-        fits_memory = too_much
+        let fits_memory = too_much
             .as_ref()
             .map(|message| Finding::no("FitsMemory", "RingsTooLarge", message));
+        remarks.extend(fits_memory.into_iter().chain(unchecked.clone()));
     }
     status.lost_incarnation = logs::lost_incarnation(stream, status.incarnation.as_deref());
     troubles.extend(
@@ -101,7 +112,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
     );
     let mut findings = vec![point_out(outcome.ready(), &troubles)];
     findings.extend(troubles);
-    findings.extend(fits_memory);
+    findings.extend(remarks);
     let generation = stream.metadata.generation.unwrap_or_default();
     status.observed_generation = Some(generation);
     status.conditions = merge(&status.conditions, &findings, generation, now);
@@ -141,6 +152,8 @@ mod tests {
             name: "orders".to_owned(),
             incarnation: "1".to_owned(),
             too_much: None,
+            bad_rule: None,
+            unchecked: None,
             storage: StreamStorage::default(),
         }
     }

@@ -1,5 +1,6 @@
 //! Reconciles of many streams of one cluster, against an API server and a broker that count what they are asked.
 
+mod access;
 mod durable;
 
 use std::{
@@ -109,9 +110,17 @@ fn name(number: usize) -> String {
 
 /// A cluster with a ready broker, and streams that do not exist there yet.
 async fn lab(streams: usize) -> Lab {
+    lab_with(streams, |_| None).await
+}
+
+/// The same with a broker that gives the answer of `first` where that has one.
+async fn lab_with(
+    streams: usize,
+    first: impl Fn(&Asked<'_>) -> Option<(u16, Value)> + Send + Sync + 'static,
+) -> Lab {
     let held = Held(Arc::default(), Arc::new(Mutex::new("secret".to_owned())));
     let answers = held.clone();
-    let broker = FakeBroker::start(move |asked| answers.answer(asked)).await;
+    let broker = FakeBroker::start(move |asked| first(&asked).unwrap_or_else(|| answers.answer(asked))).await;
     let api = FakeApi::default();
     let cluster = json!({
         "apiVersion": "felix.dev/v1alpha1", "kind": "FelixCluster",

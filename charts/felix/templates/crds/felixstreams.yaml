@@ -54,6 +54,55 @@ spec:
           spec:
             description: What a stream should be.
             properties:
+              access:
+                description: |-
+                  Who may use the stream if its FelixCluster asks for tokens, beside those whom the cluster's own rules allow. By
+                  default every pod of this namespace may publish and subscribe; an empty list allows nobody.
+                items:
+                  description: Allows one ServiceAccount, user or group to publish, to subscribe, or both.
+                  properties:
+                    group:
+                      description: '`ISSUER:GROUP`, for all users whose tokens name that group.'
+                      maxLength: 256
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'group: write the name of an issuer, a colon and one group, such as company:platform'
+                        rule: self.matches(r'^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?:[^\x00-\x1f\x7f-\x9f]+$') && !self.endsWith(':*')
+                    may:
+                      description: publish, subscribe, or both.
+                      items:
+                        description: What a rule allows.
+                        enum:
+                        - publish
+                        - subscribe
+                        type: string
+                      maxItems: 2
+                      type: array
+                      x-kubernetes-validations:
+                      - message: 'may: list publish, subscribe or both; to allow nothing, remove the rule'
+                        rule: size(self) > 0
+                    serviceAccount:
+                      description: '`NAMESPACE/NAME` of a ServiceAccount, or `NAMESPACE/*` for all of that namespace.'
+                      maxLength: 317
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'serviceAccount: write namespace and name, such as shop/checkout, or shop/* for all of that namespace'
+                        rule: self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/([*]|[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?)$')
+                    user:
+                      description: '`ISSUER:USER`, where ISSUER is a name in authentication.issuers of the FelixCluster.'
+                      maxLength: 256
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'user: write the name of an issuer, a colon and one user, such as company:ann'
+                        rule: self.matches(r'^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?:[^\x00-\x1f\x7f-\x9f]+$') && !self.endsWith(':*')
+                  required:
+                  - may
+                  type: object
+                  x-kubernetes-validations:
+                  - message: 'access: give each rule exactly one of serviceAccount, user and group'
+                    rule: '(has(self.serviceAccount) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) == 1'
+                maxItems: 64
+                type: array
               class:
                 default: memory
                 description: |-
@@ -212,7 +261,7 @@ spec:
               conditions:
                 description: |-
                   Ready. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
-                  a durable one.
+                  a durable one; AccessChecked of one with spec.access.
                 items:
                   description: One aspect of an object's state.
                   properties:

@@ -13,6 +13,7 @@ mod stateful_set;
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 
+pub(crate) use self::services::outside as outside_service;
 use super::{material::Material, storage::ClaimTemplate, template::Template, validate::ValidatedCluster};
 use crate::apply::{ApplyError, Desired};
 

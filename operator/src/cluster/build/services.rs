@@ -1,5 +1,6 @@
-//! The two Services of a cluster.
+//! The Services of a cluster.
 
+use felix_crds::{ExternalKind, ExternalSpec};
 use k8s_openapi::{
     api::core::v1::{Service, ServicePort, ServiceSpec},
     apimachinery::pkg::util::intstr::IntOrString,
@@ -46,6 +47,34 @@ pub(super) fn client(cluster: &ValidatedCluster) -> Service {
             type_: Some("ClusterIP".to_owned()),
             selector: Some(cluster.names.selector()),
             ports: Some(vec![port("quic", "UDP", QUIC_PORT)]),
+            ..ServiceSpec::default()
+        }),
+        status: None,
+    }
+}
+
+/// Where clients outside of Kubernetes connect.
+pub(crate) fn outside(cluster: &ValidatedCluster, spec: &ExternalSpec) -> Service {
+    let mut metadata = owned(cluster, cluster.names.outside_service());
+    if !spec.annotations.is_empty() {
+        metadata.annotations = Some(spec.annotations.clone());
+    }
+    let (kind, traffic_policy) = match spec.kind {
+        // Clouds cannot probe UDP. With Local, each node has an HTTP port that says whether a broker is there.
+        ExternalKind::LoadBalancer => ("LoadBalancer", "Local"),
+        // Clients do not know which node has the broker.
+        ExternalKind::NodePort => ("NodePort", "Cluster"),
+    };
+    Service {
+        metadata,
+        spec: Some(ServiceSpec {
+            type_: Some(kind.to_owned()),
+            external_traffic_policy: Some(traffic_policy.to_owned()),
+            selector: Some(cluster.names.selector()),
+            ports: Some(vec![ServicePort {
+                node_port: spec.node_port,
+                ..port("quic", "UDP", QUIC_PORT)
+            }]),
             ..ServiceSpec::default()
         }),
         status: None,

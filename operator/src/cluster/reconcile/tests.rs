@@ -1,7 +1,9 @@
 //! Whole reconciles against an API server in memory: idle, healed, interrupted at every write.
 
+mod authentication;
 mod claims;
 mod growth;
+mod outside;
 mod races;
 mod restarts;
 mod silence;

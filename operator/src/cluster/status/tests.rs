@@ -6,7 +6,7 @@ use felix_crds::{
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use serde_json::{Value, json};
 
-use super::{Explanations, Obstacle, Outcome, refused, status};
+use super::{Explanations, Obstacle, Outcome, Outside, refused, status};
 use crate::cluster::{
     access::Answers,
     dereference::Workload,
@@ -61,6 +61,8 @@ fn serving() -> Outcome {
         },
         obstacle: None,
         restart: RestartStep::Settled,
+        authentication: None,
+        outside: Outside::default(),
         answers: Answers {
             brokers: vec![broker((8, 8), (8, 8))],
             ..Answers::default()

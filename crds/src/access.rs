@@ -1,0 +1,72 @@
+//! Rules that allow clients to use streams. FelixClusters and FelixStreams write them in the same way.
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Allows one ServiceAccount, user or group to publish, to subscribe, or both.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new(
+    "(has(self.serviceAccount) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) == 1"
+).message("access: give each rule exactly one of serviceAccount, user and group"))]
+pub struct AccessRule {
+    /// `NAMESPACE/NAME` of a ServiceAccount, or `NAMESPACE/*` for all of that namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 317))]
+    #[x_kube(validation = Rule::new(
+        "self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/([*]|[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?)$')"
+    ).message("serviceAccount: write namespace and name, such as shop/checkout, or shop/* for all of that namespace"))]
+    pub service_account: Option<String>,
+    /// `ISSUER:USER`, where ISSUER is a name in authentication.issuers of the FelixCluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    #[x_kube(validation = Rule::new(ISSUER_AND_NAME).message(
+        "user: write the name of an issuer, a colon and one user, such as company:ann"
+    ))]
+    pub user: Option<String>,
+    /// `ISSUER:GROUP`, for all users whose tokens name that group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    #[x_kube(validation = Rule::new(ISSUER_AND_NAME).message(
+        "group: write the name of an issuer, a colon and one group, such as company:platform"
+    ))]
+    pub group: Option<String>,
+    /// publish, subscribe, or both.
+    #[schemars(length(max = 2))]
+    #[x_kube(validation = Rule::new("size(self) > 0").message(
+        "may: list publish, subscribe or both; to allow nothing, remove the rule"
+    ))]
+    pub may: Vec<Right>,
+}
+
+/// `company:*` is refused, because it looks like a wildcard and would match nobody.
+const ISSUER_AND_NAME: &str =
+    r"self.matches(r'^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?:[^\x00-\x1f\x7f-\x9f]+$') && !self.endsWith(':*')";
+
+/// What a rule allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Right {
+    /// To write records.
+    Publish,
+    /// To read records.
+    Subscribe,
+}
+
+impl AccessRule {
+    /// The name of the issuer whose user or group the rule is for.
+    pub fn issuer(&self) -> Option<&str> {
+        let (issuer, _) = self.user.as_ref().or(self.group.as_ref())?.split_once(':')?;
+        Some(issuer)
+    }
+
+    /// Whether the rule gives this right to the ServiceAccount `name` of `namespace`.
+    pub fn allows(&self, namespace: &str, name: &str, right: Right) -> bool {
+        let account = self
+            .service_account
+            .as_ref()
+            .and_then(|text| text.split_once('/'));
+        self.may.contains(&right) && [Some((namespace, name)), Some((namespace, "*"))].contains(&account)
+    }
+}

@@ -1,0 +1,102 @@
+//! How the clients of a cluster prove who they are, and who issues their tokens.
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::access::AccessRule;
+
+/// How clients prove who they are.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new(issuer_is_known("user")).message(
+    "access[].user: the name before the colon is not in authentication.issuers; correct it, or add that issuer"
+))]
+#[x_kube(validation = Rule::new(issuer_is_known("group")).message(
+    "access[].group: the name before the colon is not in authentication.issuers; correct it, or add that issuer"
+))]
+pub struct AuthenticationSpec {
+    /// None: everybody who can reach UDP port 5000 may use every stream. Token: a client needs a token, and a rule
+    /// that allows what it does. Audit: everybody gets in, and the broker tells whom Token would refuse.
+    #[serde(rename = "type", default)]
+    pub kind: AuthenticationKind,
+    /// Rules for all streams of this cluster, in addition to those of each FelixStream.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub access: Vec<AccessRule>,
+    /// OpenID Connect providers whose tokens are accepted, beside those of this Kubernetes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 4))]
+    #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a.name == b.name || (a.url == b.url && a.audience == b.audience)))").message(
+        "issuers: give each issuer a name of its own, and another url or audience than the others"
+    ))]
+    pub issuers: Vec<IssuerSpec>,
+}
+
+/// The ways of authentication.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum AuthenticationKind {
+    /// Nobody is asked.
+    #[default]
+    None,
+    /// Tokens and rights are checked, but nobody is refused.
+    Audit,
+    /// Clients need a token and a right.
+    Token,
+}
+
+/// What the brokers ask of clients at present.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum AuthenticationStatus {
+    /// Nobody is asked.
+    Open,
+    /// Tokens and rights are checked, but nobody is refused.
+    Audit,
+    /// Clients need a token and a right.
+    Token,
+}
+
+/// An OpenID Connect provider.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct IssuerSpec {
+    /// What rules call it: `company` in `user: company:ann`.
+    #[schemars(length(max = 63))]
+    #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')").message(
+        "name: use lower-case letters, digits and '-', with a letter or a digit at both ends"
+    ))]
+    pub name: String,
+    /// Its HTTPS address, exactly as in the claim `iss` of its tokens.
+    #[schemars(length(max = 512))]
+    #[x_kube(validation = Rule::new(
+        r"self.matches(r'^https://([-a-zA-Z0-9._]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?(/[-a-zA-Z0-9._~%/:@+=]*)?$')"
+    ).message("url: write the claim iss of the provider's tokens, such as https://login.example.com; only HTTPS, and no query"))]
+    pub url: String,
+    /// What the claim `aud` of a token must contain.
+    #[schemars(length(min = 1, max = 253))]
+    pub audience: String,
+    /// The claim that names the user. `sub` by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub user_claim: Option<String>,
+    /// The claim that lists the user's groups. `groups` by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub groups_claim: Option<String>,
+    /// A ConfigMap of this namespace whose key `ca.crt` holds the CA of the provider's certificate. By default the
+    /// public CAs are trusted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')").message(
+        "caConfigMap: write the name of a ConfigMap in the namespace of the FelixCluster"
+    ))]
+    pub ca_config_map: Option<String>,
+}
+
+/// The rule that this field of every access rule begins with the name of an issuer.
+fn issuer_is_known(field: &str) -> String {
+    format!(
+        "!has(self.access) || self.access.all(r, !has(r.{field}) || (has(self.issuers) && \
+         self.issuers.exists(i, r.{field}.startsWith(i.name + ':'))))"
+    )
+}

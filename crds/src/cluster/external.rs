@@ -1,0 +1,46 @@
+//! How clients outside of Kubernetes reach a cluster.
+
+use std::collections::BTreeMap;
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::bounds;
+
+/// The Service for clients outside of Kubernetes.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("self.type != 'NodePort' || (has(self.names) && size(self.names) > 0)").message(
+    "external.names: with NodePort, list the DNS names or IP addresses by which clients reach the nodes; the certificate needs them"
+))]
+pub struct ExternalSpec {
+    /// Type of the Service.
+    #[serde(rename = "type")]
+    pub kind: ExternalKind,
+    /// DNS names and IP addresses that clients connect to. The server certificate gets them, and what the load
+    /// balancer reports. NodePort needs at least one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
+    #[x_kube(validation = Rule::new(
+        "self.all(n, isIP(n) || n.matches('^([a-zA-Z0-9]([-a-zA-Z0-9]*[a-zA-Z0-9])?[.])*[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$'))"
+    ).message("external.names: write DNS names or IP addresses without a port; wildcards belong in tls.extraNames"))]
+    pub names: Vec<String>,
+    /// Annotations of the Service, by which a cloud chooses the kind of load balancer.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "bounds::annotations")]
+    pub annotations: BTreeMap<String, String>,
+    /// The UDP port on each node, usually from 30000 to 32767. By default Kubernetes chooses one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub node_port: Option<i32>,
+}
+
+/// The types of Service that can be reached from outside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ExternalKind {
+    /// A load balancer with UDP port 5000.
+    LoadBalancer,
+    /// A UDP port on each node.
+    NodePort,
+}

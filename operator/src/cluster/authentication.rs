@@ -1,0 +1,187 @@
+//! Hands `spec.authentication` and the API server's keys to a broker through its admin API, so that no pod restarts.
+
+mod document;
+
+use std::collections::BTreeMap;
+
+use felix_crds::{AccessRule, FelixStream};
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::{Api, ResourceExt, api::ListParams};
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject as _},
+};
+
+use self::document::{Body, Document, Sources};
+use super::{access::Reached, validate::ValidatedCluster};
+use crate::{
+    broker_api::{BrokerApi, Mode},
+    brokers::StreamsAnswer,
+    context::Context,
+    names::{ClusterNames, owner_of, stream_name},
+    retry::ReconcileError,
+    stores::Guarded,
+};
+
+/// Most bytes of an issuer's CA certificates that a broker takes.
+pub(super) const MAX_CA_BYTES: usize = 512 << 10;
+
+/// What a broker asks of clients after a reconcile.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Applied {
+    /// What the broker says that it does.
+    pub(crate) mode: Mode,
+    /// Why that is not all that the spec asks for.
+    pub(crate) trouble: Option<Trouble>,
+}
+
+/// Why a broker is not as `spec.authentication` says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Trouble {
+    /// Its image knows no tokens.
+    BrokerTooOld,
+    /// The cluster is paused.
+    Paused,
+    /// It goes on asking for tokens while it can be reached from outside.
+    StillExposed,
+    /// The API server's keys cannot be read.
+    KeysUnreadable { failure: String, refuses_all_pods: bool },
+    /// The ConfigMap of the issuer at this place in the list holds no CA.
+    CaMissing { index: usize, config_map: String },
+    /// A request has failed.
+    Failed(String),
+}
+
+/// What limits the changes to a broker.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    /// Nothing may be written.
+    pub(super) paused: bool,
+    /// The Service for clients outside exists.
+    pub(super) exposed: bool,
+}
+
+/// Brings a broker to what the spec says. An open broker that is to stay open is not asked anything.
+pub(super) async fn keep(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    broker: &Reached,
+    limits: Limits,
+) -> Applied {
+    let asked = Mode::from(cluster.authentication.kind);
+    let mode = broker.mode.unwrap_or_default();
+    let unchanged = |trouble| Applied { mode, trouble };
+    if asked == Mode::None && mode == Mode::None {
+        return unchanged(None);
+    }
+    if broker.mode.is_none() {
+        return unchanged(Some(Trouble::BrokerTooOld));
+    }
+    let wanted = if limits.exposed { Mode::Token } else { asked };
+    match hand_over(context, cluster, &broker.api, wanted, limits).await {
+        Ok(mut applied) => {
+            if wanted != asked && !limits.paused {
+                applied.trouble = Some(Trouble::StillExposed);
+            }
+            applied
+        }
+        Err(error) => unchanged(Some(Trouble::Failed(error.to_string()))),
+    }
+}
+
+async fn hand_over(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    broker: &BrokerApi,
+    mode: Mode,
+    limits: Limits,
+) -> Result<Applied, ReconcileError> {
+    let held = broker.authentication::<Body>().await?.spec;
+    let (spec, trouble) = match mode {
+        Mode::None => (Document::default(), None),
+        Mode::Audit | Mode::Token => wanted(context, cluster, mode, &held).await?,
+    };
+    if spec == held {
+        return Ok(Applied { mode, trouble });
+    }
+    if limits.paused {
+        return Ok(Applied {
+            mode: held.mode,
+            trouble: Some(Trouble::Paused),
+        });
+    }
+    // An open broker has no rules. If they came after the new mode, clients would be cut off in between.
+    let streams = match held.mode {
+        Mode::None => rules_of_streams(context, &cluster.names, broker).await?,
+        Mode::Audit | Mode::Token => BTreeMap::new(),
+    };
+    tracing::info!(cluster = cluster.names.cluster(), ?mode, "putting keys and rules");
+    let answer: Body = broker.put_authentication(&Body { spec, streams }).await?;
+    Ok(Applied {
+        mode: answer.spec.mode,
+        trouble,
+    })
+}
+
+/// Reads keys and CAs, and makes the document from what can be had.
+async fn wanted(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    mode: Mode,
+    held: &Document,
+) -> Result<(Document, Option<Trouble>), kube::Error> {
+    let spec = &cluster.authentication;
+    let config_maps: Api<ConfigMap> = context.api(cluster.names.namespace());
+    let (mut cas, mut missing_ca) = (BTreeMap::new(), None);
+    for (index, issuer) in spec.issuers.iter().enumerate() {
+        let Some(config_map) = issuer.ca_config_map.clone() else {
+            continue;
+        };
+        if let Some(ca) = config_maps.get_opt(&config_map).await?.and_then(ca_in) {
+            cas.insert(config_map, ca);
+        } else {
+            missing_ca.get_or_insert(Trouble::CaMissing { index, config_map });
+        }
+    }
+    let reading = context.signing_keys.read(&context.client).await;
+    let sources = Sources {
+        audience: cluster.names.audience(),
+        signer: reading.last_good,
+        cas,
+    };
+    let document = Document::new(mode, spec, sources, held);
+    let missing_keys = reading.failure.map(|failure| Trouble::KeysUnreadable {
+        failure,
+        refuses_all_pods: document.refuses_all_pods(),
+    });
+    Ok((document, missing_keys.or(missing_ca)))
+}
+
+/// It is checked here, because for a bad CA the broker would refuse the whole document.
+fn ca_in(config_map: ConfigMap) -> Option<String> {
+    let pem = config_map.data?.remove("ca.crt")?;
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        roots.add(certificate.ok()?).ok()?;
+    }
+    (!roots.is_empty() && pem.len() <= MAX_CA_BYTES).then_some(pem)
+}
+
+/// The rules of the broker's streams. A FelixStream that only asks for the name of another one's stream has no say.
+async fn rules_of_streams(
+    context: &Context,
+    names: &ClusterNames,
+    broker: &BrokerApi,
+) -> Result<BTreeMap<String, Vec<AccessRule>>, ReconcileError> {
+    let held = broker.streams::<StreamsAnswer>().await?.by_name();
+    let api: Api<Guarded<FelixStream>> = context.api(names.namespace());
+    let objects = api.list(&ListParams::default()).await?.items;
+    let rules = objects.into_iter().filter_map(|object| {
+        let stream = object.0.ok()?;
+        let name = stream_name(&stream);
+        let owner = owner_of(names.namespace(), &stream.name_any());
+        let owns = stream.spec.cluster_ref.name == names.cluster() && held.get(&name)?.owner == Some(owner);
+        owns.then(|| (name, stream.rules()))
+    });
+    Ok(rules.collect())
+}

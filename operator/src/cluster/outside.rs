@@ -1,0 +1,156 @@
+//! The Service for clients outside of Kubernetes. It is made only after a broker has said that it asks for tokens, and it is
+//! gone before that broker is opened again.
+
+use felix_crds::{ExternalKind, ExternalSpec, Finding};
+use k8s_openapi::api::core::v1::Service;
+use kube::{Api, ResourceExt, api::PropagationPolicy};
+
+use super::{authentication::Applied, build, dereference::Observed, validate::ValidatedCluster};
+use crate::{
+    apply::{Desired, apply, delete_same},
+    broker_api::{BrokerApi, Endpoint, Mode},
+    context::Context,
+    names::QUIC_PORT,
+    retry::ReconcileError,
+};
+
+/// Whether clients can connect to `status.externalAddress`. Only clusters with `spec.external` have it.
+pub(crate) const EXTERNAL_READY: &str = "ExternalReady";
+
+/// Most names of a load balancer that the certificate gets; each handshake carries them.
+const MAX_REPORTED_NAMES: usize = 16;
+
+/// What the status says about access from outside.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Outside {
+    /// Host and port, once they are known.
+    pub(crate) address: Option<String>,
+    /// The condition ExternalReady.
+    pub(crate) finding: Option<Finding>,
+}
+
+/// Deletes the Service if the spec asks for none, and tells whether there still is one. A cloud holds it with a finalizer until its
+/// load balancer is gone.
+pub(super) async fn remove_unwanted(
+    context: &Context,
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+) -> Result<bool, kube::Error> {
+    let Some(service) = &observed.outside_service else {
+        return Ok(false);
+    };
+    if cluster.external.is_some() || observed.cluster.spec.paused {
+        return Ok(true);
+    }
+    remove(context, service).await?;
+    let api: Api<Service> = context.api(cluster.names.namespace());
+    Ok(api.get_opt(&service.name_any()).await?.is_some())
+}
+
+async fn remove(context: &Context, service: &Service) -> Result<(), kube::Error> {
+    if service.metadata.deletion_timestamp.is_some() {
+        return Ok(());
+    }
+    let api = context.api(&service.namespace().unwrap_or_default());
+    delete_same(&api, service, PropagationPolicy::Background).await
+}
+
+/// Makes the Service as the spec says. `broker` is the one that answers, with what it asks of clients.
+pub(super) async fn keep(
+    context: &Context,
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+    broker: Option<(&BrokerApi, &Applied)>,
+) -> Result<Outside, ReconcileError> {
+    let Some(spec) = &cluster.external else {
+        return Ok(Outside::default());
+    };
+    let service = observed.outside_service.as_ref();
+    let target = service.and_then(|service| target(spec, service));
+    let told = |finding| Outside {
+        address: target.as_ref().map(|(host, port)| address(host, *port)),
+        finding: Some(finding),
+    };
+    let pending = |message: &str| Ok(told(Finding::no(EXTERNAL_READY, "Pending", message)));
+    let may_write = !observed.cluster.spec.paused;
+    // The Service stays while a broker restarts: a new load balancer would have another address.
+    let Some((broker, applied)) = broker else {
+        return pending("no broker answers at present");
+    };
+    if applied.mode != Mode::Token {
+        if let Some(service) = service.filter(|_| may_write) {
+            remove(context, service).await?;
+        }
+        return pending("the broker does not ask for tokens yet; condition AuthenticationApplied says why");
+    }
+    let desired = Desired::new(&build::outside_service(cluster, spec))?;
+    if may_write && let Err(error) = apply(&context.client, &desired).await {
+        let error = ReconcileError::from(error);
+        if error.is_race() {
+            return Err(error);
+        }
+        return Ok(told(Finding::no(
+            EXTERNAL_READY,
+            error.reason(),
+            format!("spec.external: {error}"),
+        )));
+    }
+    let Some((host, port)) = &target else {
+        return pending(&format!(
+            "{} has no address yet; its events say why. Without a load balancer for UDP, use the type NodePort",
+            desired.label()
+        ));
+    };
+    if !has_certificate_for(broker, host).await {
+        return pending(&format!(
+            "the broker has no certificate for {host} yet; Kubernetes brings it to the pod within two minutes"
+        ));
+    }
+    let message = format!("clients outside connect to {}", address(host, *port));
+    Ok(told(Finding::yes(EXTERNAL_READY, "Serving", message)))
+}
+
+/// The admin API shows the same certificate as the port for clients. The request goes to the pod, not to `host`.
+async fn has_certificate_for(broker: &BrokerApi, host: &str) -> bool {
+    let endpoint = Endpoint {
+        host: host.to_owned(),
+        ..broker.endpoint().clone()
+    };
+    match BrokerApi::new(endpoint) {
+        Ok(api) => api.broker().await.is_ok(),
+        Err(_) => false,
+    }
+}
+
+/// The host names and addresses that the load balancer of a Service reports.
+pub(super) fn reported_names(service: &Service) -> impl Iterator<Item = &String> {
+    let status = service.status.as_ref();
+    let entries = status.and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
+    let names = entries
+        .into_iter()
+        .flatten()
+        .flat_map(|entry| entry.hostname.iter().chain(&entry.ip));
+    names.filter(|name| !name.is_empty()).take(MAX_REPORTED_NAMES)
+}
+
+/// Host and port for clients. The user's own name comes first, because it outlasts a load balancer.
+fn target(spec: &ExternalSpec, service: &Service) -> Option<(String, i32)> {
+    match spec.kind {
+        ExternalKind::LoadBalancer => {
+            let reported = reported_names(service).next()?;
+            Some((spec.names.first().unwrap_or(reported).clone(), QUIC_PORT.into()))
+        }
+        ExternalKind::NodePort => {
+            let port = service.spec.as_ref()?.ports.as_ref()?.first()?.node_port?;
+            Some((spec.names.first()?.clone(), port))
+        }
+    }
+}
+
+fn address(host: &str, port: i32) -> String {
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
+}

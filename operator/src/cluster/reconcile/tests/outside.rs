@@ -1,0 +1,97 @@
+//! The Service for clients outside never stands before an open broker.
+
+use super::{
+    authentication::{Served, served},
+    *,
+};
+use crate::fake_broker::HOST;
+
+const SERVICE: &str = "/api/v1/namespaces/ns/services/demo-outside";
+
+async fn expose(served: &Served, external: Value) {
+    served
+        .write(json!({ "authentication": { "type": "Token" }, "external": external }))
+        .await;
+}
+
+fn address(lab: &Lab) -> Option<String> {
+    lab.cluster()?.status?.external_address
+}
+
+#[tokio::test]
+async fn the_service_waits_for_a_closed_broker_and_outlasts_its_restart() {
+    let served = served().await;
+    let lab = &served.lab;
+    let exists_with_broker = async |ready: &str| {
+        lab.edit(POD, "/status/conditions/0/status", json!(ready));
+        expose(&served, json!({ "type": "LoadBalancer" })).await;
+        lab.api.get(SERVICE).is_some()
+    };
+    assert!(!exists_with_broker("False").await);
+    assert!(exists_with_broker("True").await);
+    assert!(exists_with_broker("False").await);
+    *served.put.lock().unwrap() = Value::Null;
+    assert!(!exists_with_broker("True").await, "this broker knows no tokens");
+}
+
+#[tokio::test]
+async fn the_broker_is_opened_only_after_the_service_is_gone() {
+    let served = served().await;
+    let lab = &served.lab;
+    expose(&served, json!({ "type": "LoadBalancer" })).await;
+    let mut service = lab.api.get(SERVICE).unwrap();
+    service["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    lab.api.put(SERVICE, service);
+    served.write(json!({})).await;
+    assert_eq!(served.told(), "Token StillExposed");
+    lab.edit(SERVICE, "/metadata/deletionTimestamp", Value::Null);
+    lab.settle().await;
+    assert_eq!(lab.api.get(SERVICE), None);
+    assert_eq!(served.told(), "Open Serving");
+}
+
+#[tokio::test]
+async fn address_and_certificate_follow_the_load_balancer() {
+    let served = served().await;
+    let lab = &served.lab;
+    expose(
+        &served,
+        json!({ "type": "LoadBalancer", "annotations": { "kind": "udp" } }),
+    )
+    .await;
+    assert_eq!(address(lab), None);
+    // The certificate that this broker shows is for HOST alone.
+    for (entry, host, reason) in [
+        (json!({ "ip": "2001:db8::1" }), "[2001:db8::1]", "Pending"),
+        (json!({ "hostname": HOST }), HOST, "Serving"),
+    ] {
+        let certificate = lab.api.get(SERVER);
+        let mut service = lab.api.get(SERVICE).unwrap();
+        assert_eq!(service["metadata"]["annotations"]["kind"], "udp");
+        service["status"] = json!({ "loadBalancer": { "ingress": [entry] } });
+        lab.api.put(SERVICE, service);
+        lab.settle().await;
+        assert_eq!(address(lab), Some(format!("{host}:5000")));
+        assert_eq!(lab.condition("ExternalReady").reason, reason);
+        assert_ne!(lab.api.get(SERVER), certificate);
+    }
+}
+
+#[tokio::test]
+async fn a_service_of_somebody_else_is_left_alone() {
+    let served = served().await;
+    let lab = &served.lab;
+    lab.api.put(
+        SERVICE,
+        json!({ "metadata": { "name": "demo-outside", "namespace": "ns" } }),
+    );
+    let theirs = lab.api.get(SERVICE);
+    let external = json!({ "type": "NodePort", "names": ["192.0.2.1"], "nodePort": 30500 });
+    expose(&served, external.clone()).await;
+    assert_eq!(lab.condition("ExternalReady").reason, "NameTaken");
+    served.write(json!({})).await;
+    assert_eq!(lab.api.get(SERVICE), theirs);
+    lab.api.remove(SERVICE);
+    expose(&served, external).await;
+    assert_eq!(address(lab).unwrap(), "192.0.2.1:30500");
+}

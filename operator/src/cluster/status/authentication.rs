@@ -1,0 +1,133 @@
+//! What the status says about tokens and rules. Pure.
+
+use felix_crds::{AuthenticationKind, AuthenticationStatus, ConditionStatus, Finding};
+
+use super::{Outcome, READY};
+use crate::{
+    broker_api::Mode,
+    cluster::{
+        authentication::{Applied, MAX_CA_BYTES, Trouble},
+        dereference::Observed,
+        validate::ValidatedCluster,
+    },
+    names::{ADMIN_PORT, ClusterNames},
+};
+
+/// Whether the brokers have the keys and rules of the spec. A cluster that is open and is to be open lacks it.
+pub(crate) const AUTHENTICATION_APPLIED: &str = "AuthenticationApplied";
+
+/// What the brokers ask of clients. While none answers, what was known stays: they keep it over a restart.
+pub(super) fn column(
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+    outcome: &Outcome,
+) -> Option<AuthenticationStatus> {
+    let Some(applied) = &outcome.authentication else {
+        let known = observed
+            .cluster
+            .status
+            .as_ref()
+            .and_then(|status| status.authentication);
+        let open = cluster.authentication.kind == AuthenticationKind::None;
+        return known.or(open.then_some(AuthenticationStatus::Open));
+    };
+    Some(match applied.mode {
+        Mode::None => AuthenticationStatus::Open,
+        Mode::Audit => AuthenticationStatus::Audit,
+        Mode::Token => AuthenticationStatus::Token,
+    })
+}
+
+/// The condition AuthenticationApplied.
+pub(super) fn finding(observed: &Observed, cluster: &ValidatedCluster, outcome: &Outcome) -> Option<Finding> {
+    let is_open = column(observed, cluster, outcome) == Some(AuthenticationStatus::Open);
+    if is_open && cluster.authentication.kind == AuthenticationKind::None {
+        return None;
+    }
+    Some(match (&outcome.authentication, &outcome.answers.failure) {
+        (
+            Some(Applied {
+                trouble: Some(trouble),
+                ..
+            }),
+            _,
+        ) => {
+            let (reason, message) = explain(trouble, &cluster.names);
+            Finding::no(AUTHENTICATION_APPLIED, reason, message)
+        }
+        (Some(_), _) => {
+            let message = format!(
+                "the broker has its keys and rules; pods ask for a token with the audience {}",
+                cluster.names.audience()
+            );
+            Finding::yes(AUTHENTICATION_APPLIED, "Applied", message)
+        }
+        (None, Some(failure)) => {
+            let message = format!(
+                "the broker gets no new keys or rules: {failure}. Let the operator connect to its TCP port {ADMIN_PORT}"
+            );
+            Finding::unknown(AUTHENTICATION_APPLIED, "NoAnswer", message)
+        }
+        (None, None) => Finding::unknown(AUTHENTICATION_APPLIED, "NoBroker", "no broker serves at present"),
+    })
+}
+
+/// A cluster is ready only once its broker has confirmed the rules, so that a user can wait for a revocation.
+pub(super) fn readiness(ready: Finding, applied: Option<&Finding>, outcome: &Outcome) -> Finding {
+    let trouble = outcome
+        .authentication
+        .as_ref()
+        .and_then(|applied| applied.trouble.as_ref());
+    let is_harmless = matches!(
+        trouble,
+        Some(Trouble::KeysUnreadable {
+            refuses_all_pods: false,
+            ..
+        })
+    );
+    let holds = |finding: &Finding| finding.status == ConditionStatus::True;
+    match applied {
+        Some(applied) if holds(&ready) && !holds(applied) && !is_harmless => {
+            Finding::no(READY, applied.reason, &applied.message)
+        }
+        Some(_) | None => ready,
+    }
+}
+
+fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
+    match trouble {
+        Trouble::BrokerTooOld => (
+            "BrokerTooOld",
+            "the broker lets everybody in: its image is too old for spec.authentication, and an upgrade of the operator does not \
+             change it. Set spec.image to a newer one. That restarts the broker, which empties its memory streams"
+                .to_owned(),
+        ),
+        Trouble::Paused => (
+            "Paused",
+            "the broker's keys or rules are out of date: set spec.paused to false".to_owned(),
+        ),
+        Trouble::StillExposed => (
+            "StillExposed",
+            format!(
+                "the broker asks for tokens until Service {} is gone; the events of that Service say what it waits for",
+                names.outside_service()
+            ),
+        ),
+        Trouble::KeysUnreadable { failure, refuses_all_pods } => {
+            let effect = if *refuses_all_pods { "no pod gets in" } else { "the broker gets no new ones" };
+            let message = format!(
+                "the API server's signing keys cannot be read, so {effect}: {failure}. The operator's ServiceAccount needs the \
+                 ClusterRole system:service-account-issuer-discovery, and the API server an HTTPS address as --service-account-issuer"
+            );
+            ("KeysUnreadable", message)
+        }
+        Trouble::CaMissing { index, config_map } => (
+            "CaMissing",
+            format!(
+                "spec.authentication.issuers[{index}].caConfigMap: make a ConfigMap {config_map} in this namespace whose key ca.crt \
+                 holds certificates in PEM, at most {MAX_CA_BYTES} bytes. Until then the issuer keeps its former CA, or is left out"
+            ),
+        ),
+        Trouble::Failed(error) => ("NotApplied", format!("spec.authentication was not applied: {error}")),
+    }
+}

@@ -1,0 +1,31 @@
+//! What the status of a FelixStream says about rules that have no effect. Pure.
+
+use felix_crds::{AuthenticationSpec, FelixStream, Finding};
+
+use crate::brokers::HeldStream;
+
+/// Names the first rule for an issuer that the cluster lacks. The API server cannot check that, since it sees one object at a time.
+pub(super) fn unknown_issuer(stream: &FelixStream, cluster: &AuthenticationSpec) -> Option<String> {
+    stream.spec.access.iter().flatten().enumerate().find_map(|(index, rule)| {
+        let issuer = rule.issuer()?;
+        let field = if rule.user.is_some() { "user" } else { "group" };
+        cluster.issuers.iter().all(|known| known.name != issuer).then(|| {
+            format!(
+                "spec.access[{index}].{field}: FelixCluster {} has no issuer {issuer}, so this rule allows nobody; the other rules \
+                 are applied. Correct the name, or add the issuer to spec.authentication.issuers there",
+                stream.spec.cluster_ref.name
+            )
+        })
+    })
+}
+
+/// Warns a user who has written rules for a stream whose broker lets everybody in.
+pub(super) fn unchecked(stream: &FelixStream, held: &HeldStream) -> Option<Finding> {
+    (stream.spec.access.is_some() && held.spec.access.is_none()).then(|| {
+        let message = format!(
+            "spec.access has no effect while FelixCluster {} is open: it needs spec.authentication.type Token",
+            stream.spec.cluster_ref.name
+        );
+        Finding::no("AccessChecked", "ClusterOpen", message)
+    })
+}
