@@ -11,6 +11,15 @@ make_authority() {
   mv ca.new ca.crt
 }
 
+# The API server signs tokens with sa.key, and accepts those of every key in sa.pub: the new one and the seven before it.
+replace_signing_key() {
+  cd "$state/pki"
+  openssl genrsa -out sa.key.new 2048 2>/dev/null
+  { openssl rsa -in sa.key.new -pubout 2>/dev/null; awk '/BEGIN/ { keys++ } keys <= 7' sa.pub; } >sa.pub.new
+  mv sa.pub.new sa.pub
+  mv sa.key.new sa.key
+}
+
 # certificate NAME SUBJECT USAGES [NAMES]
 certificate() {
   local name=$1 subject=$2 usages=$3 names=${4:-}
