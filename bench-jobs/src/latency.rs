@@ -156,13 +156,13 @@ impl<'a> Session<'a> {
     async fn run_rows(&mut self, cancel: &CancellationToken) -> anyhow::Result<()> {
         let broker = Broker::from_args(&self.plan.args).await?;
         self.target_name.clone_from(&broker.name);
-        println!(
+        self.print_table(&format!(
             "felix-bench {} on {}: {}",
             crate::environment::LONG_VERSION,
             broker.name,
             self.environment.line()
-        );
-        println!("{}", table::heading());
+        ));
+        self.print_table(&table::heading());
         for row in &self.plan.rows {
             if cancel.is_cancelled() {
                 self.record(
@@ -177,9 +177,15 @@ impl<'a> Session<'a> {
             let (measured, connections) = self.measure(&broker, row, cancel).await;
             self.record(row, &started, &measured, connections)?;
         }
-        println!("{}", table::legend());
+        self.print_table(table::legend());
         broker.stop().await;
         Ok(())
+    }
+
+    fn print_table(&self, text: &str) {
+        if !self.plan.args.no_table {
+            println!("{text}");
+        }
     }
 
     /// One row on connections of its own, so that rows do not inherit each other's congestion windows.
@@ -249,7 +255,7 @@ impl<'a> Session<'a> {
         for warning in &detail.warnings {
             eprintln!("warning: {warning}");
         }
-        println!("{}", table::line(&summary, &detail));
+        self.print_table(&table::line(&summary, &detail));
         self.metrics.observe(&summary);
         let line = ResultLine {
             schema: SCHEMA,

@@ -22,6 +22,7 @@ use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 
 use cli::Command;
+pub use units::memory as memory_size;
 
 /// Moves this process to the network that a command is to be measured on. To be called before anything else has started.
 ///

@@ -23,7 +23,7 @@ pub(crate) fn size(bytes: u64) -> String {
 }
 
 /// Bytes of memory, for example `7.9 MiB`.
-pub(crate) fn memory(bytes: u64) -> String {
+pub fn memory(bytes: u64) -> String {
     match bytes as f64 {
         bytes if bytes < f64::from(1 << 20) => format!("{} KiB", three_digits(bytes / f64::from(1 << 10))),
         bytes if bytes < f64::from(1 << 30) => format!("{} MiB", three_digits(bytes / f64::from(1 << 20))),

@@ -91,6 +91,9 @@ pub struct LatencyArgs {
     /// Print the JSON line of each row below it.
     #[arg(long)]
     pub print_json: bool,
+    /// Print the JSON lines alone.
+    #[arg(long, requires = "print_json")]
+    pub no_table: bool,
     /// ConfigMap that takes `results.jsonl` and `summary.json`; further ones take what does not fit. Must exist.
     #[arg(long, value_name = "NAMESPACE/NAME")]
     pub results_configmap: Vec<String>,
