@@ -7,6 +7,6 @@ LABEL org.opencontainers.image.title="Felix broker" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
-COPY felix-broker /usr/local/bin/felix-broker
+COPY felix-broker felix /usr/local/bin/
 USER 65532:65532
 ENTRYPOINT ["/usr/local/bin/felix-broker"]

@@ -44,6 +44,11 @@ impl Position {
         Self(places.collect())
     }
 
+    /// The next offset of each shard, in the order of their numbers.
+    pub fn offsets(&self) -> impl Iterator<Item = u64> {
+        self.0.iter().map(|place| place.next.0)
+    }
+
     /// Where a shard stands; `None` for one that the stream did not have.
     pub(crate) fn of(&self, shard: usize) -> Option<Place> {
         self.0.get(shard).copied()

@@ -18,7 +18,7 @@ pub fn settings_page() -> String {
          | environment variable | `FELIX_QUIC_BIND=0.0.0.0:5000` |\n\
          | YAML file, named by `--config` or `FELIX_CONFIG` | `quic_bind: 0.0.0.0:5000` |\n\n\
          In the file, `quic-bind` and `quicBind` also mean `quic_bind`. `felix-broker --print-config` prints the result.\n\
-         Unknown names are refused, except for variables that\n\
+         Unknown names are refused, except for the variables of [`felix`](cli.md), those that\n\
          Kubernetes makes for a Service (`FELIX_PORT`, `FELIX_SERVICE_HOST`, ...) and those of this repository's scripts\n\
          (`FELIX_CACHE`, `FELIX_COMMIT`, `FELIX_KUBE_BIN`).\n\n\
          | setting | default | meaning |\n|---|---|---|\n",

@@ -122,6 +122,17 @@ fn build(given: &BTreeMap<&'static str, Given>) -> Result<Settings, SettingsErro
 /// What the scripts of this repository read; somebody who sets them for a build runs brokers from the same shell.
 const BUILD_VARIABLES: [&str; 3] = ["FELIX_CACHE", "FELIX_COMMIT", "FELIX_KUBE_BIN"];
 
+/// What the program `felix` reads, which is often run in the same shell as a broker.
+const CLIENT_VARIABLES: [&str; 7] = [
+    "FELIX_ADDRESS",
+    "FELIX_ADMIN_API",
+    "FELIX_ADMIN_API_TOKEN_FILE",
+    "FELIX_CA",
+    "FELIX_SERVER_NAME",
+    "FELIX_TOKEN",
+    "FELIX_TOKEN_FILE",
+];
+
 type FromEnvironment = (BTreeMap<&'static str, Given>, Option<String>);
 
 fn from_environment(
@@ -133,7 +144,8 @@ fn from_environment(
         let name = name.to_string_lossy().into_owned();
         let ours = name.starts_with("FELIX_")
             && !is_service_link(&name)
-            && !BUILD_VARIABLES.contains(&name.as_str());
+            && !BUILD_VARIABLES.contains(&name.as_str())
+            && !CLIENT_VARIABLES.contains(&name.as_str());
         if !ours {
             continue;
         }
@@ -341,6 +353,7 @@ mod tests {
         for entry in Settings::TABLE {
             let variable = entry.variable();
             assert!(!is_service_link(&variable), "{}", entry.name);
+            assert!(!CLIENT_VARIABLES.contains(&variable.as_str()), "{}", entry.name);
             assert!(!BUILD_VARIABLES.contains(&variable.as_str()), "{}", entry.name);
         }
     }

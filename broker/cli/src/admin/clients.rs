@@ -1,0 +1,78 @@
+//! `felix clients`: who is connected, in the broker's order.
+
+use serde_json::Value;
+
+use super::AdminApi;
+use crate::{
+    command::Options,
+    connection::Connection,
+    escape,
+    exit::Failure,
+    json::items,
+    output,
+    table::{self, cell},
+};
+
+pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
+    let answer = AdminApi::connect(connection, options)
+        .await?
+        .get("clients")
+        .await?;
+    let answer =
+        answer.ok_or_else(|| Failure::permanent("this broker cannot list its clients; upgrade it"))?;
+    let clients = items(&answer["clients"]);
+    let printed = if options.json {
+        clients.iter().map(escape::json_line).collect()
+    } else {
+        render(clients)
+    };
+    output::write(printed).await?;
+    let total = answer["total"].as_u64().unwrap_or(0);
+    if total > clients.len() as u64 {
+        output::note(&format!("{} of {total} clients are shown", clients.len()));
+    }
+    if let Some(refused @ 1..) = answer["wouldBeRefused"].as_u64() {
+        output::note(&format!(
+            "{refused} of {total} clients would be refused with the type Token"
+        ));
+    }
+    Ok(())
+}
+
+fn render(clients: &[Value]) -> String {
+    let mut headings = vec!["WHO", "ADDRESS", "AGENT", "AGE", "PUBLISHES", "SUBSCRIBES", "LAG"];
+    if clients.iter().any(|client| !client["wouldBeRefused"].is_null()) {
+        headings.push("WOULD BE REFUSED");
+    }
+    let rows = clients.iter().map(|client| {
+        vec![
+            cell(&client["who"]),
+            cell(&client["address"]),
+            cell(&client["agent"]),
+            table::age(client["connectedSeconds"].as_u64().unwrap_or(0)),
+            cell(&client["publishes"]),
+            cell(&client["subscribes"]),
+            cell(&client["lagRecords"]),
+            cell(&client["wouldBeRefused"]),
+        ]
+    });
+    table::render(&headings, rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_clients_say_of_themselves_is_escaped() {
+        let client = serde_json::json!({
+            "who": "a:\u{1b}c", "address": "[::1]:9", "agent": "x\ny", "connectedSeconds": 7300,
+            "publishes": [], "subscribes": ["a", "b"], "lagRecords": 5, "wouldBeRefused": "\u{9b}",
+        });
+        let expected = r"
+WHO       ADDRESS   AGENT   AGE   PUBLISHES   SUBSCRIBES   LAG   WOULD BE REFUSED
+a:\x1bc   [::1]:9   x\ny    2h    -           a,b          5     \u{9b}
+";
+        assert_eq!(render(&[client]), expected.trim_start());
+    }
+}

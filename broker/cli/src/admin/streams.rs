@@ -1,0 +1,87 @@
+//! `felix streams`: each stream with what its shards keep.
+
+use felix_bench::memory_size;
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::AdminApi;
+use crate::{
+    command::Options,
+    connection::Connection,
+    escape,
+    exit::Failure,
+    json::{items, text},
+    output,
+    table::{self, cell},
+};
+
+const HEADINGS: [&str; 7] = ["NAME", "CLASS", "SHARDS", "RECORDS", "SIZE", "OLDEST", "STATE"];
+
+pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
+    let mut api = AdminApi::connect(connection, options).await?;
+    let answer = api
+        .get("streams")
+        .await?
+        .ok_or_else(|| Failure::permanent("this is not the admin API of a broker; check --admin-api"))?;
+    let mut rows = Vec::new();
+    for stream in items(&answer["streams"])
+        .iter()
+        .filter(|stream| stream.is_object())
+    {
+        // Older brokers do not list shards, and the stream may have been deleted meanwhile.
+        let kept = api
+            .get(&format!("streams/{}/shards", text(&stream["name"])))
+            .await?
+            .unwrap_or_default();
+        let mut stream = stream.clone();
+        stream["shards"] = kept["shards"].clone();
+        if !options.json {
+            rows.push(row(&stream, Timestamp::now()));
+        } else if !output::write(escape::json_line(&stream)).await? {
+            break;
+        }
+    }
+    if !options.json {
+        output::write(table::render(&HEADINGS, rows.into_iter())).await?;
+    }
+    Ok(())
+}
+
+fn row(stream: &Value, now: Timestamp) -> Vec<String> {
+    let mut row = [
+        &stream["name"],
+        &stream["spec"]["class"],
+        &stream["spec"]["shards"],
+    ]
+    .map(cell)
+    .to_vec();
+    let shards = items(&stream["shards"]);
+    if shards.is_empty() {
+        return row;
+    }
+    let sum = |field: &str| {
+        shards
+            .iter()
+            .filter_map(|shard| shard[field].as_u64())
+            .fold(0, u64::saturating_add)
+    };
+    let oldest = shards
+        .iter()
+        .filter_map(|shard| text(&shard["oldestRecord"]).parse::<Timestamp>().ok())
+        .min();
+    let age = oldest.map(|time| table::age(now.duration_since(time).as_secs().try_into().unwrap_or(0)));
+    let not_open = shards
+        .iter()
+        .map(|shard| text(&shard["state"]))
+        .find(|state| *state != "open");
+    let damaged = shards.iter().any(|shard| !items(&shard["damaged"]).is_empty());
+    row.extend([
+        sum("nextOffset").saturating_sub(sum("firstOffset")).to_string(),
+        memory_size(sum("bytes")),
+        cell(&age.into()),
+        not_open
+            .unwrap_or(if damaged { "damaged" } else { "open" })
+            .to_owned(),
+    ]);
+    row
+}

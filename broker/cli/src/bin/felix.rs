@@ -1,0 +1,5 @@
+//! The program `felix`.
+
+fn main() -> std::process::ExitCode {
+    felix_cli::felix()
+}

@@ -1,0 +1,129 @@
+//! Where the broker is, and how each side proves who it is. The defaults fit a broker that was started without flags in this directory.
+
+use std::{
+    convert::Infallible,
+    fs,
+    future::ready,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use clap::Args;
+use felix_client::Client;
+
+use crate::{command::Options, exit::Failure};
+
+/// Somebody is waiting at a terminal, so this is shorter than the client's own default.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Bytes that `tail` may have received and not printed. Several commands share the 128 MiB of the plugin's pod.
+const UNREAD_BYTES: u64 = 4 << 20;
+
+#[derive(Args)]
+#[command(next_help_heading = "Connection")]
+pub(crate) struct Connection {
+    /// Address of the broker
+    #[arg(long, short, global = true, env = "FELIX_ADDRESS", value_name = "HOST:PORT", default_value = "localhost:5000", value_parser = address)]
+    pub(crate) address: String,
+    /// PEM file with the certificate of the broker's CA [default: DIR/tls/ca.crt]
+    #[arg(long, global = true, env = "FELIX_CA", value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// A name in the broker's certificate [default: the host of the address]
+    #[arg(long, global = true, env = "FELIX_SERVER_NAME", value_name = "NAME")]
+    pub(crate) server_name: Option<String>,
+    /// File with your token; it is read again each minute
+    #[arg(long, global = true, env = "FELIX_TOKEN_FILE", value_name = "FILE")]
+    pub(crate) token_file: Option<PathBuf>,
+    /// Your token itself. Prefer the variable: other users of the machine can see flags
+    #[arg(long, global = true, env = "FELIX_TOKEN", hide_env_values = true)]
+    pub(crate) token: Option<String>,
+    /// Address of the admin API [default: the broker's host, port 8443]
+    #[arg(long, global = true, env = "FELIX_ADMIN_API", value_name = "HOST:PORT", value_parser = address)]
+    admin_api: Option<String>,
+    // FELIX_ADMIN_TOKEN_FILE is a setting of the broker, which would then no longer create its token.
+    /// File with the token of the admin API [default: DIR/admin/token]
+    #[arg(long, global = true, env = "FELIX_ADMIN_API_TOKEN_FILE", value_name = "FILE")]
+    admin_api_token_file: Option<PathBuf>,
+    /// Data directory of a broker on this machine
+    #[arg(
+        long,
+        global = true,
+        env = "FELIX_DATA_DIR",
+        value_name = "DIR",
+        default_value = "felix-data"
+    )]
+    data_dir: PathBuf,
+}
+
+impl Connection {
+    pub(crate) async fn client(&self, options: Options) -> Result<Client, Failure> {
+        let mut builder = Client::builder(&self.address)
+            .ca_pem(self.ca_pem()?)
+            .agent(concat!("felix/", env!("CARGO_PKG_VERSION")))
+            .unread_bytes(UNREAD_BYTES)
+            .connect_timeout(options.timeout.unwrap_or(CONNECT_TIMEOUT))
+            .delivery_timeout(options.timeout.unwrap_or(ANSWER_TIMEOUT));
+        if let Some(name) = &self.server_name {
+            builder = builder.server_name(name);
+        }
+        builder = match (&self.token_file, self.token.clone()) {
+            (None, None) => builder,
+            (Some(path), None) => builder.token_file(path),
+            (None, Some(token)) => builder.token_from(move || ready(Ok::<_, Infallible>(token.clone()))),
+            (Some(_), Some(_)) => {
+                return Err(Failure::usage(
+                    "give only one of --token (FELIX_TOKEN) and --token-file (FELIX_TOKEN_FILE)",
+                ));
+            }
+        };
+        Ok(builder.connect().await?)
+    }
+
+    pub(crate) fn ca_file(&self) -> PathBuf {
+        self.ca
+            .clone()
+            .unwrap_or_else(|| self.data_dir.join("tls/ca.crt"))
+    }
+
+    pub(crate) fn ca_pem(&self) -> Result<String, Failure> {
+        read(&self.ca_file(), "the CA certificate", "--ca")
+    }
+
+    pub(crate) fn admin_address(&self) -> String {
+        self.admin_api
+            .clone()
+            .unwrap_or_else(|| format!("{}:8443", host(&self.address)))
+    }
+
+    pub(crate) fn admin_token(&self) -> Result<String, Failure> {
+        let path = self
+            .admin_api_token_file
+            .clone()
+            .unwrap_or_else(|| self.data_dir.join("admin/token"));
+        read(&path, "the admin token", "--admin-api-token-file")
+    }
+}
+
+/// An address without its port.
+pub(crate) fn host(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
+}
+
+fn address(text: &str) -> Result<String, &'static str> {
+    let valid = text
+        .rsplit_once(':')
+        .is_some_and(|(host, port)| !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok());
+    valid
+        .then(|| text.to_owned())
+        .ok_or("write a host and a port, such as localhost:5000")
+}
+
+fn read(path: &Path, what: &str, flag: &str) -> Result<String, Failure> {
+    fs::read_to_string(path).map_err(|error| {
+        let path = path.display();
+        Failure::permanent(format!(
+            "{what} cannot be read from {path}: {error}; name its file with {flag}"
+        ))
+    })
+}

@@ -1,0 +1,118 @@
+//! A record in JSON, as `tail --json` prints it and `publish --from-json` reads it. Bytes that are not UTF-8 go into a field whose
+//! name ends in `Base64`.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use felix_client::{Nanos, Received, Record};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize, de::IgnoredAny};
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(
+    rename_all = "camelCase",
+    deny_unknown_fields,
+    default,
+    expecting = "an object with the field value"
+)]
+pub(crate) struct JsonRecord {
+    shard: u32,
+    offset: u64,
+    timestamp: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    headers: Vec<JsonHeader>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    deletes: bool,
+    /// The line stands for a gap, and not for a record.
+    #[serde(skip_serializing)]
+    pub(crate) gap: Option<IgnoredAny>,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct JsonHeader {
+    name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+}
+
+impl JsonRecord {
+    pub(crate) fn new(record: &Received) -> Self {
+        let (key, key_base64) = record.key.as_deref().map(encode).unwrap_or_default();
+        let (value, value_base64) = if record.deletes {
+            (None, None)
+        } else {
+            encode(&record.value)
+        };
+        let headers = record.headers.iter().map(|header| {
+            let (value, value_base64) = encode(header.value);
+            JsonHeader {
+                name: header.name.to_owned(),
+                value,
+                value_base64,
+            }
+        });
+        Self {
+            shard: record.shard,
+            offset: record.offset,
+            timestamp: Timestamp::from_nanosecond(record.timestamp.0.into()).ok(),
+            key,
+            key_base64,
+            headers: headers.collect(),
+            value,
+            value_base64,
+            deletes: record.deletes,
+            gap: None,
+        }
+    }
+
+    /// The record to publish. The broker gives it a new shard and offset.
+    pub(crate) fn to_record(&self, default_key: Option<&[u8]>) -> Result<Record<'_>, String> {
+        let key = decode("key", &self.key, &self.key_base64)?.or_else(|| default_key.map(<[u8]>::to_vec));
+        let value = decode("value", &self.value, &self.value_base64)?;
+        let mut record = match (key, value, self.deletes) {
+            (Some(key), Some(value), false) => Record::new(value).key(key),
+            (None, Some(value), false) => Record::new(value),
+            (Some(key), None, true) => Record::deletion(key),
+            (_, None, false) => return Err("give value or valueBase64".to_owned()),
+            (_, _, true) => return Err("with deletes, give a key and no value".to_owned()),
+        };
+        for header in &self.headers {
+            let value = decode("headers.value", &header.value, &header.value_base64)?;
+            record = record.header(&header.name, value.unwrap_or_default());
+        }
+        if let Some(timestamp) = self.timestamp {
+            let nanos =
+                u64::try_from(timestamp.as_nanosecond()).map_err(|_| "give a timestamp from 1970 to 2553")?;
+            record = record.timestamp(Nanos(nanos));
+        }
+        Ok(record)
+    }
+}
+
+/// Either the text or the base64.
+fn encode(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    match str::from_utf8(bytes) {
+        Ok(text) => (Some(text.to_owned()), None),
+        Err(_) => (None, Some(BASE64_STANDARD.encode(bytes))),
+    }
+}
+
+fn decode(field: &str, text: &Option<String>, base64: &Option<String>) -> Result<Option<Vec<u8>>, String> {
+    match (text, base64) {
+        (text, None) => Ok(text.clone().map(String::into_bytes)),
+        (None, Some(base64)) => BASE64_STANDARD
+            .decode(base64)
+            .map(Some)
+            .map_err(|error| format!("{field}Base64 is not base64: {error}")),
+        (Some(_), Some(_)) => Err(format!("give only one of {field} and {field}Base64")),
+    }
+}

@@ -1,0 +1,64 @@
+//! Felix on the command line. `felix` talks to a broker; `kubectl felix` takes the same commands and hands them to a `felix` in a pod.
+
+mod admin;
+mod bench;
+mod command;
+mod connection;
+mod escape;
+mod exit;
+mod input;
+mod json;
+mod json_record;
+mod output;
+mod plugin;
+mod program;
+mod publish;
+mod relay;
+mod stop;
+mod table;
+mod tail;
+
+use std::process::ExitCode;
+
+use clap::Parser;
+
+use exit::{Exit, Failure};
+use stop::Stop;
+
+/// Runs `felix` with the arguments of this process.
+pub fn felix() -> ExitCode {
+    let arguments = program::Arguments::parse();
+    run(arguments.threads(), async |stop| {
+        program::run(arguments, stop).await
+    })
+}
+
+/// Runs `kubectl felix` with the arguments of this process.
+pub fn kubectl_felix() -> ExitCode {
+    let arguments = plugin::Arguments::parse();
+    run(1, async |stop| plugin::run(arguments, stop).await)
+}
+
+/// The connection is served by the worker threads, so it stays alive while this thread waits for a terminal.
+fn run(threads: usize, work: impl AsyncFnOnce(&Stop) -> Result<Exit, Failure>) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(threads)
+        .enable_all()
+        .build();
+    let outcome = runtime
+        .map_err(|error| Failure::retry(format!("no thread can be started: {error}")))
+        .and_then(|runtime| {
+            let outcome = runtime.block_on(async { work(&Stop::on_signals()?).await });
+            // A write to a pipe that nobody reads would never end.
+            runtime.shutdown_background();
+            outcome
+        });
+    let exit = outcome.unwrap_or_else(|failure| {
+        // Whoever has interrupted the program knows that.
+        if failure.exit != Exit::Interrupted {
+            output::note(&failure.message);
+        }
+        failure.exit
+    });
+    ExitCode::from(exit as u8)
+}

@@ -1,0 +1,42 @@
+//! Standard output, whose reader may stall or leave, and notes on standard error.
+
+use std::io;
+
+use tokio::io::{AsyncWriteExt, Interest, unix::AsyncFd};
+
+use crate::{escape, exit::Failure};
+
+/// Writes one line to standard error.
+pub(crate) fn note(message: &str) {
+    felix_logging::eprintln!("felix: {}", escape::text(message));
+}
+
+/// Writes to standard output, and returns whether that still has a reader. A reader that has left, as `head` does, is no failure.
+pub(crate) async fn write(bytes: impl AsRef<[u8]>) -> Result<bool, Failure> {
+    let mut stdout = tokio::io::stdout();
+    let written = async {
+        stdout.write_all(bytes.as_ref()).await?;
+        stdout.flush().await
+    };
+    match written.await {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(Failure::permanent(format!(
+            "standard output cannot be written: {error}"
+        ))),
+    }
+}
+
+/// Ends when standard output is a pipe whose reader has left. On a quiet stream there may never be a write that would find that out.
+#[allow(
+    deprecated,
+    reason = "the constructor is unsound only for a descriptor that gets closed"
+)]
+pub(crate) async fn reader_left() {
+    if let Ok(stdout) = AsyncFd::with_interest(io::stdout(), Interest::ERROR)
+        && stdout.ready(Interest::ERROR).await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
+}

@@ -1,0 +1,96 @@
+//! Finds the FelixCluster that is meant, and what a pod needs to reach its broker.
+
+use serde_json::Value;
+
+use super::kubectl::Kubectl;
+use crate::{
+    exit::Failure,
+    json::{items, text},
+};
+
+pub(super) struct Cluster {
+    pub(super) name: String,
+    pub(super) namespace: String,
+    pub(super) uid: String,
+}
+
+pub(super) struct Broker {
+    /// The spec of its pod, which is known to be admitted and to get its image.
+    pub(super) pod: Value,
+    pub(super) ca_pem: String,
+}
+
+impl Cluster {
+    pub(super) async fn find(kubectl: &Kubectl, wanted: Option<&str>) -> Result<Self, Failure> {
+        Self::choose(
+            items(&kubectl.get(&["felixclusters.felix.dev"]).await?["items"]),
+            wanted,
+        )
+    }
+
+    fn choose(all: &[Value], wanted: Option<&str>) -> Result<Self, Failure> {
+        let names: Vec<_> = all
+            .iter()
+            .map(|cluster| text(&cluster["metadata"]["name"]))
+            .collect();
+        let index = match (wanted, names.len()) {
+            (_, 0) => {
+                return Err(Failure::permanent(
+                    "this namespace has no FelixCluster; choose another with --namespace",
+                ));
+            }
+            (None, count) => (count == 1).then_some(0),
+            (Some(wanted), _) => names.iter().position(|name| *name == wanted),
+        };
+        let index = index.ok_or_else(|| {
+            Failure::usage(format!("--cluster must name one of these: {}", names.join(", ")))
+        })?;
+        let [name, namespace, uid] =
+            ["name", "namespace", "uid"].map(|field| text(&all[index]["metadata"][field]).to_owned());
+        Ok(Self { name, namespace, uid })
+    }
+
+    pub(super) async fn broker(&self, kubectl: &Kubectl) -> Result<Broker, Failure> {
+        let name = &self.name;
+        let found = kubectl
+            .get(&[
+                &format!("statefulset/{name}-broker"),
+                &format!("configmap/{name}-ca"),
+            ])
+            .await;
+        let found = found.map_err(|failure| {
+            if failure.message.contains("(NotFound)") {
+                Failure::retry(format!(
+                    "{name} has no broker yet; kubectl describe felixcluster {name} says why"
+                ))
+            } else {
+                failure
+            }
+        })?;
+        Ok(Broker {
+            pod: found["items"][0]["spec"]["template"]["spec"].clone(),
+            ca_pem: text(&found["items"][1]["data"]["ca.crt"]).to_owned(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_single_cluster_needs_no_name() {
+        let all = ["a", "b"].map(|name| serde_json::json!({ "metadata": { "name": name } }));
+        let chosen = |all, wanted| {
+            Cluster::choose(all, wanted).map_or_else(|failure| failure.message, |cluster| cluster.name)
+        };
+        assert_eq!(chosen(&all[..1], None), "a");
+        assert_eq!(chosen(&all, Some("b")), "b");
+        assert_eq!(chosen(&all, None), "--cluster must name one of these: a, b");
+        assert_eq!(
+            chosen(&all[..1], Some("b")),
+            "--cluster must name one of these: a"
+        );
+        assert!(chosen(&[], None).contains("--namespace"));
+    }
+}

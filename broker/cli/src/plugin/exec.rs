@@ -1,0 +1,145 @@
+//! Runs a command in the pod through `kubectl exec`, and carries input, output, Ctrl-C and the exit code. `kubectl attach` would
+//! lose the first lines.
+
+use std::{convert::Infallible, future::pending};
+
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    process::{ChildStderr, ChildStdin, ChildStdout},
+    sync::Notify,
+};
+
+use super::{
+    job::{CONTAINER, PROGRAM},
+    kubectl::{Kubectl, cannot_run},
+};
+use crate::{
+    command::{Command, Request},
+    escape,
+    exit::{Exit, Failure},
+    input::{CHUNK_BYTES, Input},
+    output, relay,
+    stop::Stop,
+};
+
+pub(super) async fn run(
+    kubectl: &Kubectl,
+    pod: &str,
+    request: &Request,
+    stop: &Stop,
+) -> Result<Exit, Failure> {
+    let mut command = kubectl.command(&[
+        "exec",
+        "--stdin",
+        pod,
+        "--container",
+        CONTAINER,
+        "--",
+        PROGRAM,
+        "relay",
+    ]);
+    // In a process group of its own kubectl outlives Ctrl-C, and can bring the news of what was acknowledged.
+    let mut child = command.process_group(0).spawn().map_err(cannot_run)?;
+    let (Some(stdin), Some(stdout), Some(stderr)) =
+        (child.stdin.take(), child.stdout.take(), child.stderr.take())
+    else {
+        unreachable!("the standard streams of kubectl are pipes")
+    };
+    let publishes = matches!(request.command, Command::Publish(_));
+    let unwanted = Notify::new();
+    let work = async {
+        let results = async {
+            let copied = copy_output(stdout, publishes, &unwanted).await;
+            (copied, child.wait().await)
+        };
+        tokio::join!(results, copy_notes(stderr))
+    };
+    let sending = async {
+        tokio::select! {
+            Err(failure) = send(stdin, request, stop) => if failure.exit != Exit::Interrupted { output::note(&failure.message) },
+            () = unwanted.notified() => {}
+        }
+        stop.requested_twice().await;
+    };
+    let ((copied, status), told) = tokio::select! {
+        ended = work => ended,
+        () = sending => return Err(if publishes { cut_off(true) } else { Failure::interrupted() }),
+    };
+    if !copied? || status.is_ok_and(|status| status.success()) {
+        return Ok(Exit::Done);
+    }
+    told.ok_or_else(|| cut_off(publishes))
+}
+
+fn cut_off(publishes: bool) -> Failure {
+    if publishes {
+        Failure::new(
+            Exit::Unknown,
+            "felix in the pod gave no result, so it is unknown which records were stored",
+        )
+    } else {
+        Failure::retry(
+            "the pod has ended, as it does after an hour, or the connection to it broke; run the command again",
+        )
+    }
+}
+
+/// Sends the request and its input, and then holds `stdin` open: dropping it stops the command.
+async fn send(mut stdin: ChildStdin, request: &Request, stop: &Stop) -> Result<Infallible, Failure> {
+    // If a write fails, the command has ended and says why.
+    let mut write = async |frame: Vec<u8>| stdin.write_all(&frame).await.map_err(|_| Failure::interrupted());
+    write(relay::first_frame(request)).await?;
+    stop.guard(async {
+        if matches!(&request.command, Command::Publish(publish) if publish.values.is_empty()) {
+            let mut input = Input::stdin();
+            while let Some(chunk) = input.next(stop).await? {
+                write(relay::frame(&chunk)).await?;
+            }
+            write(relay::frame(&[])).await?;
+        }
+        pending().await
+    })
+    .await
+}
+
+/// Returns whether the output was wanted to its end. If not, the rest is still read, so that the command in the pod can end.
+async fn copy_output(mut stdout: ChildStdout, publishes: bool, unwanted: &Notify) -> Result<bool, Failure> {
+    let copy = async {
+        let mut buffer = vec![0; CHUNK_BYTES];
+        while let Ok(length @ 1..) = stdout.read(&mut buffer).await {
+            match output::write(&buffer[..length]).await {
+                Ok(true) => {}
+                Ok(false) | Err(_) if publishes => {
+                    output::note(String::from_utf8_lossy(&buffer[..length]).trim_end())
+                }
+                ended @ (Ok(false) | Err(_)) => return ended,
+            }
+        }
+        Ok(true)
+    };
+    let copied = tokio::select! {
+        copied = copy => copied,
+        () = output::reader_left(), if !publishes => Ok(false),
+    };
+    unwanted.notify_one();
+    tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await.ok();
+    copied
+}
+
+/// Returns how the command has failed, if kubectl says so. Its own exit code cannot tell a final error from a broken connection.
+async fn copy_notes(stderr: ChildStderr) -> Option<Exit> {
+    let mut lines = BufReader::new(stderr).split(b'\n');
+    let mut exit = None;
+    while let Ok(Some(line)) = lines.next_segment().await {
+        let line = escape::text(line);
+        if let Some(code) = line.strip_prefix("command terminated with exit code ") {
+            exit = code.parse().ok().and_then(Exit::from_code);
+            continue;
+        }
+        if line.contains("cannot create resource \"pods/exec\"") {
+            exit = Some(Exit::Final);
+        }
+        felix_logging::eprintln!("{line}");
+    }
+    exit
+}

@@ -1,0 +1,118 @@
+//! Runs `kubectl` with the user's choice of context and namespace.
+
+use std::{io, process::Stdio};
+
+use clap::Args;
+use serde_json::Value;
+use tokio::{io::AsyncWriteExt, process::Command};
+
+use crate::exit::{Exit, Failure};
+
+/// kubectl has one exit code for all failures. With these words it says that the API server is away or busy.
+const TRANSIENT: [&str; 7] = [
+    "Unable to connect",
+    "connection to the server",
+    "connection refused",
+    "(ServiceUnavailable)",
+    "(Timeout)",
+    "(TooManyRequests)",
+    "(InternalError)",
+];
+
+#[derive(Args, Clone)]
+#[command(next_help_heading = "Kubernetes")]
+pub(super) struct Kubectl {
+    /// Namespace of the FelixCluster [default: that of the context]
+    #[arg(long, short, global = true, value_name = "NAME")]
+    namespace: Option<String>,
+    /// Context of the kubeconfig
+    #[arg(long, global = true, value_name = "NAME")]
+    context: Option<String>,
+    /// Path of the kubeconfig
+    #[arg(long, global = true, value_name = "FILE")]
+    kubeconfig: Option<String>,
+}
+
+impl Kubectl {
+    pub(super) fn in_namespace(self, namespace: &str) -> Self {
+        Self {
+            namespace: Some(namespace.to_owned()),
+            ..self
+        }
+    }
+
+    /// A process whose three standard streams are pipes, and which ends when it is dropped.
+    pub(super) fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new("kubectl");
+        for (flag, value) in [
+            ("namespace", &self.namespace),
+            ("context", &self.context),
+            ("kubeconfig", &self.kubeconfig),
+        ] {
+            command.args(value.iter().map(|value| format!("--{flag}={value}")));
+        }
+        command
+            .args(arguments)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
+        command
+    }
+
+    pub(super) async fn get(&self, what: &[&str]) -> Result<Value, Failure> {
+        parse(&self.run(&[&["get", "--output=json"], what].concat(), "").await?)
+    }
+
+    /// Returns the object as it is stored.
+    pub(super) async fn create(&self, object: &Value) -> Result<Value, Failure> {
+        parse(
+            &self
+                .run(&["create", "--output=json", "--filename=-"], &object.to_string())
+                .await?,
+        )
+    }
+
+    /// Cleans up. A failure is only told, since the command has an outcome of its own.
+    pub(super) async fn delete(&self, kind: &str, name: &str) {
+        if let Err(failure) = self
+            .run(&["delete", "--ignore-not-found", "--wait=false", kind, name], "")
+            .await
+        {
+            crate::output::note(&format!("{kind}/{name} was not deleted: {}", failure.message));
+        }
+    }
+
+    async fn run(&self, arguments: &[&str], input: &str) -> Result<Vec<u8>, Failure> {
+        let mut child = self.command(arguments).spawn().map_err(cannot_run)?;
+        if let Some(mut stdin) = child.stdin.take() {
+            // If kubectl ends before it has read this, its own message says why.
+            stdin.write_all(input.as_bytes()).await.ok();
+        }
+        let output = child.wait_with_output().await.map_err(cannot_run)?;
+        if output.status.success() {
+            return Ok(output.stdout);
+        }
+        let complaint = String::from_utf8_lossy(&output.stderr);
+        let exit = if TRANSIENT.iter().any(|words| complaint.contains(words)) {
+            Exit::Retry
+        } else {
+            Exit::Final
+        };
+        Err(Failure::new(
+            exit,
+            format!("kubectl: {}", complaint.trim().lines().last().unwrap_or("failed")),
+        ))
+    }
+}
+
+pub(super) fn cannot_run(error: io::Error) -> Failure {
+    Failure::permanent(format!(
+        "kubectl cannot be run: {error}; check that it is on the PATH"
+    ))
+}
+
+fn parse(printed: &[u8]) -> Result<Value, Failure> {
+    serde_json::from_slice(printed)
+        .map_err(|error| Failure::permanent(format!("kubectl printed no JSON: {error}")))
+}

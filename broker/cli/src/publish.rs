@@ -1,0 +1,213 @@
+//! `felix publish`: sends records without waiting for each, stops at the first failure, and always says what was acknowledged.
+
+mod lines;
+mod tally;
+
+use std::{collections::VecDeque, os::unix::ffi::OsStrExt, time::Duration};
+
+use felix_client::{Ack, PublishError, Publisher, Record};
+
+use crate::{
+    command::{Options, Publish},
+    connection::Connection,
+    escape,
+    exit::Failure,
+    input::Input,
+    json_record::JsonRecord,
+    output,
+    stop::Stop,
+};
+use lines::Lines;
+use tally::Tally;
+
+/// Bounds of what may be unanswered, for all shards together.
+const UNANSWERED_RECORDS: usize = 16 << 10;
+const UNANSWERED_BYTES: usize = 4 << 20;
+
+/// If the last answers take longer than this after Ctrl-C, the user is told what the program waits for.
+const SILENT_WAIT: Duration = Duration::from_millis(500);
+
+pub(crate) async fn run(
+    flags: &Publish,
+    connection: &Connection,
+    options: Options,
+    input: impl FnOnce() -> Input,
+    stop: &Stop,
+) -> Result<(), Failure> {
+    let mut tally = Tally::default();
+    let ended = async {
+        let client = stop.guard(connection.client(options)).await?;
+        let open = async {
+            // A refusal of this request has the broker's own explanation.
+            client.metadata(&flags.stream).await?;
+            Ok(client.publisher(&flags.stream).open().await?)
+        };
+        let ended = match stop.guard(open).await {
+            Ok(publisher) => Sender::new(flags, publisher, &mut tally).run(input, stop).await,
+            Err(failure) => Err(failure),
+        };
+        client.close().await;
+        ended
+    }
+    .await;
+    let summary = if options.json {
+        escape::json_line(&tally)
+    } else {
+        format!("{tally}\n")
+    };
+    // The exit code is about the records, whatever becomes of the summary.
+    if !matches!(output::write(summary).await, Ok(true)) {
+        output::note(&tally.to_string());
+    }
+    tally.failure.map_or(ended, Err)
+}
+
+struct Sender<'a> {
+    flags: &'a Publish,
+    publisher: Publisher,
+    /// With the size of each record in bytes, in the order of the input.
+    unanswered: VecDeque<(Ack, usize)>,
+    unanswered_bytes: usize,
+    /// Number of lines or arguments so far.
+    items: u64,
+    tally: &'a mut Tally,
+}
+
+impl<'a> Sender<'a> {
+    fn new(flags: &'a Publish, publisher: Publisher, tally: &'a mut Tally) -> Self {
+        Self {
+            flags,
+            publisher,
+            unanswered: VecDeque::new(),
+            unanswered_bytes: 0,
+            items: 0,
+            tally,
+        }
+    }
+
+    async fn run(mut self, input: impl FnOnce() -> Input, stop: &Stop) -> Result<(), Failure> {
+        let ended = if self.flags.values.is_empty() {
+            stop.guard(self.send_input(input(), stop)).await
+        } else {
+            stop.guard(self.send_arguments()).await
+        };
+        let answers = async {
+            while !self.unanswered.is_empty() {
+                self.take_answer().await.ok();
+            }
+        };
+        tokio::select! {
+            () = answers => {}
+            () = given_up(stop) => {}
+        }
+        for (ack, _) in self.unanswered {
+            let reason = "interrupted before the broker answered".to_owned();
+            self.tally.count(
+                &ack.try_take()
+                    .unwrap_or(Err(PublishError::OutcomeUnknown { reason })),
+            );
+        }
+        ended
+    }
+
+    async fn send_arguments(&mut self) -> Result<(), Failure> {
+        for value in &self.flags.values {
+            self.send(value.as_bytes()).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_input(&mut self, mut input: Input, stop: &Stop) -> Result<(), Failure> {
+        let mut lines = Lines::new(self.flags.raw);
+        loop {
+            // Answers are taken meanwhile, so that a failure is told while the input is quiet.
+            let chunk = tokio::select! {
+                biased;
+                failure = self.first_failure() => return Err(failure),
+                chunk = input.next(stop) => chunk?,
+            };
+            let Some(chunk) = chunk else { break };
+            for line in lines.push(&chunk)? {
+                self.send(&line).await?;
+            }
+        }
+        match lines.finish() {
+            Some(rest) => self.send(&rest).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn send(&mut self, item: &[u8]) -> Result<(), Failure> {
+        while self.unanswered.len() >= UNANSWERED_RECORDS || self.unanswered_bytes >= UNANSWERED_BYTES {
+            self.take_answer().await?;
+        }
+        self.items += 1;
+        let sent = self.parse_and_send(item).await;
+        sent.map_err(|failure| {
+            Failure::new(
+                failure.exit,
+                format!("record {} was not sent: {}", self.items, failure.message),
+            )
+        })
+    }
+
+    async fn parse_and_send(&mut self, item: &[u8]) -> Result<(), Failure> {
+        let key = self.flags.key.as_deref().map(OsStrExt::as_bytes);
+        let json: JsonRecord;
+        let mut record = if self.flags.from_json {
+            json = serde_json::from_slice(item).map_err(|error| Failure::permanent(error.to_string()))?;
+            if json.gap.is_some() {
+                output::note(&format!("the input has a gap at line {}", self.items));
+                return Ok(());
+            }
+            json.to_record(key).map_err(Failure::permanent)?
+        } else {
+            let split = self
+                .flags
+                .key_delimiter
+                .as_ref()
+                .and_then(|delimiter| lines::split_key(item, delimiter.as_bytes()));
+            match split.or_else(|| Some((key?, item))) {
+                Some((key, value)) => Record::new(value).key(key),
+                None => Record::new(item),
+            }
+        };
+        let mut bytes = item.len() + key.map_or(0, <[u8]>::len);
+        for (name, value) in &self.flags.headers {
+            record = record.header(name, value);
+            bytes += name.len() + value.len();
+        }
+        self.unanswered
+            .push_back((self.publisher.send(record).await?, bytes));
+        self.unanswered_bytes += bytes;
+        Ok(())
+    }
+
+    async fn first_failure(&mut self) -> Failure {
+        loop {
+            if let Err(error) = self.take_answer().await {
+                return error.into();
+            }
+        }
+    }
+
+    /// Waits for the oldest answer, for ever if none is due. The future may be dropped.
+    async fn take_answer(&mut self) -> Result<(), PublishError> {
+        let Some((ack, bytes)) = self.unanswered.front_mut() else {
+            return std::future::pending().await;
+        };
+        let answer = ack.await;
+        self.unanswered_bytes -= *bytes;
+        self.unanswered.pop_front();
+        self.tally.count(&answer);
+        answer.map(drop)
+    }
+}
+
+/// Ends when the user no longer wants to wait for answers.
+async fn given_up(stop: &Stop) {
+    stop.requested().await;
+    tokio::time::sleep(SILENT_WAIT).await;
+    output::note("waiting for the last acknowledgements; press Ctrl-C again to give up");
+    stop.requested_twice().await;
+}

@@ -1,0 +1,46 @@
+//! What `kubectl felix` sends to the standard input of `felix relay`: frames of a length (`u32`, big-endian) and that many bytes.
+//!
+//! The first frame is the [`Request`] in JSON, which keeps values out of the API server's audit log. Chunks of input follow, and an
+//! empty frame at its end. When standard input closes, the command stops: `kubectl exec` passes no signals on, and a broken
+//! connection must not look like the end of the input.
+
+use std::io::{self, Read};
+
+use crate::{command::Request, escape, exit::Failure, input::Input, stop::Stop};
+
+/// Room for the longest command line, in bytes of JSON.
+const MAX_FRAME_BYTES: usize = 16 << 20;
+
+pub(crate) fn frame(body: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
+    [&length.to_be_bytes(), body].concat()
+}
+
+pub(crate) fn first_frame(request: &Request) -> Vec<u8> {
+    frame(escape::json_line(request).as_bytes())
+}
+
+/// Reads the request from standard input, and begins to read what follows it.
+pub(crate) fn receive(stop: Stop) -> Result<(Request, Input), Failure> {
+    let request = read_frame().and_then(|frame| Ok(serde_json::from_slice(&frame)?));
+    let request = request.map_err(|error| {
+        let version = env!("CARGO_PKG_VERSION");
+        Failure::permanent(format!(
+            "felix in the pod cannot read the command ({error}); use kubectl felix {version}"
+        ))
+    })?;
+    let input = Input::from_fn(move || read_frame().inspect_err(|_| stop.request()).ok().map(Ok));
+    Ok((request, input))
+}
+
+fn read_frame() -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    io::stdin().read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length) as usize;
+    if length > MAX_FRAME_BYTES {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut body = vec![0; length];
+    io::stdin().read_exact(&mut body)?;
+    Ok(body)
+}

@@ -1,0 +1,73 @@
+//! How `tail` shows records and gaps.
+
+use felix_client::{Gap, GapReason, Lost, Received};
+use jiff::Timestamp;
+use serde_json::json;
+
+use crate::{command::Tail, escape, json_record::JsonRecord};
+
+pub(super) fn record(record: &Received, flags: &Tail, json: bool) -> Vec<u8> {
+    if json {
+        return escape::json_line(&JsonRecord::new(record)).into_bytes();
+    }
+    if flags.raw {
+        return record.value.to_vec();
+    }
+    let before = match &flags.key_delimiter {
+        Some(delimiter) => escape::text(record.key.as_deref().unwrap_or_default()) + delimiter,
+        None if flags.verbose => details(record),
+        None => String::new(),
+    };
+    (before + &escape::text(&record.value) + "\n").into_bytes()
+}
+
+fn details(record: &Received) -> String {
+    let time = Timestamp::from_nanosecond(record.timestamp.0.into()).unwrap_or_default();
+    let mut line = format!("{time:.3}  shard {}  offset {}  ", record.shard, record.offset);
+    if let Some(key) = &record.key {
+        line += &format!("key {}  ", escape::text(key));
+    }
+    for header in record.headers.iter() {
+        line += &format!("[{}={}]  ", escape::text(header.name), escape::text(header.value));
+    }
+    if record.deletes {
+        line += "(deleted)";
+    }
+    line
+}
+
+pub(super) fn gap(gap: &Gap) -> String {
+    let lost = match gap.lost {
+        Lost::Exactly(1) => "1 record".to_owned(),
+        Lost::Exactly(records) => format!("{records} records"),
+        Lost::AtMost(records) => format!("up to {records} records"),
+        Lost::Unknown => "an unknown number of records".to_owned(),
+    };
+    let (_, why) = reason(gap.reason);
+    format!(
+        "gap: missed {lost} of shard {} from offset {} on, because {why}",
+        gap.shard, gap.from
+    )
+}
+
+pub(super) fn gap_json(gap: &Gap) -> String {
+    let (reason, _) = reason(gap.reason);
+    escape::json_line(&json!({ "gap": {
+        "shard": gap.shard, "from": gap.from, "to": gap.to, "reason": reason,
+        "records": gap.records(), "exact": matches!(gap.lost, Lost::Exactly(_)),
+    } }))
+}
+
+/// The reason for programs and for people.
+fn reason(reason: GapReason) -> (&'static str, &'static str) {
+    match reason {
+        GapReason::DropOld | GapReason::DropNew => ("too_slow", "the output was too slow"),
+        GapReason::NotKept => ("not_kept", "they are no longer kept"),
+        GapReason::FormerIncarnation => (
+            "former_incarnation",
+            "the broker restarted or the stream was created anew",
+        ),
+        GapReason::Damaged => ("damaged", "they are damaged"),
+        GapReason::Unlisted(_) | _ => ("other", "of a reason that this version does not know"),
+    }
+}

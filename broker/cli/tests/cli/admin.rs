@@ -1,0 +1,63 @@
+//! The commands that use the admin API.
+
+use serde_json::Value;
+
+use crate::support::{BOTH, Broker};
+
+#[tokio::test]
+async fn streams_are_listed_with_what_they_keep() {
+    let broker = Broker::start().await;
+    broker.felix("publish payments a b").ends(0).await;
+    for run in BOTH {
+        let table = run(&broker, "streams").ends(0).await.text;
+        let rows: Vec<_> = table
+            .lines()
+            .map(|line| line.split_whitespace().take(4).collect::<Vec<_>>().join(" "))
+            .collect();
+        assert_eq!(
+            rows,
+            [
+                "NAME CLASS SHARDS RECORDS",
+                "orders memory 1 0",
+                "payments durable 1 2"
+            ]
+        );
+        assert_eq!(
+            run(&broker, "streams --json").ends(0).await.json()[1]["shards"][0]["nextOffset"],
+            2
+        );
+    }
+}
+
+#[tokio::test]
+async fn failures_name_the_flag() {
+    let broker = Broker::start().await;
+    broker
+        .felix("streams --admin-api-token-file /dev/null")
+        .ends(1)
+        .await
+        .noted("--admin-api-token-file");
+    broker
+        .felix("streams --server-name other")
+        .ends(1)
+        .await
+        .noted("--server-name");
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let line = format!(
+        "streams --timeout 100ms --admin-api {}",
+        silent.local_addr().unwrap()
+    );
+    broker.felix(&line).ends(3).await.noted("--admin-api");
+}
+
+#[tokio::test]
+async fn a_benchmark_measures_on_a_stream_that_it_deletes_again() {
+    let broker = Broker::start().await;
+    broker.felix("bench nowhere").ends(1).await.noted("UnknownStream");
+    let mut bench = broker.felix("bench --json --token any");
+    let row: Value = serde_json::from_str(&bench.line().await).unwrap();
+    assert_eq!(row["result"]["passed"], true, "{row}");
+    bench.ctrl_c();
+    bench.ends(130).await;
+    assert_eq!(broker.felix("streams --json").ends(0).await.json().len(), 2);
+}

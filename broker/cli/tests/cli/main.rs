@@ -1,0 +1,9 @@
+//! The programs as processes, against a real broker on loopback.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by a panic, also in its helpers")]
+
+mod admin;
+mod plugin;
+mod publish;
+mod support;
+mod tail;

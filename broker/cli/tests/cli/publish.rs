@@ -1,0 +1,164 @@
+//! `publish` stores what it is given, and says what was acknowledged however it ends.
+
+use serde_json::json;
+
+use crate::support::{BOTH, Broker};
+
+#[tokio::test]
+async fn arguments_and_lines_become_records() {
+    for run in BOTH {
+        let broker = Broker::start().await;
+        let ended = run(&broker, "publish payments -k a one").ends(0).await;
+        assert_eq!(
+            ended.text,
+            "1 record acknowledged (on disk) at offset 0 of shard 0\n"
+        );
+        run(&broker, "pub payments -K :")
+            .fed("b:two:2\n\nlast")
+            .await
+            .ends(0)
+            .await;
+        assert_eq!(
+            run(&broker, "tail payments -e -K =").ends(0).await.text,
+            "a=one\nb=two:2\n=\n=last\n"
+        );
+    }
+}
+
+#[tokio::test]
+async fn binary_values_come_back_unchanged() {
+    let value: Vec<u8> = (0..=255).cycle().take(300_000).collect();
+    for run in BOTH {
+        let broker = Broker::start().await;
+        run(&broker, "publish orders --raw")
+            .fed(&value)
+            .await
+            .ends(0)
+            .await;
+        assert!(run(&broker, "tail orders -e --raw").ends(0).await.bytes == value);
+    }
+}
+
+#[tokio::test]
+async fn json_carries_whole_records() {
+    let broker = Broker::start().await;
+    let time = "2026-05-04T12:00:00.000000001Z";
+    let records = [
+        json!({ "shard": 0, "offset": 0, "timestamp": time, "keyBase64": "/w==", "valueBase64": "AP8=",
+                "headers": [{ "name": "a", "value": "1" }, { "name": "a", "valueBase64": "/g==" }] }),
+        json!({ "shard": 0, "offset": 1, "timestamp": time, "key": "k", "deletes": true }),
+    ];
+    let input = format!(
+        "{}\n{}\n{}\n{}\n",
+        records[0],
+        json!({ "gap": {} }),
+        records[1],
+        json!({ "valeu": "" })
+    );
+    let ended = broker
+        .felix("publish orders --from-json")
+        .fed(input)
+        .await
+        .ends(1)
+        .await;
+    ended
+        .noted("gap at line 2")
+        .noted("record 4 was not sent: unknown field `valeu`");
+    assert_eq!(
+        broker.felix("tail orders -e --json").ends(0).await.json(),
+        records
+    );
+}
+
+#[tokio::test]
+async fn ctrl_c_says_what_was_acknowledged_and_sends_no_half_line() {
+    for run in BOTH {
+        let broker = Broker::start().await;
+        let mut publish = run(&broker, "publish orders");
+        publish.write("one\ntwo\nthr").await;
+        broker.felix("tail orders -o earliest -c 2").ends(0).await;
+        publish.ctrl_c();
+        assert_eq!(
+            publish.ends(130).await.text,
+            "2 records acknowledged (in memory), the last at offset 1 of shard 0\n"
+        );
+        assert_eq!(broker.felix("tail orders -e").ends(0).await.text, "one\ntwo\n");
+    }
+}
+
+#[tokio::test]
+async fn after_ctrl_c_answers_are_awaited_until_a_second_one() {
+    for (run, gives_up) in [
+        (BOTH[0], false),
+        (BOTH[0], true),
+        (BOTH[1], false),
+        (BOTH[1], true),
+    ] {
+        let broker = Broker::start().await;
+        let log = broker.0.log_late();
+        broker.stream("late", json!({})).await;
+        log.hold();
+        // The note about the gap shows that the record before it was sent.
+        let mut publish = run(&broker, r#"publish late -J --from-json {"value":""} {"gap":{}}"#);
+        publish.await_note("gap").await;
+        publish.ctrl_c();
+        publish.await_note("Ctrl-C again").await;
+        if gives_up {
+            publish.ctrl_c();
+            publish.ends(4).await;
+        } else {
+            log.go_on();
+            assert_eq!(publish.ends(0).await.json()[0]["acknowledged"], 1);
+        }
+        log.go_on();
+    }
+}
+
+#[tokio::test]
+async fn a_closed_pipe_does_not_hide_the_result() {
+    for run in BOTH {
+        let broker = Broker::start().await;
+        let mut publish = run(&broker, "publish orders");
+        publish.0.stdout = None;
+        publish
+            .fed("one\n")
+            .await
+            .ends(0)
+            .await
+            .noted("1 record acknowledged");
+    }
+}
+
+#[tokio::test]
+async fn exit_codes_tell_final_from_retry() {
+    let broker = Broker::start().await;
+    for run in BOTH {
+        run(&broker, "publish nowhere one")
+            .ends(1)
+            .await
+            .noted("UnknownStream");
+        run(&broker, "publish orders -H colour one")
+            .ends(2)
+            .await
+            .noted("NAME=VALUE");
+        let input = format!("small\n{}", "x".repeat(2 << 20));
+        let ended = run(&broker, "publish orders -J").fed(input).await.ends(1).await;
+        assert_eq!(ended.noted("record 2 was not sent").json()[0]["acknowledged"], 1);
+    }
+    broker
+        .felix("publish orders one --ca /no/such")
+        .ends(1)
+        .await
+        .noted("--ca");
+    broker
+        .felix("publish orders one --server-name other")
+        .ends(1)
+        .await
+        .noted("TLS");
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let line = format!(
+        "publish orders one --timeout 100ms -a {}",
+        silent.local_addr().unwrap()
+    );
+    assert_eq!(broker.felix(&line).ends(3).await.text, "0 records acknowledged\n");
+}

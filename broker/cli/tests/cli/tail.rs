@@ -1,0 +1,144 @@
+//! `tail` prints records harmlessly, tells each gap, ends when it should, and holds nobody up.
+
+use felix_client::{Record, Start};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use crate::support::{BOTH, Broker, in_time};
+
+#[tokio::test]
+async fn control_characters_are_never_printed() {
+    let broker = Broker::start().await;
+    let client = broker.client().connect().await.unwrap();
+    let publisher = client.publisher("orders").open().await.unwrap();
+    let text = "\u{1b}]0;title\u{7}\r\n\u{7f}\u{9b}2J";
+    for bytes in [text.as_bytes(), b"\x9b\x1b\xff"] {
+        publisher
+            .send(Record::new(bytes).key(bytes).header(text, bytes))
+            .await
+            .unwrap()
+            .await
+            .unwrap();
+    }
+    for format in ["-q", "-v", "-K:", "--json"] {
+        let ended = broker.felix(&format!("tail orders -e {format}")).ends(0).await;
+        assert_eq!(ended.harmless().text.lines().count(), 2);
+    }
+}
+
+#[tokio::test]
+async fn it_begins_and_ends_where_it_is_told() {
+    let broker = Broker::start().await;
+    for stream in ["orders", "payments"] {
+        assert_eq!(broker.felix(&format!("tail {stream} -e")).ends(0).await.text, "");
+        broker.felix(&format!("publish {stream} a b c")).ends(0).await;
+        for (flags, expected) in [
+            ("-o earliest -c 2", "a\nb\n"),
+            ("-o 1 -e", "b\nc\n"),
+            ("-o 1h -e", "a\nb\nc\n"),
+            ("-o latest -e", ""),
+        ] {
+            assert_eq!(
+                broker.felix(&format!("tail {stream} {flags}")).ends(0).await.text,
+                expected,
+                "{stream} {flags}"
+            );
+        }
+    }
+    // The position of a name takes an offset behind the last record.
+    let client = broker.client().connect().await.unwrap();
+    client
+        .subscribe("payments")
+        .name("books")
+        .start(Start::Earliest)
+        .open()
+        .await
+        .unwrap();
+    assert_eq!(broker.felix("tail payments -e").ends(0).await.text, "a\nb\nc\n");
+
+    broker.stream("wide", json!({ "shards": 4 })).await;
+    broker
+        .felix("publish wide")
+        .fed("x\n".repeat(50_001))
+        .await
+        .ends(0)
+        .await;
+    assert_eq!(
+        broker.felix("tail wide -e").ends(0).await.text.lines().count(),
+        50_001
+    );
+}
+
+#[tokio::test]
+async fn a_closed_pipe_or_ctrl_c_ends_it_on_a_quiet_stream() {
+    let broker = Broker::start().await;
+    broker.felix("publish orders one").ends(0).await;
+    for run in BOTH {
+        let mut tail = run(&broker, "tail orders -o earliest");
+        assert_eq!(tail.line().await, "one");
+        tail.0.stdout = None;
+        tail.ends(0).await;
+
+        let mut tail = run(&broker, "tail orders");
+        tail.await_note("reading orders").await;
+        tail.ctrl_c();
+        assert_eq!(tail.ends(130).await.text, "");
+    }
+}
+
+#[tokio::test]
+async fn a_stalled_output_loses_the_oldest_records_and_is_told() {
+    const RECORDS: u64 = 2000;
+    let broker = Broker::start().await;
+    broker
+        .stream(
+            "strict",
+            json!({ "slowSubscriber": { "policy": "block", "allowBlock": true, "windowBytes": 65536 } }),
+        )
+        .await;
+    let (mut tail, mut never_read) = (broker.felix("tail strict --json"), broker.felix("tail strict"));
+    tail.await_note("reading").await;
+    never_read.await_note("reading").await;
+    let input = ("x".repeat(5000) + "\n").repeat(RECORDS as usize);
+    broker.felix("publish strict").fed(input).await.ends(0).await;
+
+    let mut lines = BufReader::new(tail.0.stdout.as_mut().unwrap()).lines();
+    let (mut next, mut missed, mut line) = (0, 0, Value::Null);
+    while next < RECORDS {
+        line = serde_json::from_str(&in_time(lines.next_line()).await.unwrap().unwrap()).unwrap();
+        assert_eq!(line.get("offset").unwrap_or_else(|| &line["gap"]["from"]), next);
+        missed += line["gap"]["records"].as_u64().unwrap_or(0);
+        next = line["gap"]["to"].as_u64().unwrap_or(next + 1);
+    }
+    assert!(missed > 0);
+    assert_eq!(line["offset"], RECORDS - 1);
+    tail.await_note("the output was too slow").await;
+
+    never_read.ctrl_c();
+    assert_eq!(in_time(never_read.0.wait()).await.unwrap().code(), Some(130));
+}
+
+#[tokio::test]
+async fn gaps_are_told_in_every_format_even_when_quiet() {
+    let broker = Broker::start().await;
+    broker
+        .stream(
+            "short",
+            json!({ "ringBytes": 65536, "slowSubscriber": { "windowBytes": 4096 } }),
+        )
+        .await;
+    broker
+        .felix("publish short")
+        .fed(("x".repeat(1000) + "\n").repeat(1000))
+        .await
+        .ends(0)
+        .await;
+    for run in BOTH {
+        for format in ["", " -v", " --raw", " --json"] {
+            run(&broker, &format!("tail short -o 0 -e -q{format}"))
+                .ends(0)
+                .await
+                .noted("no longer kept");
+        }
+    }
+}
