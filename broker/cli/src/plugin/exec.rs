@@ -54,9 +54,10 @@ pub(super) async fn run(
         };
         tokio::join!(results, copy_notes(stderr))
     };
+    let mut unreadable = None;
     let sending = async {
         tokio::select! {
-            Err(failure) = send(stdin, request, stop) => if failure.exit != Exit::Interrupted { output::note(&failure.message) },
+            Err(failure) = send(stdin, request, stop) => unreadable = (failure.exit != Exit::Interrupted).then_some(failure),
             () = unwanted.notified() => {}
         }
         stop.requested_twice().await;
@@ -67,6 +68,9 @@ pub(super) async fn run(
     };
     if !copied? || status.is_ok_and(|status| status.success()) {
         return Ok(Exit::Done);
+    }
+    if let (Some(Exit::Interrupted), Some(failure)) = (told, unreadable) {
+        return Err(failure);
     }
     told.ok_or_else(|| cut_off(publishes))
 }
