@@ -3,12 +3,14 @@
 //! [`Server::start`] runs a broker with [`settings::Settings`], as the binary `felix-broker` does; [`embedded`] runs one
 //! inside another program.
 
+mod access;
 mod clients;
 mod http;
 mod port;
 mod process;
 mod shards;
 
+pub use felix_access::{Authentication, Issuer, Kubernetes, Mode as AuthenticationMode, Right, Rule};
 pub use felix_store::{OverloadPolicy, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass};
 pub use http::admin::TokenError;
 pub use port::{lanes::LaneThreads, transport::ConfigError, udp::BindError};

@@ -1,10 +1,14 @@
 //! The document: which streams exist, whose they are and which life of their name this is; and the rules of change.
 
+mod access;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use felix_access::{Invalid, Trust};
 use serde::{Deserialize, Serialize};
 
 use crate::spec::{SpecError, StreamClass, StreamSpec};
+pub use access::PutAuthentication;
 
 /// Most streams that one catalogue holds: the document is rewritten as a whole on each change.
 const MAX_STREAMS: usize = 10_000;
@@ -12,8 +16,10 @@ const MAX_STREAMS: usize = 10_000;
 const MAX_OWNER_BYTES: usize = 600;
 /// The format of a document without logs. Brokers that know no durable streams can still read it.
 pub(crate) const FIRST_FORMAT: u32 = 1;
-/// The format of a document with logs, and the latest one.
-pub(crate) const FORMAT: u32 = 2;
+/// The format of a document with logs.
+const LOGS_FORMAT: u32 = 2;
+/// The format of a document with authentication, and the latest one. Brokers that would let everybody in refuse it.
+pub(crate) const FORMAT: u32 = 3;
 
 /// The truth about a cluster, as one document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +31,8 @@ pub struct Catalogue {
     streams: BTreeMap<String, StreamEntry>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     deleted: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    authentication: Option<Trust>,
 }
 
 /// One stream as the catalogue knows it.
@@ -105,6 +113,9 @@ pub enum ChangeError {
     /// A field is out of bounds.
     #[error(transparent)]
     Invalid(#[from] SpecError),
+    /// A rule, or a field of the authentication, cannot be taken.
+    #[error(transparent)]
+    Access(#[from] Invalid),
     /// There is no such stream.
     #[error("there is no such stream")]
     NotFound,
@@ -122,6 +133,7 @@ impl Catalogue {
             version: 1,
             streams: BTreeMap::new(),
             deleted: BTreeSet::new(),
+            authentication: None,
         }
     }
 
@@ -154,7 +166,18 @@ impl Catalogue {
 
     /// Whether any stream, live or deleted, has logs.
     pub fn has_logs(&self) -> bool {
-        self.format > FIRST_FORMAT
+        !self.deleted.is_empty() || self.durable_streams().next().is_some()
+    }
+
+    /// The oldest format that can hold the document.
+    fn oldest_format(&self) -> u32 {
+        if self.authentication.is_some() {
+            FORMAT
+        } else if self.has_logs() {
+            LOGS_FORMAT
+        } else {
+            FIRST_FORMAT
+        }
     }
 
     /// Creates a stream, or changes one of the same owner or of nobody.
@@ -165,6 +188,9 @@ impl Catalogue {
         self.check_version(put.expected_version)?;
         check_owner(put.owner)?;
         put.spec.check()?;
+        if let Some(rules) = &put.spec.access {
+            self.check_access(put.name, rules)?;
+        }
         let full = self.streams.len() + self.deleted.len() >= MAX_STREAMS;
         let Some(entry) = self.streams.get_mut(put.name) else {
             if full {
@@ -172,7 +198,7 @@ impl Catalogue {
             }
             self.streams.insert(put.name.to_owned(), StreamEntry::new(&put));
             if put.spec.class == StreamClass::Durable {
-                self.format = FORMAT;
+                self.format = self.format.max(LOGS_FORMAT);
             }
             self.version += 1;
             return Ok(PutOutcome::Created);
@@ -219,9 +245,7 @@ impl Catalogue {
         let before = self.deleted.len();
         self.deleted.retain(|deleted| !incarnations.contains(deleted));
         self.version += u64::from(self.deleted.len() < before);
-        if self.deleted.is_empty() && self.durable_streams().next().is_none() {
-            self.format = FIRST_FORMAT;
-        }
+        self.format = self.oldest_format();
     }
 
     /// Lets go of a stream without removing it: the next put adopts it. Says whether anything changed.

@@ -181,7 +181,12 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<Catalogue, OpenError> {
             found: form.format,
         });
     }
-    serde_json::from_slice(bytes).map_err(damaged)
+    let catalogue: Catalogue = serde_json::from_slice(bytes).map_err(damaged)?;
+    // A broker must not open its doors because a part of the file was lost.
+    if form.format == FORMAT && catalogue.trust().is_none() {
+        return Err(damaged(serde::de::Error::missing_field("authentication")));
+    }
+    Ok(catalogue)
 }
 
 /// Gives the length of the document.

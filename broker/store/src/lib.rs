@@ -10,7 +10,9 @@ mod reserve;
 mod spec;
 mod store;
 
-pub use catalogue::{Catalogue, ChangeError, PutOutcome, PutStream, ShardEntry, StreamEntry};
+pub use catalogue::{
+    Catalogue, ChangeError, PutAuthentication, PutOutcome, PutStream, ShardEntry, StreamEntry,
+};
 pub use file::{FileStore, OpenError};
 pub use reserve::{RESERVE_FILE, with_reserve};
 pub use spec::{

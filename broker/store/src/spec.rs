@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use felix_access::Rule;
 use serde::{Deserialize, Serialize};
 
 /// Most shards that one stream may have.
@@ -130,6 +131,9 @@ pub struct StreamSpec {
     /// What a durable stream keeps.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionSpec>,
+    /// Who may use the stream, beside those whom the rules for all streams name. Only for brokers that check tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access: Option<Vec<Rule>>,
 }
 
 impl Default for StreamSpec {
@@ -141,6 +145,7 @@ impl Default for StreamSpec {
             overload: OverloadPolicy::default(),
             slow_subscriber: SlowSubscriberSpec::default(),
             retention: None,
+            access: None,
         }
     }
 }

@@ -114,10 +114,16 @@ fn damage_and_a_later_format_are_told_apart() {
         FileStore::open(directory.path(), "c1"),
         Err(OpenError::Damaged { .. })
     ));
-    fs::write(&file, b"{\"format\":3,\"anything\":true}").unwrap();
+    let without_authentication = r#"{"format":3,"clusterId":"c1","version":2,"streams":{}}"#;
+    fs::write(&file, without_authentication).unwrap();
     assert!(matches!(
         FileStore::open(directory.path(), "c1"),
-        Err(OpenError::Format { found: 3, .. })
+        Err(OpenError::Damaged { .. })
+    ));
+    fs::write(&file, b"{\"format\":4,\"anything\":true}").unwrap();
+    assert!(matches!(
+        FileStore::open(directory.path(), "c1"),
+        Err(OpenError::Format { found: 4, .. })
     ));
 }
 

@@ -3,16 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use felix_wire::{
-    ErrorCode, FEATURE_NAMES, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata,
-    MetadataRequest, Subscribe, VERSION, Welcome,
+    ErrorCode, FEATURE_NAMES, FEATURE_RENEWAL, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES,
+    MAX_REQUEST_BYTES, Metadata, MetadataRequest, Subscribe, VERSION, Welcome,
 };
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::{task::JoinSet, time};
 use tracing::{Instrument as _, debug_span};
 
 use crate::{
+    access::{lobby::Seat, policy::Action, session::Session},
     clients::connections::Entered,
-    clients::door::find_stream,
+    clients::door::{Caller, find_stream},
     clients::frames::{FrameError, FrameReader},
     clients::publish,
     clients::refusal::{Refused, close_code, encode, refuse},
@@ -25,6 +26,8 @@ use crate::{
 
 /// Longest wait for the hello, and for the first frame of each further stream.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
+/// Least time between two renewals on a connection, since each costs the check of a signature.
+const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Streams that a connection may have open at first. QUIC keeps memory for each of them, open or not, so there are more only when they
 /// are used.
@@ -39,8 +42,11 @@ const STREAMS_A_PLACE: u32 = (STREAM_BYTES / CLOSED_STREAM_BYTES) as u32;
 const MAX_STREAMS: u32 = 4096;
 
 /// Serves a connection until it ends.
-pub(crate) async fn serve(broker: Arc<Broker>, connection: Connection, entered: Arc<Entered>) {
-    let greeted = time::timeout(FIRST_FRAME_TIMEOUT, greet(&broker, &connection, &entered)).await;
+pub(crate) async fn serve(broker: Arc<Broker>, connection: Connection, entered: Arc<Entered>, seat: Seat) {
+    let greeted = tokio::select! {
+        greeted = time::timeout(FIRST_FRAME_TIMEOUT, greet(&broker, &connection, &entered, &seat)) => greeted,
+        () = seat.displaced() => Ok(Err(displaced(&broker))),
+    };
     let control = match greeted {
         Ok(Ok(control)) => control,
         Ok(Err(refused)) => return refused.close(&connection),
@@ -49,6 +55,7 @@ pub(crate) async fn serve(broker: Arc<Broker>, connection: Connection, entered: 
             return refused.close(&connection);
         }
     };
+    let session = Arc::clone(&control.session);
     // Whatever they wait for, the tasks end with this function, which ends with the connection.
     let mut tasks = JoinSet::new();
     tasks.spawn({
@@ -84,7 +91,10 @@ pub(crate) async fn serve(broker: Arc<Broker>, connection: Connection, entered: 
         let task = StreamTask {
             broker: Arc::clone(&broker),
             connection: connection.clone(),
-            entered: Arc::clone(&entered),
+            caller: Caller {
+                connection: Arc::clone(&entered),
+                session: Arc::clone(&session),
+            },
             _place: place,
         };
         tasks.spawn(task.serve(send, recv).in_current_span());
@@ -123,7 +133,12 @@ impl Allowance {
     }
 }
 
-async fn greet(broker: &Broker, connection: &Connection, entered: &Arc<Entered>) -> Result<Control, Refused> {
+async fn greet(
+    broker: &Broker,
+    connection: &Connection,
+    entered: &Arc<Entered>,
+    seat: &Seat,
+) -> Result<Control, Refused> {
     let lost = |error: quinn::ConnectionError| Refused::new(ErrorCode::ProtocolViolation, error.to_string());
     let (mut send, recv) = connection.accept_bi().await.map_err(lost)?;
     let mut reader = FrameReader::new(Arc::clone(entered), recv);
@@ -133,15 +148,32 @@ async fn greet(broker: &Broker, connection: &Connection, entered: &Arc<Entered>)
     };
     let version = agree(&hello)?;
     tracing::debug!(peer = %connection.remote_address(), agent = hello.agent, version, "a client says hello");
+    let session = Session::begin(&broker.gate, connection, &hello)?;
+    if !seat.keep() {
+        return Err(displaced(broker));
+    }
     let welcome = Frame::Welcome(Welcome {
         version,
-        features: hello.features & FEATURE_NAMES,
+        features: hello.features & (FEATURE_NAMES | FEATURE_RENEWAL),
         cluster_id: broker.identity.cluster_id.clone(),
         broker_id: broker.identity.broker_id.clone(),
     });
     let written = send.write_chunk(encode(&welcome)).await;
     written.map_err(|error| Refused::new(ErrorCode::ProtocolViolation, error.to_string()))?;
-    Ok(Control { send, reader })
+    Ok(Control {
+        send,
+        reader,
+        session,
+    })
+}
+
+/// Counts a connection that has lost its place in the lobby, and gives what it is told.
+fn displaced(broker: &Broker) -> Refused {
+    broker.note_refusal(Limit::Unauthenticated);
+    Refused::new(
+        ErrorCode::Overloaded,
+        "too many connections have not shown a token yet; try again",
+    )
 }
 
 fn agree(hello: &Hello) -> Result<u16, Refused> {
@@ -163,16 +195,18 @@ fn out_of_place(kind: FrameKind) -> Refused {
 struct Control {
     send: SendStream,
     reader: FrameReader,
+    session: Arc<Session>,
 }
 
 impl Control {
     /// Answers requests until the client ends the stream; says when the broker stops.
     async fn serve(mut self, broker: &Broker) -> Result<(), Refused> {
         let mut told = false;
+        let mut next_renewal = time::Instant::now();
         let leaving = broker.stopping.reached(Phase::Leaving);
         tokio::pin!(leaving);
         loop {
-            let request = self.reader.control(MAX_REQUEST_BYTES);
+            let request = read_request(&mut self.reader, &self.session, &mut next_renewal);
             tokio::pin!(request);
             let frame = loop {
                 tokio::select! {
@@ -187,11 +221,15 @@ impl Control {
                 }
             };
             let answer = match frame {
-                Ok(Frame::MetadataRequest(request)) => metadata(broker, request),
-                Ok(Frame::Commit(commit)) => {
-                    subscribe::commit(broker, &commit).map_or_else(Refused::frame, |()| Frame::Committed)
-                }
-                Ok(other) => return Err(out_of_place(other.kind())),
+                Ok(Ok(Frame::MetadataRequest(request))) => metadata(broker, &self.session, request),
+                Ok(Ok(Frame::Commit(commit))) => subscribe::commit(broker, &self.session, &commit)
+                    .map_or_else(Refused::frame, |()| Frame::Committed),
+                Ok(Ok(Frame::RenewToken(renewal))) => self
+                    .session
+                    .renew(&renewal.token)
+                    .map_or_else(Refused::frame, |()| Frame::TokenRenewed),
+                Ok(Err(refused)) => refused.frame(),
+                Ok(Ok(other)) => return Err(out_of_place(other.kind())),
                 Err(FrameError::End | FrameError::Read(_)) => return Ok(()),
                 Err(error @ (FrameError::Cut | FrameError::Decode(_))) => return Err(error.into()),
             };
@@ -202,8 +240,27 @@ impl Control {
     }
 }
 
-fn metadata(broker: &Broker, request: MetadataRequest) -> Frame {
-    match find_stream(broker, &request.stream) {
+/// Reads the next request of the control stream. A renewal may be long, and is refused unread if there is no memory for it.
+async fn read_request(
+    reader: &mut FrameReader,
+    session: &Session,
+    next_renewal: &mut time::Instant,
+) -> Result<Result<Frame, Refused>, FrameError> {
+    let head = reader.head().await?;
+    if head.kind != FrameKind::RenewToken {
+        return reader.rest_of(head, MAX_REQUEST_BYTES).await.map(Ok);
+    }
+    time::sleep_until(*next_renewal).await;
+    *next_renewal = time::Instant::now() + RENEWAL_PAUSE;
+    let bytes = head.length as usize;
+    match session.reserve(bytes.min(MAX_HELLO_BYTES)) {
+        Ok(_memory) => reader.rest_of(head, MAX_HELLO_BYTES).await.map(Ok),
+        Err(refused) => reader.skip(bytes).await.map(|()| Err(refused)),
+    }
+}
+
+fn metadata(broker: &Broker, who: &Session, request: MetadataRequest) -> Frame {
+    match find_stream(broker, who, &request.stream, Action::Metadata) {
         Ok(stream) => Frame::Metadata(Metadata {
             stream: request.stream,
             incarnation: stream.incarnation(),
@@ -218,7 +275,7 @@ fn metadata(broker: &Broker, request: MetadataRequest) -> Frame {
 struct StreamTask {
     broker: Arc<Broker>,
     connection: Connection,
-    entered: Arc<Entered>,
+    caller: Caller,
     _place: Counted,
 }
 
@@ -226,20 +283,20 @@ impl StreamTask {
     async fn subscribe(self, request: Subscribe, named: Option<Named>, stream: (SendStream, FrameReader)) {
         let _task = self.broker.stopping.subscription_tasks.token();
         let span = debug_span!("subscription", stream = %request.stream, shard = request.shard.0);
-        subscribe::serve(self.broker, self.entered, request, named, stream)
+        subscribe::serve(self.broker, self.caller, request, named, stream)
             .instrument(span)
             .await;
     }
 
     /// Reads the first frame of a stream and serves what it asks for.
     async fn serve(self, mut send: SendStream, recv: RecvStream) {
-        let mut reader = FrameReader::new(Arc::clone(&self.entered), recv);
+        let mut reader = FrameReader::new(Arc::clone(&self.caller.connection), recv);
         let first = time::timeout(FIRST_FRAME_TIMEOUT, reader.control(MAX_REQUEST_BYTES)).await;
         let refused = match first {
             Ok(Ok(Frame::OpenPublish(open))) => {
                 let tasks = self.broker.stopping.publisher_tasks.token();
                 let span = debug_span!("publisher", stream = %open.stream, shard = open.shard.0);
-                publish::serve(self.broker, self.entered, open, (send, reader))
+                publish::serve(self.broker, self.caller, open, (send, reader))
                     .instrument(span)
                     .await;
                 return drop(tasks);

@@ -100,7 +100,7 @@ pub(crate) struct Entered {
     own_streams: Gauge,
     turns: Turns,
     reads: Arc<Reads>,
-    _place: Counted,
+    _place: Arc<Counted>,
 }
 
 impl Connections {
@@ -143,7 +143,7 @@ impl Connections {
     }
 
     /// Adds a connection of a lane after the handshake.
-    pub(crate) fn enter(&self, connection: &Connection, lane: Lane, place: Counted) -> Arc<Entered> {
+    pub(crate) fn enter(&self, connection: &Connection, lane: Lane, place: Arc<Counted>) -> Arc<Entered> {
         let id = connection.stable_id();
         let reads = Arc::new(Reads::default());
         let member = Member {

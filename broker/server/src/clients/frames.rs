@@ -86,6 +86,11 @@ impl FrameReader {
     /// Reads a control frame with a body of at most `limit` bytes.
     pub(crate) async fn control(&mut self, limit: usize) -> Result<Frame, FrameError> {
         let head = self.head().await?;
+        self.rest_of(head, limit).await
+    }
+
+    /// Does the same for a frame whose head was read.
+    pub(crate) async fn rest_of(&mut self, head: FrameHead, limit: usize) -> Result<Frame, FrameError> {
         let bytes = head.length as usize;
         if bytes > limit {
             return Err(DecodeError::FrameTooLarge { bytes, limit }.into());

@@ -25,8 +25,9 @@ use answers::{Answers, Sent};
 use reading::Incoming;
 
 use crate::{
+    access::session::Grant,
     clients::connections::{Entered, Use},
-    clients::door::{Opened, open_shard},
+    clients::door::{Caller, Opened, open_shard},
     clients::frames::FrameReader,
     clients::refusal::{Refused, refuse, write_frame},
     process::broker::{Broker, Phase},
@@ -48,19 +49,21 @@ type Ending = Result<(), Refused>;
 /// Serves a publisher until its stream ends.
 pub(crate) async fn serve(
     broker: Arc<Broker>,
-    connection: Arc<Entered>,
+    caller: Caller,
     open: OpenPublish,
     (mut send, mut reader): (SendStream, FrameReader),
 ) {
-    let opened = open_shard(&broker, &connection, (&open.stream, open.shard), Use::Publish).await;
-    let (publisher, _in_use) = match opened {
+    let opened = open_shard(&broker, &caller, (&open.stream, open.shard), Use::Publish).await;
+    let (publisher, _in_use, grant) = match opened {
         Ok(Opened {
             stream,
             shard,
             in_use,
+            grant,
         }) => (
-            Publisher::new(&broker, connection, (stream, shard), &open),
+            Publisher::new(&broker, caller.connection, (stream, shard), &open),
             in_use,
+            grant,
         ),
         Err(refused) => {
             broker.metrics.observe_refused(refused.refusal.code);
@@ -83,7 +86,10 @@ pub(crate) async fn serve(
     if !write_frame(&broker, &mut send, &opened).await {
         return;
     }
-    let served = publisher.serve(&mut send, &mut reader).await;
+    let served = publisher.serve(&mut send, &mut reader, grant).await;
+    let is_revoked = served
+        .as_ref()
+        .is_err_and(|refused| refused.refusal.code == ErrorCode::Forbidden);
     // The publisher leaves the shard before its client sees the end of the stream.
     drop(publisher);
     match served {
@@ -91,15 +97,16 @@ pub(crate) async fn serve(
             send.finish().ok();
         }
         // The client may go on sending. If it were told to stop, it would not look for further answers.
-        Err(refused) if refused.refusal.code == ErrorCode::ShuttingDown => {
+        Err(refused) if is_revoked || refused.refusal.code == ErrorCode::ShuttingDown => {
             if write_frame(&broker, &mut send, &refused.frame()).await {
                 send.finish().ok();
             }
         }
         Err(refused) => refuse(&broker, &mut send, reader.stream(), refused).await,
     }
-    if broker.stopping.has_reached(Phase::Leaving) {
-        // The last answers have to arrive before the connection is closed, because QUIC repeats nothing after that.
+    if is_revoked || broker.stopping.has_reached(Phase::Leaving) {
+        // The last answers have to arrive before the stream is dropped, which tells the client to stop, and before the connection
+        // is closed, because QUIC repeats nothing after that.
         time::timeout(LAST_ACKS, send.stopped()).await.ok();
     }
 }
@@ -148,9 +155,9 @@ impl Publisher {
     }
 
     /// Serves the stream until it ends, which it does when all is answered that came on it.
-    async fn serve(&self, send: &mut SendStream, reader: &mut FrameReader) -> Ending {
+    async fn serve(&self, send: &mut SendStream, reader: &mut FrameReader, grant: Grant) -> Ending {
         let mut answers = Answers::new();
-        let ending = self.take_batches(send, reader, &mut answers).await?;
+        let ending = self.take_batches(send, reader, &mut answers, grant).await?;
         self.answer_the_rest(send, &mut answers).await?;
         ending
     }
@@ -162,6 +169,7 @@ impl Publisher {
         send: &mut SendStream,
         reader: &mut FrameReader,
         answers: &mut Answers,
+        mut grant: Grant,
     ) -> Result<Ending, Refused> {
         let leaving = async {
             self.broker.stopping.reached(Phase::Leaving).await;
@@ -177,6 +185,7 @@ impl Publisher {
                 loop {
                     tokio::select! {
                         biased;
+                        refused = grant.revoked() => break Err(refused),
                         () = &mut leaving => break Err(Refused::stopping()),
                         incoming = &mut next, if answers.may_be_more() => break incoming,
                         () = &mut woken => {
@@ -193,7 +202,12 @@ impl Publisher {
             };
             self.begun.store(false, Relaxed);
             match incoming {
-                Ok(Some(incoming)) => self.take(incoming, answers).await,
+                Ok(Some(incoming)) => tokio::select! {
+                    biased;
+                    () = self.take(incoming, answers) => {}
+                    // This is polled only while the batch waits for room, so the shard has not taken it.
+                    refused = grant.revoked() => return Ok(Err(refused)),
+                },
                 Ok(None) => return Ok(Ok(())),
                 Err(refused) => return Ok(Err(refused)),
             }

@@ -24,8 +24,9 @@ pub(crate) use named::{Named, commit};
 use write::{MAX_HEADS_BYTES, Write};
 
 use crate::{
+    access::{report::Progress, session::Grant},
     clients::connections::{Entered, InUse, Use},
-    clients::door::{Opened, open_shard},
+    clients::door::{Caller, Opened, open_shard},
     clients::frames::{FrameError, FrameReader},
     clients::patience::{Patience, Watched},
     clients::refusal::{Refused, close_code, encode, refuse, write_frame},
@@ -49,7 +50,7 @@ const BLOCK_FLOOR: u64 = 16 << 10;
 /// Serves a subscription until its stream ends.
 pub(crate) async fn serve(
     broker: Arc<Broker>,
-    connection: Arc<Entered>,
+    caller: Caller,
     request: Subscribe,
     mut named: Option<Named>,
     (mut send, mut reader): (SendStream, FrameReader),
@@ -63,8 +64,8 @@ pub(crate) async fn serve(
         );
         return refuse(&broker, &mut send, reader.stream(), refused).await;
     };
-    let opened = Subscription::open(&broker, connection, &request, named.as_mut()).await;
-    let (mut subscription, subscribed, _in_use) = match opened {
+    let opened = Subscription::open(&broker, caller, &request, named.as_mut()).await;
+    let (mut subscription, subscribed, _in_use, mut grant) = match opened {
         Ok(opened) => opened,
         Err(refused) => {
             if refused.refusal.code == ErrorCode::TooManySubscriptions {
@@ -83,6 +84,7 @@ pub(crate) async fn serve(
     let name_lost = named::lost(named.as_ref(), Arc::clone(&subscription.shard));
     let patience = subscription.patience();
     let served = tokio::select! {
+        refused = grant.revoked() => Err(refused),
         served = subscription.begin(&answer, &mut send, &mut reader) => served,
         refused = name_lost => Err(refused),
         () = patience => Err(Refused::new(
@@ -92,7 +94,7 @@ pub(crate) async fn serve(
     };
     let cut = subscription.writing;
     // The place in the shard is given up first: publishers may be waiting for it.
-    drop(subscription);
+    drop((subscription, grant));
     match served {
         Ok(()) => {
             send.finish().ok();
@@ -141,6 +143,7 @@ struct Subscription {
     connection: Arc<Entered>,
     shard: Arc<ShardHandle>,
     cursor: Cursor,
+    progress: Arc<Progress>,
     /// Bytes that QUIC has taken from this subscription.
     taken: Arc<AtomicU64>,
     /// Bytes that the client allows to be sent in all. `None` if only QUIC limits them.
@@ -155,16 +158,17 @@ struct Subscription {
 impl Subscription {
     async fn open(
         broker: &Arc<Broker>,
-        connection: Arc<Entered>,
+        caller: Caller,
         request: &Subscribe,
         named: Option<&mut Named>,
-    ) -> Result<(Self, Subscribed, InUse), Refused> {
+    ) -> Result<(Self, Subscribed, InUse, Grant), Refused> {
         let asked = (&request.stream, request.shard);
         let Opened {
             stream,
             shard,
             in_use,
-        } = open_shard(broker, &connection, asked, Use::Subscribe).await?;
+            grant,
+        } = open_shard(broker, &caller, asked, Use::Subscribe).await?;
         let (from, policy, window, cursor) = if let Some(named) = named {
             // Boxed, so that the tasks of other subscriptions stay small.
             let cursor = Box::pin(named.begin(broker, &stream, &shard, request)).await?;
@@ -196,7 +200,8 @@ impl Subscription {
         };
         let subscription = Self {
             broker: Arc::clone(broker),
-            connection,
+            connection: caller.connection,
+            progress: Progress::new(&shard, from),
             shard,
             cursor,
             taken: Arc::default(),
@@ -205,7 +210,8 @@ impl Subscription {
             writing: false,
             deliveries: Vec::new(),
         };
-        Ok((subscription, subscribed, in_use))
+        grant.show(Arc::clone(&subscription.progress));
+        Ok((subscription, subscribed, in_use, grant))
     }
 
     /// Says what is in force, then serves.
@@ -344,6 +350,9 @@ impl Subscription {
         };
         self.writing = false;
         written.map_err(|error| Refused::new(ErrorCode::ProtocolViolation, error.to_string()))?;
+        if let Some(next) = write.next {
+            self.progress.advance(next);
+        }
         let latency = write
             .oldest
             .map(|oldest| self.broker.clock.now().0.saturating_sub(oldest.0));

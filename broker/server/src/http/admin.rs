@@ -1,5 +1,6 @@
-//! The admin API under `/api/v1`: what the broker is, and which streams it has. All of it needs the bearer token.
+//! The admin API under `/api/v1`: what the broker is, which streams it has, and who may use them. All of it needs the bearer token.
 
+mod access;
 mod answer;
 mod storage;
 mod subscriptions;
@@ -53,6 +54,13 @@ pub(crate) fn router(broker: Arc<Broker>, token: Arc<AdminToken>) -> Router {
     let api = Api { broker, token };
     Router::new()
         .route("/api/v1/broker", get(show_broker))
+        .route(
+            "/api/v1/authentication",
+            get(access::show)
+                .put(access::put)
+                .layer(DefaultBodyLimit::max(access::MAX_BODY_BYTES)),
+        )
+        .route("/api/v1/clients", get(access::list_clients))
         .route("/api/v1/streams", get(list_streams))
         .route(
             "/api/v1/streams/{name}",

@@ -2,11 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use felix_access::Mode;
 use quinn::{Endpoint, Incoming};
 use tokio::time;
 use tracing::{Instrument as _, debug_span};
 
 use crate::{
+    access::lobby::Seat,
     clients::connection,
     port::lanes::{self, Lane},
     port::reset_book::Entry,
@@ -57,7 +59,7 @@ impl Listener {
             // Long before there is no place left: clients that ended without a word keep theirs for a while.
             self.broker.limits.want_room();
         }
-        if (are_many || self.broker.connections.places_are_few())
+        if (are_many || self.broker.lobby.is_half_full() || self.broker.connections.places_are_few())
             && !incoming.remote_address_validated()
             && incoming.may_retry()
         {
@@ -71,7 +73,15 @@ impl Listener {
             self.broker.note_refusal(Limit::Handshakes);
             return incoming.ignore();
         };
-        let Some(place) = self.broker.connections.take_place() else {
+        let (address, place) = (
+            incoming.remote_address().ip(),
+            self.broker.connections.take_place(),
+        );
+        let seat = match self.broker.catalogue.current().mode() {
+            Mode::Token => self.broker.lobby.enter(address, place),
+            Mode::None | Mode::Audit => place.map(|place| self.broker.lobby.pass(address, place)),
+        };
+        let Some(seat) = seat else {
             self.broker.metrics.observe_connection_refused();
             self.broker.note_refusal(Limit::Connections);
             return incoming.refuse();
@@ -84,7 +94,7 @@ impl Listener {
             Places {
                 lane: self.lane,
                 handshake,
-                place,
+                seat,
             },
         ));
     }
@@ -94,7 +104,7 @@ impl Listener {
 struct Places {
     lane: Lane,
     handshake: Counted,
-    place: Counted,
+    seat: Seat,
 }
 
 async fn shake_hands(
@@ -106,7 +116,11 @@ async fn shake_hands(
     let peer = incoming.remote_address();
     let (accepted, id) = lanes::with_id_made(|| incoming.accept_with(config));
     let connected = match accepted {
-        Ok(connecting) => time::timeout(HANDSHAKE_TIMEOUT, connecting).await,
+        Ok(connecting) => tokio::select! {
+            biased;
+            connected = time::timeout(HANDSHAKE_TIMEOUT, connecting) => connected,
+            () = places.seat.displaced() => return broker.note_refusal(Limit::Unauthenticated),
+        },
         Err(error) => return tracing::debug!(%peer, %error, "a handshake did not begin"),
     };
     let connection = match connected {
@@ -115,7 +129,9 @@ async fn shake_hands(
         Err(_) => return tracing::debug!(%peer, "a handshake took too long"),
     };
     drop(places.handshake);
-    let entered = broker.connections.enter(&connection, places.lane, places.place);
+    let entered = broker
+        .connections
+        .enter(&connection, places.lane, places.seat.place());
     let _remembered = id.map(|id| {
         broker.reset_book.remember(Entry {
             id,
@@ -125,7 +141,7 @@ async fn shake_hands(
     });
     // Spans are made where the level is debug; else one is a look at a static, and entering it another.
     let span = debug_span!("connection", %peer, lane = places.lane.index);
-    connection::serve(broker, connection, entered)
+    connection::serve(broker, connection, entered, places.seat)
         .instrument(span)
         .await;
 }

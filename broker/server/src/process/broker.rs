@@ -14,6 +14,7 @@ use tokio::{runtime::Handle, sync::watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
+    access::{gate::Gate, lobby::Lobby, providers},
     clients::connections::Connections,
     port::mtu::DatagramSizes,
     port::reset_book::ResetBook,
@@ -45,6 +46,8 @@ pub(crate) struct Broker {
     pub(crate) metrics: Metrics,
     pub(crate) limits: Limits,
     pub(crate) connections: Connections,
+    pub(crate) gate: Arc<Gate>,
+    pub(crate) lobby: Lobby,
     pub(crate) reset_book: Arc<ResetBook>,
     /// Where the lanes run, in their order.
     pub(crate) lanes: Vec<Handle>,
@@ -162,6 +165,7 @@ impl Broker {
             lanes: self.lanes.iter().zip(totals.lanes).map(with_load).collect(),
             certificate_expiry_seconds: self.certificate.not_after().saturating_sub(now_seconds),
             dropped: self.catalogue.streams().dropped(),
+            key_ages: providers::key_ages(&catalogue, self.gate.policies.now()),
             lags: names::lags(self.catalogue.streams()),
             storage: StorageReport::of(self.catalogue.streams()),
         })

@@ -9,6 +9,8 @@ use std::{
     time::Duration,
 };
 
+use felix_access::Authentication;
+use felix_store::PutAuthentication;
 use felix_wire::{NameError, StreamName};
 use tokio::runtime::Handle;
 
@@ -65,7 +67,7 @@ pub enum EmbeddedError {
     /// The stream's name is not one.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// The catalogue does not take the stream.
+    /// The catalogue does not take the change.
     #[error(transparent)]
     Catalogue(#[from] CatalogueError),
 }
@@ -159,7 +161,7 @@ impl EmbeddedBroker {
         self.put_stream(name, spec.full()).await
     }
 
-    /// Does the same as [`Self::create_stream`], with a spec that can also set the retention.
+    /// Does the same as [`Self::create_stream`], with a spec that can also set the retention and the rules of access.
     ///
     /// # Errors
     /// [`EmbeddedError::Name`] or [`EmbeddedError::Catalogue`].
@@ -182,6 +184,27 @@ impl EmbeddedBroker {
     pub async fn delete_stream(&self, name: &str) -> Result<(), EmbeddedError> {
         self.server.broker().catalogue().delete(name, OWNER, None).await?;
         Ok(())
+    }
+
+    /// Says whether clients need tokens, whose tokens count, and what holds for all streams.
+    ///
+    /// # Errors
+    /// [`EmbeddedError::Catalogue`].
+    pub async fn set_authentication(&self, spec: Authentication) -> Result<(), EmbeddedError> {
+        let put = PutAuthentication {
+            spec,
+            ..PutAuthentication::default()
+        };
+        self.server.broker().put_authentication(put).await?;
+        Ok(())
+    }
+
+    /// Stops the clock of tokens and keys at a time, in seconds since 1970.
+    #[cfg(feature = "test-clock")]
+    #[doc(hidden)]
+    pub fn set_time(&self, now: u64) {
+        let time = &self.server.broker().gate.policies.fixed_time;
+        time.store(now, std::sync::atomic::Ordering::Relaxed);
     }
 
     /// Streams that are created from now on have a log that answers late, and as it is told by what is returned.

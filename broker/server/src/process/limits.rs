@@ -26,7 +26,10 @@ impl Broker {
     /// Something was refused because a limit was reached.
     pub(crate) fn note_refusal(&self, limit: Limit) {
         self.metrics.observe_limit(limit);
-        self.limits.want_room();
+        // Strangers must not make the broker question the clients that it has accepted.
+        if !matches!(limit, Limit::Unauthenticated) {
+            self.limits.want_room();
+        }
         if self.limits.may_say(limit, self.uptime()) {
             tracing::warn!(limit = limit.name(), "the broker is full: {}", advice(limit));
         }
@@ -66,6 +69,9 @@ const fn advice(limit: Limit) -> &'static str {
         }
         Limit::Connections => {
             "clients are refused; raise max_connections, and memory_budget, which bounds it"
+        }
+        Limit::Unauthenticated => {
+            "connections that have not shown a token yet displace each other; if this lasts, look for who floods the port"
         }
         Limit::Streams => "publishers and subscriptions are refused; raise memory_budget",
         Limit::Publishers => {

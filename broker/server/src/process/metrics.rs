@@ -1,5 +1,6 @@
 //! What the broker counts where it happens. Everything that is a state is read when somebody asks.
 
+mod access;
 mod exposition;
 mod histogram;
 mod log;
@@ -13,6 +14,7 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family},
 };
 
+pub(crate) use access::AccessMetrics;
 pub(crate) use exposition::{Dropped, LaneTotals, MemoryShare, QuicTotals, Snapshot};
 pub(crate) use histogram::LatencyHistogram;
 pub(crate) use log::LogMetrics;
@@ -22,6 +24,7 @@ pub(crate) use table::TABLE;
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) log: Arc<LogMetrics>,
+    pub(crate) access: AccessMetrics,
     stored: Counter,
     refused: Family<ResultLabel, Counter>,
     publish_records: Counter,
@@ -94,16 +97,18 @@ pub(crate) enum Limit {
     Retry,
     Handshakes,
     Connections,
+    Unauthenticated,
     Streams,
     Publishers,
     Subscriptions,
 }
 
 impl Limit {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Retry,
         Self::Handshakes,
         Self::Connections,
+        Self::Unauthenticated,
         Self::Streams,
         Self::Publishers,
         Self::Subscriptions,
@@ -114,6 +119,7 @@ impl Limit {
             Self::Retry => "retry",
             Self::Handshakes => "handshakes",
             Self::Connections => "connections",
+            Self::Unauthenticated => "unauthenticated",
             Self::Streams => "streams",
             Self::Publishers => "publishers",
             Self::Subscriptions => "subscriptions",

@@ -12,13 +12,14 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use felix_store::{FileStore, with_reserve};
+use felix_store::{FileStore, Store as _, with_reserve};
 use felix_wire::ErrorCode;
 use tokio::{runtime::Handle, task::JoinHandle, time};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    access::{gate::Gate, lobby::Lobby, providers},
     clients::connections::Connections,
     clients::refusal::close_code,
     http::admin::{self, AdminToken, TokenError},
@@ -173,6 +174,8 @@ impl Server {
             background.spawn(upkeep::buffers(Arc::clone(&broker), handle, stop_serving.clone())),
             background.spawn(upkeep::places(Arc::clone(&broker), stop_serving.clone())),
             background.spawn(upkeep::logs(Arc::clone(&broker), stop_serving.clone())),
+            background.spawn(Arc::clone(&broker.gate).review(stop_serving.clone())),
+            background.spawn(providers::follow(Arc::clone(&broker), stop_serving.clone())),
             background.spawn(upkeep::files(
                 Arc::clone(&broker),
                 prepared.token,
@@ -329,9 +332,12 @@ async fn assemble(
     );
     let streams = LiveStreams::new(memory.clone(), Arc::new(storage));
     let store = Arc::clone(&prepared.store);
+    let open_streams = Gauge::new(budget.max_streams());
     Ok(Broker {
         identity: prepared.data_dir.identity().clone(),
         clock,
+        gate: Gate::new(store.watch(), open_streams.clone(), metrics.access.clone()),
+        lobby: Lobby::new(connections),
         catalogue: CatalogueService::start(store, streams, clock).await?,
         metrics,
         limits: Limits::default(),
@@ -349,7 +355,7 @@ async fn assemble(
         memory,
         in_flight,
         handshakes: Gauge::new(budget.max_handshakes()),
-        open_streams: Gauge::new(budget.max_streams()),
+        open_streams,
         publishers: Gauge::new(MAX_PUBLISHERS),
         subscriptions: Gauge::new(MAX_SUBSCRIPTIONS),
         max_record_bytes: usize::try_from(settings.max_record_bytes.0).unwrap_or(usize::MAX),

@@ -165,7 +165,7 @@ impl CatalogueService {
 
     /// Once the store was asked, the change runs to its end, whether or not the caller is still there: what the store has
     /// taken is served.
-    async fn change<T>(
+    pub(crate) async fn change<T>(
         &self,
         change: impl FnOnce(&mut Catalogue) -> Result<T, ChangeError>,
     ) -> Result<(T, Arc<Catalogue>), CatalogueError> {

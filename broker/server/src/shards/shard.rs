@@ -266,6 +266,11 @@ impl ShardHandle {
         self.lock().core.dropped()
     }
 
+    /// The offset behind the last record that subscriptions can get.
+    pub(crate) fn tail(&self) -> Offset {
+        self.lock().core.tail()
+    }
+
     /// Tells the memory account what the shard holds now.
     fn count(&self, state: &mut State) {
         let held = state.core.held_bytes();

@@ -9,6 +9,7 @@ use felix_wire::{
 
 use super::log_cursor::LogCursor;
 use crate::{
+    access::{policy::Action, session::Session},
     clients::door::{find_shard, find_stream},
     clients::refusal::Refused,
     process::broker::Broker,
@@ -91,8 +92,8 @@ pub(super) async fn lost(named: Option<&Named>, shard: Arc<ShardHandle>) -> Refu
 }
 
 /// Moves the positions of a name. This never waits, since other requests of the connection stand behind it.
-pub(crate) fn commit(broker: &Broker, commit: &Commit) -> Result<(), Refused> {
-    let stream = find_stream(broker, &commit.stream)?;
+pub(crate) fn commit(broker: &Broker, who: &Session, commit: &Commit) -> Result<(), Refused> {
+    let stream = find_stream(broker, who, &commit.stream, Action::Subscribe)?;
     if stream.incarnation() != commit.incarnation {
         return Err(NameRefusal::Unknown.into());
     }

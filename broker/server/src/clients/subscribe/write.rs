@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_core::{Delivery, MAX_BATCHES_PER_POLL, Source};
-use felix_wire::{Deliver, Frame, Nanos, Selection};
+use felix_wire::{Deliver, Frame, Nanos, Offset, Selection};
 
 use crate::shards::memory_account::Batches;
 
@@ -28,6 +28,8 @@ pub(super) struct Write {
     pub(super) bytes: u64,
     /// When the first batch was stored. `None` for batches from the disk, whose age says nothing about latency.
     pub(super) oldest: Option<Nanos>,
+    /// The offset behind the last delivery.
+    pub(super) next: Option<Offset>,
 }
 
 impl Write {
@@ -36,6 +38,10 @@ impl Write {
     pub(super) fn of(deliveries: &mut Vec<Delivery>, source: Source) -> Self {
         let mut write = Self {
             chunks: Vec::with_capacity(2 * deliveries.len()),
+            next: deliveries.last().and_then(|last| match last {
+                Delivery::Batch { to, .. } => Some(*to),
+                Delivery::Gap(gap) => gap.to,
+            }),
             ..Self::default()
         };
         let mut joined = BytesMut::with_capacity(deliveries.iter().map(joined_bytes).sum());

@@ -5,6 +5,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
+use felix_access::Mode;
 use felix_store::{Catalogue, ChangeError, StreamEntry, StreamSpec, SwapError};
 use felix_wire::ErrorKind;
 use serde::Serialize;
@@ -26,6 +27,7 @@ pub(super) struct BrokerView {
     version: &'static str,
     uptime_seconds: u64,
     catalogue_version: u64,
+    authentication: Mode,
     udp_buffers: BuffersView,
     #[serde(skip_serializing_if = "Option::is_none")]
     storage: Option<StorageView<u64>>,
@@ -52,6 +54,7 @@ impl BrokerView {
             version: env!("CARGO_PKG_VERSION"),
             uptime_seconds: broker.uptime().as_secs(),
             catalogue_version: broker.catalogue().current().version(),
+            authentication: broker.catalogue().current().mode(),
             udp_buffers: broker.buffers().into(),
             storage: StorageView::of_broker(broker.catalogue().streams()),
         }
@@ -153,7 +156,7 @@ struct ErrorBody {
     message: String,
     retry: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    field: Option<&'static str>,
+    field: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -176,14 +179,14 @@ impl ApiError {
         }
     }
 
-    pub(super) fn invalid(field: &'static str, message: String) -> Self {
+    pub(super) fn invalid(field: &str, message: String) -> Self {
         let mut error = Self::new(
             StatusCode::UNPROCESSABLE_ENTITY,
             "Invalid",
             ErrorKind::DoNotRetry,
             message,
         );
-        error.body.field = Some(field);
+        error.body.field = Some(field.to_owned());
         error
     }
 
@@ -275,11 +278,12 @@ impl From<ChangeError> for ApiError {
             }
             ChangeError::Immutable { field } => {
                 let mut answer = conflict("Immutable", ErrorKind::DoNotRetry);
-                answer.body.field = Some(field);
+                answer.body.field = Some(field.to_owned());
                 answer
             }
             ChangeError::Full => conflict("Full", ErrorKind::DoNotRetry),
             ChangeError::Invalid(error) => Self::invalid(error.field, error.message),
+            ChangeError::Access(error) => Self::invalid(&error.field, error.message),
             ChangeError::NotFound => Self::no_such_stream(),
         }
     }

@@ -16,7 +16,7 @@ use prometheus_client::{
     registry::{Metric, Registry},
 };
 
-use super::{FileLabel, Limit, Metrics, ResultLabel, WatchedFile, table::*};
+use super::{AccessMetrics, FileLabel, Limit, Metrics, ResultLabel, WatchedFile, table::*};
 use crate::{
     port::mtu::DatagramSizes, port::udp::Buffers, shards::names::Lag, shards::storage_report::StorageReport,
 };
@@ -44,6 +44,8 @@ pub(crate) struct Snapshot {
     pub(crate) dropped: Vec<Dropped>,
     pub(crate) storage: StorageReport,
     pub(crate) lags: Vec<Lag>,
+    /// Seconds, by the name of the identity provider.
+    pub(crate) key_ages: Vec<(String, u64)>,
 }
 
 /// One share of the memory budget, in bytes.
@@ -141,6 +143,7 @@ impl Metrics {
         register_lanes(&mut registry, &snapshot.lanes);
         register_dropped(&mut registry, &snapshot.dropped);
         register_lags(&mut registry, &snapshot.lags);
+        register_access(&mut registry, &self.access, &snapshot.key_ages);
         storage::register_storage(&mut registry, &self.log, &snapshot.storage);
         let mut text = String::new();
         // Writing to a string does not fail.
@@ -328,6 +331,15 @@ where
     family
 }
 
+fn register_access(registry: &mut Registry, counted: &AccessMetrics, key_ages: &[(String, u64)]) {
+    register(registry, &AUTHENTICATIONS, counted.authentications.clone());
+    register(registry, &FORBIDDEN, counted.forbidden.clone());
+    let ages = key_ages
+        .iter()
+        .map(|(name, age)| ([("issuer", name.clone())], *age));
+    register(registry, &KEYS_AGE, gauges(ages));
+}
+
 fn register_lags(registry: &mut Registry, lags: &[Lag]) {
     let series = |lag: &Lag| {
         (
@@ -351,6 +363,7 @@ mod tests {
         storage.bytes.push(("orders".into(), 9));
         Snapshot {
             storage,
+            key_ages: vec![("company".into(), 4)],
             lags: vec![Lag {
                 stream: "orders".into(),
                 name: "billing".into(),

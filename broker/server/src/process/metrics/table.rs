@@ -42,6 +42,12 @@ metrics! {
         "Connections closed early because the client had gone and others needed the place";
     LIMITED = "counter" "felix_limit_refusals_total" ["limit"]
         "Refusals by the limit that was reached";
+    AUTHENTICATIONS = "counter" "felix_authentications_total" ["result"]
+        "Tokens that were checked, by result: accepted, or the kind of refusal; with Audit the client is let in anyway";
+    FORBIDDEN = "counter" "felix_forbidden_total" ["action"]
+        "Requests that no rule allows: publish, subscribe or metadata; with Audit they are served anyway";
+    KEYS_AGE = "gauge" "felix_issuer_keys_age_seconds" ["issuer"]
+        "Seconds since the keys of an identity provider were fetched, or since it was added if they never were";
     SUBSCRIPTIONS = "gauge" "felix_subscriptions" [""] "Subscriptions, one for each subscriber and shard";
     LAG = "gauge" "felix_subscription_lag_records" ["stream, name"]
         "Upper limit of the records that a name has not committed; beyond the 1,000 largest, names are summed as _others";

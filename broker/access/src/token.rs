@@ -1,0 +1,255 @@
+//! Checks a token in two steps: once what does not depend on the time, such as its signature, and then its lifetime as often as needed.
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use jsonwebtoken::{Header, TokenData};
+use serde_json::Value;
+
+use crate::{
+    Identity, Issuer, TokenRefusal,
+    key::{self, Key},
+    printable,
+};
+
+/// By how many seconds the clocks of issuer and broker may differ.
+const SKEW: u64 = 60;
+/// A token cannot be revoked, so it has to expire within so many seconds.
+const MAX_LIFE: u64 = 24 * 60 * 60;
+/// Most keys of an issuer that are tried for a token that names none, since a stranger can ask for this work.
+const MAX_TRIES: usize = 4;
+
+/// The issuers and keys that count at some time. Equal verifiers say the same about every token. The default trusts nobody.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Verifier {
+    pub(crate) signers: Vec<Signer>,
+}
+
+/// An issuer with its keys.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Signer {
+    pub(crate) issuer: String,
+    pub(crate) audience: String,
+    pub(crate) keys: Vec<Key>,
+    /// `None` for Kubernetes.
+    pub(crate) provider: Option<Issuer>,
+}
+
+/// What a verifier has found out about a token.
+#[derive(Clone, Debug)]
+pub struct Checked(Result<Signed, TokenRefusal>);
+
+/// A token whose signature is good.
+#[derive(Clone, Debug)]
+struct Signed {
+    identity: Identity,
+    lifetime: Result<Lifetime, TokenRefusal>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Lifetime {
+    not_before: u64,
+    expiry: u64,
+}
+
+/// The parts of a token, none of which is to be believed yet.
+struct Unverified<'a> {
+    header: Header,
+    claims: Value,
+    message: &'a str,
+    signature: Vec<u8>,
+}
+
+impl Verifier {
+    /// Checks all of a token but the time. An empty token is a missing one.
+    pub fn check(&self, token: &[u8]) -> Checked {
+        Checked(self.verify(token.trim_ascii()))
+    }
+
+    fn verify(&self, token: &[u8]) -> Result<Signed, TokenRefusal> {
+        if token.is_empty() {
+            let audience = self.signers.first().map(|signer| signer.audience.clone());
+            return Err(TokenRefusal::Missing { audience });
+        }
+        let token = Unverified::read(token).ok_or(TokenRefusal::Malformed)?;
+        if !key::is_allowed(token.header.alg) {
+            return Err(TokenRefusal::Algorithm);
+        }
+        let signer = self.signer_of(&token.claims)?;
+        signer.check_signature(&token)?;
+        Ok(Signed {
+            identity: signer.identity(&token.claims)?,
+            lifetime: signer.lifetime(&token.claims),
+        })
+    }
+
+    fn signer_of(&self, claims: &Value) -> Result<&Signer, TokenRefusal> {
+        let issuer = claims["iss"].as_str().ok_or_else(|| bad_claim("iss", "a text"))?;
+        let named = self.signers.iter().filter(|signer| signer.is_called(issuer));
+        // One provider may be listed with several audiences.
+        named
+            .min_by_key(|signer| !signer.is_audience_of(claims))
+            .ok_or_else(|| {
+                let is_of_a_pod = claims["sub"]
+                    .as_str()
+                    .and_then(Identity::service_account)
+                    .is_some();
+                let knows_kubernetes = self.signers.iter().any(|signer| signer.provider.is_none());
+                if self.signers.is_empty() || (is_of_a_pod && !knows_kubernetes) {
+                    TokenRefusal::NoKeys
+                } else {
+                    TokenRefusal::Issuer(printable(issuer))
+                }
+            })
+    }
+}
+
+impl<'a> Unverified<'a> {
+    fn read(token: &'a [u8]) -> Option<Self> {
+        let (message, signature) = str::from_utf8(token).ok()?.rsplit_once('.')?;
+        let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
+        // The claims say whose keys to check the signature with, so they have to be read first.
+        let TokenData { header, claims } = jsonwebtoken::dangerous::insecure_decode(token).ok()?;
+        // `crit` lists extensions that a reader has to understand, and we know none.
+        header.crit.is_none().then_some(Self {
+            header,
+            claims,
+            message,
+            signature,
+        })
+    }
+}
+
+impl Signer {
+    fn is_called(&self, issuer: &str) -> bool {
+        // Whether a provider's name ends in a slash is only known when it has answered.
+        self.issuer == issuer
+            || (self.keys.is_empty()
+                && self
+                    .provider
+                    .as_ref()
+                    .is_some_and(|provider| provider.is_at(issuer)))
+    }
+
+    fn is_audience_of(&self, claims: &Value) -> bool {
+        texts(&claims["aud"]).any(|audience| audience == self.audience)
+    }
+
+    fn check_signature(&self, token: &Unverified<'_>) -> Result<(), TokenRefusal> {
+        if self.keys.is_empty() {
+            return Err(TokenRefusal::NoKeys);
+        }
+        let Header { alg, kid, .. } = &token.header;
+        let is_known = kid.is_some() && self.keys.iter().any(|key| key.id == *kid);
+        let may_be_meant = |key: &&Key| {
+            if is_known {
+                key.id == *kid
+            } else {
+                key.id.is_none() || kid.is_none()
+            }
+        };
+        let fitting: Vec<_> = self
+            .keys
+            .iter()
+            .filter(may_be_meant)
+            .filter(|key| key.fits(*alg))
+            .take(MAX_TRIES)
+            .collect();
+        if fitting
+            .iter()
+            .any(|key| key.has_signed(*alg, token.message.as_bytes(), &token.signature))
+        {
+            Ok(())
+        } else if !is_known {
+            let provider = self.provider.as_ref().map(|provider| provider.name.clone());
+            Err(TokenRefusal::UnknownKey { provider })
+        } else if fitting.is_empty() {
+            Err(TokenRefusal::Algorithm)
+        } else {
+            Err(TokenRefusal::Signature)
+        }
+    }
+
+    fn identity(&self, claims: &Value) -> Result<Identity, TokenRefusal> {
+        let Some(provider) = &self.provider else {
+            let account = claims["sub"].as_str().and_then(Identity::service_account);
+            return account.ok_or_else(|| bad_claim("sub", "system:serviceaccount:NAMESPACE:NAME"));
+        };
+        let user_claim = provider.user_claim.as_deref().unwrap_or("sub");
+        // At many providers anybody can enter another person's address.
+        if user_claim == "email"
+            && claims
+                .get("email_verified")
+                .is_some_and(|verified| verified != true && verified != "true")
+        {
+            return Err(bad_claim("email_verified", "true"));
+        }
+        let groups = texts(&claims[provider.groups_claim.as_deref().unwrap_or("groups")]);
+        let user = claims[user_claim]
+            .as_str()
+            .and_then(|name| Identity::user(&provider.name, name, groups));
+        user.ok_or_else(|| bad_claim(user_claim, "the name of the user"))
+    }
+
+    /// When the token is good for this broker, if ever.
+    fn lifetime(&self, claims: &Value) -> Result<Lifetime, TokenRefusal> {
+        if !self.is_audience_of(claims) {
+            return Err(TokenRefusal::Audience(self.audience.clone()));
+        }
+        let time = |name: &str| {
+            // Times may have fractions. The conversion saturates.
+            let seconds = claims[name].as_f64().map(|seconds| seconds as u64);
+            seconds.ok_or_else(|| bad_claim(name, "a number of seconds since 1970"))
+        };
+        Ok(Lifetime {
+            not_before: claims.get("nbf").map_or(Ok(0), |_| time("nbf"))?,
+            expiry: time("exp")?,
+        })
+    }
+}
+
+impl Checked {
+    /// Whom the token proves its holder to be at a time.
+    ///
+    /// # Errors
+    /// Why it proves nothing then.
+    pub fn at(&self, now: u64) -> Result<&Identity, TokenRefusal> {
+        let signed = self.0.as_ref().map_err(Clone::clone)?;
+        let Lifetime { not_before, expiry } = signed.lifetime.clone()?;
+        if now.saturating_sub(expiry) >= SKEW {
+            Err(TokenRefusal::Expired(now - expiry))
+        } else if expiry.saturating_sub(now) > MAX_LIFE + SKEW {
+            Err(TokenRefusal::TooLong)
+        } else if not_before.saturating_sub(now) > SKEW {
+            Err(TokenRefusal::TooEarly(not_before - now))
+        } else {
+            Ok(&signed.identity)
+        }
+    }
+
+    /// Whose token it is, for logs and lists. This is known if the signature is good, even if the token does not count.
+    pub fn owner(&self) -> Option<String> {
+        self.0
+            .as_ref()
+            .ok()
+            .map(|signed| printable(&signed.identity.to_string()))
+    }
+}
+
+/// The texts of a claim that is a text or a list.
+fn texts(claim: &Value) -> impl Iterator<Item = &str> {
+    claim
+        .as_array()
+        .into_iter()
+        .flatten()
+        .chain([claim])
+        .filter_map(Value::as_str)
+}
+
+fn bad_claim(name: &str, form: &'static str) -> TokenRefusal {
+    TokenRefusal::Claim {
+        name: name.to_owned(),
+        form,
+    }
+}
+
+#[cfg(test)]
+mod tests;

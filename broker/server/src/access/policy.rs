@@ -1,0 +1,128 @@
+//! What holds at one moment: the catalogue's rules, the keys that count, and the machine's time.
+
+#[cfg(feature = "test-clock")]
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::UNIX_EPOCH,
+};
+
+use felix_access::{Identity, Mode, Right, Verifier};
+use felix_store::Catalogue;
+use felix_wire::StreamName;
+use tokio::sync::watch;
+
+/// What a client wants to do with a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Publish,
+    Subscribe,
+    Metadata,
+}
+
+impl Action {
+    pub(crate) const ALL: [Self; 3] = [Self::Publish, Self::Subscribe, Self::Metadata];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Publish => "publish",
+            Self::Subscribe => "subscribe",
+            Self::Metadata => "metadata",
+        }
+    }
+}
+
+/// All that a decision about a client depends on.
+#[derive(Clone)]
+pub(super) struct Policy {
+    pub(super) catalogue: Arc<Catalogue>,
+    /// Stays the same object while issuers and keys stay the same, so that signatures are not checked again.
+    pub(super) verifier: Arc<Verifier>,
+    /// Seconds since 1970.
+    pub(super) now: u64,
+}
+
+impl Policy {
+    pub(super) fn mode(&self) -> Mode {
+        self.catalogue.mode()
+    }
+
+    /// Why somebody may not do something, if so. The words do not tell whether the stream exists.
+    pub(super) fn objection(&self, who: &Identity, stream: &StreamName, action: Action) -> Option<String> {
+        let may = |right| self.catalogue.allows(who, stream.as_str(), right);
+        let (is_allowed, verb) = match action {
+            Action::Publish => (may(Right::Publish), "publish to"),
+            Action::Subscribe => (may(Right::Subscribe), "subscribe to"),
+            Action::Metadata => (may(Right::Publish) || may(Right::Subscribe), "use"),
+        };
+        (!is_allowed).then(|| {
+            let who = felix_access::printable(&who.to_string());
+            format!("{who} may not {verb} stream {stream}; check the stream's name, or add a rule to its spec.access")
+        })
+    }
+}
+
+/// Follows the catalogue and the clock.
+pub(crate) struct Policies {
+    catalogue: watch::Receiver<Arc<Catalogue>>,
+    latest: Mutex<Policy>,
+    /// The time at which the clock stands still; 0 while it runs.
+    #[cfg(feature = "test-clock")]
+    pub(crate) fixed_time: AtomicU64,
+}
+
+impl Policies {
+    pub(super) fn new(catalogue: watch::Receiver<Arc<Catalogue>>) -> Self {
+        let (first, now) = (Arc::clone(&catalogue.borrow()), machine_time());
+        Self {
+            latest: Mutex::new(Policy {
+                verifier: Arc::new(verifier(&first, now)),
+                catalogue: first,
+                now,
+            }),
+            catalogue,
+            #[cfg(feature = "test-clock")]
+            fixed_time: AtomicU64::new(0),
+        }
+    }
+
+    /// Seconds since 1970 by the machine's clock, which follows corrections as the issuer's does. The clock of records does not.
+    pub(crate) fn now(&self) -> u64 {
+        #[cfg(feature = "test-clock")]
+        if let fixed @ 1.. = self.fixed_time.load(Relaxed) {
+            return fixed;
+        }
+        machine_time()
+    }
+
+    /// What holds now. A later call never gives an older catalogue.
+    pub(super) fn current(&self) -> Policy {
+        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let (catalogue, now) = (Arc::clone(&self.catalogue.borrow()), self.now());
+        let next_change = |time| catalogue.trust().and_then(|trust| trust.next_change(time));
+        if catalogue.version() != latest.catalogue.version() || next_change(now) != next_change(latest.now) {
+            let verifier = verifier(&catalogue, now);
+            if verifier != *latest.verifier {
+                latest.verifier = Arc::new(verifier);
+            }
+        }
+        (latest.catalogue, latest.now) = (catalogue, now);
+        latest.clone()
+    }
+
+    /// Tells of changes of the catalogue.
+    pub(super) fn watch(&self) -> watch::Receiver<Arc<Catalogue>> {
+        self.catalogue.clone()
+    }
+}
+
+fn verifier(catalogue: &Catalogue, now: u64) -> Verifier {
+    catalogue
+        .trust()
+        .map(|trust| trust.verifier(now))
+        .unwrap_or_default()
+}
+
+fn machine_time() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+}

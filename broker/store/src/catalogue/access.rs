@@ -1,0 +1,203 @@
+//! The part of the catalogue that says who may use the streams, and how it changes.
+
+use std::collections::BTreeMap;
+
+use felix_access::{
+    Authentication, Identity, Invalid, Issuer, Mode, ProviderKeys, Right, Rule, Trust, check_rules,
+};
+
+use super::{Catalogue, ChangeError};
+
+/// Most memory for the rules of all streams together, which is enough for some 45,000. The document is copied for each change.
+const MAX_RULE_BYTES: usize = 8 << 20;
+
+/// A request to change how clients are known.
+#[derive(Clone, Debug, Default)]
+pub struct PutAuthentication {
+    /// The version that the asker has seen; `None` means any.
+    pub expected_version: Option<u64>,
+    /// The new document.
+    pub spec: Authentication,
+    /// New rules for streams, which hold from the same moment on. Names of streams that do not exist are skipped.
+    pub streams: BTreeMap<String, Vec<Rule>>,
+}
+
+impl Catalogue {
+    /// What tokens are checked with; `None` if they are not checked.
+    pub fn trust(&self) -> Option<&Trust> {
+        self.authentication.as_ref()
+    }
+
+    /// Whether clients have to prove who they are.
+    pub fn mode(&self) -> Mode {
+        self.trust().map_or(Mode::None, |trust| trust.spec().mode)
+    }
+
+    /// Whether a rule of the stream, or one for all streams, gives somebody a right.
+    pub fn allows(&self, who: &Identity, stream: &str, right: Right) -> bool {
+        let for_all = self.trust().map(|trust| &trust.spec().access);
+        let own = self
+            .streams
+            .get(stream)
+            .and_then(|entry| entry.spec.access.as_ref());
+        for_all
+            .into_iter()
+            .chain(own)
+            .flatten()
+            .any(|rule| rule.allows(who, right))
+    }
+
+    /// Sets the authentication at `now`, in seconds since 1970. [`Mode::None`] drops all rules and keys, so that older brokers can
+    /// read the document again.
+    ///
+    /// # Errors
+    /// See [`ChangeError`]; the document is then unchanged.
+    pub fn put_authentication(&mut self, mut put: PutAuthentication, now: u64) -> Result<(), ChangeError> {
+        self.check_version(put.expected_version)?;
+        let mut trust = None;
+        if put.spec.mode != Mode::None {
+            put.spec.check()?;
+            for (name, rules) in put
+                .streams
+                .iter()
+                .filter(|(name, _)| self.streams.contains_key(*name))
+            {
+                check_rules(&format!("streams.{name}"), rules)?;
+            }
+            let lists = self
+                .streams
+                .iter()
+                .filter_map(|(name, entry)| put.streams.get(name).or(entry.spec.access.as_ref()));
+            check_room("streams", lists.flatten())?;
+            trust
+                .insert(self.authentication.clone().unwrap_or_default())
+                .set_spec(put.spec, now);
+        }
+        let mut changed = trust != self.authentication;
+        for (name, entry) in &mut self.streams {
+            if trust.is_none() {
+                changed |= entry.spec.access.take().is_some();
+            } else if let Some(rules) = put.streams.remove(name) {
+                changed |= entry.spec.access.as_ref() != Some(&rules);
+                entry.spec.access = Some(rules);
+            }
+        }
+        self.authentication = trust;
+        self.format = self.oldest_format();
+        self.version += u64::from(changed);
+        Ok(())
+    }
+
+    /// Keeps the keys that were fetched from an identity provider, unless it was changed or removed meanwhile.
+    pub fn put_provider_keys(&mut self, asked: &Issuer, keys: ProviderKeys) {
+        let changed = self
+            .authentication
+            .as_mut()
+            .is_some_and(|trust| trust.set_keys(asked, keys));
+        self.version += u64::from(changed);
+    }
+
+    /// Checks the rules that a stream is to get.
+    pub(super) fn check_access(&self, stream: &str, rules: &[Rule]) -> Result<(), Invalid> {
+        let field = "spec.access";
+        if self.mode() == Mode::None {
+            let message = "would have no effect, since this broker lets everybody in; set the type of its authentication to token or audit first";
+            return Err(Invalid::new(field, message));
+        }
+        check_rules(field, rules)?;
+        let others = self.streams.iter().filter(|(name, _)| *name != stream);
+        check_room(
+            field,
+            others
+                .filter_map(|(_, entry)| entry.spec.access.as_ref())
+                .flatten()
+                .chain(rules),
+        )
+    }
+}
+
+fn check_room<'a>(field: &str, all: impl Iterator<Item = &'a Rule>) -> Result<(), Invalid> {
+    if all.map(Rule::bytes).sum::<usize>() <= MAX_RULE_BYTES {
+        return Ok(());
+    }
+    let message = format!(
+        "the rules of all streams would take more than {MAX_RULE_BYTES} bytes; name whole namespaces or groups, or use rules for all streams"
+    );
+    Err(Invalid::new(field, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{PutStream, StreamClass, StreamSpec};
+
+    fn set(catalogue: &mut Catalogue, mode: Mode) {
+        let mut put = PutAuthentication::default();
+        put.spec.mode = mode;
+        catalogue.put_authentication(put, 0).unwrap();
+    }
+
+    fn put(
+        catalogue: &mut Catalogue,
+        name: &str,
+        class: StreamClass,
+        rules: usize,
+    ) -> Result<(), ChangeError> {
+        let rule = Rule {
+            user: Some(format!("company:{}", "a".repeat(2000))),
+            may: vec![Right::Publish],
+            ..Rule::default()
+        };
+        let spec = StreamSpec {
+            class,
+            access: Some(vec![rule; rules]),
+            ..StreamSpec::default()
+        };
+        let put = PutStream {
+            name,
+            owner: "o",
+            expected_version: None,
+            spec,
+            incarnation: name,
+            now_ms: 0,
+        };
+        catalogue.put_stream(put).map(drop)
+    }
+
+    #[test]
+    fn the_format_is_the_latest_for_as_long_as_tokens_are_checked() {
+        for (class, without_tokens) in [(StreamClass::Memory, 1), (StreamClass::Durable, 2)] {
+            let mut catalogue = Catalogue::new("c");
+            set(&mut catalogue, Mode::Token);
+            put(&mut catalogue, "orders", class, 1).unwrap();
+            assert_eq!(
+                (catalogue.format, catalogue.has_logs()),
+                (3, class == StreamClass::Durable)
+            );
+            catalogue.forget_deleted(&[].into());
+            assert_eq!(catalogue.format, 3);
+            set(&mut catalogue, Mode::None);
+            assert_eq!(catalogue.format, without_tokens);
+            let stored = serde_json::to_string(&catalogue).unwrap();
+            assert!(
+                !stored.contains("access") && !stored.contains("authentication"),
+                "{stored}"
+            );
+        }
+    }
+
+    #[test]
+    fn all_rules_together_are_bounded_but_one_can_always_be_taken_away() {
+        let mut catalogue = Catalogue::new("c");
+        set(&mut catalogue, Mode::Token);
+        let refused = (0..100)
+            .find_map(|number| put(&mut catalogue, &format!("s{number}"), StreamClass::Memory, 64).err());
+        assert!(
+            refused
+                .unwrap()
+                .to_string()
+                .starts_with("spec.access: the rules of all streams")
+        );
+        put(&mut catalogue, "s0", StreamClass::Memory, 63).unwrap();
+    }
+}
