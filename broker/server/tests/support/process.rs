@@ -26,7 +26,7 @@ const SLOT_BYTES: u64 = 64;
 pub(crate) struct Process {
     child: Child,
     /// Kept open, so that later log lines find a reader.
-    _log: Option<Lines<BufReader<ChildStderr>>>,
+    log: Option<Lines<BufReader<ChildStderr>>>,
     pub(crate) quic: SocketAddr,
     pub(crate) metrics: SocketAddr,
     pub(crate) admin: SocketAddr,
@@ -103,7 +103,7 @@ pub(crate) async fn start_unheard(data_dir: &Path, addresses: [SocketAddr; 3], l
         quic,
         metrics,
         admin,
-        _log: None,
+        log: None,
         data_dir: data_dir.to_owned(),
     }
 }
@@ -147,7 +147,7 @@ async fn start_by(
         quic: address("quic"),
         metrics: address("metrics"),
         admin: address("admin"),
-        _log: Some(log),
+        log: Some(log),
         data_dir: data_dir.to_owned(),
     }
 }
@@ -159,6 +159,11 @@ impl Process {
 
     pub(crate) fn id(&self) -> u32 {
         self.child.id().unwrap()
+    }
+
+    pub(crate) async fn next_log_line(&mut self) -> serde_json::Value {
+        let line = within(self.log.as_mut().unwrap().next_line()).await;
+        serde_json::from_str(&line.unwrap().unwrap()).unwrap()
     }
 
     pub(crate) fn api(&self) -> Api {

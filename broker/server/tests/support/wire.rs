@@ -132,12 +132,17 @@ pub(crate) async fn greeted_by(
 
 /// The next frame.
 pub(crate) async fn read_frame(recv: &mut RecvStream) -> Frame {
+    try_read_frame(recv).await.unwrap()
+}
+
+/// The next frame, unless the stream or its connection ends first.
+pub(crate) async fn try_read_frame(recv: &mut RecvStream) -> Option<Frame> {
     let mut head = [0; 6];
-    within(recv.read_exact(&mut head)).await.unwrap();
+    within(recv.read_exact(&mut head)).await.ok()?;
     let head = FrameHead::decode(head, MAX_FRAME_BYTES).unwrap();
     let mut body = vec![0; head.length as usize];
     within(recv.read_exact(&mut body)).await.unwrap();
-    Frame::decode(head.kind, body.into()).unwrap()
+    Some(Frame::decode(head.kind, body.into()).unwrap())
 }
 
 /// The first frame of a producer.

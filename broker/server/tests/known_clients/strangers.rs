@@ -1,0 +1,77 @@
+//! Connections that never show a token take a quarter of the places, and do not keep a good client out.
+
+use quinn::Endpoint;
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use crate::{
+    setup::*,
+    support::{metric, publish, wire},
+};
+
+const PLACES: u32 = 32;
+
+#[tokio::test]
+async fn strangers_who_connect_without_pause_do_not_keep_a_good_client_out() {
+    let broker = start(|config| config.settings.max_connections = PLACES).await;
+    set_document(&broker, document("token")).await;
+    put_stream(&broker, json!({"access": [rule(CHECKOUT, BOTH)]})).await;
+    let mut strangers = JoinSet::new();
+    // They could fill all places. Some share the address of the good clients, and some say hello without a token.
+    for number in 0..2 * PLACES {
+        let (config, address) = (wire::config(broker.ca_pem()), broker.addr());
+        let own = if number < 4 {
+            [127, 0, 0, 1]
+        } else {
+            [127, 0, 0, 2]
+        };
+        let endpoint = Endpoint::client((own, 0).into()).unwrap();
+        strangers.spawn(async move {
+            loop {
+                let Ok(connection) = endpoint
+                    .connect_with(config.clone(), address, "localhost")
+                    .unwrap()
+                    .await
+                else {
+                    continue;
+                };
+                if number % 4 == 0
+                    && let Ok((mut send, _recv)) = connection.open_bi().await
+                {
+                    send.write_all(&wire::encoded(&wire::hello())).await.ok();
+                }
+                connection.closed().await;
+            }
+        });
+    }
+    let displaced = || {
+        metric(
+            &broker.metrics_text(),
+            "felix_limit_refusals_total{limit=\"unauthenticated\"}",
+        )
+        .unwrap()
+    };
+    until(async || displaced() > 100).await;
+    for number in 0..3 {
+        publish(&client_as(&broker, CHECKOUT).await, number..number + 1, 8).await;
+    }
+    println!(
+        "3 good clients published while {} strangers were displaced",
+        displaced()
+    );
+}
+
+#[tokio::test]
+async fn silent_strangers_keep_a_quarter_and_accepted_clients_can_have_all_places() {
+    let broker = start(|config| config.settings.max_connections = PLACES).await;
+    set_document(&broker, document("token")).await;
+    let (mut silent, mut good) = (Vec::new(), Vec::new());
+    for _ in 0..PLACES {
+        silent.push(wire::connect(&broker).await);
+    }
+    let connections = || metric(&broker.metrics_text(), "felix_connections").unwrap();
+    assert!(connections() <= u64::from(PLACES / 4), "{}", connections());
+    for _ in 0..PLACES {
+        good.push(hello(&broker, token(CHECKOUT)).await.unwrap());
+    }
+}
