@@ -4,6 +4,7 @@ mod any_order;
 mod bad_input;
 mod ca_key;
 mod chart_definitions;
+mod command_line;
 mod crash_points;
 mod durable;
 mod idle;

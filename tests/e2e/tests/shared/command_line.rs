@@ -1,0 +1,169 @@
+//! The quick start with `kubectl felix` alone. The plugin must be on the PATH.
+
+use std::process::{Output, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use felix_e2e::{Kind, QUICK, Space, cluster, poll, run, scenario, stream};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+use serde_json::json;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    process::{Child, Command},
+};
+
+#[test]
+fn the_quick_start_needs_no_program() -> Result<()> {
+    scenario("cli", async |space| {
+        space.install_operator(&[]).await?;
+        let streams = [
+            stream("orders", "demo", &json!({})),
+            stream("photos", "demo", &json!({ "class": "durable" })),
+        ];
+        space
+            .ready_cluster(&cluster("demo", &json!({})), &streams)
+            .await?;
+        expect(space, "publish orders open", 0, "1 record acknowledged").await?;
+
+        space
+            .patch(
+                Kind::Cluster,
+                "demo",
+                &json!({ "spec": { "authentication": { "type": "Token" } } }),
+            )
+            .await?;
+        space.await_ready(Kind::Cluster, "demo").await?;
+        expect(space, "publish orders closed", 0, "at offset 1").await?;
+        expect(space, "tail orders --exit", 0, "open\nclosed\n").await?;
+        binary_values(space).await?;
+        expect(space, "streams", 0, "photos   durable").await?;
+        ctrl_c(space).await?;
+        closed_pipe(space).await?;
+        service_accounts(space).await?;
+        only_one_pod_has_the_admin_token(space).await?;
+
+        expect(space, "bench", 0, "p99").await?;
+        poll("the benchmark's stream is gone", QUICK, async || {
+            let streams = space.felix(Kind::Stream).list(&ListParams::default()).await?;
+            Ok((streams.items.len() == 2).then_some(()))
+        })
+        .await
+    })
+}
+
+async fn binary_values(space: &Space) -> Result<()> {
+    let value: Vec<u8> = (0..=255).cycle().take(500_000).collect();
+    let mut publish = start(space, "publish photos --raw")?;
+    publish
+        .stdin
+        .take()
+        .context("no input")?
+        .write_all(&value)
+        .await?;
+    finish(publish, 0, "1 record acknowledged (on disk)").await?;
+    let read = expect(space, "tail photos --exit --raw", 0, "").await?;
+    ensure!(read.stdout == value, "the value came back changed");
+    Ok(())
+}
+
+async fn ctrl_c(space: &Space) -> Result<()> {
+    let mut publish = start(space, "publish orders")?;
+    let mut input = publish.stdin.take().context("no input")?;
+    input.write_all(b"one\n\x1b[2J\nhalf a li").await?;
+    expect(space, "tail orders --from 2 --count 2", 0, "one\n\\x1b[2J\n").await?;
+    let group = publish.id().context("it has ended")?;
+    run("sh", &["-c", &format!("kill -s INT -- -{group}")]).await?;
+    finish(publish, 130, "2 records acknowledged").await.map(drop)
+}
+
+async fn closed_pipe(space: &Space) -> Result<()> {
+    let mut tail = start(space, "tail orders --from earliest")?;
+    let mut pipe = tail.stdout.take().context("no output")?;
+    pipe.read_u8().await?;
+    expect(space, "clients", 0, &format!("{}/default", space.name)).await?;
+    drop(pipe);
+    finish(tail, 0, "").await?;
+    poll("felix in the pod has ended too", QUICK, async || {
+        Ok(expect(space, "clients --json", 0, "")
+            .await?
+            .stdout
+            .is_empty()
+            .then_some(()))
+    })
+    .await
+}
+
+async fn service_accounts(space: &Space) -> Result<()> {
+    expect(space, "tail orders --service-account nobody", 1, "not found").await?;
+    let other = space.another("cli-other").await?;
+    let tried = async {
+        other
+            .apply_manifests("{apiVersion: v1, kind: ServiceAccount, metadata: {name: reports}}")
+            .await?;
+        let account = format!("{}/reports", other.name);
+        let rules = json!({ "spec": { "access": [{ "serviceAccount": account, "may": ["subscribe"] }] } });
+        space.patch(Kind::Stream, "orders", &rules).await?;
+        space.await_ready(Kind::Stream, "orders").await?;
+        expect(
+            space,
+            &format!("tail orders -e -c 1 --service-account {account}"),
+            0,
+            "open",
+        )
+        .await?;
+        expect(
+            space,
+            &format!("publish orders no --service-account {account}"),
+            1,
+            "Forbidden",
+        )
+        .await?;
+        expect(space, "tail orders", 1, "Forbidden").await
+    }
+    .await;
+    tried.and(other.end().await)
+}
+
+async fn only_one_pod_has_the_admin_token(space: &Space) -> Result<()> {
+    let ours = ListParams::default().labels("app.kubernetes.io/name=felix-cli");
+    let pods = space.api::<Pod>().list(&ours).await?.items;
+    ensure!(pods.len() == 2, "the commands have used {} pods", pods.len());
+    for pod in pods {
+        let spec = serde_json::to_string(&pod.spec)?;
+        ensure!(
+            spec.contains("demo-admin-token") != spec.contains("serviceAccountToken"),
+            "{spec}"
+        );
+    }
+    Ok(())
+}
+
+fn start(space: &Space, line: &str) -> Result<Child> {
+    eprintln!("$ kubectl felix {line}");
+    Ok(Command::new("kubectl")
+        .args(["felix", "--namespace", &space.name, "--timeout=1m"])
+        .args(line.split(' '))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .process_group(0)
+        .kill_on_drop(true)
+        .spawn()?)
+}
+
+async fn finish(child: Child, code: i32, words: &str) -> Result<Output> {
+    let output = child.wait_with_output().await?;
+    let printed = [&output.stderr, &output.stdout]
+        .map(|bytes| str::from_utf8(bytes).unwrap_or("(binary)\n"))
+        .concat();
+    eprintln!("{printed}[{}]", output.status);
+    ensure!(
+        output.status.code() == Some(code) && printed.contains(words),
+        "expected exit code {code} and {words:?}"
+    );
+    Ok(output)
+}
+
+async fn expect(space: &Space, line: &str, code: i32, words: &str) -> Result<Output> {
+    finish(start(space, line)?, code, words).await
+}
