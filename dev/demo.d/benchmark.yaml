@@ -4,5 +4,5 @@ kind: FelixBenchmark
 metadata: {name: demo, namespace: felix}
 spec:
   clusterRef: {name: demo}
-  streamRef: {name: orders}
+  streamRef: {name: benchmark}
   latency: {preset: quick}

@@ -1,14 +1,21 @@
-# A cluster of one broker on a volume of its own, and a stream in it. The benchmark's subscribers ask for `block`, so that
-# nothing is dropped at full speed; the stream must permit that.
+# A cluster of one broker on a volume of its own, and two streams in it. The benchmark's subscribers ask for `block`, so that
+# nothing is dropped at full speed; its stream must permit that.
 apiVersion: felix.dev/v1alpha1
 kind: FelixCluster
 metadata: {name: demo, namespace: felix}
 spec:
+  authentication: {type: Token} # only pods of this namespace get in
   storage: {size: 1Gi}
 ---
 apiVersion: felix.dev/v1alpha1
 kind: FelixStream
 metadata: {name: orders, namespace: felix}
+spec:
+  clusterRef: {name: demo}
+---
+apiVersion: felix.dev/v1alpha1
+kind: FelixStream
+metadata: {name: benchmark, namespace: felix}
 spec:
   clusterRef: {name: demo}
   slowSubscriber: {policy: drop_new, allowBlock: true}

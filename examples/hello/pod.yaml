@@ -18,10 +18,12 @@ spec:
         capabilities: { drop: [ALL] }
         seccompProfile: { type: RuntimeDefault }
       volumeMounts:
-        - name: ca
-          mountPath: /etc/felix/ca
+        - name: felix
+          mountPath: /etc/felix
           readOnly: true
   volumes:
-    - name: ca
-      configMap:
-        name: demo-ca # has the certificate that clients of the FelixCluster `demo` trust
+    - name: felix
+      projected:
+        sources:
+          - configMap: { name: demo-ca } # has the certificate that clients of the FelixCluster `demo` trust
+          - serviceAccountToken: { path: token, audience: demo.felix.svc } # CLUSTER.NAMESPACE.svc

@@ -6,13 +6,15 @@ use felix_client::{Client, Delivery, Record, Start};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    // In a pod beside the FelixCluster `demo`, its Service answers to its name. Elsewhere, FELIX_ADDRESS and FELIX_CA say where to look.
+    // In a pod beside the FelixCluster `demo`, its Service answers to its name. Elsewhere, these variables say where to look.
     let address = env::var("FELIX_ADDRESS").unwrap_or_else(|_| "demo:5000".to_owned());
-    let ca = env::var("FELIX_CA").unwrap_or_else(|_| "/etc/felix/ca/ca.crt".to_owned());
+    let ca = env::var("FELIX_CA").unwrap_or_else(|_| "/etc/felix/ca.crt".to_owned());
+    let token = env::var("FELIX_TOKEN_FILE").unwrap_or_else(|_| "/etc/felix/token".to_owned());
 
     let client = Client::builder(&address)
         .server_name("demo") // a name in the broker's certificate, whatever the address is
         .ca_file(ca)
+        .token_file(token) // Kubernetes renews it, and the client follows
         .ready_timeout(Duration::from_secs(300)) // the cluster and the stream may come later than this program
         .connect()
         .await?;

@@ -33,13 +33,12 @@ fn a_program_waits_for_a_cluster_and_then_for_its_stream() -> Result<()> {
 
 async fn apply_all(space: &Space, steps: &[Step]) -> Result<()> {
     space.install_operator(&[]).await?;
+    let manifest = MANIFEST.replace("demo.felix.svc", &format!("demo.{}.svc", space.name));
+    let closed = cluster("demo", &json!({ "authentication": { "type": "Token" } }));
     let mut pods = Vec::new();
     for step in steps {
         match step {
-            Cluster => space
-                .apply(Kind::Cluster, &cluster("demo", &json!({})))
-                .await
-                .map(drop)?,
+            Cluster => space.apply(Kind::Cluster, &closed).await.map(drop)?,
             Stream => space
                 .apply(Kind::Stream, &stream("orders", "demo", &json!({})))
                 .await
@@ -48,7 +47,7 @@ async fn apply_all(space: &Space, steps: &[Step]) -> Result<()> {
                 let name = format!("hello-{}", pods.len());
                 space
                     .apply_manifests(
-                        &MANIFEST.replace("  name: hello\nspec:", &format!("  name: {name}\nspec:")),
+                        &manifest.replace("  name: hello\nspec:", &format!("  name: {name}\nspec:")),
                     )
                     .await?;
                 pods.push(name);
