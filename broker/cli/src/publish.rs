@@ -130,6 +130,8 @@ impl<'a> Sender<'a> {
             for line in lines.push(&chunk)? {
                 self.send(&line).await?;
             }
+            // While input and answers are always ready, nothing else gives Ctrl-C its turn.
+            tokio::task::yield_now().await;
         }
         match lines.finish() {
             Some(rest) => self.send(&rest).await,
