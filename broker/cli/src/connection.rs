@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::Args;
-use felix_client::Client;
+use felix_client::{Client, ConnectError, ErrorCode};
 
 use crate::{command::Options, exit::Failure};
 
@@ -77,7 +77,22 @@ impl Connection {
                 ));
             }
         };
-        Ok(builder.connect().await?)
+        let has_token = self.token.is_some() || self.token_file.is_some();
+        builder.connect().await.map_err(|error| {
+            if !has_token
+                && matches!(
+                    error,
+                    ConnectError::Refused {
+                        code: ErrorCode::Unauthenticated,
+                        ..
+                    }
+                )
+            {
+                Failure::permanent("the broker asks for a token; give one with --token-file or FELIX_TOKEN")
+            } else {
+                error.into()
+            }
+        })
     }
 
     pub(crate) fn ca_file(&self) -> PathBuf {

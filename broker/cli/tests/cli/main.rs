@@ -7,3 +7,4 @@ mod plugin;
 mod publish;
 mod support;
 mod tail;
+mod tokens;

@@ -1,0 +1,113 @@
+//! A broker that checks tokens: the flags that give one, and what `clients` shows.
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
+use ring::signature::{Ed25519KeyPair, KeyPair};
+use serde_json::json;
+
+use crate::support::Broker;
+
+const ISSUER: &str = "https://issuer.invalid";
+
+fn key() -> Ed25519KeyPair {
+    Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap()
+}
+
+/// `shop/checkout` may publish, and nobody may subscribe.
+async fn start(kind: &str) -> Broker {
+    let broker = Broker::start().await;
+    let keys =
+        [json!({ "kty": "OKP", "crv": "Ed25519", "kid": "known", "x": BASE64.encode(key().public_key()) })];
+    let spec = json!({
+        "type": kind,
+        "kubernetes": { "issuer": ISSUER, "audience": "felix", "keys": keys },
+        "access": [{ "serviceAccount": "shop/checkout", "may": ["publish"] }],
+    });
+    broker
+        .0
+        .set_authentication(serde_json::from_value(spec).unwrap())
+        .await
+        .unwrap();
+    broker
+}
+
+fn token(account: &str, audience: &str) -> String {
+    let claims = json!({
+        "iss": ISSUER, "aud": audience, "sub": format!("system:serviceaccount:shop:{account}"),
+        "exp": jiff::Timestamp::now().as_second() + 3600,
+    });
+    let signed = [json!({ "alg": "EdDSA", "kid": "known" }), claims]
+        .map(|part| BASE64.encode(part.to_string()))
+        .join(".");
+    format!("{signed}.{}", BASE64.encode(key().sign(signed.as_bytes())))
+}
+
+#[tokio::test]
+async fn a_token_comes_from_a_flag_or_a_file_and_refusals_are_final() {
+    let broker = start("token").await;
+    let (good, wrong) = (token("checkout", "felix"), token("checkout", "\u{1b}c"));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("{good}\n")).unwrap();
+    let path = file.path().display();
+    for (line, code, words) in [
+        (format!("publish orders one --token {good}"), 0, ""),
+        (format!("publish orders one --token-file {path}"), 0, ""),
+        (
+            format!("publish orders one --token-file {path} --token {good}"),
+            2,
+            "only one",
+        ),
+        ("publish orders one".to_owned(), 1, "--token-file"),
+        (format!("publish orders one --token {wrong}"), 1, "audience"),
+        (format!("tail orders --token {good}"), 1, "Forbidden"),
+    ] {
+        broker.felix(&line).ends(code).await.noted(words).harmless();
+    }
+}
+
+#[tokio::test]
+async fn clients_are_listed_harmlessly_with_who_would_be_refused() {
+    let broker = start("audit").await;
+    let connect = async |account: &'static str, agent: &str| {
+        let builder = broker
+            .client()
+            .agent(agent)
+            .token_from(move || async move { Ok::<_, String>(token(account, "felix")) });
+        builder
+            .connect()
+            .await
+            .unwrap()
+            .publisher("orders")
+            .open()
+            .await
+            .unwrap()
+    };
+    let text = "odd\u{1b}[2J\n\u{7f}\u{9b}";
+    let _open = (connect("checkout", "till/1").await, connect(text, text).await);
+
+    let table = broker
+        .felix("clients")
+        .ends(0)
+        .await
+        .noted("1 of 2 clients would be refused")
+        .harmless()
+        .text;
+    let lines: Vec<_> = table.lines().collect();
+    assert_eq!(lines.len(), 3, "{table}");
+    assert!(
+        lines[0].ends_with("WOULD BE REFUSED") && lines[1].contains("odd"),
+        "{table}"
+    );
+    for words in ["shop/checkout", "127.0.0.1:", "till/1", "orders"] {
+        assert!(lines[2].contains(words), "{table}");
+    }
+    assert_eq!(
+        broker
+            .felix("clients --json")
+            .ends(0)
+            .await
+            .harmless()
+            .json()
+            .len(),
+        2
+    );
+}
