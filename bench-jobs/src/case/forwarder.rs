@@ -78,6 +78,7 @@ async fn serve_stream(mut send: SendStream, mut recv: RecvStream, hub: Hub) -> a
                 incarnation: INCARNATION,
                 max_batch_bytes: MAX_BATCH_BYTES as u32,
                 max_record_bytes: MAX_BATCH_BYTES as u32 / 2,
+                owner: None,
             });
             send.write_chunk(encode(&opened)).await?;
             publisher(send, recv, buffer, hub).await
@@ -192,6 +193,7 @@ async fn subscriber(mut send: SendStream, subscribe: Subscribe, hub: Hub) -> any
         from,
         policy: subscribe.policy.or(Some(SlowPolicy::Block)),
         window: subscribe.window,
+        owner: None,
     });
     send.write_chunk(encode(&subscribed)).await?;
     let mut taken: Vec<Forwarded> = Vec::with_capacity(QUEUE);

@@ -116,6 +116,7 @@ mod tests {
             from: Offset(from),
             policy: Some(SlowPolicy::DropNew),
             window: 1,
+            owner: None,
         }
     }
 

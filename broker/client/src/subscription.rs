@@ -240,7 +240,7 @@ impl Subscription {
     /// The policy and window in force at the broker, of the first shard, where this version knows the policy. Durable streams
     /// have none.
     pub fn terms(&self) -> Option<(SlowPolicy, u64)> {
-        let subscribed = self.shards.first()?.subscribed?;
+        let subscribed = self.shards.first()?.subscribed.as_ref()?;
         Some((subscribed.policy?, subscribed.window))
     }
 

@@ -80,6 +80,10 @@ impl Fields {
         Ok(present.then_some(number))
     }
 
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Everything that is left.
     pub(crate) fn rest(self) -> Bytes {
         self.0

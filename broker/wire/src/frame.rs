@@ -8,6 +8,7 @@ use crate::error::ErrorCode;
 use crate::name::NameError;
 use crate::named::{Commit, SubscribeNamed, SubscribedNamed};
 use crate::publish::{Acks, OpenPublish, PublishOpened};
+use crate::route::Routes;
 use crate::session::{ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, Welcome};
 use crate::subscribe::{Credit, Deliver, Gap, Subscribe, Subscribed};
 use crate::token::RenewToken;
@@ -63,6 +64,8 @@ frame_kinds! {
     RenewToken = 0x05,
     /// The answer to a [`RenewToken`], broker to client. It has no fields.
     TokenRenewed = 0x06,
+    /// [`Routes`], broker to client.
+    Routes = 0x07,
     /// [`OpenPublish`], client to broker.
     OpenPublish = 0x10,
     /// [`PublishOpened`], broker to client.
@@ -163,6 +166,8 @@ pub enum Frame {
     RenewToken(RenewToken),
     /// The broker has taken it.
     TokenRenewed,
+    /// Shards have another owner.
+    Routes(Routes),
     /// The first frame of a publisher's stream.
     OpenPublish(OpenPublish),
     /// The broker's answer to it.
@@ -212,6 +217,7 @@ impl Frame {
             FrameKind::Metadata => Self::Metadata(Metadata::decode(body)?),
             FrameKind::RenewToken => Self::RenewToken(RenewToken::decode(body)?),
             FrameKind::TokenRenewed => Self::TokenRenewed,
+            FrameKind::Routes => Self::Routes(Routes::decode(body)?),
             FrameKind::OpenPublish => Self::OpenPublish(OpenPublish::decode(body)?),
             FrameKind::PublishOpened => Self::PublishOpened(PublishOpened::decode(body)?),
             FrameKind::Publish => Self::Publish(body),
@@ -240,6 +246,7 @@ impl Frame {
             Self::Metadata(_) => FrameKind::Metadata,
             Self::RenewToken(_) => FrameKind::RenewToken,
             Self::TokenRenewed => FrameKind::TokenRenewed,
+            Self::Routes(_) => FrameKind::Routes,
             Self::OpenPublish(_) => FrameKind::OpenPublish,
             Self::PublishOpened(_) => FrameKind::PublishOpened,
             Self::Publish(_) => FrameKind::Publish,
@@ -269,6 +276,7 @@ impl Frame {
             Self::MetadataRequest(frame) => frame.encode(out),
             Self::Metadata(frame) => frame.encode(out),
             Self::RenewToken(frame) => frame.encode(out),
+            Self::Routes(frame) => frame.encode(out),
             Self::OpenPublish(frame) => frame.encode(out),
             Self::PublishOpened(frame) => frame.encode(out),
             Self::Publish(batch) => out.put_slice(batch),

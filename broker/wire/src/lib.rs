@@ -23,7 +23,7 @@
 //! shard: [`OpenPublish`], [`PublishOpened`], then publish frames one way and [`Ack`]s in the same order the other way;
 //! or [`Subscribe`], [`Subscribed`], then [`Deliver`] and [`Gap`] frames one way and [`Credit`] the other way.
 //! A named subscription begins with [`SubscribeNamed`] and [`SubscribedNamed`], and sends its [`Commit`]s on the first stream.
-//! [`RenewToken`] travels there too.
+//! [`RenewToken`] and [`Routes`] travel there too.
 #![no_std]
 
 extern crate alloc;
@@ -41,6 +41,7 @@ mod name;
 mod named;
 mod publish;
 mod record;
+mod route;
 mod session;
 mod subscribe;
 mod token;
@@ -60,6 +61,7 @@ pub use named::{
 };
 pub use publish::{Ack, AckEntry, Acks, OpenPublish, PublishOpened, Reached, Refusal};
 pub use record::{Header, Headers, Record, RecordCursor, RecordError, Records};
+pub use route::{FEATURE_ROUTES, Owner, Routes};
 pub use session::{
     ALPN, AuthMethod, ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, StreamClass, VERSION, Welcome,
 };

@@ -103,7 +103,7 @@ impl SubscribeNamed {
 }
 
 /// The named subscription is registered, and its generation is safe in the shard's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscribedNamed {
     /// The generation with which it opens shards and commits from now on.
     pub generation: Generation,

@@ -11,6 +11,7 @@ use crate::frame::DecodeError;
 use crate::ids::{Incarnation, Offset, ProducerEpoch, ProducerId, ShardId};
 use crate::limits::MAX_ACKS_PER_FRAME;
 use crate::name::StreamName;
+use crate::route::Owner;
 
 /// Opens a publisher on one shard. Batches may follow without waiting for the answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +50,7 @@ impl OpenPublish {
 }
 
 /// The publisher is open.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishOpened {
     /// The stream's present life. When it is another than before, what was not acknowledged in the former one is gone
     /// or unknown, and the producer starts again from sequence 0 with a higher epoch.
@@ -58,6 +59,8 @@ pub struct PublishOpened {
     pub max_batch_bytes: u32,
     /// Largest record in bytes (key, headers and value) that the broker takes.
     pub max_record_bytes: u32,
+    /// The broker that leads the shard; `None` from a broker without peers.
+    pub owner: Option<Owner>,
 }
 
 impl PublishOpened {
@@ -67,6 +70,7 @@ impl PublishOpened {
             incarnation: Incarnation(fields.u128("incarnation")?),
             max_batch_bytes: fields.u32("max batch bytes")?,
             max_record_bytes: fields.u32("max record bytes")?,
+            owner: Owner::decode_optional(&mut fields)?,
         })
     }
 
@@ -74,6 +78,9 @@ impl PublishOpened {
         out.put_u128_le(self.incarnation.0);
         out.put_u32_le(self.max_batch_bytes);
         out.put_u32_le(self.max_record_bytes);
+        if let Some(owner) = &self.owner {
+            owner.encode(out);
+        }
     }
 }
 

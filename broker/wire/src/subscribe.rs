@@ -7,6 +7,7 @@ use crate::frame::{DecodeError, FrameHead, FrameKind};
 use crate::ids::{Incarnation, Nanos, Offset, ShardId};
 use crate::limits::MAX_BATCH_RECORDS;
 use crate::name::StreamName;
+use crate::route::Owner;
 
 /// Where a subscription begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,7 +133,7 @@ impl Subscribe {
 }
 
 /// The subscription is registered: every record from here on is delivered or accounted for by a gap.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscribed {
     /// The stream's present life.
     pub incarnation: Incarnation,
@@ -142,6 +143,8 @@ pub struct Subscribed {
     pub policy: Option<SlowPolicy>,
     /// The window in force, in bytes.
     pub window: u64,
+    /// The broker that leads the shard; `None` from a broker without peers.
+    pub owner: Option<Owner>,
 }
 
 impl Subscribed {
@@ -152,6 +155,7 @@ impl Subscribed {
             from: Offset(fields.u64("from")?),
             policy: SlowPolicy::from_wire(fields.u8("policy")?),
             window: fields.u64("window")?,
+            owner: Owner::decode_optional(&mut fields)?,
         })
     }
 
@@ -160,6 +164,9 @@ impl Subscribed {
         out.put_u64_le(self.from.0);
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
+        if let Some(owner) = &self.owner {
+            owner.encode(out);
+        }
     }
 }
 

@@ -6,9 +6,9 @@ use felix_wire::{
     Ack, Acks, AuthMethod, Commit, Credit, DecodeError, Deliver, ErrorCode, ErrorFrame, FRAME_HEAD_LEN,
     Frame, FrameHead, FrameKind, Gap, GapReason, Generation, GoAway, Hello, Incarnation, Lost,
     MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES, MAX_SHARDS, Metadata,
-    MetadataRequest, Nanos, Offset, OpenPublish, ProducerEpoch, ProducerId, PublishOpened, Reached, Refusal,
-    RenewToken, Selection, ShardId, SlowPolicy, Start, StreamClass, StreamName, Subscribe, SubscribeNamed,
-    Subscribed, SubscribedNamed, SubscriptionName, Welcome, take_frame,
+    MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch, ProducerId, PublishOpened, Reached,
+    Refusal, RenewToken, Routes, Selection, ShardId, SlowPolicy, Start, StreamClass, StreamName, Subscribe,
+    SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Welcome, take_frame,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -29,6 +29,14 @@ fn payload() -> impl Strategy<Value = Bytes> {
 
 fn code() -> impl Strategy<Value = ErrorCode> {
     (1..=u16::MAX).prop_map(ErrorCode::from_wire)
+}
+
+fn owner() -> impl Strategy<Value = Owner> {
+    ("[a-f0-9]{1,32}", text(), text()).prop_map(|(broker_id, address, server_name)| Owner {
+        broker_id,
+        address,
+        server_name,
+    })
 }
 
 fn session() -> impl Strategy<Value = Frame> {
@@ -111,14 +119,24 @@ fn publishing() -> impl Strategy<Value = Frame> {
                 })
             }
         ),
-        (any::<u128>(), any::<u32>(), any::<u32>()).prop_map(|(life, max_batch_bytes, max_record_bytes)| {
-            Frame::PublishOpened(PublishOpened {
-                incarnation: Incarnation(life),
-                max_batch_bytes,
-                max_record_bytes,
+        (any::<u128>(), any::<[u32; 2]>(), option::of(owner())).prop_map(
+            |(life, [max_batch_bytes, max_record_bytes], owner)| {
+                Frame::PublishOpened(PublishOpened {
+                    incarnation: Incarnation(life),
+                    max_batch_bytes,
+                    max_record_bytes,
+                    owner,
+                })
+            }
+        ),
+        payload().prop_map(Frame::Publish),
+        (name(), owner(), vec(any::<u32>().prop_map(ShardId), 0..20)).prop_map(|(stream, owner, shards)| {
+            Frame::Routes(Routes {
+                stream,
+                owner,
+                shards,
             })
         }),
-        payload().prop_map(Frame::Publish),
         vec(entry, 0..64).prop_map(|mut entries| Frame::Acks(Acks::take_from(&mut entries))),
     ]
 }
@@ -195,6 +213,7 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                     from: Offset(from),
                     policy,
                     window,
+                    owner: None,
                 })
             }
         ),
@@ -409,6 +428,7 @@ fn numbers_that_newer_versions_add_are_read_as_what_is_known() {
             from: Offset(0),
             policy,
             window: 1,
+            owner: None,
         })
     };
     let known = subscribed(Some(SlowPolicy::Block));

@@ -55,6 +55,9 @@ const FROZEN: &[(&str, u32)] = &[
     ("subscribed-named", 0x2ecd6cf1),
     ("renew-token", 0xab3fdbd0),
     ("token-renewed", 0xa2ac9329),
+    ("publish-opened-owner", 0x7c604a98),
+    ("subscribed-owner", 0xa0dfb97a),
+    ("routes", 0x8bafa81d),
 ];
 
 fn folder() -> PathBuf {

@@ -520,6 +520,7 @@ async fn publisher(
             incarnation: world.incarnation,
             max_batch_bytes: MAX_BATCH_BYTES,
             max_record_bytes: MAX_RECORD_BYTES,
+            owner: None,
         });
         match world.closed_to_publishers {
             Some(code) => error(code),
@@ -661,6 +662,7 @@ async fn subscriber(
         from: Offset(next),
         policy: Some(policy),
         window,
+        owner: None,
     })
     .encode(&mut out);
     if let Some(gap) = first {

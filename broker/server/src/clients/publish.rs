@@ -82,6 +82,7 @@ pub(crate) async fn serve(
         incarnation: publisher.stream.incarnation(),
         max_batch_bytes: u32::try_from(publisher.max_batch_bytes).unwrap_or(u32::MAX),
         max_record_bytes: u32::try_from(publisher.max_record_bytes).unwrap_or(u32::MAX),
+        owner: None,
     });
     if !write_frame(&broker, &mut send, &opened).await {
         return;

@@ -197,6 +197,7 @@ impl Subscription {
             from,
             policy,
             window,
+            owner: None,
         };
         let subscription = Self {
             broker: Arc::clone(broker),

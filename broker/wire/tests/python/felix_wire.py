@@ -351,12 +351,30 @@ def _open_publish(body):
     }
 
 
+def _owner(body: Fields) -> dict[str, str]:
+    return {"broker id": body.text(), "address": body.text(), "certificate name": body.text()}
+
+
+def _owner_or_nothing(body: Fields) -> dict[str, object]:
+    if body.is_at_end():
+        return {}
+    owner = _owner(body)
+    return {"owner": owner} if owner["broker id"] else {}
+
+
+def _routes(body: Fields) -> dict[str, object]:
+    return _metadata_request(body) | {
+        "owner": _owner(body),
+        "shards": [body.u32() for _ in range(_bounded(body.u16(), 0, 1024, "the number of shards"))],
+    }
+
+
 def _publish_opened(body):
     return {
         "incarnation": body.id(),
         "largest batch in bytes": body.u32(),
         "largest record in bytes": body.u32(),
-    }
+    } | _owner_or_nothing(body)
 
 
 def _publish(body):
@@ -395,7 +413,7 @@ def _subscribed(body):
         "from": body.u64(),
         "policy": body.u8(),
         "window": body.u64(),
-    }
+    } | _owner_or_nothing(body)
 
 
 def _deliver(body):
@@ -483,6 +501,7 @@ _FRAMES = {
     0x04: ("metadata", _metadata),
     0x05: ("renew token", _token),
     0x06: ("token renewed", _no_fields),
+    0x07: ("routes", _routes),
     0x10: ("open publish", _open_publish),
     0x11: ("publish opened", _publish_opened),
     0x12: ("publish", _publish),

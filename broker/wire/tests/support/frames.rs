@@ -4,10 +4,10 @@ use bytes::{Bytes, BytesMut};
 use felix_wire::{
     Ack, Acks, AuthMethod, Batch, BatchBuilder, Commit, Credit, Deliver, ErrorCode, ErrorFrame,
     FRAME_HEAD_LEN, Frame, Gap, GapReason, Generation, GoAway, HEADER_LEN, Header, Hello, Incarnation,
-    IncomingBatch, Lost, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Origin, ProducerEpoch,
-    ProducerId, PublishOpened, Reached, Refusal, RenewToken, Selection, Sequence, ShardId, SlowPolicy, Stamp,
-    Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName,
-    Term, Welcome,
+    IncomingBatch, Lost, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Origin, Owner, ProducerEpoch,
+    ProducerId, PublishOpened, Reached, Refusal, RenewToken, Routes, Selection, Sequence, ShardId,
+    SlowPolicy, Stamp, Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed,
+    SubscribedNamed, SubscriptionName, Term, Welcome,
 };
 
 const LIFE: Incarnation = Incarnation(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
@@ -210,6 +210,7 @@ fn publishing() -> Vec<(&'static str, Frame)> {
                 incarnation: LIFE,
                 max_batch_bytes: 1 << 20,
                 max_record_bytes: 1 << 19,
+                owner: None,
             }),
         ),
         ("publish", Frame::Publish(sealed(false).slice(FRAME_HEAD_LEN..))),
@@ -250,6 +251,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 from: Offset(1000),
                 policy: Some(SlowPolicy::DropOld),
                 window: 1 << 20,
+                owner: None,
             }),
         ),
         ("credit", Frame::Credit(Credit { limit: 1 << 23 })),
@@ -279,6 +281,7 @@ fn named() -> Vec<(&'static str, Frame)> {
             from: Offset(1000),
             policy: None,
             window: 0,
+            owner: None,
         },
     };
     let commit = Commit {
@@ -301,6 +304,37 @@ fn renewal() -> Vec<(&'static str, Frame)> {
     vec![
         ("renew-token", Frame::RenewToken(RenewToken { token })),
         ("token-renewed", Frame::TokenRenewed),
+    ]
+}
+
+fn routes() -> Vec<(&'static str, Frame)> {
+    let owner = Owner {
+        broker_id: "b2".into(),
+        address: "demo-2.example:5000".into(),
+        server_name: "demo.example".into(),
+    };
+    let opened = PublishOpened {
+        incarnation: LIFE,
+        max_batch_bytes: 4 << 20,
+        max_record_bytes: 1 << 20,
+        owner: Some(owner.clone()),
+    };
+    let subscribed = Subscribed {
+        incarnation: LIFE,
+        from: Offset(17),
+        policy: Some(SlowPolicy::Block),
+        window: 1 << 20,
+        owner: Some(owner.clone()),
+    };
+    let routes = Routes {
+        stream: StreamName::new("orders").unwrap(),
+        owner,
+        shards: vec![ShardId(2), ShardId(63)],
+    };
+    vec![
+        ("publish-opened-owner", Frame::PublishOpened(opened)),
+        ("subscribed-owner", Frame::Subscribed(subscribed)),
+        ("routes", Frame::Routes(routes)),
     ]
 }
 
@@ -359,6 +393,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
     [
         session(),
         renewal(),
+        routes(),
         publishing(),
         subscribing(),
         named(),

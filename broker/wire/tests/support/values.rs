@@ -2,8 +2,8 @@
 //! bytes as hexadecimal digits, what is absent as null.
 
 use felix_wire::{
-    AckEntry, AuthMethod, Batch, Deliver, Frame, GapReason, Hello, IncomingBatch, Lost, Record, SlowPolicy,
-    Stamp, Start, StreamClass, Subscribe,
+    AckEntry, AuthMethod, Batch, Deliver, Frame, GapReason, Hello, IncomingBatch, Lost, Owner, Record,
+    SlowPolicy, Stamp, Start, StreamClass, Subscribe,
 };
 use serde_json::{Value, json};
 
@@ -18,16 +18,31 @@ pub(crate) fn of(frame: &Frame) -> Value {
         | Frame::Optional { .. } => session(frame),
         Frame::RenewToken(renewal) => json!({ "frame": "renew token", "token": hex(&renewal.token) }),
         Frame::TokenRenewed => json!({ "frame": "token renewed" }),
-        Frame::OpenPublish(_) | Frame::PublishOpened(_) | Frame::Publish(_) | Frame::Acks(_) => {
-            publishing(frame)
+        Frame::Routes(routes) => {
+            let shards = Vec::from_iter(routes.shards.iter().map(|shard| shard.0));
+            let values =
+                json!({ "frame": "routes", "stream name": routes.stream.as_str(), "shards": shards });
+            with_owner(values, Some(&routes.owner))
         }
-        Frame::Subscribe(_) | Frame::Subscribed(_) | Frame::Deliver(_) | Frame::Gap(_) | Frame::Credit(_) => {
-            subscribing(frame)
-        }
+        Frame::PublishOpened(opened) => with_owner(publishing(frame), opened.owner.as_ref()),
+        Frame::Subscribed(subscribed) => with_owner(subscribing(frame), subscribed.owner.as_ref()),
+        Frame::OpenPublish(_) | Frame::Publish(_) | Frame::Acks(_) => publishing(frame),
+        Frame::Subscribe(_) | Frame::Deliver(_) | Frame::Gap(_) | Frame::Credit(_) => subscribing(frame),
         Frame::SubscribeNamed(_) | Frame::SubscribedNamed(_) | Frame::Commit(_) | Frame::Committed => {
             named(frame)
         }
     }
+}
+
+fn with_owner(mut values: Value, owner: Option<&Owner>) -> Value {
+    if let Some(owner) = owner {
+        values["owner"] = json!({
+            "broker id": owner.broker_id,
+            "address": owner.address,
+            "certificate name": owner.server_name,
+        });
+    }
+    values
 }
 
 fn session(frame: &Frame) -> Value {
@@ -180,7 +195,7 @@ fn named(frame: &Frame) -> Value {
         Frame::SubscribedNamed(named) => json!({
             "frame": "subscribed named",
             "generation": named.generation.0,
-            "rest": subscribing(&Frame::Subscribed(named.subscribed)),
+            "rest": of(&Frame::Subscribed(named.subscribed.clone())),
         }),
         Frame::Commit(commit) => json!({
             "frame": "commit",
