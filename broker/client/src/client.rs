@@ -1,4 +1,4 @@
-//! The client: a handle to one broker's address. Cheap to clone; all clones share one connection.
+//! The client: a handle to one broker's address. Cheap to clone; all clones share its connections.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::link::Links;
 use crate::publisher::PublisherBuilder;
 use crate::subscription::SubscribeBuilder;
 
-/// A client of one broker.
+/// A client of one broker, and through it of the whole cluster.
 #[derive(Clone)]
 pub struct Client {
     links: Arc<Links>,
@@ -108,7 +108,7 @@ impl Client {
         attempted
     }
 
-    /// Who the broker at the other end is; `None` while there is no connection.
+    /// Who the broker at the given address is; `None` while there is no connection.
     pub fn broker(&self) -> Option<BrokerIdentity> {
         let link = self.links.latest()?;
         if link.connection.close_reason().is_some() {
@@ -121,7 +121,7 @@ impl Client {
         })
     }
 
-    /// What QUIC knows about the latest connection; `None` before there was one.
+    /// What QUIC knows about the latest connection to the given address; `None` before there was one.
     pub fn transport_stats(&self) -> Option<TransportStats> {
         let stats = self.links.latest()?.connection.stats().path;
         Some(TransportStats {
@@ -134,7 +134,7 @@ impl Client {
         })
     }
 
-    /// Closes the connection. What is unanswered fails; close publishers first to wait for it.
+    /// Closes all connections. What is unanswered fails; close publishers first to wait for it.
     pub async fn close(&self) {
         self.links.close().await;
     }

@@ -13,7 +13,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use felix_udp::{IDLE_TIMEOUT, congestion_control, first_round_trip};
 use felix_wire::{
-    AuthMethod, ErrorKind, FEATURE_NAMES, FEATURE_RENEWAL, Frame, Hello, MAX_ANSWER_BYTES, VERSION, Welcome,
+    AuthMethod, ErrorKind, FEATURE_NAMES, FEATURE_RENEWAL, FEATURE_ROUTES, Frame, Hello, MAX_ANSWER_BYTES,
+    Owner, VERSION, Welcome,
 };
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ConnectionError, ConnectionId, Endpoint, EndpointConfig, SendStream, TransportConfig, VarInt};
@@ -70,6 +71,7 @@ const ACK_DELAY: Duration = Duration::from_millis(2);
 const FIRST_ID_BYTES: usize = 20;
 
 /// Everything an attempt needs.
+#[derive(Clone)]
 pub(crate) struct Dialer {
     pub(crate) address: String,
     pub(crate) server_name: ServerName<'static>,
@@ -81,6 +83,7 @@ pub(crate) struct Dialer {
 }
 
 /// Where the certificate authorities are that the broker's certificate must chain to.
+#[derive(Clone)]
 pub(crate) enum Authorities {
     /// In a file that Kubernetes may replace, or bring later.
     File(PathBuf),
@@ -118,6 +121,19 @@ pub(crate) struct Dialed {
 }
 
 impl Dialer {
+    /// The same for another broker of the cluster.
+    pub(crate) fn for_owner(&self, owner: &Owner) -> Result<Self, ConnectError> {
+        let server_name = match owner.server_name.clone() {
+            name if name.is_empty() => self.server_name.clone(),
+            name => ServerName::try_from(name.clone()).map_err(|_| ConnectError::ServerName { name })?,
+        };
+        Ok(Self {
+            address: owner.address.clone(),
+            server_name,
+            ..self.clone()
+        })
+    }
+
     /// Tries the name's addresses; first `good`, where the latest connection went, if the name still has it.
     pub(crate) async fn dial(
         &self,
@@ -202,7 +218,7 @@ impl Dialer {
         let hello = Frame::Hello(Hello {
             min_version: VERSION,
             max_version: VERSION,
-            features: FEATURE_NAMES | FEATURE_RENEWAL,
+            features: FEATURE_NAMES | FEATURE_RENEWAL | FEATURE_ROUTES,
             agent: self.agent.clone(),
             auth: token.map_or(AuthMethod::None, |_| AuthMethod::Token),
             token: token.cloned().unwrap_or_default(),

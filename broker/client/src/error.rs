@@ -161,7 +161,7 @@ pub(crate) trait MayCome: std::fmt::Display {
 
 impl MayCome for ErrorCode {
     fn may_come(&self) -> bool {
-        is_missing(*self) || *self == Self::ShuttingDown
+        is_missing(*self) || matches!(self, Self::ShuttingDown | Self::NotLeader)
     }
 }
 
@@ -282,6 +282,8 @@ pub enum PublishError {
 fn refusal(code: ErrorCode, detail: u64) -> String {
     let meaning = if code == ErrorCode::UnknownStream {
         "there is no stream of this name; create it, or let the client wait for it with ready_timeout."
+    } else if code == ErrorCode::NotLeader {
+        "the broker that owns the shard is away; try again when it is back, or another one has taken over."
     } else if code == ErrorCode::Forbidden {
         "this client may not publish to the stream, or there is no such stream; check the name, and add a rule for the client to the stream's access."
     } else {
@@ -380,6 +382,11 @@ pub enum SubscribeError {
 }
 
 impl SubscribeError {
+    /// Whether the broker that owns a shard is away.
+    pub(crate) fn is_away(&self) -> bool {
+        matches!(self, Self::Refused { code, .. } if *code == ErrorCode::NotLeader)
+    }
+
     pub(crate) fn damaged(reason: impl ToString) -> Self {
         Self::Damaged {
             reason: reason.to_string(),

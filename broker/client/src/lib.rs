@@ -1,6 +1,7 @@
 //! The Felix client: publishers and subscriptions over QUIC.
 //!
-//! A [`Client`] holds one connection to a broker and makes it anew when it is lost. A [`Publisher`] batches by itself and
+//! A [`Client`] connects to a broker, and again when the connection is lost. In a cluster it also connects to the brokers that
+//! own its shards. A [`Publisher`] batches by itself and
 //! returns a future per record that resolves when the broker has acknowledged it. A [`Subscription`] yields records as
 //! slices of what was received, and says where records were not delivered.
 //!
@@ -46,6 +47,7 @@ mod position;
 mod publisher;
 mod received;
 mod record;
+mod route;
 mod shard_publisher;
 mod subscription;
 mod token;

@@ -1,6 +1,8 @@
-//! The client's one connection, which all its publishers and subscriptions share. When it is lost, the next one is made.
+//! The client's connection to the address that its user gave, which all its publishers and subscriptions share. When it is lost, the
+//! next one is made. Those to other brokers of a cluster are in `owners`.
 
 mod control;
+mod owners;
 mod renewal;
 
 use std::future::Future;
@@ -12,10 +14,11 @@ use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 use felix_wire::{
-    Commit, ErrorFrame, ErrorKind, FEATURE_RENEWAL, Frame, Metadata, MetadataRequest, StreamName, Welcome,
+    Commit, ErrorFrame, ErrorKind, FEATURE_RENEWAL, Frame, Metadata, MetadataRequest, Owner, StreamName,
+    Welcome,
 };
 use quinn::{RecvStream, SendStream, VarInt};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -24,8 +27,10 @@ use crate::connect::{Dialed, Dialer, encoded};
 use crate::credit::Credits;
 use crate::error::{ConnectError, MetadataError, SubscribeError};
 use crate::frames::ReadEnd;
+use crate::route::RouteTable;
 use crate::watch::{AllWaiting, watch};
 use control::{Answer, CONTROL_QUEUE, Control, Request};
+use owners::Owners;
 
 /// How long a metadata request may take, reconnecting included.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
@@ -50,6 +55,9 @@ struct Connector {
     slot: Mutex<Slot>,
     /// Publishers, which may wait for answers.
     waiting: AllWaiting,
+    routes: Arc<RouteTable>,
+    /// Wakes those who wait for a connection to an owner.
+    changed: Notify,
     closed: CancellationToken,
 }
 
@@ -63,6 +71,7 @@ struct Slot {
     connecting: Option<watch::Receiver<Option<Connected>>>,
     failures: Failures,
     last_error: Option<ConnectError>,
+    owners: Owners,
 }
 
 impl Links {
@@ -73,6 +82,8 @@ impl Links {
                 dialer,
                 slot: Mutex::new(Slot::default()),
                 waiting: AllWaiting::default(),
+                routes: Arc::default(),
+                changed: Notify::new(),
                 closed: CancellationToken::new(),
             }),
             credits: Arc::new(Credits::new(unread_bytes)),
@@ -81,6 +92,7 @@ impl Links {
 
     /// Returns the connection. If there is none, this tries until there is one, or until an error is final. A task of its own connects for
     /// all who wait. So a caller that stops waiting, or is not polled, does not hold up the others.
+    /// Meanwhile a connection to another broker of the cluster will do.
     pub(crate) async fn get(&self) -> Connected {
         while !self.connector.closed.is_cancelled() {
             let mut connecting = {
@@ -90,9 +102,14 @@ impl Links {
                 }
                 // A task that ended without a result was dropped with its runtime.
                 let running = slot.connecting.take().filter(|task| task.has_changed().is_ok());
-                slot.connecting
+                let connecting = slot
+                    .connecting
                     .insert(running.unwrap_or_else(|| self.connector.start()))
-                    .clone()
+                    .clone();
+                if let Some(link) = slot.owners.usable().next() {
+                    return Ok(link.clone());
+                }
+                connecting
             };
             if let Ok(told) = connecting.wait_for(Option::is_some).await
                 && let Some(connected) = &*told
@@ -171,13 +188,15 @@ impl Links {
         self.connector.lock().link.clone()
     }
 
-    /// Closes the connection. Everything that is under way fails, and there will be no other connection.
+    /// Closes all connections. Everything that is under way fails, and there will be no other connection.
     pub(crate) async fn close(&self) {
         self.connector.closed.cancel();
-        if let Some(link) = self.close_link() {
+        let until = tokio::time::Instant::now() + CLOSING_TIMEOUT;
+        for link in self.close_links() {
             // This would never end if the runtime that has connected ended meanwhile.
-            let closing = link.endpoint.wait_idle();
-            tokio::time::timeout(CLOSING_TIMEOUT, closing).await.ok();
+            tokio::time::timeout_at(until, link.endpoint.wait_idle())
+                .await
+                .ok();
         }
     }
 
@@ -186,11 +205,19 @@ impl Links {
         &self.connector.waiting
     }
 
-    fn close_link(&self) -> Option<Arc<Link>> {
-        let link = self.connector.lock().link.take()?;
-        link.connection
-            .close(VarInt::from_u32(0), b"closed by the client");
-        Some(link)
+    fn close_links(&self) -> Vec<Arc<Link>> {
+        let mut slot = self.connector.lock();
+        let mut links = slot.owners.take_all();
+        links.extend(slot.link.take());
+        drop(slot);
+        for link in &links {
+            link.close();
+        }
+        links
+    }
+
+    pub(crate) fn routes(&self) -> &RouteTable {
+        &self.connector.routes
     }
 
     /// How much the subscriptions may have unread.
@@ -207,7 +234,7 @@ impl Drop for Links {
     fn drop(&mut self) {
         self.connector.closed.cancel();
         // Otherwise the broker would learn of it only once the last stream is dropped, for which a runtime that ends has no time.
-        drop(self.close_link());
+        drop(self.close_links());
     }
 }
 
@@ -235,7 +262,7 @@ impl Connector {
             .as_ref()
             .map(|link| link.connection.remote_address());
         loop {
-            let pause = match self.attempt(good).await {
+            let pause = match self.attempt(&self.dialer, good).await {
                 Ok(link) => return self.keep(link),
                 Err(error) => self.failed(error)?,
             };
@@ -244,13 +271,13 @@ impl Connector {
     }
 
     /// Connects once, with the newest token.
-    async fn attempt(&self, good: Option<SocketAddr>) -> Connected {
+    async fn attempt(&self, dialer: &Dialer, good: Option<SocketAddr>) -> Connected {
         let token = match &self.dialer.tokens {
             Some(tokens) => Some(tokens.newest().await?),
             None => None,
         };
-        let dialed = self.dialer.dial(good, token.as_ref()).await?;
-        let link = Link::start(dialed, self.waiting.clone());
+        let dialed = dialer.dial(good, token.as_ref()).await?;
+        let link = Link::start(dialed, self.waiting.clone(), self.routes.clone());
         if let Some((tokens, token)) = self.dialer.tokens.clone().zip(token)
             && link.welcome.features & FEATURE_RENEWAL != 0
         {
@@ -272,6 +299,7 @@ impl Connector {
         slot.failures = Failures::default();
         slot.last_error = None;
         slot.link = Some(link.clone());
+        self.changed.notify_waiters();
         Ok(link)
     }
 
@@ -337,11 +365,11 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    fn start(dialed: Dialed, waiting: AllWaiting) -> Arc<Self> {
+    fn start(dialed: Dialed, waiting: AllWaiting, routes: Arc<RouteTable>) -> Arc<Self> {
         let (requests, queue) = mpsc::channel(CONTROL_QUEUE);
         let leaving = Arc::new(AtomicBool::new(false));
         let stream = (dialed.control_send, dialed.control_recv);
-        let control = Control::new(stream, queue, leaving.clone()).run(dialed.connection.clone());
+        let control = Control::new(stream, queue, leaving.clone(), routes).run(dialed.connection.clone());
         let asking = requests.clone();
         let ask = move |stream| {
             // Any answer will do, and a full queue means that enough questions are under way.
@@ -367,6 +395,15 @@ impl Link {
             && !self.leaving.load(Ordering::Relaxed)
             // Without the control stream, nobody would answer requests or hear that the broker leaves.
             && !self.requests.is_closed()
+    }
+
+    pub(crate) fn leads_to(&self, owner: &Owner) -> bool {
+        self.welcome.broker_id == owner.broker_id
+    }
+
+    fn close(&self) {
+        self.connection
+            .close(VarInt::from_u32(0), b"closed by the client");
     }
 
     /// Whether the broker allows one more stream. This may open one and end it without a frame, which the broker ignores.

@@ -101,8 +101,8 @@ pub(crate) struct Outbox {
     /// The number that the shard expects after it has refused a batch. The outbox seals nothing until all that it had sent is answered,
     /// and then goes on from this number.
     rewind: Option<Sequence>,
-    /// What the broker has said is wrong with its disk, until it stores a batch again. Records that are given up name it.
-    disk_trouble: Option<ErrorCode>,
+    /// What the broker has said is wrong with the shard, until it stores a batch again. Records that are given up name it.
+    shard_trouble: Option<ErrorCode>,
     /// The buffer that the next batch begins with, in bytes: large enough that it usually never grows.
     usual_bytes: usize,
     /// The failed records of which no [`Ack`] has told its user.
@@ -130,7 +130,7 @@ impl Outbox {
             sealed_bytes: 0,
             settled: 0,
             rewind: None,
-            disk_trouble: None,
+            shard_trouble: None,
             usual_bytes: BUFFER_FIRST,
             untold: Arc::default(),
         }
@@ -339,6 +339,11 @@ impl Outbox {
     /// Whether no sealed batch waits for its answer. Then the next record may leave at once.
     pub(crate) fn nothing_in_flight(&self) -> bool {
         self.sealed.is_empty()
+    }
+
+    /// Whether all that QUIC has taken is answered.
+    pub(crate) fn all_written_is_answered(&self) -> bool {
+        self.sealed.len() == self.unwritten.len() && !self.is_within_frame()
     }
 
     /// Whether the outbox holds nothing.

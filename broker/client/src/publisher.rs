@@ -10,6 +10,7 @@ use felix_wire::{
 use tokio::sync::oneshot;
 
 use crate::ack::{Ack, worse};
+use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::{PublishError, debug_is_display};
 use crate::outbox::{Limits, NotTaken};
@@ -75,6 +76,8 @@ impl PublisherBuilder {
 
     /// Opens the publisher on every shard and waits until the broker has it, for at most the delivery time-out. See
     /// [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does not exist yet.
+    ///
+    /// Shards whose broker is away are not waited for, unless all are.
     pub async fn open(self) -> Result<Publisher, PublishError> {
         self.client.when_ready(|| self.open_once()).await
     }
@@ -125,6 +128,7 @@ impl PublisherBuilder {
                 Err(_) => return Err(shard.not_opened()),
             }
         }
+        publisher.inner.any_open(until).await?;
         Ok(publisher)
     }
 }
@@ -326,15 +330,20 @@ impl Publisher {
         shard.map(|shard| &**shard).ok_or(PublishError::Closed)
     }
 
+    /// The next shard in turn whose owner is not away, if there is one.
+    ///
     /// The counter orders nothing; that two senders pick the same shard would do no harm either.
     fn next_shard(&self) -> Option<&Arc<ShardPublisher>> {
         let shards = &self.inner.shards;
-        let turn = if shards.len() > 1 {
-            self.inner.turn.fetch_add(1, Ordering::Relaxed) % shards.len()
-        } else {
-            0
-        };
-        shards.get(turn)
+        if shards.len() <= 1 {
+            return shards.first();
+        }
+        let turn = self.inner.turn.fetch_add(1, Ordering::Relaxed) % shards.len();
+        let (before, from) = shards.split_at(turn);
+        from.iter()
+            .chain(before)
+            .find(|shard| !shard.is_away())
+            .or(from.first())
     }
 }
 
@@ -422,6 +431,29 @@ impl From<PushBatchError> for PublishError {
                     reason: error.to_string(),
                 }
             }
+        }
+    }
+}
+
+impl Inner {
+    /// Waits until a shard is open. Those whose owners are away learn from it what sizes the stream takes.
+    async fn any_open(&self, until: tokio::time::Instant) -> Result<(), PublishError> {
+        let mut pauses = Backoff::default();
+        loop {
+            if let Some(sizes) = self.shards.iter().find_map(|shard| shard.sizes()) {
+                for shard in &self.shards {
+                    shard.assume_sizes(sizes);
+                }
+                return Ok(());
+            }
+            let now = tokio::time::Instant::now();
+            if now >= until {
+                return Err(self
+                    .shards
+                    .first()
+                    .map_or(PublishError::Closed, |shard| shard.not_opened()));
+            }
+            tokio::time::sleep_until(until.min(now + pauses.next_pause(0.0))).await;
         }
     }
 }

@@ -7,6 +7,7 @@
 mod task;
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
@@ -21,6 +22,7 @@ use crate::frames::code_of;
 use crate::link::Links;
 use crate::outbox::{Limits, NotTaken, Outbox};
 use crate::record::Record;
+use crate::route::Route;
 use crate::watch::Waiting;
 use task::{Left, ended_by};
 
@@ -38,6 +40,9 @@ pub(crate) struct Destination {
 pub(crate) struct ShardPublisher {
     destination: Destination,
     links: Arc<Links>,
+    route: Route,
+    /// Whether the state has a reason in `away`. Senders read this without the lock.
+    is_away: AtomicBool,
     /// How long a record may wait for its answer.
     patience: Duration,
     state: Mutex<State>,
@@ -51,6 +56,12 @@ struct State {
     outbox: Outbox,
     /// The stream on which batches are sent; `None` while the publisher is not open at the broker.
     stream: Option<SendStream>,
+    /// The publisher moves to the shard's owner, so no further batch is begun on this stream.
+    moving: bool,
+    /// What the broker has said about the shard's owner, while that is away.
+    away: Option<String>,
+    /// The largest batch and record that the broker has named, in bytes; `None` until the publisher was open.
+    sizes: Option<(u32, u32)>,
     /// The stream has begun a new life, and its number of shards there is not known yet.
     made_anew: bool,
     /// Wakes the task, if it sleeps.
@@ -88,12 +99,17 @@ impl ShardPublisher {
         } = destination;
         let outbox = Outbox::new(shard, producer, incarnation, limits);
         Self {
+            route: Route::new(&links, &destination.stream, shard),
+            is_away: AtomicBool::new(false),
             destination,
             links,
             patience,
             state: Mutex::new(State {
                 outbox,
                 stream: None,
+                moving: false,
+                away: None,
+                sizes: None,
                 made_anew: false,
                 task: None,
                 crowded: false,
@@ -112,6 +128,32 @@ impl ShardPublisher {
 
     pub(crate) fn shard(&self) -> ShardId {
         self.destination.shard
+    }
+
+    /// Whether the shard's owner is known to be away.
+    pub(crate) fn is_away(&self) -> bool {
+        self.is_away.load(Ordering::Relaxed)
+    }
+
+    fn set_away(&self, reason: Option<String>) {
+        let was_away = self.is_away.swap(reason.is_some(), Ordering::Relaxed);
+        if !was_away && reason.is_some() {
+            tracing::warn!(reason, "the publisher waits for the owner of a shard");
+        }
+        self.lock().away = reason;
+    }
+
+    /// The largest batch and record that the broker takes, once the publisher was open.
+    pub(crate) fn sizes(&self) -> Option<(u32, u32)> {
+        self.lock().sizes
+    }
+
+    /// Takes the sizes of another shard, unless it knows its own.
+    pub(crate) fn assume_sizes(&self, (batch_bytes, record_bytes): (u32, u32)) {
+        let mut state = self.lock();
+        if state.sizes.is_none() {
+            state.outbox.adopt_limits(batch_bytes, record_bytes);
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -332,7 +374,7 @@ impl State {
                 return Ok(());
             }
         }
-        if self.step_back(cx) {
+        if self.moving || self.step_back(cx) {
             return Ok(());
         }
         loop {
@@ -375,7 +417,10 @@ impl State {
         if self.stream.is_none() {
             return Err(Left::Later(None));
         }
-        while !self.outbox.unwritten().is_empty() && self.write_some(usize::MAX, cx)?.is_ready() {}
+        while !self.moving
+            && !self.outbox.unwritten().is_empty()
+            && self.write_some(usize::MAX, cx)?.is_ready()
+        {}
         Ok(())
     }
 

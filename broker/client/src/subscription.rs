@@ -3,29 +3,25 @@
 
 mod named;
 mod opening;
+mod reader;
 
-use std::future::{Future, poll_fn};
-use std::pin::Pin;
+use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
-use std::time::Instant;
+use std::task::{Context, Poll};
 
-use felix_wire::{
-    ErrorCode, ErrorKind, FrameKind, Nanos, Offset, ShardId, SlowPolicy, StreamName, Subscribed,
-    SubscriptionName,
-};
+use felix_wire::{ErrorKind, Nanos, Offset, ShardId, SlowPolicy, StreamName, SubscriptionName};
 
 use crate::client::Client;
-use crate::credit::CreditLine;
 use crate::cursor::Cursor;
 use crate::error::{ConnectError, SubscribeError};
-use crate::frames::{FrameReader, ReadEnd};
-use crate::inbox::{Inbox, Taken};
-use crate::position::{Place, Position};
+use crate::inbox::Inbox;
+use crate::position::Position;
 use crate::received::BatchDelivery;
 use crate::record::Delivery;
+use crate::route::Route;
 use named::Named;
-use opening::{Lives, Opened, Wish, open_again, open_once};
+use opening::Wish;
+use reader::{ShardReader, open_together};
 
 /// Where a subscription begins.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -118,6 +114,8 @@ impl SubscribeBuilder {
 
     /// Opens the subscription on every shard, within the delivery time-out. Once this returns, the broker answers for every
     /// record from here on. See [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does not exist yet.
+    ///
+    /// With [`Start::Earliest`] or [`resume`](Self::resume), shards whose broker is away are opened later. Other starts wait for them.
     pub async fn open(self) -> Result<Subscription, SubscribeError> {
         self.client.when_ready(|| self.open_once()).await
     }
@@ -137,6 +135,9 @@ impl SubscribeBuilder {
         let (links, patience) = (self.client.links(), self.client.delivery_timeout());
         let metadata = links.metadata(&stream).await?;
         let wish = Arc::new(Wish {
+            routes: (0..metadata.shards)
+                .map(|shard| Route::new(links, &stream, ShardId(shard)))
+                .collect(),
             stream,
             incarnation: metadata.incarnation,
             shards: metadata.shards,
@@ -146,26 +147,10 @@ impl SubscribeBuilder {
             patience,
             links: links.clone(),
         });
-        let mut shards = Vec::with_capacity(metadata.shards as usize);
-        let opening = async {
-            // Shard 0 comes first: a named subscription gets its generation there.
-            for shard in 0..metadata.shards {
-                let cursor = match &self.position {
-                    None => Cursor::new(self.start.into()),
-                    // A shard that there was not has nothing that was read.
-                    Some(position) => Cursor::at(position.of(shard as usize).unwrap_or(Place {
-                        life: metadata.incarnation,
-                        next: Offset::ZERO,
-                    })),
-                };
-                let mut reader = ShardReader::new(wish.clone(), ShardId(shard), cursor);
-                reader.open().await?;
-                shards.push(reader);
-            }
-            Ok::<_, SubscribeError>(())
-        };
-        let opened = tokio::time::timeout(patience, opening).await;
-        opened.unwrap_or_else(|_| Err(links.not_opened(patience).into()))?;
+        let mut away = None;
+        let opened = tokio::time::timeout(patience, self.open_shards(&wish, &mut away)).await;
+        let shards =
+            opened.unwrap_or_else(|_| Err(away.unwrap_or_else(|| links.not_opened(patience).into())))?;
         Ok(Subscription {
             wish,
             shards,
@@ -173,6 +158,30 @@ impl SubscribeBuilder {
             failed: None,
             ended: false,
         })
+    }
+
+    /// Opens all shards. While it waits for the owner of one, `away` has the broker's words.
+    async fn open_shards(
+        &self,
+        wish: &Arc<Wish>,
+        away: &mut Option<SubscribeError>,
+    ) -> Result<Vec<ShardReader>, SubscribeError> {
+        let reader = |shard: u32| {
+            let cursor = match &self.position {
+                None => Cursor::new(self.start.into()),
+                // A shard that there was not has nothing that was read.
+                Some(position) => Cursor::at(position.of(shard as usize).unwrap_or(wish.beginning())),
+            };
+            ShardReader::new(wish.clone(), ShardId(shard), cursor)
+        };
+        let mut shards: Vec<_> = (0..wish.shards).map(reader).collect();
+        // Shard 0 comes first for a named subscription, which gets its generation there.
+        let (first, others) = shards.split_at_mut(usize::from(wish.named.is_some()));
+        open_together(first, false, away).await?;
+        // These starts mean the same later.
+        let may_be_late = self.position.is_some() || self.start == Start::Earliest;
+        open_together(others, may_be_late, away).await?;
+        Ok(shards)
     }
 }
 
@@ -248,7 +257,8 @@ impl Subscription {
     /// it is done with what was yielded misses nothing after its own restart; see [`Position::save`] and
     /// [`SubscribeBuilder::resume`].
     pub fn position(&self) -> Position {
-        Position::new(self.shards.iter().filter_map(ShardReader::place))
+        let place = |reader: &ShardReader| reader.place().unwrap_or(self.wish.beginning());
+        Position::new(self.shards.iter().map(place))
     }
 
     /// Says that everything that it has yielded is done, so that the next subscription of its [name](SubscribeBuilder::name) begins
@@ -353,172 +363,5 @@ impl std::fmt::Debug for Subscription {
         f.debug_struct("Subscription")
             .field("shards", &self.shards.len())
             .finish_non_exhaustive()
-    }
-}
-
-type Opening = Pin<Box<dyn Future<Output = Result<Opened, SubscribeError>> + Send + Sync>>;
-
-enum State {
-    /// Boxed and kept here, so that whoever stops waiting does not start it over.
-    Opening(Opening),
-    Open(Box<Halves>),
-}
-
-/// The broker's half of a stream is read, ours renews the credit.
-struct Halves {
-    reader: FrameReader,
-    credit: CreditLine,
-}
-
-/// One shard's part of a subscription.
-struct ShardReader {
-    wish: Arc<Wish>,
-    shard: ShardId,
-    cursor: Cursor,
-    subscribed: Option<Subscribed>,
-    inbox: Inbox,
-    lives: Lives,
-    state: State,
-}
-
-impl ShardReader {
-    fn new(wish: Arc<Wish>, shard: ShardId, cursor: Cursor) -> Self {
-        let opening = Box::pin(open_once(wish.clone(), shard, cursor));
-        Self {
-            wish,
-            shard,
-            cursor,
-            subscribed: None,
-            inbox: Inbox::new(shard),
-            lives: Lives::new(Instant::now()),
-            state: State::Opening(opening),
-        }
-    }
-
-    /// Waits until the broker has registered the subscription.
-    async fn open(&mut self) -> Result<(), SubscribeError> {
-        poll_fn(|cx| match &mut self.state {
-            State::Opening(opening) => match ready!(opening.as_mut().poll(cx)) {
-                Ok(opened) => {
-                    self.opened(opened);
-                    Poll::Ready(Ok(()))
-                }
-                Err(error) => Poll::Ready(Err(error)),
-            },
-            State::Open(_) => Poll::Ready(Ok(())),
-        })
-        .await
-    }
-
-    /// The first that was not yielded yet. Always known once the subscription was open.
-    fn place(&self) -> Option<Place> {
-        self.inbox.place().or_else(|| self.cursor.place())
-    }
-
-    fn opened(&mut self, opened: Opened) {
-        let Opened {
-            reader,
-            credit,
-            subscribed,
-        } = opened;
-        self.lives.begin(Instant::now());
-        self.cursor.subscribed(&subscribed);
-        self.subscribed = Some(subscribed);
-        self.state = State::Open(Box::new(Halves { reader, credit }));
-    }
-
-    fn poll<T>(&mut self, cx: &mut Context<'_>, take: Take<T>) -> Poll<Result<T, SubscribeError>> {
-        loop {
-            if let Some(delivery) = take(&mut self.inbox)? {
-                return Poll::Ready(Ok(delivery));
-            }
-            match &mut self.state {
-                State::Opening(opening) => {
-                    let opened = ready!(opening.as_mut().poll(cx)).inspect_err(|_| {
-                        // Unless the error is final, the next call tries again after a pause.
-                        self.lives.begin(Instant::now());
-                        self.resume();
-                    })?;
-                    self.opened(opened);
-                }
-                State::Open(halves) => {
-                    let Halves { reader, credit } = &mut **halves;
-                    credit.flush(cx);
-                    match ready!(reader.poll(cx)) {
-                        Ok((kind, body)) => {
-                            credit.take(kind, &body);
-                            credit.flush(cx);
-                            self.take_frame(kind, body)?;
-                        }
-                        Err(end) => self.ended(end)?,
-                    }
-                }
-            }
-        }
-    }
-
-    fn take_buffered<T>(&mut self, take: Take<T>) -> Result<Option<T>, SubscribeError> {
-        loop {
-            if let Some(delivery) = take(&mut self.inbox)? {
-                return Ok(Some(delivery));
-            }
-            let State::Open(halves) = &mut self.state else {
-                return Ok(None);
-            };
-            let Halves { reader, credit } = &mut **halves;
-            match reader.take_buffered() {
-                Ok(Some((kind, body))) => {
-                    credit.take(kind, &body);
-                    self.take_frame(kind, body)?;
-                }
-                Ok(None) => return Ok(None),
-                Err(end) => self.ended(end)?,
-            }
-        }
-    }
-
-    fn take_frame(&mut self, kind: FrameKind, body: bytes::Bytes) -> Result<(), SubscribeError> {
-        match self.inbox.take(kind, body, &mut self.cursor)? {
-            Taken::Delivery => Ok(()),
-            Taken::Ended { code, message } => self.refused(code, message),
-        }
-    }
-
-    /// The stream ended without a word, or with a code.
-    fn ended(&mut self, end: ReadEnd) -> Result<(), SubscribeError> {
-        match end {
-            ReadEnd::Reset(code) => self.refused(code, code.meaning().trim_start().to_owned()),
-            ReadEnd::Broken(error) => Err(SubscribeError::Damaged {
-                reason: error.to_string(),
-            }),
-            ReadEnd::Finished | ReadEnd::Lost(_) => {
-                self.resume();
-                Ok(())
-            }
-        }
-    }
-
-    /// What may pass is tried again by itself. Its user must know that the subscription was too slow, or that the log has failed.
-    fn refused(&mut self, code: ErrorCode, message: String) -> Result<(), SubscribeError> {
-        if code == ErrorCode::Forbidden {
-            tracing::warn!(
-                reason = message,
-                "the subscription has lost its right; waiting for it to come back"
-            );
-        } else if code.kind() == ErrorKind::DoNotRetry {
-            return Err(SubscribeError::Refused { code, message });
-        }
-        self.resume();
-        if matches!(code, ErrorCode::TooSlow | ErrorCode::LogFailed) {
-            Err(SubscribeError::Refused { code, message })
-        } else {
-            Ok(())
-        }
-    }
-
-    fn resume(&mut self) {
-        let pause = self.lives.end(Instant::now(), rand::random());
-        let opening = open_again(self.wish.clone(), self.shard, self.cursor, pause);
-        self.state = State::Opening(Box::pin(opening));
     }
 }

@@ -21,7 +21,7 @@ pub struct Owner {
     pub broker_id: String,
     /// Where clients reach it, as `host:port`.
     pub address: String,
-    /// A name that its certificate carries.
+    /// A name that its certificate carries. Empty for the name that the client checks already.
     pub server_name: String,
 }
 

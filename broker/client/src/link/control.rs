@@ -1,4 +1,5 @@
-//! The control stream of a connection: it carries requests and their answers, and the broker says there that it leaves.
+//! The control stream of a connection: it carries requests and their answers, and the broker says there that it leaves, or that
+//! shards have moved.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::connect::encoded;
 use crate::frames::FrameReader;
+use crate::route::RouteTable;
 
 /// Requests that may wait for the broker at a time.
 pub(super) const CONTROL_QUEUE: usize = 16;
@@ -43,6 +45,7 @@ pub(super) struct Control {
     waiting: VecDeque<oneshot::Sender<Answer>>,
     /// Set once the broker has said that it leaves.
     leaving: Arc<AtomicBool>,
+    routes: Arc<RouteTable>,
 }
 
 impl Control {
@@ -50,6 +53,7 @@ impl Control {
         (send, reader): (SendStream, FrameReader),
         queue: mpsc::Receiver<Request>,
         leaving: Arc<AtomicBool>,
+        routes: Arc<RouteTable>,
     ) -> Self {
         Self {
             send,
@@ -57,6 +61,7 @@ impl Control {
             queue,
             waiting: VecDeque::with_capacity(CONTROL_QUEUE),
             leaving,
+            routes,
         }
     }
 
@@ -91,6 +96,10 @@ impl Control {
         let answer = match frame {
             Frame::Metadata(_) | Frame::Committed | Frame::TokenRenewed => Ok(frame),
             Frame::Error(error) => Err(error),
+            Frame::Routes(routes) => {
+                self.routes.update(&routes);
+                return true;
+            }
             Frame::GoAway(going) => {
                 tracing::debug!(code = %going.code, message = going.message, "the broker leaves");
                 self.leaving.store(true, Ordering::Relaxed);

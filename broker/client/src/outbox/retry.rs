@@ -41,7 +41,7 @@ impl Outbox {
         }
         match entry {
             Ok(ack) => {
-                self.disk_trouble = None;
+                self.shard_trouble = None;
                 if let Some(sealed) = self.pop() {
                     sealed.ack.stored(ack.base_offset, ack.reached);
                 }
@@ -53,7 +53,11 @@ impl Outbox {
 
     /// Notes why the broker has refused a batch or the publisher.
     pub(crate) fn note_refusal(&mut self, code: ErrorCode) {
-        self.disk_trouble = matches!(code, ErrorCode::StorageFull | ErrorCode::LogFailed).then_some(code);
+        self.shard_trouble = matches!(
+            code,
+            ErrorCode::StorageFull | ErrorCode::LogFailed | ErrorCode::NotLeader
+        )
+        .then_some(code);
     }
 
     /// Notes that the broker has ended the stream with `Forbidden`. It has answered all that it took, so the rest is not stored, unless
@@ -199,7 +203,7 @@ impl Outbox {
             let error = match (may_be_stored, is_late(oldest.since)) {
                 (false, false) => break,
                 (false, true) => not_stored.clone(),
-                (true, true) if self.disk_trouble.is_none() => unanswered.clone(),
+                (true, true) if self.shard_trouble.is_none() => unanswered.clone(),
                 (true, _) => outcome_unknown(&unanswered),
             };
             if let Some(sealed) = self.pop() {
@@ -207,7 +211,7 @@ impl Outbox {
             }
         }
         if self.is_idle() {
-            self.disk_trouble = None;
+            self.shard_trouble = None;
         }
         self.number_anew();
         true
@@ -215,16 +219,16 @@ impl Outbox {
 
     /// Why late records are given up: those that are not stored, and those that may be.
     fn errors_of_late(&self, patience: Duration, trouble: Option<String>) -> (PublishError, PublishError) {
-        let disk = self.disk_trouble.map(|code| refused(code.into()));
-        let not_stored = match (trouble, &disk) {
+        let told = self.shard_trouble.map(|code| refused(code.into()));
+        let not_stored = match (trouble, &told) {
             (Some(trouble), _) => not_sent(&format!("{NOT_IN_TIME}: {trouble}")),
-            (None, Some(disk)) if disk.kind() == ErrorKind::Retry => disk.clone(),
-            (None, Some(disk)) => not_sent(&format!("{NOT_IN_TIME}: {disk}")),
+            (None, Some(told)) if told.kind() == ErrorKind::Retry => told.clone(),
+            (None, Some(told)) => not_sent(&format!("{NOT_IN_TIME}: {told}")),
             (None, None) => not_sent(NOT_IN_TIME),
         };
         (
             not_stored,
-            disk.unwrap_or(PublishError::TimedOut { waited: patience }),
+            told.unwrap_or(PublishError::TimedOut { waited: patience }),
         )
     }
 

@@ -4,12 +4,13 @@
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use felix_wire::{
-    ErrorCode, ErrorKind, Frame, FrameKind, MAX_ANSWER_BYTES, OpenPublish, ProducerEpoch, PublishOpened,
+    ErrorCode, ErrorKind, Frame, FrameKind, MAX_ANSWER_BYTES, OpenPublish, Owner, ProducerEpoch,
+    PublishOpened,
 };
 use quinn::SendStream;
 use tokio::time::Sleep;
@@ -18,7 +19,9 @@ use super::{ShardPublisher, State, Task};
 use crate::backoff::Backoff;
 use crate::error::{ConnectError, PublishError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
+use crate::link::Link;
 use crate::outbox::{GATHERING, Next};
+use crate::route::{Change, Changing, Way};
 
 /// Shortest pause after the broker has ended or refused a stream, before the next one is opened on the same connection.
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
@@ -28,7 +31,7 @@ const LOOK: Duration = Duration::from_secs(1);
 
 /// Why the task leaves a stream, and what it does then.
 pub(super) enum Left {
-    /// Opens the next one at once: the connection has ended, or a new epoch has begun.
+    /// Opens the next one at once: the connection has ended, a new epoch has begun, or there is a better way.
     Reopen,
     /// Opens the next one after a pause: the broker has ended or refused this one for now, and may have said why.
     Later(Option<PublishError>),
@@ -38,21 +41,38 @@ pub(super) enum Left {
     Stopped(PublishError),
 }
 
+impl From<ConnectError> for Left {
+    fn from(error: ConnectError) -> Self {
+        Self::Stopped(error.into())
+    }
+}
+
+/// A stream on which a broker has opened the publisher.
+struct Answered {
+    opened: PublishOpened,
+    epoch: ProducerEpoch,
+    send: SendStream,
+    reader: FrameReader,
+}
+
 impl ShardPublisher {
-    /// Opens the publisher at the broker and waits for the answer.
+    /// Opens the publisher, if possible at the shard's owner.
+    async fn open(&self) -> Result<(FrameReader, Option<Way>), Left> {
+        if self.lock().made_anew {
+            self.count_shards().await?;
+        }
+        let (answered, way) = self.route.open(|link| self.open_at(link)).await?;
+        self.set_away(None);
+        self.opened(&answered.opened, answered.epoch, answered.send)?;
+        Ok((answered.reader, way))
+    }
+
+    /// Asks one broker to open the publisher, and waits for the answer.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "every other frame is equally out of place"
     )]
-    async fn open(&self) -> Result<FrameReader, Left> {
-        let link = self
-            .links
-            .get()
-            .await
-            .map_err(|error| Left::Stopped(error.into()))?;
-        if self.lock().made_anew {
-            self.count_shards().await?;
-        }
+    async fn open_at(&self, link: Arc<Link>) -> Result<(Answered, Option<Owner>), Left> {
         let (epoch, sent_before) = {
             let state = self.lock();
             (state.outbox.epoch(), state.outbox.has_sent())
@@ -67,11 +87,23 @@ impl ShardPublisher {
         let (send, recv) = link.open(&first).await.map_err(left)?;
         let mut reader = FrameReader::new(recv, MAX_ANSWER_BYTES);
         match reader.next().await.map_err(left)? {
-            Frame::PublishOpened(opened) => self.opened(&opened, epoch, send).map(|()| reader),
+            Frame::PublishOpened(mut opened) => {
+                let owner = opened.owner.take();
+                Ok((
+                    Answered {
+                        opened,
+                        epoch,
+                        send,
+                        reader,
+                    },
+                    owner,
+                ))
+            }
             Frame::Error(error) => {
                 if error.code == ErrorCode::UnknownShard {
                     self.count_shards().await?;
                 }
+                self.set_away((error.code == ErrorCode::NotLeader).then_some(error.message));
                 Err(ended_by(error.code, error.detail))
             }
             other => Err(Left::Stopped(unexpected(other.kind()))),
@@ -84,9 +116,11 @@ impl ShardPublisher {
         state
             .outbox
             .adopt_limits(opened.max_batch_bytes, opened.max_record_bytes);
+        state.sizes = Some((opened.max_batch_bytes, opened.max_record_bytes));
         match state.outbox.opened(opened.incarnation) {
             Next::Continue if state.outbox.epoch() == epoch => {
                 state.stream = Some(stream);
+                state.moving = false;
                 Ok(())
             }
             // Batches were given up meanwhile, which has begun another epoch than the one that this stream is for.
@@ -115,7 +149,7 @@ impl ShardPublisher {
     }
 
     /// Runs until the publisher is closed and everything is answered, or until it cannot go on. `opened` is called once: when the
-    /// publisher is open for the first time, or with the reason why it cannot be opened.
+    /// publisher is open for the first time or the shard's owner is found to be away, or with the reason why it cannot be opened.
     pub(crate) async fn run(self: Arc<Self>, opened: impl FnOnce(Result<(), PublishError>)) {
         let _task = Task(&self);
         let mut opened = Some(opened);
@@ -123,12 +157,12 @@ impl ShardPublisher {
         let mut pause = Duration::ZERO;
         loop {
             let left = match self.open_within_patience(pause).await {
-                Ok(reader) => {
+                Ok((reader, way)) => {
                     if let Some(opened) = opened.take() {
                         opened(Ok(()));
                     }
                     let before = self.lock().outbox.settled();
-                    let left = self.serve(reader).await;
+                    let left = self.serve(reader, way).await;
                     let state = self.lock();
                     // A broker that opens the publisher but refuses its batches counts as one that refuses.
                     if state.outbox.nothing_in_flight() || state.outbox.settled() != before {
@@ -148,6 +182,9 @@ impl ShardPublisher {
                         self.lock().outbox.note_refusal(*code);
                     }
                     self.lock().refused = reason;
+                    if let Some(opened) = opened.take_if(|_| self.is_away()) {
+                        opened(Ok(()));
+                    }
                     let pause = refusals.next_pause(rand::random());
                     // Records that are sent during the pause must have a chance before their time is over.
                     pause.min(self.patience / 4).max(REOPEN_PAUSE)
@@ -185,7 +222,7 @@ impl ShardPublisher {
     }
 
     /// Opens the publisher after a pause. Meanwhile it gives up batches that have waited too long.
-    async fn open_within_patience(&self, pause: Duration) -> Result<FrameReader, Left> {
+    async fn open_within_patience(&self, pause: Duration) -> Result<(FrameReader, Option<Way>), Left> {
         let mut opening = pin!(async {
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
@@ -206,7 +243,10 @@ impl ShardPublisher {
     fn give_up_late(&self) -> Result<Instant, Left> {
         let now = Instant::now();
         let mut state = self.lock();
-        state.outbox.expire(now, self.patience, || self.links.trouble());
+        let away = state.away.clone();
+        state
+            .outbox
+            .expire(now, self.patience, || away.or_else(|| self.links.trouble()));
         if state.closing && state.outbox.is_idle() {
             return Err(Left::Done);
         }
@@ -216,10 +256,33 @@ impl ShardPublisher {
     }
 
     /// Writes batches and takes answers until the stream ends.
-    async fn serve(&self, mut reader: FrameReader) -> Left {
+    async fn serve(&self, mut reader: FrameReader, way: Option<Way>) -> Left {
         let first = self.lock().deadline(Instant::now(), self.patience);
         let mut alarm = pin!(tokio::time::sleep_until(first.into()));
-        poll_fn(|cx| self.poll_serve(&mut reader, alarm.as_mut(), cx)).await
+        let mut changing = way.map(|way| self.route.change(way));
+        poll_fn(|cx| match self.poll_serve(&mut reader, alarm.as_mut(), cx) {
+            Poll::Pending => self.poll_change(&mut changing, cx),
+            left @ Poll::Ready(_) => left,
+        })
+        .await
+    }
+
+    /// Begins to leave the stream when there is a better way to the shard.
+    fn poll_change(&self, changing: &mut Option<Changing>, cx: &mut Context<'_>) -> Poll<Left> {
+        let Some(change) = changing else {
+            return Poll::Pending;
+        };
+        match ready!(change.as_mut().poll(cx)) {
+            // The former owner may never answer.
+            Change::Owner => Poll::Ready(Left::Reopen),
+            // Waiting for the answers spares sending batches twice, after which a refusal would leave their outcome unknown.
+            Change::Shortcut => {
+                *changing = None;
+                self.lock().moving = true;
+                cx.waker().wake_by_ref();
+                Poll::Pending
+            }
+        }
     }
 
     fn poll_serve(
@@ -247,6 +310,9 @@ impl ShardPublisher {
                 stream.finish().ok();
             }
             return Poll::Ready(Left::Done);
+        }
+        if state.moving && state.outbox.all_written_is_answered() {
+            return Poll::Ready(Left::Reopen);
         }
         match &mut state.task {
             Some(waker) => waker.clone_from(cx.waker()),

@@ -1,11 +1,14 @@
 //! What a named subscription has beyond others: its generation, and the positions that it has committed.
 
+use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use felix_wire::{
     Commit, ErrorKind, FEATURE_NAMES, Frame, Generation, MAX_COMMIT_POSITIONS, Offset, ShardId, Subscribe,
     SubscribeNamed, SubscribedNamed, SubscriptionName,
 };
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 
 use super::opening::Wish;
 use crate::backoff::Backoff;
@@ -53,7 +56,7 @@ impl Named {
         confirmed.positions[shard.0 as usize].get_or_insert(answer.subscribed.from);
     }
 
-    /// Tells the broker those of the positions that have moved.
+    /// Commits the positions that have moved. Each owner gets its own commit, so that one that is away does not keep the others from theirs.
     pub(super) async fn commit(
         &self,
         wish: &Wish,
@@ -64,6 +67,33 @@ impl Named {
             positions.retain(|(shard, offset)| confirmed.positions[shard.0 as usize] < Some(*offset));
             confirmed.generation
         };
+        let mut of_owners = HashMap::<_, Vec<_>>::new();
+        for (shard, offset) in positions {
+            of_owners
+                .entry(wish.route(shard).owner())
+                .or_default()
+                .push((shard, offset));
+        }
+        let mut commits: FuturesUnordered<_> = of_owners
+            .values()
+            .map(|some| self.commit_some(wish, generation, some))
+            .collect();
+        let mut outcome = Ok(());
+        while let Some(committed) = commits.next().await {
+            match committed {
+                Err(error) if error.kind() == ErrorKind::DoNotRetry => return Err(error),
+                other => outcome = outcome.and(other),
+            }
+        }
+        outcome
+    }
+
+    async fn commit_some(
+        &self,
+        wish: &Wish,
+        generation: Generation,
+        positions: &[(ShardId, Offset)],
+    ) -> Result<(), SubscribeError> {
         for some in positions.chunks(MAX_COMMIT_POSITIONS) {
             let commit = Commit {
                 stream: wish.stream.clone(),
@@ -92,7 +122,14 @@ async fn send(wish: &Wish, commit: &Commit) -> Result<(), SubscribeError> {
     let attempts = async {
         let mut failures = Backoff::default();
         loop {
-            let link = wish.links.get().await?;
+            let shortcut = commit
+                .positions
+                .first()
+                .and_then(|(shard, _)| wish.route(*shard).shortcut());
+            let link = match shortcut {
+                Some(link) => link,
+                None => wish.links.get().await?,
+            };
             check_feature(&link)?;
             match link.commit(commit.clone()).await {
                 Err(error) if error.kind() == ErrorKind::Retry => last = Some(error),

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use felix_wire::{
-    ErrorCode, ErrorKind, Frame, Incarnation, MAX_FRAME_BYTES, ShardId, SlowPolicy, StreamName, Subscribe,
-    Subscribed,
+    ErrorCode, ErrorKind, Frame, Incarnation, MAX_FRAME_BYTES, Offset, Owner, ShardId, SlowPolicy,
+    StreamName, Subscribe, Subscribed,
 };
 
 use super::named::Named;
 use crate::backoff::Backoff;
 use crate::credit::CreditLine;
 use crate::cursor::Cursor;
-use crate::error::{MetadataError, SubscribeError, is_missing};
+use crate::error::{ConnectError, MetadataError, SubscribeError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
 use crate::link::{Link, Links};
+use crate::position::Place;
+use crate::route::{Route, SHORTCUT_TIMEOUT, Way};
 
 /// A subscription that has lasted so long is opened again at once when it ends.
 const LASTING: Duration = Duration::from_secs(2);
@@ -59,9 +61,23 @@ pub(super) struct Wish {
     /// How long the stream or the right to it may be missing while the subscription lasts.
     pub(super) patience: Duration,
     pub(super) links: Arc<Links>,
+    /// One for each shard.
+    pub(super) routes: Vec<Route>,
 }
 
 impl Wish {
+    /// The place of a shard of which nothing was read.
+    pub(super) fn beginning(&self) -> Place {
+        Place {
+            life: self.incarnation,
+            next: Offset::ZERO,
+        }
+    }
+
+    pub(super) fn route(&self, shard: ShardId) -> &Route {
+        &self.routes[shard.0 as usize]
+    }
+
     /// The frame that opens a shard at a cursor.
     fn first_frame(
         &self,
@@ -105,6 +121,7 @@ pub(super) struct Opened {
     pub(super) reader: FrameReader,
     pub(super) credit: CreditLine,
     pub(super) subscribed: Subscribed,
+    pub(super) way: Option<Way>,
 }
 
 /// Opens a subscription for the first time: refusals are the user's to handle.
@@ -134,7 +151,7 @@ pub(super) async fn open_again(
     if !pause.is_zero() {
         tokio::time::sleep(pause).await;
     }
-    let (mut failures, mut missing) = (Backoff::default(), None);
+    let (mut failures, mut missing, mut away) = (Backoff::default(), None, None);
     loop {
         let refusal = match try_open(&wish, shard, cursor).await {
             Ok(opened) => return Ok(opened),
@@ -143,6 +160,22 @@ pub(super) async fn open_again(
                 code: code @ ErrorCode::LogFailed,
                 message,
             }) => return Err(SubscribeError::Refused { code, message }),
+            // A restart of the owner passes without an error. If it stays away, the user has to know.
+            Err(Refusal::Broker {
+                code: code @ ErrorCode::NotLeader,
+                message,
+            }) => {
+                if away.is_none() {
+                    tracing::warn!(
+                        reason = message,
+                        "the subscription waits for the owner of a shard"
+                    );
+                }
+                if away.get_or_insert_with(Instant::now).elapsed() >= wish.patience {
+                    return Err(SubscribeError::Refused { code, message });
+                }
+                Refusal::Passing
+            }
             // The stream or its rule was deleted, perhaps to be made again.
             Err(Refusal::Broker { code, .. })
                 if is_missing(code) && missing.get_or_insert_with(Instant::now).elapsed() < wish.patience =>
@@ -155,6 +188,12 @@ pub(super) async fn open_again(
     }
 }
 
+/// Tries once to open a shard that is open already, and can stay so.
+pub(super) async fn open_beside(wish: Arc<Wish>, shard: ShardId, cursor: Cursor) -> Option<Opened> {
+    let opening = tokio::time::timeout(SHORTCUT_TIMEOUT, try_open(&wish, shard, cursor));
+    opening.await.ok()?.ok()
+}
+
 /// Why an attempt to open failed.
 enum Refusal {
     /// The connection or the stream broke.
@@ -163,6 +202,12 @@ enum Refusal {
     Broker { code: ErrorCode, message: String },
     /// There is no sense in another attempt.
     Final(SubscribeError),
+}
+
+impl From<ConnectError> for Refusal {
+    fn from(error: ConnectError) -> Self {
+        Self::Final(error.into())
+    }
 }
 
 impl Refusal {
@@ -180,11 +225,22 @@ impl Refusal {
 }
 
 async fn try_open(wish: &Wish, shard: ShardId, cursor: Cursor) -> Result<Opened, Refusal> {
-    let link = wish
-        .links
-        .get()
-        .await
-        .map_err(|error| Refusal::Final(error.into()))?;
+    let (opened, way) = wish
+        .route(shard)
+        .open(|link| open_at(link, wish, shard, cursor))
+        .await?;
+    if opened.subscribed.incarnation != cursor.life().unwrap_or(wish.incarnation) {
+        wish.count_shards().await?;
+    }
+    Ok(Opened { way, ..opened })
+}
+
+async fn open_at(
+    link: Arc<Link>,
+    wish: &Wish,
+    shard: ShardId,
+    cursor: Cursor,
+) -> Result<(Opened, Option<Owner>), Refusal> {
     let grant = wish.links.credits().grant();
     let first = wish
         .first_frame(&link, shard, cursor, grant.limit())
@@ -211,14 +267,14 @@ async fn try_open(wish: &Wish, shard: ShardId, cursor: Cursor) -> Result<Opened,
             return Err(Refusal::Final(SubscribeError::Damaged { reason }));
         }
     };
-    if subscribed.incarnation != cursor.life().unwrap_or(wish.incarnation) {
-        wish.count_shards().await?;
-    }
-    Ok(Opened {
+    let owner = subscribed.owner.clone();
+    let opened = Opened {
         reader,
         credit: CreditLine::new(grant, send),
         subscribed,
-    })
+        way: None,
+    };
+    Ok((opened, owner))
 }
 
 fn unanswered(error: MetadataError) -> Refusal {

@@ -9,6 +9,8 @@
     reason = "in a test, what must not happen fails it"
 )]
 
+mod cluster;
+
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -23,6 +25,8 @@ use felix_wire::{
 };
 use quinn::{Connection, Endpoint, RecvStream, SendStream, TransportConfig};
 use tokio::sync::watch;
+
+use cluster::{Cluster, Member};
 
 pub(crate) const STREAM: &str = "orders";
 pub(crate) const MAX_RECORD_BYTES: u32 = 1 << 20;
@@ -78,6 +82,7 @@ struct World {
     bad_token: Option<(&'static str, ErrorCode)>,
     /// Publishers lose their right when so many batches have been received.
     revoke_after: Option<usize>,
+    cluster: Cluster,
 }
 
 #[derive(Default)]
@@ -118,6 +123,7 @@ impl Broker {
             tokens: Vec::new(),
             bad_token: None,
             revoke_after: None,
+            cluster: Cluster::default(),
         };
         let broker = Self {
             address: endpoint.local_addr().unwrap(),
@@ -128,17 +134,17 @@ impl Broker {
             changed: watch::Sender::new(0),
             endpoint,
         };
-        broker.accept();
+        broker.accept(broker.endpoint.clone(), 0);
         broker
     }
 
-    fn accept(&self) {
-        let (endpoint, world, changed) = (self.endpoint.clone(), self.world.clone(), self.changed.clone());
+    pub(crate) fn accept(&self, endpoint: Endpoint, at: Member) {
+        let (world, changed) = (self.world.clone(), self.changed.clone());
         tokio::spawn(async move {
             while let Some(incoming) = endpoint.accept().await {
                 let Ok(connection) = incoming.await else { continue };
                 world.lock().unwrap().connections.push(connection.clone());
-                tokio::spawn(serve(connection, world.clone(), changed.clone()));
+                tokio::spawn(serve(connection, at, world.clone(), changed.clone()));
             }
         });
     }
@@ -226,7 +232,7 @@ impl Broker {
             changed,
             endpoint,
         };
-        broker.accept();
+        broker.accept(broker.endpoint.clone(), 0);
         broker
     }
 
@@ -385,7 +391,7 @@ fn endpoint(
     Endpoint::server(config, address)
 }
 
-async fn serve(connection: Connection, world: Shared, changed: watch::Sender<u64>) {
+async fn serve(connection: Connection, at: Member, world: Shared, changed: watch::Sender<u64>) {
     while let Ok((send, recv)) = connection.accept_bi().await {
         let (connection, world, changed) = (connection.clone(), world.clone(), changed.clone());
         tokio::spawn(async move {
@@ -398,7 +404,7 @@ async fn serve(connection: Connection, world: Shared, changed: watch::Sender<u64
                 return close(&connection, code);
             }
             match first {
-                Some(first) => drop(serve_stream(first, send, frames, world, changed).await),
+                Some(first) => drop(serve_stream((first, at), send, frames, world, changed).await),
                 None if frames.cut => connection.close(1_u32.into(), b"the first frame was cut"),
                 None => {}
             }
@@ -420,7 +426,7 @@ fn close(connection: &Connection, code: ErrorCode) {
 
 /// The connection may break at any point: then the stream is simply over.
 async fn serve_stream(
-    first: Frame,
+    (first, at): (Frame, Member),
     mut send: SendStream,
     mut frames: Frames,
     world: Shared,
@@ -428,8 +434,9 @@ async fn serve_stream(
 ) -> Option<()> {
     match first {
         Frame::Hello(hello) => {
+            let mut pushes = world.lock().unwrap().cluster.pushes.subscribe();
             let features = hello.features & world.lock().unwrap().features;
-            let (cluster_id, broker_id) = ("test-cluster".into(), "test-broker".into());
+            let (cluster_id, broker_id) = ("test-cluster".into(), cluster::id(at));
             write(
                 &mut send,
                 &Frame::Welcome(Welcome {
@@ -441,7 +448,7 @@ async fn serve_stream(
             )
             .await?;
             loop {
-                let request = match frames.next().await? {
+                let request = match cluster::next_request(&mut frames, &mut send, &mut pushes).await? {
                     Frame::MetadataRequest(request) => request,
                     Frame::RenewToken(renewal) => {
                         let refusal = judge(&renewal.token, &world, &changed);
@@ -479,9 +486,7 @@ async fn serve_stream(
                 write(&mut send, &answer).await?;
             }
         }
-        Frame::OpenPublish(open) => publisher(open, &mut send, &mut frames, &world, &changed).await?,
-        Frame::Subscribe(subscribe) => subscriber(subscribe, &mut send, &world, &changed).await?,
-        other => panic!("{:?} as the first frame", other.kind()),
+        other => cluster::serve_shard((other, at), send, frames, &world, &changed).await?,
     }
     Some(())
 }
@@ -520,7 +525,7 @@ async fn publisher(
             incarnation: world.incarnation,
             max_batch_bytes: MAX_BATCH_BYTES,
             max_record_bytes: MAX_RECORD_BYTES,
-            owner: None,
+            owner: world.cluster.owner(open.shard),
         });
         match world.closed_to_publishers {
             Some(code) => error(code),
@@ -662,7 +667,7 @@ async fn subscriber(
         from: Offset(next),
         policy: Some(policy),
         window,
-        owner: None,
+        owner: world.lock().unwrap().cluster.owner(subscribe.shard),
     })
     .encode(&mut out);
     if let Some(gap) = first {

@@ -1,0 +1,180 @@
+//! The connections to the owners of shards, beside the one to the address that the user gave. They only shorten the way, so they are
+//! made in the background, and no failure here reaches the user.
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use felix_wire::Owner;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Connected, Connector, Link, Links};
+use crate::backoff::Backoff;
+use crate::error::ConnectError;
+
+/// Owners that a client has a connection to or tries to reach. A cluster has at most nine brokers, but their addresses may change.
+const OWNERS_MAX: usize = 16;
+
+/// Pauses between attempts are so many times the usual ones, up to a minute: a client outside the cluster never succeeds.
+const SLOWER: u32 = 30;
+
+/// Longer than any attempt takes. One that has not ended by then was dropped with its runtime.
+const LONGEST_ATTEMPT: Duration = Duration::from_secs(60);
+
+/// The connections, and when the next attempts are due. Pure: the time comes in.
+#[derive(Default)]
+pub(super) struct Owners(HashMap<Owner, Entry>);
+
+struct Entry {
+    link: Option<Arc<Link>>,
+    failures: Backoff,
+    next_attempt: Instant,
+}
+
+impl Entry {
+    fn usable(&self) -> Option<&Arc<Link>> {
+        self.link.as_ref().filter(|link| link.is_usable())
+    }
+}
+
+impl Owners {
+    pub(super) fn usable(&self) -> impl Iterator<Item = &Arc<Link>> {
+        self.0.values().filter_map(Entry::usable)
+    }
+
+    pub(super) fn take_all(&mut self) -> Vec<Arc<Link>> {
+        self.0.drain().filter_map(|(_, entry)| entry.link).collect()
+    }
+
+    /// Lets the caller make an attempt, or says when to ask again.
+    fn begin_attempt(&mut self, owner: &Owner, now: Instant) -> Result<(), Instant> {
+        if self.0.len() >= OWNERS_MAX && !self.0.contains_key(owner) {
+            self.0
+                .retain(|_, entry| entry.usable().is_some() || entry.next_attempt > now);
+            if self.0.len() >= OWNERS_MAX {
+                return Err(now + LONGEST_ATTEMPT);
+            }
+        }
+        let entry = self.0.entry(owner.clone()).or_insert(Entry {
+            link: None,
+            failures: Backoff::default(),
+            next_attempt: now,
+        });
+        if entry.next_attempt > now {
+            return Err(entry.next_attempt);
+        }
+        entry.next_attempt = now + LONGEST_ATTEMPT;
+        Ok(())
+    }
+
+    fn end_attempt(&mut self, owner: &Owner, link: Option<Arc<Link>>, now: Instant, random: f64) {
+        let Some(entry) = self.0.get_mut(owner) else {
+            return;
+        };
+        if link.is_some() {
+            entry.failures.reset();
+            entry.link = link;
+        }
+        entry.next_attempt = now + entry.failures.next_pause(random) * SLOWER;
+    }
+}
+
+impl Links {
+    /// A connection that was made to this owner, if it stands.
+    pub(crate) fn to_owner(&self, owner: &Owner) -> Option<Arc<Link>> {
+        self.connector.lock().owners.0.get(owner)?.usable().cloned()
+    }
+
+    /// Waits until any connection leads to this owner. Attempts are made only while somebody waits here.
+    pub(crate) async fn reach(&self, owner: &Owner) {
+        let connector = &self.connector;
+        while !connector.closed.is_cancelled() {
+            let mut changed = pin!(connector.changed.notified());
+            changed.as_mut().enable();
+            let is_first = self
+                .latest()
+                .is_some_and(|link| link.is_usable() && link.leads_to(owner));
+            if is_first || self.to_owner(owner).is_some() {
+                return;
+            }
+            let begun = connector.lock().owners.begin_attempt(owner, Instant::now());
+            match begun {
+                Ok(()) => drop(tokio::spawn(connector.clone().connect_to(owner.clone()))),
+                Err(later) => drop(timeout_at(later, changed).await),
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+impl Connector {
+    async fn connect_to(self: Arc<Self>, owner: Owner) {
+        let Some(connected) = self.closed.run_until_cancelled(self.attempt_at(&owner)).await else {
+            return;
+        };
+        if let Err(error) = &connected {
+            tracing::debug!(%error, "the owner of a shard is not reached; another broker passes the shard on");
+        }
+        // A client that was closed meanwhile has no entry, so the connection is dropped.
+        self.lock()
+            .owners
+            .end_attempt(&owner, connected.ok(), Instant::now(), rand::random());
+        self.changed.notify_waiters();
+    }
+
+    async fn attempt_at(&self, owner: &Owner) -> Connected {
+        let link = self.attempt(&self.dialer.for_owner(owner)?, None).await?;
+        // In the client's network, the address may be somebody else's.
+        let is_of_cluster = |first: &Arc<Link>| first.welcome.cluster_id == link.welcome.cluster_id;
+        if link.leads_to(owner) && self.lock().link.as_ref().is_some_and(is_of_cluster) {
+            return Ok(link);
+        }
+        link.close();
+        Err(ConnectError::Lost {
+            address: owner.address.clone(),
+            reason: "another broker answers there".into(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn owner(number: usize) -> Owner {
+        Owner {
+            broker_id: number.to_string(),
+            address: String::new(),
+            server_name: String::new(),
+        }
+    }
+
+    #[test]
+    fn an_owner_is_tried_once_at_a_time_and_ever_more_seldom() {
+        let (mut owners, mut now) = (Owners::default(), Instant::now());
+        let pauses = [(); 10].map(|()| {
+            owners.begin_attempt(&owner(0), now).unwrap();
+            owners.begin_attempt(&owner(0), now).unwrap_err();
+            owners.end_attempt(&owner(0), None, now, 1.0);
+            let next = owners.begin_attempt(&owner(0), now).unwrap_err();
+            next - std::mem::replace(&mut now, next)
+        });
+        assert!(
+            pauses.is_sorted() && pauses[0] < Duration::from_secs(1),
+            "{pauses:?}"
+        );
+        assert_eq!(pauses[9], Duration::from_secs(60));
+    }
+
+    #[test]
+    fn owners_are_limited_and_those_that_were_not_reached_make_room() {
+        let (mut owners, now) = (Owners::default(), Instant::now());
+        let tried = (0..100).filter(|number| owners.begin_attempt(&owner(*number), now).is_ok());
+        assert_eq!(tried.count(), OWNERS_MAX);
+        owners.end_attempt(&owner(0), None, now, 1.0);
+        let later = now + Duration::from_secs(1);
+        owners.begin_attempt(&owner(100), later).unwrap();
+        owners.begin_attempt(&owner(101), later).unwrap_err();
+    }
+}

@@ -1,0 +1,234 @@
+//! One shard's part of a subscription: it reads the shard's stream, and opens the next one when that ends.
+
+mod moving;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
+
+use felix_wire::{ErrorCode, ErrorKind, FrameKind, ShardId, Subscribed};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+
+use super::Take;
+use super::opening::{Lives, Opened, Wish, open_again, open_once};
+use crate::backoff::Backoff;
+use crate::credit::CreditLine;
+use crate::cursor::Cursor;
+use crate::error::SubscribeError;
+use crate::frames::{FrameReader, ReadEnd};
+use crate::inbox::{Inbox, Taken};
+use crate::position::Place;
+use crate::route::Way;
+use moving::Move;
+
+type Opening = Pin<Box<dyn Future<Output = Result<Opened, SubscribeError>> + Send + Sync>>;
+
+enum State {
+    /// Boxed and kept here, so that whoever stops waiting does not start it over.
+    Opening(Opening),
+    Open(Box<Halves>),
+}
+
+/// The broker's half of a stream is read, ours renews the credit.
+struct Halves {
+    reader: FrameReader,
+    credit: CreditLine,
+}
+
+/// One shard's part of a subscription.
+pub(super) struct ShardReader {
+    wish: Arc<Wish>,
+    pub(super) shard: ShardId,
+    cursor: Cursor,
+    pub(super) subscribed: Option<Subscribed>,
+    pub(super) inbox: Inbox,
+    lives: Lives,
+    way: Option<Way>,
+    moving: Move,
+    state: State,
+}
+
+impl ShardReader {
+    pub(super) fn new(wish: Arc<Wish>, shard: ShardId, cursor: Cursor) -> Self {
+        let opening = Box::pin(open_once(wish.clone(), shard, cursor));
+        Self {
+            wish,
+            shard,
+            cursor,
+            subscribed: None,
+            inbox: Inbox::new(shard),
+            lives: Lives::new(Instant::now()),
+            way: None,
+            moving: Move::None,
+            state: State::Opening(opening),
+        }
+    }
+
+    /// Waits until the broker has registered the subscription. After an error, the next attempt is prepared: for the next call of this,
+    /// or for reading if the shard `may_be_late`.
+    async fn open(&mut self, may_be_late: bool) -> Result<(), SubscribeError> {
+        let State::Opening(opening) = &mut self.state else {
+            return Ok(());
+        };
+        let opened = opening.await.inspect_err(|_| {
+            if may_be_late {
+                self.resume();
+            } else {
+                self.state = State::Opening(Box::pin(open_once(self.wish.clone(), self.shard, self.cursor)));
+            }
+        })?;
+        self.opened(opened);
+        Ok(())
+    }
+
+    /// The first that was not yielded yet. Always known once the shard was open.
+    pub(super) fn place(&self) -> Option<Place> {
+        self.inbox.place().or_else(|| self.cursor.place())
+    }
+
+    fn opened(&mut self, opened: Opened) {
+        let Opened {
+            reader,
+            credit,
+            subscribed,
+            way,
+        } = opened;
+        self.lives.begin(Instant::now());
+        self.cursor.subscribed(&subscribed);
+        self.subscribed = Some(subscribed);
+        self.state = State::Open(Box::new(Halves { reader, credit }));
+        self.way = way;
+        self.await_move();
+    }
+
+    pub(super) fn poll<T>(&mut self, cx: &mut Context<'_>, take: Take<T>) -> Poll<Result<T, SubscribeError>> {
+        loop {
+            if let Some(delivery) = take(&mut self.inbox)? {
+                return Poll::Ready(Ok(delivery));
+            }
+            ready!(self.poll_move(cx));
+            match &mut self.state {
+                State::Opening(opening) => {
+                    let opened = ready!(opening.as_mut().poll(cx)).inspect_err(|_| {
+                        // Unless the error is final, the next call tries again after a pause.
+                        self.lives.begin(Instant::now());
+                        self.resume();
+                    })?;
+                    self.opened(opened);
+                }
+                State::Open(halves) => {
+                    let Halves { reader, credit } = &mut **halves;
+                    credit.flush(cx);
+                    match ready!(reader.poll(cx)) {
+                        Ok((kind, body)) => {
+                            credit.take(kind, &body);
+                            credit.flush(cx);
+                            self.take_frame(kind, body)?;
+                        }
+                        Err(end) => self.ended(end)?,
+                    }
+                }
+            }
+        }
+    }
+
+    pub(super) fn take_buffered<T>(&mut self, take: Take<T>) -> Result<Option<T>, SubscribeError> {
+        loop {
+            if let Some(delivery) = take(&mut self.inbox)? {
+                return Ok(Some(delivery));
+            }
+            if matches!(self.moving, Move::Opening(_)) {
+                return Ok(None);
+            }
+            self.hand_over();
+            let State::Open(halves) = &mut self.state else {
+                return Ok(None);
+            };
+            let Halves { reader, credit } = &mut **halves;
+            match reader.take_buffered() {
+                Ok(Some((kind, body))) => {
+                    credit.take(kind, &body);
+                    self.take_frame(kind, body)?;
+                }
+                Ok(None) => return Ok(None),
+                Err(end) => self.ended(end)?,
+            }
+        }
+    }
+
+    fn take_frame(&mut self, kind: FrameKind, body: bytes::Bytes) -> Result<(), SubscribeError> {
+        match self.inbox.take(kind, body, &mut self.cursor)? {
+            Taken::Delivery => Ok(()),
+            Taken::Ended { code, message } => self.refused(code, message),
+        }
+    }
+
+    /// The stream ended without a word, or with a code.
+    fn ended(&mut self, end: ReadEnd) -> Result<(), SubscribeError> {
+        match end {
+            ReadEnd::Reset(code) => self.refused(code, code.meaning().trim_start().to_owned()),
+            ReadEnd::Broken(error) => Err(SubscribeError::Damaged {
+                reason: error.to_string(),
+            }),
+            ReadEnd::Finished | ReadEnd::Lost(_) => {
+                self.resume();
+                Ok(())
+            }
+        }
+    }
+
+    /// What may pass is tried again by itself. Its user must know that the subscription was too slow, or that the log has failed.
+    fn refused(&mut self, code: ErrorCode, message: String) -> Result<(), SubscribeError> {
+        if code == ErrorCode::Forbidden {
+            tracing::warn!(
+                reason = message,
+                "the subscription has lost its right; waiting for it to come back"
+            );
+        } else if code.kind() == ErrorKind::DoNotRetry {
+            return Err(SubscribeError::Refused { code, message });
+        }
+        self.resume();
+        if matches!(code, ErrorCode::TooSlow | ErrorCode::LogFailed) {
+            Err(SubscribeError::Refused { code, message })
+        } else {
+            Ok(())
+        }
+    }
+
+    fn resume(&mut self) {
+        self.moving = Move::None;
+        let pause = self.lives.end(Instant::now(), rand::random());
+        let opening = open_again(self.wish.clone(), self.shard, self.cursor, pause);
+        self.state = State::Opening(Box::pin(opening));
+    }
+}
+
+/// Opens shards for the first time, all at once, since a broker may take seconds to say that an owner is away. Such shards are left
+/// for later if they `may_be_late`. Otherwise they are waited for, and `away` says why.
+pub(super) async fn open_together(
+    readers: &mut [ShardReader],
+    may_be_late: bool,
+    away: &mut Option<SubscribeError>,
+) -> Result<(), SubscribeError> {
+    let mut pauses = Backoff::default();
+    loop {
+        let mut openings: FuturesUnordered<_> = readers
+            .iter_mut()
+            .map(|reader| reader.open(may_be_late))
+            .collect();
+        let mut is_whole = true;
+        while let Some(opened) = openings.next().await {
+            match opened {
+                Err(error) if error.is_away() => (*away, is_whole) = (Some(error), false),
+                other => other?,
+            }
+        }
+        if is_whole || may_be_late {
+            *away = None;
+            return Ok(());
+        }
+        tokio::time::sleep(pauses.next_pause(rand::random())).await;
+    }
+}

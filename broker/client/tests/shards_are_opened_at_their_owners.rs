@@ -1,0 +1,252 @@
+//! In a cluster, publishers and subscriptions move to the owners of their shards, and stay where they are if they cannot.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "in a test, what must not happen fails it"
+)]
+
+mod support;
+
+use std::ops::Range;
+use std::time::Duration;
+
+use felix_client::{Client, Delivery, ErrorKind, GapReason, Publisher, Record, Start, Subscription};
+use felix_wire::shard_of_key;
+use support::{Broker, STREAM};
+
+async fn open(client: &Client) -> (Publisher, Subscription) {
+    let publisher = client.publisher(STREAM).batch_records(1).open().await.unwrap();
+    (publisher, client.subscribe(STREAM).open().await.unwrap())
+}
+
+async fn send(publisher: &Publisher, numbers: Range<usize>) {
+    for number in numbers {
+        drop(publisher.send(Record::new(&number.to_string())).await.unwrap());
+    }
+}
+
+async fn read(subscription: &mut Subscription, numbers: Range<usize>) {
+    for number in numbers {
+        match subscription.next().await.unwrap().unwrap() {
+            Delivery::Record(record) => assert_eq!(&record.value[..], number.to_string().as_bytes()),
+            Delivery::Gap(gap) => panic!("{gap} instead of {number}"),
+        }
+    }
+}
+
+/// Waits for an event beside a subscription that must yield nothing.
+async fn idle_until(subscription: &mut Subscription, event: impl Future<Output = ()>) {
+    tokio::select! {
+        delivery = subscription.next() => panic!("{delivery:?}"),
+        () = event => {}
+    }
+}
+
+/// A client whose publisher and subscription have moved to member 1.
+async fn moved(broker: &Broker) -> (Client, Publisher, Subscription) {
+    broker.accept(broker.new_owner(0, 1), 1);
+    let client = broker.client().await;
+    let (publisher, mut subscription) = open(&client).await;
+    idle_until(&mut subscription, broker.open_at([0, 2, 0])).await;
+    (client, publisher, subscription)
+}
+
+#[tokio::test]
+async fn all_shards_move_over_one_connection_for_each_broker() {
+    let broker = Broker::start(12).await;
+    let [one, two] = [1, 2].map(|member| {
+        let endpoint = broker.new_owner(0, member);
+        broker.accept(endpoint.clone(), member);
+        endpoint.local_addr().unwrap()
+    });
+    for shard in 0..12 {
+        broker.place(shard as u32, shard % 3, [broker.address, one, two][shard % 3]);
+    }
+    let client = broker.client().await;
+    let (_publisher, mut subscription) = open(&client).await;
+    idle_until(&mut subscription, broker.open_at([8, 8, 8])).await;
+    assert_eq!(broker.connections(), 3);
+    client.close().await;
+    assert!(broker.left_alone().await);
+    assert!(subscription.next().await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn a_publisher_waits_for_its_answers_before_it_moves() {
+    let broker = Broker::start(1).await;
+    let owner = broker.new_owner(0, 1);
+    let (publisher, mut subscription) = open(&broker.client().await).await;
+    broker.answer(0);
+    send(&publisher, 0..20).await;
+    read(&mut subscription, 0..1).await;
+    broker.accept(owner, 1);
+    idle_until(&mut subscription, broker.open_at([1, 1, 0])).await;
+    send(&publisher, 20..40).await;
+    broker.answer(usize::MAX);
+    read(&mut subscription, 1..40).await;
+    publisher.flush().await.unwrap();
+    broker.open_at([0, 2, 0]).await;
+    assert_eq!(broker.batches_received(), 40);
+}
+
+#[tokio::test]
+async fn a_subscription_that_is_behind_keeps_what_the_shard_no_longer_has() {
+    let broker = Broker::start(1).await;
+    let owner = broker.new_owner(0, 1);
+    let (publisher, mut subscription) = open(&broker.client().await).await;
+    send(&publisher, 0..20).await;
+    publisher.flush().await.unwrap();
+    broker.accept(owner, 1);
+    broker.open_at([1, 1, 0]).await;
+    broker.trim(1);
+    read(&mut subscription, 0..5).await;
+    send(&publisher, 20..40).await;
+    read(&mut subscription, 5..40).await;
+    idle_until(&mut subscription, broker.open_at([0, 2, 0])).await;
+}
+
+#[tokio::test]
+async fn they_stay_if_the_owner_is_silent_or_refuses() {
+    let broker = Broker::start(1).await;
+    let owner = broker.new_owner(0, 1);
+    let (publisher, mut subscription) = open(&broker.client().await).await;
+    tokio::join!(send(&publisher, 0..20), read(&mut subscription, 0..20));
+    broker.refuse_at(1);
+    broker.accept(owner, 1);
+    idle_until(&mut subscription, broker.refusals(2)).await;
+    tokio::join!(send(&publisher, 20..40), read(&mut subscription, 20..40));
+    publisher.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn another_broker_at_the_owners_address_is_left() {
+    let broker = Broker::start(1).await;
+    let stranger = broker.new_owner(0, 1);
+    broker.accept(stranger.clone(), 2);
+    let builder = broker
+        .builder()
+        .token_from(|| async { Ok::<_, String>("token".into()) });
+    let _open = open(&builder.connect().await.unwrap()).await;
+    // The third hello is the second attempt at the owner.
+    broker.tokens(3).await;
+    broker.open_at([2, 0, 0]).await;
+}
+
+#[tokio::test]
+async fn they_come_back_when_the_owner_is_out_of_reach() {
+    let broker = Broker::start(1).await;
+    let owner = broker.new_owner(0, 1);
+    broker.accept(owner.clone(), 1);
+    let (publisher, mut subscription) = open(&broker.client().await).await;
+    idle_until(&mut subscription, broker.open_at([0, 2, 0])).await;
+    send(&publisher, 0..20).await;
+    owner.close(0_u32.into(), b"");
+    tokio::join!(send(&publisher, 20..40), read(&mut subscription, 0..40));
+    publisher.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn another_broker_answers_while_the_first_is_away() {
+    let broker = Broker::start(1).await;
+    let (client, publisher, mut subscription) = moved(&broker).await;
+    broker.stop_first().await;
+    let _more = open(&client).await;
+    tokio::join!(send(&publisher, 0..20), read(&mut subscription, 0..20));
+}
+
+#[tokio::test]
+async fn they_follow_pushed_routes_and_a_new_life_is_told() {
+    let broker = Broker::start(1).await;
+    let (_client, publisher, mut subscription) = moved(&broker).await;
+    broker.accept(broker.new_owner(0, 2), 2);
+    tokio::join!(send(&publisher, 0..20), read(&mut subscription, 0..20));
+    publisher.flush().await.unwrap();
+    idle_until(&mut subscription, broker.open_at([0, 0, 2])).await;
+    broker.new_life();
+    broker.place(0, 0, broker.address);
+    broker.open_at([1, 0, 0]).await;
+    send(&publisher, 20..40).await;
+    let told = subscription.next().await.unwrap();
+    assert!(matches!(told, Some(Delivery::Gap(gap)) if gap.reason == GapReason::FormerIncarnation));
+    read(&mut subscription, 20..40).await;
+}
+
+#[tokio::test]
+async fn each_connection_gets_the_new_token() {
+    let broker = Broker::start(1).await;
+    broker.accept(broker.new_owner(0, 1), 1);
+    let (issue, token) = tokio::sync::watch::channel("first");
+    let builder = broker.builder().renew_token_every(Duration::from_millis(10));
+    let builder = builder.token_from(move || std::future::ready(Ok::<_, String>(token.borrow().to_string())));
+    let _publisher = builder
+        .connect()
+        .await
+        .unwrap()
+        .publisher(STREAM)
+        .open()
+        .await
+        .unwrap();
+    broker.open_at([0, 1, 0]).await;
+    issue.send_replace("second");
+    assert_eq!(broker.tokens(4).await, ["first", "first", "second", "second"]);
+}
+
+fn key_of_shard_0() -> String {
+    (0..100)
+        .map(|number| number.to_string())
+        .find(|key| shard_of_key(key.as_bytes(), 2).0 == 0)
+        .unwrap()
+}
+
+#[tokio::test]
+async fn a_shard_whose_owner_is_away_does_not_hold_up_the_others() {
+    let broker = Broker::start(2).await;
+    broker.away(Some(0));
+    let client = broker.client().await;
+    let publisher = client.publisher(STREAM).open().await.unwrap();
+    let mut subscription = client
+        .subscribe(STREAM)
+        .start(Start::Earliest)
+        .open()
+        .await
+        .unwrap();
+    let waiting = publisher
+        .send(Record::new("20").key(&key_of_shard_0()))
+        .await
+        .unwrap();
+    tokio::join!(send(&publisher, 0..20), read(&mut subscription, 0..20));
+    assert!(subscription.position().offsets().eq([0, 20]));
+    broker.away(None);
+    assert_eq!(waiting.await.unwrap().shard, 0);
+    read(&mut subscription, 20..21).await;
+}
+
+#[tokio::test]
+async fn errors_say_that_the_owner_is_away() {
+    let broker = Broker::start(2).await;
+    broker.away(Some(0));
+    let client = broker
+        .builder()
+        .delivery_timeout(Duration::from_secs(3))
+        .connect()
+        .await
+        .unwrap();
+    let publisher = client.publisher(STREAM).open().await.unwrap();
+    let mut subscription = client
+        .subscribe(STREAM)
+        .start(Start::Earliest)
+        .open()
+        .await
+        .unwrap();
+    let ack = publisher
+        .send(Record::new("late").key(&key_of_shard_0()))
+        .await
+        .unwrap();
+    let (sent, next, latest) = tokio::join!(ack, subscription.next(), client.subscribe(STREAM).open());
+    let (sent, next, latest) = (sent.unwrap_err(), next.unwrap_err(), latest.unwrap_err());
+    assert_eq!([sent.kind(), next.kind(), latest.kind()], [ErrorKind::Retry; 3]);
+    for error in [sent.to_string(), next.to_string(), latest.to_string()] {
+        assert!(error.contains("told to by the test"), "{error}");
+    }
+}

@@ -1,0 +1,150 @@
+//! Lets the broker play a cluster: it listens at several addresses, and names one of them as the owner of each shard.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+
+use felix_wire::{ErrorCode, Frame, Owner, Routes, ShardId, StreamName};
+use quinn::{Endpoint, SendStream, TransportConfig};
+use tokio::sync::watch;
+
+use super::{Broker, Frames, STREAM, Shared, endpoint, error, publisher, subscriber, write};
+
+/// The number of a broker. Clients are given the address of 0.
+pub(super) type Member = usize;
+
+#[derive(Default)]
+pub(super) struct Cluster {
+    owners: HashMap<ShardId, Owner>,
+    /// The shard whose owner is away.
+    away: Option<ShardId>,
+    /// The member that refuses every opening.
+    refusing: Option<Member>,
+    refusals: usize,
+    /// Publishers and subscriptions that are open at each member.
+    open: [usize; 3],
+    pub(super) pushes: watch::Sender<Option<Routes>>,
+}
+
+impl Cluster {
+    pub(super) fn owner(&self, shard: ShardId) -> Option<Owner> {
+        self.owners.get(&shard).cloned()
+    }
+}
+
+pub(super) fn id(member: Member) -> String {
+    match member {
+        0 => "test-broker".into(),
+        _ => format!("test-broker-{member}"),
+    }
+}
+
+impl Broker {
+    /// Makes a new member the owner of a shard. It answers once it is told to [`accept`](Self::accept).
+    pub(crate) fn new_owner(&self, shard: u32, member: Member) -> Endpoint {
+        let any = "127.0.0.1:0".parse().unwrap();
+        let endpoint = endpoint(any, &self.certificate, &self.key, TransportConfig::default()).unwrap();
+        self.place(shard, member, endpoint.local_addr().unwrap());
+        endpoint
+    }
+
+    /// Names the owner of a shard from now on, and tells all clients.
+    pub(crate) fn place(&self, shard: u32, member: Member, address: SocketAddr) {
+        let owner = Owner {
+            broker_id: id(member),
+            address: address.to_string(),
+            server_name: "localhost".into(),
+        };
+        self.change(|world| {
+            world.cluster.owners.insert(ShardId(shard), owner.clone());
+            let (stream, shards) = (StreamName::new(STREAM).unwrap(), vec![ShardId(shard)]);
+            world.cluster.pushes.send_replace(Some(Routes {
+                stream,
+                owner,
+                shards,
+            }));
+        });
+    }
+
+    /// Stops member 0 alone.
+    pub(crate) async fn stop_first(&self) {
+        self.endpoint.close(0_u32.into(), b"stopped by the test");
+        self.endpoint.wait_idle().await;
+    }
+
+    pub(crate) fn away(&self, shard: Option<u32>) {
+        self.change(|world| world.cluster.away = shard.map(ShardId));
+    }
+
+    pub(crate) fn refuse_at(&self, member: Member) {
+        self.change(|world| world.cluster.refusing = Some(member));
+    }
+
+    /// Waits until so many openings were refused because of [`away`](Self::away) or [`refuse_at`](Self::refuse_at).
+    pub(crate) async fn refusals(&self, refusals: usize) {
+        self.until(|world| world.cluster.refusals >= refusals).await;
+    }
+
+    /// Waits until so many publishers and subscriptions are open at each member.
+    pub(crate) async fn open_at(&self, open: [usize; 3]) {
+        self.until(|world| world.cluster.open == open).await;
+    }
+
+    pub(crate) fn batches_received(&self) -> usize {
+        self.world.lock().unwrap().received
+    }
+}
+
+/// Pushes routes until the client asks for something.
+pub(super) async fn next_request(
+    frames: &mut Frames,
+    send: &mut SendStream,
+    pushes: &mut watch::Receiver<Option<Routes>>,
+) -> Option<Frame> {
+    loop {
+        tokio::select! {
+            request = frames.next() => return request,
+            pushed = pushes.changed() => pushed.ok()?,
+        }
+        let routes = pushes.borrow().clone()?;
+        write(send, &Frame::Routes(routes)).await?;
+    }
+}
+
+/// Serves a publisher or a subscription, and counts it while it is open.
+pub(super) async fn serve_shard(
+    (first, at): (Frame, Member),
+    mut send: SendStream,
+    mut frames: Frames,
+    world: &Shared,
+    changed: &watch::Sender<u64>,
+) -> Option<()> {
+    let change = |what: &dyn Fn(&mut Cluster)| {
+        what(&mut world.lock().unwrap().cluster);
+        changed.send_modify(|n| *n += 1);
+    };
+    let shard = match &first {
+        Frame::OpenPublish(open) => open.shard,
+        Frame::Subscribe(subscribe) => subscribe.shard,
+        other => panic!("{:?} as the first frame", other.kind()),
+    };
+    let refusal = {
+        let cluster = &world.lock().unwrap().cluster;
+        let away = (cluster.away == Some(shard)).then_some(ErrorCode::NotLeader);
+        away.or((cluster.refusing == Some(at)).then_some(ErrorCode::Forbidden))
+    };
+    if let Some(code) = refusal {
+        change(&|cluster| cluster.refusals += 1);
+        return write(&mut send, &error(code)).await;
+    }
+    change(&|cluster| cluster.open[at] += 1);
+    if let Frame::OpenPublish(open) = first {
+        publisher(open, &mut send, &mut frames, world, changed).await;
+    } else if let Frame::Subscribe(subscribe) = first {
+        tokio::select! {
+            _ = subscriber(subscribe, &mut send, world, changed) => {}
+            () = async { while frames.next().await.is_some() {} } => {}
+        }
+    }
+    change(&|cluster| cluster.open[at] -= 1);
+    Some(())
+}
