@@ -1,25 +1,19 @@
 //! A broker that checks tokens: the flags that give one, and what `clients` shows.
 
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
-use ring::signature::{Ed25519KeyPair, KeyPair};
+use felix_access::testing::TestKey;
 use serde_json::json;
 
 use crate::support::Broker;
 
 const ISSUER: &str = "https://issuer.invalid";
-
-fn key() -> Ed25519KeyPair {
-    Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap()
-}
+const KEY: TestKey = TestKey("known");
 
 /// `shop/checkout` may publish, and nobody may subscribe.
 async fn start(kind: &str) -> Broker {
     let broker = Broker::start().await;
-    let keys =
-        [json!({ "kty": "OKP", "crv": "Ed25519", "kid": "known", "x": BASE64.encode(key().public_key()) })];
     let spec = json!({
         "type": kind,
-        "kubernetes": { "issuer": ISSUER, "audience": "felix", "keys": keys },
+        "kubernetes": { "issuer": ISSUER, "audience": "felix", "keys": [KEY.jwk()] },
         "access": [{ "serviceAccount": "shop/checkout", "may": ["publish"] }],
     });
     broker
@@ -35,10 +29,7 @@ fn token(account: &str, audience: &str) -> String {
         "iss": ISSUER, "aud": audience, "sub": format!("system:serviceaccount:shop:{account}"),
         "exp": jiff::Timestamp::now().as_second() + 3600,
     });
-    let signed = [json!({ "alg": "EdDSA", "kid": "known" }), claims]
-        .map(|part| BASE64.encode(part.to_string()))
-        .join(".");
-    format!("{signed}.{}", BASE64.encode(key().sign(signed.as_bytes())))
+    KEY.sign(&claims)
 }
 
 #[tokio::test]
