@@ -49,7 +49,9 @@ LEFT_OUT = {"Freeze", "UnsafeUnpin", "StructuralPartialEq", "UnwindSafe", "RefUn
 
 def text(html: str) -> str:
     """The text of a piece of a page, on one line."""
-    plain = unescape(re.sub(r"<[^>]+>", "", html.replace('<div class="where">', " "))).replace("\u00a0", " ").replace("\u24d8", "")
+    plain = (
+        unescape(re.sub(r"<[^>]+>", "", html.replace('<div class="where">', " "))).replace("\u00a0", " ").replace("\u24d8", "")
+    )
     return re.sub(r"\s+", " ", plain).strip()
 
 
@@ -100,7 +102,7 @@ def read_type(kind: str, name: str, page: str, grows: bool) -> Type:
     read = Type(kind, name, generics, grows or "#[non_exhaustive]" in declared, "private fields" in declared)
     parts = re.split(r'<section id="(variant|method|impl|associatedconstant)[.-]([^"]+)"', page)
     of_trait = False
-    for part, rest in zip(parts[1::3], parts[3::3]):
+    for part, rest in zip(parts[1::3], parts[3::3], strict=False):
         header = re.search(r'<h[34] class="code-header">(.*?)</h[34]>', rest, re.S)
         if header is None:
             continue

@@ -6,26 +6,27 @@ import json
 import re
 import sys
 import traceback
+from collections.abc import Iterator
 from pathlib import Path
 
-from felix_wire import FIRST_OF_BATCH, HEADER, Refused, crc32c, frame, hash_of_key
+from felix_wire import FIRST_OF_BATCH, HEADER, Refused, Values, crc32c, frame, hash_of_key
 
 HERE = Path(__file__).resolve().parent
 GOLDEN = Path(sys.argv[1]) if len(sys.argv) > 1 else HERE.parent / "golden"
 PAGE = (HERE.parents[3] / "docs/src/wire.md").read_text(encoding="utf-8")
 
 # Bytes of a frame that mean nothing where they stand: an entry's last small number, and an end that is not there.
-IGNORED = {"acks": [9, 21, 33], "gap-former-life": range(15, 23)}
+IGNORED: dict[str, list[int] | range] = {"acks": [9, 21, 33], "gap-former-life": range(15, 23)}
 
 
-def goldens():
+def goldens() -> Iterator[tuple[str, bytes, Values]]:
     """Name, bytes and expected values of each file."""
     for path in sorted(GOLDEN.glob("*.hex")):
         values = json.loads(path.with_suffix(".json").read_text(encoding="utf-8"))
         yield path.stem, bytes.fromhex(path.read_text(encoding="ascii")), values
 
 
-def each_file_holds_the_values_beside_it():
+def each_file_holds_the_values_beside_it() -> str:
     decoded = 0
     for name, data, values in goldens():
         found = frame(data)
@@ -35,7 +36,7 @@ def each_file_holds_the_values_beside_it():
     return f"decoded {decoded} golden files"
 
 
-def each_changed_byte_is_noticed():
+def each_changed_byte_is_noticed() -> str:
     changed = 0
     for name, data, values in goldens():
         for at in range(len(data)):
@@ -47,7 +48,7 @@ def each_changed_byte_is_noticed():
     return f"changed {changed} bytes, one at a time"
 
 
-def each_changed_byte_of_a_batch_is_refused():
+def each_changed_byte_of_a_batch_is_refused() -> str:
     changed = 0
     for name, data, values in goldens():
         if values.get("batch"):
@@ -57,7 +58,7 @@ def each_changed_byte_of_a_batch_is_refused():
     return f"changed {changed} bytes of batches"
 
 
-def each_cut_is_refused():
+def each_cut_is_refused() -> str:
     cuts = 0
     for name, data, values in goldens():
         for length in range(len(data)):
@@ -70,7 +71,7 @@ def each_cut_is_refused():
     return f"cut files at {cuts} places"
 
 
-def what_later_versions_add_is_passed_over():
+def what_later_versions_add_is_passed_over() -> None:
     for name, data, values in goldens():
         if values["frame"] not in ("publish", "acks", "deliver", "skipped"):
             longer = data[:2] + (len(data) - 6 + 3).to_bytes(4, "little") + data[6:] + b"new"
@@ -79,7 +80,7 @@ def what_later_versions_add_is_passed_over():
     assert read(bytes.fromhex("3f80 00000000")) == {"frame": "skipped", "kind": 0x803F, "body": ""}
 
 
-def batches_of_other_kinds_are_refused():
+def batches_of_other_kinds_are_refused() -> None:
     for name, data, values in goldens():
         if not values.get("batch"):
             continue
@@ -95,7 +96,7 @@ def batches_of_other_kinds_are_refused():
         assert read(ignorable) == values, f"{name}: an attribute that may be ignored"
 
 
-def the_examples_of_the_page_are_right():
+def the_examples_of_the_page_are_right() -> str:
     rows = re.findall(r"^\| (?:\(empty\)|`(.+)`) \| (0x[0-9a-f]{16}) \| (\d+) \| (\d+) \|$", PAGE, re.MULTILINE)
     assert len(rows) == 5, "the page has five keys"
     for key, hashed, of_64, of_12 in rows:
@@ -109,7 +110,7 @@ def the_examples_of_the_page_are_right():
     return f"{len(rows)} keys and {len(sums)} sums of the page"
 
 
-def read(data):
+def read(data: bytes) -> Values | None:
     """The values, or None where the bytes are refused."""
     try:
         return frame(data)
@@ -117,19 +118,19 @@ def read(data):
         return None
 
 
-def altered(data, at, bits):
+def altered(data: bytes, at: int, bits: int) -> bytes:
     return data[:at] + bytes([data[at] ^ bits]) + data[at + 1 :]
 
 
-def summed_again(data, start, at, number):
+def summed_again(data: bytes, start: int, at: int, number: int) -> bytes:
     """The frame with a byte of its batch changed by somebody who knows the sums."""
-    data = bytearray(data)
-    data[start + at] = number
-    batch = memoryview(data)[start:]
+    changed = bytearray(data)
+    changed[start + at] = number
+    batch = memoryview(changed)[start:]
     batch[68:72] = crc32c(batch[HEADER:], crc32c(batch[:68], 0x666C7870)).to_bytes(4, "little")
     if any(batch[72:HEADER]):
         batch[136:140] = crc32c(batch[:136], 0x666C7868).to_bytes(4, "little")
-    return bytes(data)
+    return bytes(changed)
 
 
 CHECKS = (
@@ -143,7 +144,7 @@ CHECKS = (
 )
 
 
-def main():
+def main() -> bool:
     failed = 0
     for check in CHECKS:
         name = check.__name__.replace("_", " ")

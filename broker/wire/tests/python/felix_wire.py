@@ -5,6 +5,9 @@ library. Values come under the page's names for the fields; ids and bytes as hex
 """
 
 import re
+from typing import Any
+
+Values = dict[str, Any]
 
 
 class Refused(Exception):
@@ -14,7 +17,7 @@ class Refused(Exception):
 # --- sums ---------------------------------------------------------------------------------------------------------------
 
 
-def _crc_table():
+def _crc_table() -> list[int]:
     table = []
     for byte in range(256):
         for _ in range(8):
@@ -26,7 +29,7 @@ def _crc_table():
 _CRC = _crc_table()
 
 
-def crc32c(data, before=0):
+def crc32c(data: bytes | memoryview, before: int = 0) -> int:
     """CRC-32C of `data`, continued from the sum of what came before."""
     register = before ^ 0xFFFFFFFF
     for byte in data:
@@ -44,24 +47,28 @@ _P1, _P2, _P3, _P4, _P5 = (
 _64 = (1 << 64) - 1
 
 
-def _turn(number, bits):
+def _turn(number: int, bits: int) -> int:
     return (number << bits | number >> 64 - bits) & _64
 
 
-def _round(lane, word):
+def _round(lane: int, word: int) -> int:
     return _turn(lane + word * _P2 & _64, 31) * _P1 & _64
 
 
-def xxh64(data, seed):
+def xxh64(data: bytes, seed: int) -> int:
     """XXH64, as its specification has it."""
-    at, words = 0, lambda at: int.from_bytes(data[at : at + 8], "little")
+
+    def words(at: int) -> int:
+        return int.from_bytes(data[at : at + 8], "little")
+
+    at = 0
     if len(data) >= 32:
         lanes = [seed + _P1 + _P2 & _64, seed + _P2 & _64, seed & _64, seed - _P1 & _64]
         while at + 32 <= len(data):
             for lane in range(4):
                 lanes[lane] = _round(lanes[lane], words(at + 8 * lane))
             at += 32
-        hashed = sum(_turn(lane, bits) for lane, bits in zip(lanes, (1, 7, 12, 18))) & _64
+        hashed = sum(_turn(lane, bits) for lane, bits in zip(lanes, (1, 7, 12, 18), strict=True)) & _64
         for lane in lanes:
             hashed = (hashed ^ _round(0, lane)) * _P1 + _P4 & _64
     else:
@@ -81,7 +88,7 @@ def xxh64(data, seed):
     return hashed ^ hashed >> 32
 
 
-def hash_of_key(key):
+def hash_of_key(key: bytes) -> int:
     """The hash that places a key."""
     return xxh64(key, int.from_bytes(b"felix-k1", "big"))
 
@@ -92,34 +99,34 @@ def hash_of_key(key):
 class Fields:
     """Takes fields from the front of some bytes."""
 
-    def __init__(self, data):
+    def __init__(self, data: bytes) -> None:
         self.data, self.at = data, 0
 
-    def raw(self, length):
+    def raw(self, length: int) -> bytes:
         if length > len(self.data) - self.at:
             raise Refused(f"the bytes end inside the field at {self.at}")
         self.at += length
         return self.data[self.at - length : self.at]
 
-    def number(self, length):
+    def number(self, length: int) -> int:
         return int.from_bytes(self.raw(length), "little")
 
-    def u8(self):
+    def u8(self) -> int:
         return self.number(1)
 
-    def u16(self):
+    def u16(self) -> int:
         return self.number(2)
 
-    def u32(self):
+    def u32(self) -> int:
         return self.number(4)
 
-    def u64(self):
+    def u64(self) -> int:
         return self.number(8)
 
-    def id(self):
+    def id(self) -> str:
         return f"{self.number(16):032x}"
 
-    def varint(self):
+    def varint(self) -> int:
         number = 0
         for group in range(10):
             byte = self.u8()
@@ -132,32 +139,32 @@ class Fields:
             raise Refused("a varint has more than 64 bits")
         return number
 
-    def zigzag(self):
+    def zigzag(self) -> int:
         number = self.varint()
         return number >> 1 ^ -(number & 1)
 
-    def utf8(self, length):
+    def utf8(self, length: int) -> str:
         try:
             return self.raw(length).decode("utf-8")
         except UnicodeDecodeError as error:
             raise Refused(f"not UTF-8: {error}") from error
 
-    def text(self):
+    def text(self) -> str:
         length = self.u16()
         if length > 1024:
             raise Refused("a text is too long")
         return self.utf8(length)
 
-    def stream_name(self):
+    def stream_name(self) -> str:
         name = self.text()
         if len(name) > 253 or not re.fullmatch(r"[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?", name, re.ASCII):
             raise Refused(f"{name!r} is not a stream name")
         return name
 
-    def rest(self):
+    def rest(self) -> bytes:
         return self.raw(len(self.data) - self.at)
 
-    def is_at_end(self):
+    def is_at_end(self) -> bool:
         return self.at == len(self.data)
 
 
@@ -169,7 +176,7 @@ MAX_FRAME = 16 << 20
 MAX_BATCH = MAX_FRAME - (128 << 10)
 
 
-def batch(data, stamped):
+def batch(data: bytes, stamped: bool) -> Values:
     """A batch with its records. Without a stamp as a broker receives it, with one as a subscriber does."""
     if not HEADER <= len(data) <= MAX_BATCH:
         raise Refused("a batch is too short or too long")
@@ -192,14 +199,14 @@ def batch(data, stamped):
     return values
 
 
-def _producers_part(header, stored):
+def _producers_part(header: Fields, stored: int) -> tuple[Values, int]:
     if header.raw(4) != FIRST_OF_BATCH or header.u8() != 1 or header.u8() != 0:
         raise Refused("not a batch of version 1")
     attributes = header.u16()
     if attributes & 0xFF00:
         raise Refused("attributes that must be understood and are not")
     count = header.u32()
-    values = {
+    values: Values = {
         "codec": attributes & 7,
         "control": bool(attributes & 8),
         "dense": bool(attributes & 16),
@@ -216,14 +223,14 @@ def _producers_part(header, stored):
     values["sequence"] = header.u64()
     values["producer epoch"] = header.u32()
     offsets = values["last offset delta"] + 1
-    if not 1 <= count <= 65536 or count > offsets or values["dense"] and count != offsets:
+    if not 1 <= count <= 65536 or count > offsets or (values["dense"] and count != offsets):
         raise Refused("the number of records does not agree with the offsets")
     if values["uncompressed length"] != stored:
         raise Refused("the lengths differ without a codec")
     return values, count
 
 
-def _stamp(header):
+def _stamp(header: Fields) -> Values:
     stamp = {
         "incarnation": header.id(),
         "term": header.u64(),
@@ -239,7 +246,7 @@ def _stamp(header):
     return stamp
 
 
-def _records(fields, values, count):
+def _records(fields: Fields, values: Values, count: int) -> list[Values]:
     records, delta = [], -1
     for _ in range(count):
         if values["dense"]:
@@ -254,7 +261,7 @@ def _records(fields, values, count):
     return records
 
 
-def _record(fields, delta, values):
+def _record(fields: Fields, delta: int, values: Values) -> Values:
     timestamp = values["first timestamp"] + fields.zigzag()
     if not 0 <= timestamp <= values["highest timestamp"]:
         raise Refused("a timestamp is out of bounds")
@@ -278,7 +285,7 @@ def _record(fields, delta, values):
     }
 
 
-def _bounded(number, lowest, highest, what):
+def _bounded(number: int, lowest: int, highest: int, what: str) -> int:
     if not lowest <= number <= highest:
         raise Refused(f"{what} is {number}")
     return number
@@ -287,7 +294,7 @@ def _bounded(number, lowest, highest, what):
 # --- frames -------------------------------------------------------------------------------------------------------------
 
 
-def frame(data):
+def frame(data: bytes) -> Values:
     """One whole frame."""
     head = Fields(data)
     kind, length = head.u16(), head.u32()
@@ -304,8 +311,8 @@ def frame(data):
     raise Refused("UnknownFrame")
 
 
-def _hello(body):
-    values = {
+def _hello(body: Fields) -> Values:
+    values: Values = {
         "lowest version": body.u16(),
         "highest version": body.u16(),
         "features": body.u64(),
@@ -315,11 +322,11 @@ def _hello(body):
     return values | _token(body)
 
 
-def _token(body: Fields) -> dict[str, object]:
+def _token(body: Fields) -> Values:
     return {"token": body.raw(_bounded(body.u16(), 0, 16384, "the length of the token")).hex()}
 
 
-def _welcome(body):
+def _welcome(body: Fields) -> Values:
     return {
         "version": body.u16(),
         "features": body.u64(),
@@ -328,11 +335,11 @@ def _welcome(body):
     }
 
 
-def _metadata_request(body):
+def _metadata_request(body: Fields) -> Values:
     return {"stream name": body.stream_name()}
 
 
-def _metadata(body):
+def _metadata(body: Fields) -> Values:
     return {
         "stream name": body.stream_name(),
         "incarnation": body.id(),
@@ -341,7 +348,7 @@ def _metadata(body):
     }
 
 
-def _open_publish(body):
+def _open_publish(body: Fields) -> Values:
     return {
         "stream name": body.stream_name(),
         "shard": body.u32(),
@@ -351,7 +358,7 @@ def _open_publish(body):
     }
 
 
-def _publish_opened(body):
+def _publish_opened(body: Fields) -> Values:
     return {
         "incarnation": body.id(),
         "largest batch in bytes": body.u32(),
@@ -359,11 +366,11 @@ def _publish_opened(body):
     }
 
 
-def _publish(body):
+def _publish(body: Fields) -> Values:
     return {"batch": batch(body.rest(), stamped=False)}
 
 
-def _acks(body):
+def _acks(body: Fields) -> Values:
     entries = []
     while not body.is_at_end():
         error, reached = body.u16(), body.u8()
@@ -376,7 +383,7 @@ def _acks(body):
     return {"entries": entries}
 
 
-def _subscribe(body):
+def _subscribe(body: Fields) -> Values:
     return {
         "stream name": body.stream_name(),
         "shard": body.u32(),
@@ -389,7 +396,7 @@ def _subscribe(body):
     }
 
 
-def _subscribed(body):
+def _subscribed(body: Fields) -> Values:
     return {
         "incarnation": body.id(),
         "from": body.u64(),
@@ -398,8 +405,8 @@ def _subscribed(body):
     }
 
 
-def _deliver(body):
-    values = {"from": body.u64(), "to": body.u64()}
+def _deliver(body: Fields) -> Values:
+    values: Values = {"from": body.u64(), "to": body.u64()}
     if values["from"] >= values["to"]:
         raise Refused("the range is empty")
     length = body.u32()
@@ -409,7 +416,7 @@ def _deliver(body):
     return values
 
 
-def _selection(fields):
+def _selection(fields: Fields) -> list[int]:
     indices, last = [], -1
     while not fields.is_at_end():
         last += fields.varint() + 1
@@ -417,8 +424,8 @@ def _selection(fields):
     return indices
 
 
-def _gap(body):
-    values = {"from": body.u64()}
+def _gap(body: Fields) -> Values:
+    values: Values = {"from": body.u64()}
     present, to = _bounded(body.u8(), 0, 1, "whether there is an end"), body.u64()
     if present and to <= values["from"]:
         raise Refused("the gap is empty")
@@ -429,7 +436,7 @@ def _gap(body):
     return values
 
 
-def _credit(body):
+def _credit(body: Fields) -> Values:
     return {"limit": body.u64()}
 
 
@@ -439,7 +446,7 @@ def _subscription_name(body: Fields) -> str:
     return name
 
 
-def _subscribe_named(body: Fields) -> dict[str, object]:
+def _subscribe_named(body: Fields) -> Values:
     name, generation = _subscription_name(body), body.u64()
     present, committed = _bounded(body.u8(), 0, 1, "whether something was committed"), body.u64()
     return {
@@ -450,11 +457,11 @@ def _subscribe_named(body: Fields) -> dict[str, object]:
     }
 
 
-def _subscribed_named(body: Fields) -> dict[str, object]:
+def _subscribed_named(body: Fields) -> Values:
     return {"generation": body.u64(), "rest": {"frame": "subscribed", **_subscribed(body)}}
 
 
-def _commit(body: Fields) -> dict[str, object]:
+def _commit(body: Fields) -> Values:
     return {
         "stream name": body.stream_name(),
         "incarnation": body.id(),
@@ -464,15 +471,15 @@ def _commit(body: Fields) -> dict[str, object]:
     }
 
 
-def _no_fields(_body: Fields) -> dict[str, object]:
+def _no_fields(_body: Fields) -> Values:
     return {}
 
 
-def _error(body):
+def _error(body: Fields) -> Values:
     return {"code": body.u16(), "detail": body.u64(), "message": body.text()}
 
 
-def _go_away(body):
+def _go_away(body: Fields) -> Values:
     return {"code": body.u16(), "message": body.text()}
 
 
