@@ -1,0 +1,25 @@
+"""The client of Felix, a pub/sub broker. Begin with `Client`. All calls block, and all times are in seconds."""
+
+from ._client import Client
+from ._errors import ClosedError, FelixError, FinalError, ForkError, GapError, RetryError, UnknownOutcomeError, WaitTimeoutError
+from ._publisher import Ack, Publisher
+from ._records import Gap, Receipt, Record
+from ._subscription import Subscription
+
+__all__ = [
+    "Ack",
+    "Client",
+    "ClosedError",
+    "FelixError",
+    "FinalError",
+    "ForkError",
+    "Gap",
+    "GapError",
+    "Publisher",
+    "Receipt",
+    "Record",
+    "RetryError",
+    "Subscription",
+    "UnknownOutcomeError",
+    "WaitTimeoutError",
+]

@@ -1,0 +1,46 @@
+"""The exceptions. The class says what to do, and `code` what the broker has said."""
+
+from ._records import Gap
+
+
+class FelixError(Exception):
+    """The base of all errors of Felix. `code` is the name of the broker's error, such as "Forbidden", if there is one."""
+
+    def __init__(self, message: str, code: str | None = None) -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class RetryError(FelixError):
+    """Nothing was done. The same call may succeed later."""
+
+
+class FinalError(FelixError):
+    """Nothing was done. The same call will fail again."""
+
+
+class UnknownOutcomeError(FelixError):
+    """It may have been done. A record that is sent again may be stored twice."""
+
+
+class ClosedError(FinalError):
+    """The client, publisher or subscription is closed."""
+
+
+class ForkError(FinalError):
+    """The object belongs to the process from which this one was forked."""
+
+
+class WaitTimeoutError(FelixError, TimeoutError):
+    """The `timeout` of a call is over. Records that were sent before are still on their way."""
+
+
+class GapError(FelixError):
+    """Records were not delivered. The subscription goes on behind them."""
+
+    def __init__(self, gap: Gap) -> None:
+        super().__init__(f"{gap}; to go on after gaps, subscribe with on_gap or catch felix.GapError")
+        self.gap = gap
+
+    def __reduce__(self) -> tuple[type["GapError"], tuple[Gap]]:
+        return type(self), (self.gap,)

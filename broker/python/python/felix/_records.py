@@ -1,0 +1,55 @@
+"""The values that a program gets: records, gaps and receipts."""
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import Literal
+
+EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+
+
+@dataclass(slots=True)
+class Record:
+    """A delivered record."""
+
+    value: bytes
+    key: bytes | None
+    headers: tuple[tuple[str, bytes], ...]
+    """Names and values in their order. Names may repeat; `dict(record.headers)` keeps the last."""
+    shard: int
+    offset: int
+    timestamp_ns: int
+    """When it was made, in nanoseconds since 1970 by its publisher's clock."""
+    deletes: bool
+    """Whether it says that its key is deleted. The value is then empty."""
+
+    @property
+    def timestamp(self) -> datetime:
+        """When it was made, in UTC."""
+        return EPOCH + timedelta(microseconds=self.timestamp_ns // 1000)
+
+
+@dataclass(frozen=True, slots=True)
+class Gap:
+    """Records that a subscription was not given: the offsets from `start` up to, but not including, `end`."""
+
+    shard: int
+    start: int
+    end: int | None
+    """None if the gap ends with a former life of the stream. Offsets begin anew after it."""
+    reason: Literal["drop_new", "drop_old", "not_kept", "former_incarnation", "damaged", "other"]
+    lost: int | None
+    """The number of records, or None if nobody knows it."""
+    exact: bool
+    """Whether `lost` is exact. Otherwise it is an upper limit."""
+
+    def __str__(self) -> str:
+        number = "an unknown number of" if self.lost is None else f"{'' if self.exact else 'up to '}{self.lost}"
+        return f"{number} records lost in shard {self.shard} from offset {self.start} on ({self.reason})"
+
+
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """Where a record was stored."""
+
+    shard: int
+    offset: int

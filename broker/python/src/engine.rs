@@ -1,0 +1,140 @@
+//! The runtime of one client, how a thread of Python's waits on it, and how it is kept from the child of a `fork`.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
+
+use pyo3::prelude::*;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tracing::{Dispatch, dispatcher};
+
+use crate::errors::{ForkError, WaitTimeoutError};
+
+/// A thread that waits looks for signals this often, so Ctrl-C seems to act at once.
+const SLICE: Duration = Duration::from_millis(50);
+
+/// Each client has its own, so that the child of a `fork` can connect anew without anything of its parent's.
+pub(crate) struct Engine {
+    /// `None` only while it is dropped.
+    runtime: Option<Runtime>,
+    handle: Handle,
+    log: Dispatch,
+    process: u32,
+}
+
+impl Engine {
+    pub(crate) fn start(log: Dispatch) -> std::io::Result<Arc<Self>> {
+        let of_threads = log.clone();
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("felix-client")
+            // The log stays set until the thread ends.
+            .on_thread_start(move || std::mem::forget(dispatcher::set_default(&of_threads)))
+            .enable_all()
+            .build()?;
+        Ok(Arc::new(Self {
+            handle: runtime.handle().clone(),
+            runtime: Some(runtime),
+            log,
+            process: std::process::id(),
+        }))
+    }
+
+    /// Waits for a future for at most `timeout` seconds. Other threads and signal handlers run meanwhile.
+    pub(crate) fn wait<T: Send>(
+        &self,
+        py: Python<'_>,
+        timeout: Option<f64>,
+        future: impl Future<Output = T> + Send,
+    ) -> PyResult<T> {
+        let mut future = pin!(future);
+        self.repeat(py, timeout, async || future.as_mut().await)
+    }
+
+    /// As [`wait`](Self::wait), with a new future for each slice. So a lock that it takes is free while a signal handler runs, and
+    /// other threads get their turn.
+    pub(crate) fn repeat<T: Send>(
+        &self,
+        py: Python<'_>,
+        timeout: Option<f64>,
+        mut attempt: impl AsyncFnMut() -> T + Send,
+    ) -> PyResult<T> {
+        // Getting the interpreter back from a busy thread takes milliseconds, so it is kept if there is nothing to wait for.
+        if let Poll::Ready(done) = self.poll_once(attempt()) {
+            return Ok(done);
+        }
+        let (begun, timeout) = (Instant::now(), timeout.map_or(Duration::MAX, duration));
+        while let Some(left) = timeout.checked_sub(begun.elapsed()) {
+            let slice = || self.block_on(async { tokio::time::timeout(left.min(SLICE), attempt()).await });
+            if let Ok(done) = py.detach(slice) {
+                return Ok(done);
+            }
+            py.check_signals()?;
+        }
+        Err(WaitTimeoutError::new_err(format!(
+            "the timeout of {} s is over",
+            timeout.as_secs_f64()
+        )))
+    }
+
+    /// Waits without a look for signals. The caller has let go of the interpreter.
+    pub(crate) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        dispatcher::with_default(&self.log, || self.handle.block_on(future))
+    }
+
+    fn poll_once<T>(&self, future: impl Future<Output = T>) -> Poll<T> {
+        let _entered = self.handle.enter();
+        dispatcher::with_default(&self.log, || {
+            pin!(future).poll(&mut Context::from_waker(Waker::noop()))
+        })
+    }
+
+    fn is_inherited(&self) -> bool {
+        self.process != std::process::id()
+    }
+}
+
+impl Drop for Engine {
+    fn drop(&mut self) {
+        // A plain drop would wait for a resolver that hangs, and hold the interpreter meanwhile.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// Seconds that the Python side has checked. They may be infinite.
+pub(crate) fn duration(seconds: f64) -> Duration {
+    Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
+}
+
+/// A value with its engine, for the process that made it. The child of a `fork` lacks the engine's thread and shares its sockets, so
+/// it must neither use nor drop them.
+pub(crate) struct Local<T>(Option<(T, Arc<Engine>)>);
+
+impl<T> Local<T> {
+    pub(crate) fn new(value: T, engine: &Arc<Engine>) -> Self {
+        Self(Some((value, engine.clone())))
+    }
+
+    pub(crate) fn get(&self) -> PyResult<&(T, Arc<Engine>)> {
+        self.0.as_ref().filter(|(_, engine)| !engine.is_inherited()).ok_or_else(|| {
+            ForkError::new_err("this client was connected before a fork and belongs to the parent; make a new felix.Client in this process")
+        })
+    }
+}
+
+impl<T> Drop for Local<T> {
+    fn drop(&mut self) {
+        let Some((value, engine)) = self.0.take() else {
+            return;
+        };
+        if engine.is_inherited() {
+            std::mem::forget((value, engine));
+        } else {
+            let _entered = engine.handle.enter();
+            drop(value);
+        }
+    }
+}

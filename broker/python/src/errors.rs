@@ -1,0 +1,71 @@
+//! Turns the client's errors into the exceptions of `felix._errors`, one for each kind.
+
+use std::fmt::Display;
+
+use felix_client::{ConnectError, ErrorCode, ErrorKind, PublishError, SubscribeError};
+use pyo3::exceptions::PyValueError;
+use pyo3::{PyErr, import_exception};
+
+import_exception!(felix._errors, ClosedError);
+import_exception!(felix._errors, FinalError);
+import_exception!(felix._errors, ForkError);
+import_exception!(felix._errors, RetryError);
+import_exception!(felix._errors, UnknownOutcomeError);
+import_exception!(felix._errors, WaitTimeoutError);
+
+pub(crate) fn of_connect(error: ConnectError) -> PyErr {
+    if matches!(error, ConnectError::Closed) {
+        return ClosedError::new_err(error.to_string());
+    }
+    of_kind(error.kind(), &error, connect_code(&error))
+}
+
+pub(crate) fn of_publish(error: PublishError) -> PyErr {
+    if matches!(error, PublishError::Closed) {
+        return ClosedError::new_err(error.to_string());
+    }
+    of_kind(error.kind(), &error, publish_code(&error))
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "no other error has a code")]
+pub(crate) fn of_subscribe(error: SubscribeError) -> PyErr {
+    match error {
+        SubscribeError::Connect(error) => of_connect(error),
+        SubscribeError::Refused { code, .. } => of_kind(error.kind(), &error, Some(code)),
+        // The client's own advice names methods that Python does not have.
+        SubscribeError::NotNamed => FinalError::new_err(
+            "only a named subscription can commit; subscribe with name=, or save its position() yourself",
+        ),
+        SubscribeError::NameAndPosition => PyValueError::new_err(
+            "a named subscription goes on where its name stood; leave out name or resume",
+        ),
+        _ => of_kind(error.kind(), &error, None),
+    }
+}
+
+fn connect_code(error: &ConnectError) -> Option<ErrorCode> {
+    let ConnectError::Refused { code, .. } = error else {
+        return None;
+    };
+    Some(*code)
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "no other error has a code")]
+fn publish_code(error: &PublishError) -> Option<ErrorCode> {
+    match error {
+        PublishError::Connect(error) => connect_code(error),
+        PublishError::Refused { code, .. } => Some(*code),
+        PublishError::RecordTooLarge { .. } => Some(ErrorCode::RecordTooLarge),
+        PublishError::NotAcknowledged { error, .. } => publish_code(error),
+        _ => None,
+    }
+}
+
+fn of_kind(kind: ErrorKind, error: &dyn Display, code: Option<ErrorCode>) -> PyErr {
+    let arguments = (error.to_string(), code.map(ErrorCode::name));
+    match kind {
+        ErrorKind::Retry => RetryError::new_err(arguments),
+        ErrorKind::DoNotRetry => FinalError::new_err(arguments),
+        ErrorKind::Unknown => UnknownOutcomeError::new_err(arguments),
+    }
+}

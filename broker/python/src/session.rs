@@ -1,0 +1,144 @@
+//! What a client needs before it connects: its engine, and the queues in which log lines and requests for tokens wait for Python.
+
+use std::path::PathBuf;
+
+use felix_client::Builder;
+use pyo3::prelude::*;
+use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+
+use crate::client::Client;
+use crate::engine::{Engine, Local, duration};
+use crate::{errors, log};
+
+#[pyclass(frozen, module = "felix._native")]
+pub(crate) struct Session(Local<Queues>);
+
+struct Queues {
+    lines: Mutex<mpsc::Receiver<log::Line>>,
+    asking: mpsc::Sender<TokenRequest>,
+    requests: Mutex<mpsc::Receiver<TokenRequest>>,
+    stopped: CancellationToken,
+}
+
+#[pymethods]
+impl Session {
+    #[new]
+    fn new() -> PyResult<Self> {
+        let (log, lines) = log::queue();
+        let (asking, requests) = mpsc::channel(1);
+        let queues = Queues {
+            lines: Mutex::new(lines),
+            asking,
+            requests: Mutex::new(requests),
+            stopped: CancellationToken::new(),
+        };
+        Ok(Self(Local::new(queues, &Engine::start(log)?)))
+    }
+
+    fn connect(&self, py: Python<'_>, options: Options) -> PyResult<Client> {
+        let (queues, engine) = self.0.get()?;
+        let connected = engine.wait(py, None, options.builder(queues.asking.clone()).connect())?;
+        Ok(Client(Local::new(connected.map_err(errors::of_connect)?, engine)))
+    }
+
+    /// Waits for a log line. `None` after `stop`.
+    fn next_line(&self, py: Python<'_>) -> PyResult<Option<log::Line>> {
+        let (queues, engine) = self.0.get()?;
+        Ok(py.detach(|| engine.block_on(queues.next(&queues.lines))))
+    }
+
+    /// Waits until the client wants a token. `None` after `stop`.
+    fn next_token_request(&self, py: Python<'_>) -> PyResult<Option<TokenRequest>> {
+        let (queues, engine) = self.0.get()?;
+        Ok(py.detach(|| engine.block_on(queues.next(&queues.requests))))
+    }
+
+    fn stop(&self) -> PyResult<()> {
+        let (queues, _) = self.0.get()?;
+        queues.stopped.cancel();
+        Ok(())
+    }
+}
+
+impl Queues {
+    async fn next<T>(&self, queue: &Mutex<mpsc::Receiver<T>>) -> Option<T> {
+        self.stopped
+            .run_until_cancelled(queue.lock().await.recv())
+            .await?
+    }
+}
+
+/// The arguments of `felix.Client`.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+struct Options {
+    address: String,
+    ca_file: Option<PathBuf>,
+    ca_pem: Option<Vec<u8>>,
+    server_name: Option<String>,
+    token_file: Option<PathBuf>,
+    asks_for_tokens: bool,
+    connect_timeout: f64,
+    ready_timeout: f64,
+    delivery_timeout: f64,
+    agent: Option<String>,
+}
+
+impl Options {
+    fn builder(self, asking: mpsc::Sender<TokenRequest>) -> Builder {
+        const AGENT: &str = concat!("felix-python/", env!("CARGO_PKG_VERSION"));
+        let mut builder = felix_client::Client::builder(&self.address)
+            .connect_timeout(duration(self.connect_timeout))
+            .ready_timeout(duration(self.ready_timeout))
+            .delivery_timeout(duration(self.delivery_timeout))
+            .agent(self.agent.as_deref().unwrap_or(AGENT));
+        if let Some(path) = self.ca_file {
+            builder = builder.ca_file(path);
+        }
+        if let Some(pem) = self.ca_pem {
+            builder = builder.ca_pem(pem);
+        }
+        if let Some(name) = self.server_name {
+            builder = builder.server_name(&name);
+        }
+        if let Some(path) = self.token_file {
+            builder = builder.token_file(path);
+        }
+        if self.asks_for_tokens {
+            builder = builder.token_from(move || ask_for_token(asking.clone()));
+        }
+        builder
+    }
+}
+
+async fn ask_for_token(asking: mpsc::Sender<TokenRequest>) -> Result<String, String> {
+    let (answer, answered) = oneshot::channel();
+    // A request that cannot be sent is dropped, which the next line tells.
+    asking.send(TokenRequest(Some(answer))).await.ok();
+    answered.await.map_err(|_| "its thread has ended")?
+}
+
+/// The client waits for a token.
+#[pyclass(module = "felix._native")]
+pub(crate) struct TokenRequest(Option<oneshot::Sender<Result<String, String>>>);
+
+#[pymethods]
+impl TokenRequest {
+    fn give(&mut self, token: String) {
+        self.answer(Ok(token));
+    }
+
+    fn fail(&mut self, reason: String) {
+        self.answer(Err(reason));
+    }
+}
+
+impl TokenRequest {
+    fn answer(&mut self, answer: Result<String, String>) {
+        if let Some(waiting) = self.0.take() {
+            // The client may have stopped waiting.
+            waiting.send(answer).ok();
+        }
+    }
+}

@@ -1,0 +1,43 @@
+"""Each test gets a deadline, and a broker of its own with the memory stream `orders`."""
+
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import felix
+import pytest
+
+from real_broker import Broker
+
+DEADLINE_SECONDS = 180
+
+
+@pytest.fixture(autouse=True)
+def _deadline() -> Iterator[None]:
+    signal.signal(signal.SIGALRM, lambda *_: pytest.fail("what the test waits for has not happened"))
+    signal.alarm(DEADLINE_SECONDS)
+    yield
+    signal.alarm(0)
+
+
+@pytest.fixture
+def broker(tmp_path: Path) -> Iterator[Broker]:
+    broker = Broker(tmp_path)
+    try:
+        broker.start()
+        broker.put_stream("orders", {})
+        yield broker
+    finally:
+        broker.kill()
+
+
+@pytest.fixture
+def client(broker: Broker) -> Iterator[felix.Client]:
+    with broker.client() as client:
+        yield client
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Prints the line by which `make test` counts."""
+    passed, failed, errors = (len(terminalreporter.stats.get(kind, ())) for kind in ("passed", "failed", "error"))
+    terminalreporter.write_line(f"{passed} passed, {failed + errors} failed")

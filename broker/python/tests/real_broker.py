@@ -1,0 +1,72 @@
+"""A broker process on loopback, and its admin API."""
+
+import json
+import os
+import ssl
+import subprocess
+import sys
+import textwrap
+import time
+from collections.abc import Callable
+from http.client import HTTPSConnection
+from pathlib import Path
+from typing import Any
+
+import felix
+
+
+def until(has_happened: Callable[[], object]) -> None:
+    """Waits for an event. The deadline of each test ends the wait."""
+    while not has_happened():
+        time.sleep(0.01)
+
+
+class Broker:
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.ca_file = folder / "felix-data/tls/ca.crt"
+        self.address = "127.0.0.1:0"
+
+    def start(self) -> None:
+        """Starts it, at its former address if it has run before."""
+        command = [Path(os.environ["BROKER_PROGRAM"]).resolve().as_posix(), f"--quic-bind={self.address}"]
+        command += ["--admin-bind=127.0.0.1:0", "--metrics-bind=127.0.0.1:0", "--log-format=json", "--lanes=1"]
+        log = self.folder / "broker.log"
+        with log.open("w") as output:
+            self._process = subprocess.Popen(command, cwd=self.folder, env={}, stdout=output, stderr=output)
+
+        def announcements() -> list[str]:
+            assert self._process.poll() is None, log.read_text()
+            return [line for line in log.read_text().split("\n")[:-1] if "the broker serves" in line]
+
+        until(announcements)
+        told = json.loads(announcements()[0])["fields"]
+        self.address, self._admin = told["quic"], told["admin"]
+
+    def kill(self) -> None:
+        self._process.kill()
+        self._process.wait()
+
+    def put(self, path: str, body: dict[str, object]) -> None:
+        token = (self.folder / "felix-data/admin/token").read_text().strip()
+        connection = HTTPSConnection(self._admin, context=ssl.create_default_context(cafile=self.ca_file))
+        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+        connection.request("PUT", f"/api/v1/{path}", json.dumps(body), headers)
+        answer = connection.getresponse()
+        assert answer.status < 300, answer.read()
+        connection.close()
+
+    def put_stream(self, name: str, spec: dict[str, object]) -> None:
+        self.put(f"streams/{name}", {"owner": "tests", "spec": spec})
+
+    def client(self, **options: Any) -> felix.Client:
+        return felix.Client(self.address, ca_file=self.ca_file, **options)
+
+    def run(self, program: str) -> str:
+        """Runs a program that has `connect()` in a process of its own, which must end cleanly. Returns what it has printed."""
+        head = f"import felix\nconnect = lambda **more: felix.Client({self.address!r}, ca_file={str(self.ca_file)!r}, **more)\n"
+        # From 3.12 on, Python warns of every fork of a process with threads.
+        command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", head + textwrap.dedent(program)]
+        ended = subprocess.run(command, cwd=self.folder, capture_output=True, text=True)
+        assert (ended.returncode, ended.stderr) == (0, "")
+        return ended.stdout

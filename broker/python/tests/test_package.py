@@ -1,0 +1,37 @@
+"""The manual's programs run, and the wheel's types are those of its module."""
+
+import re
+import subprocess
+import sys
+from importlib.resources import files
+from pathlib import Path
+
+import felix
+import pytest
+
+from real_broker import Broker
+
+PAGE = Path(__file__).parents[3] / "docs/src/python.md"
+
+
+def test_the_programs_of_the_manual_run(broker: Broker, client: felix.Client) -> None:
+    first, publishing, *reading = re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
+    assert broker.run(first.replace("localhost:5000", broker.address)) == "0 b'table-4' b'two beers' {'waiter': b'7'}\n"
+    assert broker.run("client = connect()\n" + publishing) == "10000\n"
+    broker.put_stream("payments", {"class": "durable"})
+    for value in ("order 0", "order 1"):
+        client.publisher("payments").publish(value)
+
+    def handle(record: felix.Record) -> None:
+        if record.value == b"order 1":
+            raise EOFError
+
+    assert reading
+    for program in reading:
+        with pytest.raises(EOFError):
+            exec(program, {"client": client, "handle": handle})
+
+
+def test_the_stubs_match_the_native_module(tmp_path: Path) -> None:
+    assert (files("felix") / "py.typed").is_file()
+    subprocess.run([sys.executable, "-m", "mypy.stubtest", "felix._native"], cwd=tmp_path, check=True)
