@@ -1,0 +1,84 @@
+"""A broker that asks for tokens lets in those who have one and a right."""
+
+import json
+import time
+from base64 import urlsafe_b64encode
+from concurrent.futures import ThreadPoolExecutor
+
+import felix
+import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from real_broker import Broker, until
+
+KEY = Ed25519PrivateKey.generate()
+ISSUER, AUDIENCE = "https://kubernetes.invalid", "demo.felix.svc"
+ALLOWED: dict[str, object] = {"access": [{"serviceAccount": "shop/checkout", "may": ["publish", "subscribe"]}]}
+
+
+def encoded(data: bytes) -> str:
+    return urlsafe_b64encode(data).decode().rstrip("=")
+
+
+def token(audience: str = AUDIENCE) -> str:
+    claims = {"iss": ISSUER, "aud": [audience], "sub": "system:serviceaccount:shop:checkout", "exp": int(time.time()) + 3600}
+    signed = ".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "EdDSA", "kid": "1"}, claims))
+    return f"{signed}.{encoded(KEY.sign(signed.encode()))}"
+
+
+@pytest.fixture(autouse=True)
+def _ask_for_tokens(broker: Broker) -> None:
+    key = {"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": encoded(KEY.public_key().public_bytes_raw())}
+    broker.put(
+        "authentication", {"spec": {"type": "token", "kubernetes": {"issuer": ISSUER, "audience": AUDIENCE, "keys": [key]}}}
+    )
+    broker.put_stream("orders", ALLOWED)
+
+
+def test_a_token_comes_from_a_file(broker: Broker) -> None:
+    path = broker.folder / "token"
+    with pytest.raises(felix.RetryError, match="/token cannot be used"):
+        broker.client(token_file=path)
+    path.write_text(token() + "\r\n", encoding="utf-8-sig")
+    with broker.client(token_file=path) as client:
+        client.publisher("orders").publish("x")
+
+
+def test_a_refused_client_is_told_why(broker: Broker) -> None:
+    with pytest.raises(felix.FinalError, match=AUDIENCE) as refused:
+        broker.client(token_from=lambda: token("another"))
+    assert refused.value.code == "Unauthenticated"
+    with pytest.raises(felix.RetryError, match="ZeroDivisionError"):
+        broker.client(token_from=lambda: 1 / 0)
+    with pytest.raises(felix.RetryError, match="must be str, not NoneType"):
+        broker.client(token_from=lambda: None)
+
+
+@pytest.mark.parametrize("kind", ["memory", "durable"])
+def test_outcomes_are_true_when_a_right_goes_and_comes(broker: Broker, kind: str, caplog: pytest.LogCaptureFixture) -> None:
+    broker.put_stream("busy", ALLOWED | {"class": kind})
+    with broker.client(token_from=token) as client, ThreadPoolExecutor() as pool:
+        subscription, publisher = client.subscribe("busy"), client.publisher("busy")
+        acks: list[felix.Ack] = []
+        while not caplog.records:
+            acks.append(publisher.send(str(len(acks))))
+            if len(acks) == 100:
+                revoking = pool.submit(broker.put_stream, "busy", {"class": kind, "access": []})
+        revoking.result()
+        assert "lost its right" in caplog.records[0].getMessage()
+        stored = [number for number, ack in enumerate(acks) if is_stored(ack)]
+        assert not is_stored(publisher.send("refused"))
+
+        broker.put_stream("busy", ALLOWED | {"class": kind})
+        until(lambda: is_stored(publisher.send("end")))
+        assert [int(value) for value in iter(lambda: subscription.receive().value, b"end")] == stored
+
+
+def is_stored(ack: felix.Ack) -> bool:
+    try:
+        ack.result()
+    except felix.FinalError as error:
+        if error.code != "Forbidden":
+            raise
+        return False
+    return True
