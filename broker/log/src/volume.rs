@@ -252,7 +252,12 @@ impl Work {
                 if matches!(job, Job::Tick) {
                     self.tick_waits.store(false, Relaxed);
                 }
+                let is_start = matches!(job, Job::Start);
                 lock(&self.keeper).work(job);
+                if is_start {
+                    // This takes long, so the logs that wait by now are opened first.
+                    self.jobs.push(Job::EraseJournal);
+                }
             }
         }
         true

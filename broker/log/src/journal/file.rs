@@ -44,15 +44,8 @@ pub(crate) struct JournalFile {
 impl JournalFile {
     /// Makes a file of zeros. A sync after overwriting blocks takes one flush of the device, and after writing new ones two.
     pub(crate) fn create(disk: &Disk, path: PathBuf) -> io::Result<Self> {
-        // A page at a time: the kernel caches larger writes in larger units, which make each small commit dearer.
-        let zeros = [0; 4096];
         let length = disk.sizes.journal_file.max(ENTRIES_AT as u64);
-        disk.replace(&path, |file| {
-            (0..length).step_by(zeros.len()).try_for_each(|at| {
-                let part = &zeros[..zeros.len().min((length - at) as usize)];
-                file.write_at(at, &mut [IoSlice::new(part)])
-            })
-        })?;
+        disk.replace(&path, |file| write_zeros(file, 0, length))?;
         Self::reset(disk, path)
     }
 
@@ -69,6 +62,13 @@ impl JournalFile {
             position: ENTRIES_AT as u64,
             length,
         })
+    }
+
+    /// Overwrites the void entries. No checksum covers the key, so a write that is torn right behind its key makes the entry valid
+    /// again that stood there. That does harm if recovery has dropped the entry, and other batches have its place now.
+    pub(crate) fn erase(&self) -> io::Result<()> {
+        write_zeros(&*self.file, self.position, self.length)?;
+        self.file.sync()
     }
 
     pub(crate) const fn room(&self) -> u64 {
@@ -96,6 +96,17 @@ pub(crate) fn write_whole(disk: &Disk, path: &Path, batches: &[Framed]) -> io::R
     disk.replace(path, |file| {
         write_entries(file, write_new_key(disk, file)?, ENTRIES_AT as u64, batches)
     })
+}
+
+/// A page at a time: the kernel caches larger writes in larger units, which make each small commit dearer.
+fn write_zeros(file: &dyn File, mut from: u64, to: u64) -> io::Result<()> {
+    const PAGE: [u8; 4096] = [0; 4096];
+    while from < to {
+        let end = (from + 1).next_multiple_of(PAGE.len() as u64).min(to);
+        file.write_at(from, &mut [IoSlice::new(&PAGE[..(end - from) as usize])])?;
+        from = end;
+    }
+    Ok(())
 }
 
 fn write_new_key(disk: &Disk, file: &dyn File) -> io::Result<Key> {

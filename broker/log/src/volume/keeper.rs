@@ -22,6 +22,7 @@ const SAVES_PER_TICK: usize = 32;
 
 pub(super) enum Job {
     Start,
+    EraseJournal,
     Open(Arc<ShardLog>),
     EmptyJournal,
     Tick,
@@ -38,6 +39,8 @@ pub(super) struct Keeper {
     unreplayed: Failures,
     /// The journal files that there has been no space for.
     missing_files: Vec<&'static str>,
+    /// The journal files of the former process, until they are erased. Meanwhile commits are synced in their segments.
+    old_files: Vec<JournalFile>,
 }
 
 impl Keeper {
@@ -49,12 +52,14 @@ impl Keeper {
             journal_failure: None,
             unreplayed: Failures::new(),
             missing_files: Vec::new(),
+            old_files: Vec::new(),
         }
     }
 
     pub(super) fn work(&mut self, job: Job) {
         match job {
             Job::Start => self.start(),
+            Job::EraseJournal => self.erase_journal(),
             Job::Open(log) => self.open(log),
             Job::EmptyJournal => self.empty_journal(),
             Job::Tick => self.tick(),
@@ -67,15 +72,24 @@ impl Keeper {
             Ok(files) => {
                 let is_missing = |name: &&str| !files.iter().any(|file| file.path.ends_with(name));
                 self.missing_files = FILES.into_iter().filter(is_missing).collect();
-                files
-                    .into_iter()
-                    .for_each(|file| self.journal.add_empty(&self.disk, file));
+                self.old_files = files;
                 self.create_journal();
             }
             Err(error) => {
                 self.journal_failure = Some(io::Error::other(format!(
                     "the journal cannot be replayed: {error}"
                 )))
+            }
+        }
+    }
+
+    fn erase_journal(&mut self) {
+        for file in self.old_files.drain(..) {
+            match file.erase() {
+                Ok(()) => self.journal.add_empty(&self.disk, file),
+                Err(error) => {
+                    tracing::error!(%error, "a journal file cannot be erased, so small commits are slower")
+                }
             }
         }
     }

@@ -234,3 +234,37 @@ fn a_start_reads_no_more_of_a_long_log_than_of_a_short_one() {
     };
     assert_eq!(read_by_start(6), read_by_start(300));
 }
+
+#[test]
+fn a_torn_write_does_not_bring_back_an_entry_that_recovery_has_dropped() {
+    const JOURNAL: &str = "logs/journal-0";
+    const KEY: usize = 8;
+    let mut broker = broker(1, SIZES);
+    let machine = broker.machine.clone();
+    assert!(publish(&broker, 0..1, SMALL));
+    let inode = machine.state().files.names[JOURNAL];
+    let journal = || machine.state().files.inodes[inode].cached.clone();
+
+    // A crash tears the first entry of a commit, so the second is dropped although it is whole.
+    machine.state().fault = Some(Fault {
+        operation: "sync file",
+        path: JOURNAL,
+        after: 0,
+        kind: FaultKind::Crash,
+        loss: Loss::Nothing,
+    });
+    broker.shards[0].produce(0, vec![SMALL]);
+    assert!(!publish(&broker, 0..1, SMALL));
+    let bytes = journal();
+    let dropped = memchr::memmem::rfind(&bytes, &bytes[..KEY]).unwrap();
+    machine.state().files.inodes[inode].write(dropped - SMALL, &[0xff; SMALL]);
+    broker.restart(Ending::PowerLoss(Loss::Nothing));
+    assert!(publish(&broker, 0..1, LARGE));
+    broker.restart(Ending::Stop);
+
+    // Of a new entry at the same position, only the key reaches the disk.
+    let bytes = journal();
+    machine.state().files.inodes[inode].write(dropped, &bytes[..KEY]);
+    broker.restart(Ending::PowerLoss(Loss::Nothing));
+    broker.shards[0].read_whole_log().unwrap();
+}
