@@ -4,17 +4,18 @@
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
+use felix_quic::{Connection, Endpoint, RecvStream, SendStream};
 use felix_wire::{
     AckEntry, Acks, Deliver, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, Incarnation, IncomingBatch,
     MAX_BATCH_BYTES, MAX_FRAME_BYTES, Metadata, Offset, PublishOpened, Reached, Selection, SlowPolicy, Stamp,
     StreamClass, Subscribe, Subscribed, VERSION, Welcome, take_frame,
 };
-use quinn::{Connection, Endpoint, RecvStream, SendStream};
-use tokio::io::AsyncReadExt;
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::task::JoinSet;
+
+use crate::limits::quic::shake_hands;
 
 /// Reads' worth of batches that wait for one subscriber; then publishers are not read.
 const QUEUE: usize = 64;
@@ -49,7 +50,7 @@ pub(super) async fn serve(endpoint: Endpoint) {
     while let Some(incoming) = endpoint.accept().await {
         let hub = hub.clone();
         connections.spawn(async move {
-            match incoming.await {
+            match shake_hands(incoming).await {
                 Ok(connection) => serve_connection(connection, hub).await,
                 Err(error) => tracing::warn!(%error, "a handshake failed"),
             }
@@ -131,7 +132,7 @@ async fn publisher(
                 .await?;
         }
         if !fill(&mut recv, &mut buffer).await? {
-            send.finish()?;
+            send.finish();
             return Ok(());
         }
     }
@@ -238,7 +239,8 @@ async fn fill(recv: &mut RecvStream, buffer: &mut BytesMut) -> anyhow::Result<bo
     if buffer.capacity() - buffer.len() < ROOM / 4 {
         buffer.reserve(ROOM);
     }
-    Ok(recv.read_buf(buffer).await.context("reading")? > 0)
+    let room = buffer.capacity() - buffer.len();
+    Ok(recv.read(buffer.limit(room)).await.context("reading")?.is_some())
 }
 
 fn encode(frame: &Frame) -> Bytes {

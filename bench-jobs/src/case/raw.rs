@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use bytes::Bytes;
-use quinn::{Connection, RecvStream, SendStream};
+use felix_quic::{Connection, RecvStream, SendStream};
 
 use super::ends::Access;
 use super::plan::Case;
@@ -11,7 +11,7 @@ use crate::engine::load::{Load, Span};
 use crate::engine::meter::Meter;
 use crate::engine::pace::Pace;
 use crate::engine::subscribers::Follow;
-use crate::limits::quic::Dialer;
+use crate::limits::quic::{Dialer, skip};
 use crate::limits::relay;
 
 /// A message of the latency case begins with the time it left.
@@ -57,8 +57,8 @@ impl Follow for Subscriber {
         if self.messages {
             return self.follow_messages(meter).await;
         }
-        while let Some(chunk) = self.stream.read_chunk(usize::MAX, true).await? {
-            meter.bytes(chunk.bytes.len() as u64, now_ns());
+        while let Some(chunk) = self.stream.read_chunk(usize::MAX).await? {
+            meter.bytes(chunk.len() as u64, now_ns());
             meter.tell();
         }
         Ok(())
@@ -69,17 +69,16 @@ impl Subscriber {
     async fn follow_messages(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
         let length = meter.value_bytes();
         let (mut waiting, mut sent) = (length, 0);
-        while let Some(chunk) = self.stream.read_chunk(waiting, true).await? {
+        while let Some(chunk) = self.stream.read_chunk(waiting).await? {
             if waiting == length {
                 let stamp = chunk
-                    .bytes
                     .first_chunk()
                     .context("a message was split in its first bytes")?;
                 sent = u64::from_le_bytes(*stamp);
             }
-            waiting -= chunk.bytes.len();
+            waiting -= chunk.len();
             let now = now_ns();
-            meter.bytes(chunk.bytes.len() as u64, now);
+            meter.bytes(chunk.len() as u64, now);
             if waiting == 0 {
                 meter.message(sent, now);
                 meter.tell();
@@ -102,7 +101,7 @@ pub(super) async fn publish(
     } else {
         publish_chunks(publisher, load, span, pace).await?
     };
-    publisher.send.finish()?;
+    publisher.send.finish();
     Ok(sent)
 }
 
@@ -132,8 +131,11 @@ async fn publish_messages(
     let mut sent = span.from;
     while let Some(end) = span.end_of_batch(sent, 1) {
         message[..STAMP_BYTES].copy_from_slice(&now_ns().to_le_bytes());
-        publisher.send.write_all(&message).await?;
-        publisher.acks.read_exact(&mut [0]).await?;
+        publisher
+            .send
+            .write_chunk(Bytes::copy_from_slice(&message))
+            .await?;
+        skip(&mut publisher.acks, 1).await?;
         sent = end;
         pace.room_for(sent + 1).await?;
     }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
-use quinn::{
-    AckFrequencyConfig, ClientConfig, Connection, Endpoint, EndpointConfig, MtuDiscoveryConfig, ServerConfig,
-    TransportConfig,
+use bytes::Bytes;
+use felix_quic::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use felix_quic::{
+    AckFrequencyConfig, ClientConfig, Connection, Endpoint, EndpointConfig, Incoming, MtuDiscoveryConfig,
+    RecvStream, ServerConfig, TransportConfig,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -50,10 +51,27 @@ pub(crate) fn listen() -> anyhow::Result<Listening> {
     config.transport_config(transport(datagram_on_loopback()?));
     let endpoint = endpoint(Some(config))?;
     Ok(Listening {
-        address: endpoint.local_addr()?,
+        address: endpoint.local_addr(),
         endpoint,
         ca_pem: made.cert.pem(),
     })
+}
+
+/// Lets a peer in.
+pub(crate) async fn shake_hands(incoming: Incoming) -> anyhow::Result<Connection> {
+    Ok(incoming.accept(None)?.established().await?)
+}
+
+/// Reads over so many bytes.
+pub(crate) async fn skip(recv: &mut RecvStream, mut bytes: usize) -> anyhow::Result<()> {
+    while bytes > 0 {
+        bytes -= recv
+            .read_chunk(bytes)
+            .await?
+            .context("the stream has ended")?
+            .len();
+    }
+    Ok(())
 }
 
 /// Connects to a [`Listening`] endpoint.
@@ -80,7 +98,7 @@ impl Dialer {
     /// A connection from an endpoint of its own, as every client has.
     pub(crate) async fn connect(&self, address: SocketAddr) -> anyhow::Result<Connection> {
         let connecting = endpoint(None)?.connect_with(self.0.clone(), address, "localhost")?;
-        connecting.await.context("connecting")
+        connecting.established().await.context("connecting")
     }
 }
 
@@ -90,12 +108,7 @@ fn endpoint(server: Option<ServerConfig>) -> anyhow::Result<Endpoint> {
     socket.set_send_buffer_size(UDP_BUFFER_BYTES)?;
     let mut config = EndpointConfig::default();
     config.max_udp_payload_size(u16::MAX - 8)?;
-    Ok(Endpoint::new(
-        config,
-        server,
-        socket.into(),
-        Arc::new(quinn::TokioRuntime),
-    )?)
+    Ok(Endpoint::new(config, server, socket.into())?)
 }
 
 /// Bytes of the largest datagram that the loopback interface carries, within what the broker and its clients use.
@@ -128,7 +141,7 @@ fn transport(datagram: u16) -> Arc<TransportConfig> {
     config
         .initial_mtu(datagram)
         .min_mtu(datagram)
-        .congestion_controller_factory(felix_udp::congestion_control(datagram))
+        .congestion_controller_factory(felix_quic::congestion_control(datagram))
         .mtu_discovery_config(Some(discovery))
         .ack_frequency_config(Some(acks))
         .stream_receive_window((WINDOW_BYTES / 2).into())
@@ -145,29 +158,28 @@ pub(super) async fn echo(load: Load) -> anyhow::Result<Found> {
         ca_pem,
     } = listen()?;
     let far = tokio::spawn(async move {
-        let connection = server.accept().await.context("nobody came")?.await?;
+        let connection = shake_hands(server.accept().await.context("nobody came")?).await?;
         let (mut send, mut recv) = connection.accept_bi().await?;
-        while let Some(chunk) = recv.read_chunk(usize::MAX, true).await? {
-            send.write_chunk(chunk.bytes).await?;
+        while let Some(chunk) = recv.read_chunk(usize::MAX).await? {
+            send.write_chunk(chunk).await?;
         }
         anyhow::Ok(())
     });
     let connection = Dialer::new(ca_pem.as_bytes())?.connect(address).await?;
     let (mut send, mut recv) = connection.open_bi().await?;
-    let message = vec![7; load.message.max(1)];
-    let mut buffer = message.clone();
+    let message = Bytes::from(vec![7; load.message.max(1)]);
     let mut histogram = latency_histogram();
     let (begin, mut round) = (Instant::now(), 0);
     while begin.elapsed() < load.time || histogram.is_empty() {
         let sent = Instant::now();
-        send.write_all(&message).await?;
-        recv.read_exact(&mut buffer).await?;
+        send.write_chunk(message.clone()).await?;
+        skip(&mut recv, message.len()).await?;
         round += 1;
         if round > WARMUP_ROUNDS {
             histogram.saturating_record(sent.elapsed().as_nanos() as u64);
         }
     }
-    send.finish()?;
+    send.finish();
     far.await??;
     Ok(Found::Latency(histogram))
 }

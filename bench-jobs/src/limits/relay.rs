@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use bytes::Bytes;
-use quinn::{Connection, Endpoint, RecvStream, SendStream};
+use felix_quic::{Connection, Endpoint, RecvStream, SendStream};
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::quic::{Dialer, Listening, listen};
+use super::quic::{Dialer, Listening, listen, shake_hands, skip};
 use super::{Found, Load, WARMUP_ROUNDS};
 use crate::cpu;
 use crate::engine::meter::latency_histogram;
@@ -61,9 +61,8 @@ pub(crate) async fn subscriber(
     address: SocketAddr,
 ) -> anyhow::Result<(Connection, RecvStream)> {
     let connection = dialer.connect(address).await?;
-    let mut recv = connection.accept_uni().await?;
-    let mut ready = [0; READY.len()];
-    recv.read_exact(&mut ready).await?;
+    let (_, mut recv) = connection.accept_bi().await?;
+    skip(&mut recv, READY.len()).await?;
     Ok((connection, recv))
 }
 
@@ -72,24 +71,21 @@ pub(crate) async fn relay(server: Endpoint, fanout: usize, acknowledge: bool) ->
     let mut queues = Vec::with_capacity(fanout);
     let mut writers = JoinSet::new();
     for _ in 0..fanout {
-        let connection = server.accept().await.context("no subscriber")?.await?;
-        let mut send = connection.open_uni().await?;
-        send.write_all(READY).await?;
+        let connection = shake_hands(server.accept().await.context("no subscriber")?).await?;
+        let (mut send, _) = connection.open_bi().await?;
+        send.write_chunk(Bytes::from_static(READY)).await?;
         let (queue, chunks) = mpsc::channel(QUEUE);
         queues.push(queue);
         writers.spawn(write(connection, send, chunks));
     }
-    let publisher = server.accept().await.context("no publisher")?.await?;
+    let publisher = shake_hands(server.accept().await.context("no publisher")?).await?;
     let (mut acks, mut recv) = publisher.accept_bi().await?;
-    while let Some(chunk) = recv.read_chunk(usize::MAX, true).await? {
+    while let Some(chunk) = recv.read_chunk(usize::MAX).await? {
         for queue in &queues {
-            queue
-                .send(chunk.bytes.clone())
-                .await
-                .context("a subscriber left")?;
+            queue.send(chunk.clone()).await.context("a subscriber left")?;
         }
         if acknowledge {
-            acks.write_all(&[1]).await?;
+            acks.write_chunk(Bytes::from_static(&[1])).await?;
         }
     }
     drop(queues);
@@ -107,7 +103,7 @@ async fn write(
     while let Some(chunk) = chunks.recv().await {
         send.write_chunk(chunk).await?;
     }
-    send.finish()?;
+    send.finish();
     connection.closed().await;
     Ok(())
 }
@@ -133,9 +129,9 @@ pub(super) async fn latency(load: Load, fanout: usize) -> anyhow::Result<Found> 
                 histogram.saturating_record(arrived.duration_since(sent).as_nanos() as u64);
             }
         }
-        ends.acks.read_exact(&mut [0]).await?;
+        skip(&mut ends.acks, 1).await?;
     }
-    ends.send.finish()?;
+    ends.send.finish();
     while let Some(reader) = readers.join_next().await {
         reader??;
     }
@@ -151,8 +147,8 @@ async fn tell_arrivals(
     tell: mpsc::Sender<Instant>,
 ) -> anyhow::Result<()> {
     let mut waiting = length;
-    while let Some(chunk) = recv.read_chunk(waiting, true).await? {
-        waiting -= chunk.bytes.len();
+    while let Some(chunk) = recv.read_chunk(waiting).await? {
+        waiting -= chunk.len();
         if waiting == 0 {
             tell.send(Instant::now()).await?;
             waiting = length;
@@ -175,7 +171,7 @@ pub(super) async fn bulk(load: Load, fanout: usize) -> anyhow::Result<Found> {
     while begin.elapsed() < load.time {
         ends.send.write_chunk(chunk.clone()).await?;
     }
-    ends.send.finish()?;
+    ends.send.finish();
     let (mut bytes, mut time) = (0, Duration::ZERO);
     while let Some(counted) = readers.join_next().await {
         let (read, last) = counted??;
@@ -195,8 +191,8 @@ async fn count(
     begin: Instant,
 ) -> anyhow::Result<(u64, Duration)> {
     let (mut bytes, mut last) = (0, Duration::ZERO);
-    while let Some(chunk) = recv.read_chunk(usize::MAX, true).await? {
-        bytes += chunk.bytes.len() as u64;
+    while let Some(chunk) = recv.read_chunk(usize::MAX).await? {
+        bytes += chunk.len() as u64;
         last = begin.elapsed();
     }
     connection.close(0_u32.into(), b"done");

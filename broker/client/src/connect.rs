@@ -11,19 +11,20 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use felix_udp::{IDLE_TIMEOUT, congestion_control, first_round_trip};
+use felix_quic::crypto::rustls::QuicClientConfig;
+use felix_quic::{
+    ConnectionError, ConnectionId, Endpoint, EndpointConfig, IDLE_TIMEOUT, SendStream, TransportConfig,
+    VarInt, congestion_control, first_round_trip,
+};
 use felix_wire::{
     AuthMethod, ErrorKind, FEATURE_NAMES, FEATURE_RENEWAL, Frame, Hello, MAX_ANSWER_BYTES, VERSION, Welcome,
 };
-use quinn::crypto::rustls::QuicClientConfig;
-use quinn::{ConnectionError, ConnectionId, Endpoint, EndpointConfig, SendStream, TransportConfig, VarInt};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::time::timeout;
 
 use crate::credit;
 use crate::error::ConnectError;
-use crate::farewell::Farewell;
 use crate::frames::{FrameReader, ReadEnd, code_of};
 use crate::mtu;
 use crate::token::Tokens;
@@ -110,8 +111,7 @@ impl Authorities {
 /// A connection that has said hello.
 pub(crate) struct Dialed {
     pub(crate) endpoint: Endpoint,
-    pub(crate) farewell: Farewell,
-    pub(crate) connection: quinn::Connection,
+    pub(crate) connection: felix_quic::Connection,
     pub(crate) control_send: SendStream,
     pub(crate) control_recv: FrameReader,
     pub(crate) welcome: Welcome,
@@ -169,11 +169,10 @@ impl Dialer {
         tls: Arc<QuicClientConfig>,
         token: Option<&Bytes>,
     ) -> Result<Dialed, ConnectError> {
-        let farewell = Farewell::default();
-        let endpoint = endpoint(address.ip(), &farewell).map_err(|error| ConnectError::Socket {
+        let endpoint = endpoint(address.ip()).map_err(|error| ConnectError::Socket {
             reason: format!("for {address}: {error}"),
         })?;
-        let mut config = quinn::ClientConfig::new(tls);
+        let mut config = felix_quic::ClientConfig::new(tls);
         let wish = self.wish;
         config
             .transport_config(transport(address))
@@ -181,11 +180,13 @@ impl Dialer {
         let connecting = endpoint
             .connect_with(config, address, &self.server_name.to_str())
             .map_err(|error| self.lost(error.to_string()))?;
-        let connection = connecting.await.map_err(|error| self.explain(error))?;
+        let connection = connecting
+            .established()
+            .await
+            .map_err(|error| self.explain(error))?;
         let (control_send, control_recv, welcome) = self.greet(&connection, token).await?;
         Ok(Dialed {
             endpoint,
-            farewell,
             connection,
             control_send,
             control_recv,
@@ -195,7 +196,7 @@ impl Dialer {
 
     async fn greet(
         &self,
-        connection: &quinn::Connection,
+        connection: &felix_quic::Connection,
         token: Option<&Bytes>,
     ) -> Result<(SendStream, FrameReader, Welcome), ConnectError> {
         let (mut send, recv) = connection.open_bi().await.map_err(|error| self.explain(error))?;
@@ -349,7 +350,7 @@ pub(crate) fn tls_config(ca_pem: &[u8]) -> Result<Arc<QuicClientConfig>, Connect
 }
 
 /// A socket of its own for each attempt, with the largest buffers that the system grants.
-fn endpoint(peer: IpAddr, farewell: &Farewell) -> std::io::Result<Endpoint> {
+fn endpoint(peer: IpAddr) -> std::io::Result<Endpoint> {
     let socket = socket2::Socket::from(UdpSocket::bind(any(peer))?);
     ask_for_buffer(|bytes| socket.set_recv_buffer_size(bytes));
     ask_for_buffer(|bytes| socket.set_send_buffer_size(bytes));
@@ -357,7 +358,7 @@ fn endpoint(peer: IpAddr, farewell: &Farewell) -> std::io::Result<Endpoint> {
     config
         .max_udp_payload_size(mtu::LARGEST)
         .map_err(std::io::Error::other)?;
-    Endpoint::new(config, None, socket.into(), Arc::new(farewell.clone()))
+    Endpoint::new(config, None, socket.into())
 }
 
 /// Where a socket is bound that is to reach a peer.
@@ -380,11 +381,11 @@ fn ask_for_buffer(ask: impl Fn(usize) -> std::io::Result<()>) {
 fn transport(peer: SocketAddr) -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
     let mtu::Sizes { first, largest } = mtu::sizes(peer);
-    let mut discovery = quinn::MtuDiscoveryConfig::default();
+    let mut discovery = felix_quic::MtuDiscoveryConfig::default();
     discovery.upper_bound(largest);
     let is_near = peer.ip().to_canonical().is_loopback();
     config.initial_rtt(first_round_trip(is_near));
-    let mut acks = quinn::AckFrequencyConfig::default();
+    let mut acks = felix_quic::AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(VarInt::from_u32(ACK_THRESHOLD))
         .max_ack_delay(Some(ACK_DELAY));
     config
@@ -400,7 +401,7 @@ fn transport(peer: SocketAddr) -> Arc<TransportConfig> {
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
         // The client's own watch notices long before that a broker has vanished; this also ends connections that are not watched.
-        .max_idle_timeout(quinn::IdleTimeout::try_from(IDLE_TIMEOUT).ok())
+        .max_idle_timeout(felix_quic::IdleTimeout::try_from(IDLE_TIMEOUT).ok())
         .keep_alive_interval(Some(KEEP_ALIVE));
     Arc::new(config)
 }

@@ -1,13 +1,12 @@
 //! How much each subscription may have unread in this process: what the broker is promised, and when it is promised more.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
+use felix_quic::SendStream;
 use felix_wire::{Credit, FRAME_HEAD_LEN, Frame, FrameKind};
-use quinn::SendStream;
 
 /// Most bytes that the subscriptions of one client may have unread together, unless its user says otherwise.
 pub(crate) const DEFAULT_BUDGET: u64 = 64 << 20;
@@ -144,8 +143,11 @@ impl CreditLine {
             {
                 Frame::Credit(Credit { limit }).encode(&mut self.unsent);
             }
-            match Pin::new(&mut self.send).poll_write(cx, &self.unsent) {
-                Poll::Ready(Ok(written)) => self.unsent.advance(written),
+            match self
+                .send
+                .poll_write_chunks(cx, &mut [Bytes::copy_from_slice(&self.unsent)])
+            {
+                Poll::Ready(Ok(written)) => self.unsent.advance(written.bytes),
                 Poll::Ready(Err(_)) => {
                     // The stream is over; why, its other half says.
                     self.unsent.clear();

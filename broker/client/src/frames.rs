@@ -1,13 +1,11 @@
 //! Reads frames from a QUIC stream: each body is copied once, out of QUIC's chunks into the memory that records are slices of.
 
-use std::future::Future;
 use std::ops::Range;
-use std::pin::pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
+use felix_quic::{ReadError, RecvStream, VarInt};
 use felix_wire::{DecodeError, ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind};
-use quinn::{ReadError, RecvStream, VarInt};
 
 /// Chunks of QUIC's that are taken at once. One is what a packet carried, or many packets where QUIC has joined them. While
 /// it is unread here it keeps the buffer that it came in, which no budget knows of: of a packet all that was read from the
@@ -77,12 +75,14 @@ impl FrameReader {
     /// Takes the next chunks, once all are read.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ReadEnd>> {
         let Cutter { chunks, unread, .. } = &mut self.cutter;
-        let read = pin!(self.stream.read_chunks(chunks)).poll(cx);
+        *unread = 0..0;
+        let read = self.stream.poll_read(cx, usize::MAX, |chunk| {
+            chunks[unread.end] = chunk;
+            unread.end += 1;
+            if unread.end < CHUNKS { usize::MAX } else { 0 }
+        });
         match ready!(read) {
-            Ok(Some(count)) => {
-                *unread = 0..count;
-                Poll::Ready(Ok(()))
-            }
+            Ok(Some(_)) => Poll::Ready(Ok(())),
             Ok(None) => Poll::Ready(Err(ReadEnd::Finished)),
             Err(error) => Poll::Ready(Err(read_end(error))),
         }
@@ -202,14 +202,11 @@ impl Cutter {
     }
 }
 
-/// What an error of quinn's means here.
+/// What an error of QUIC's means here.
 fn read_end(error: ReadError) -> ReadEnd {
     match error {
         ReadError::Reset(code) => ReadEnd::Reset(code_of(code)),
         ReadError::ConnectionLost(lost) => ReadEnd::Lost(lost.to_string()),
-        ReadError::ClosedStream | ReadError::IllegalOrderedRead | ReadError::ZeroRttRejected => {
-            ReadEnd::Lost(error.to_string())
-        }
     }
 }
 

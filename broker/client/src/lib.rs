@@ -35,7 +35,6 @@ mod connect;
 mod credit;
 mod cursor;
 mod error;
-mod farewell;
 mod frames;
 mod inbox;
 

@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
+use felix_quic::{RecvStream, SendStream, VarInt};
 use felix_wire::{
     Commit, ErrorFrame, ErrorKind, FEATURE_RENEWAL, Frame, Metadata, MetadataRequest, StreamName, Welcome,
 };
-use quinn::{RecvStream, SendStream, VarInt};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -326,8 +326,8 @@ impl Failures {
 
 /// One connection. It may be lost.
 pub(crate) struct Link {
-    pub(crate) connection: quinn::Connection,
-    endpoint: quinn::Endpoint,
+    pub(crate) connection: felix_quic::Connection,
+    endpoint: felix_quic::Endpoint,
     pub(crate) welcome: Welcome,
     requests: mpsc::Sender<Request>,
     /// The broker has said that it will close the connection, so nothing new is opened on it.
@@ -348,7 +348,7 @@ impl Link {
             asking.try_send(Request::for_metadata(stream).0).ok();
         };
         let watching = tokio::spawn(watch(dialed.connection.clone(), waiting, ask));
-        let link = Arc::new(Self {
+        Arc::new(Self {
             connection: dialed.connection,
             endpoint: dialed.endpoint,
             welcome: dialed.welcome,
@@ -356,9 +356,7 @@ impl Link {
             leaving,
             control: tokio::spawn(control),
             watching,
-        });
-        dialed.farewell.stands(&link);
-        link
+        })
     }
 
     fn is_usable(&self) -> bool {
@@ -392,7 +390,7 @@ impl Link {
         drop(begun);
         // A stopped stream has its reason on the other half, which the caller reads.
         match written {
-            Ok(()) | Err(quinn::WriteError::Stopped(_)) => Ok((send, recv)),
+            Ok(()) | Err(felix_quic::WriteError::Stopped(_)) => Ok((send, recv)),
             Err(error) => Err(lost(error.to_string())),
         }
     }
@@ -459,7 +457,7 @@ impl Drop for FirstFrame<'_> {
     fn drop(&mut self) {
         if !self.is_whole {
             // One that is over already needs no other end.
-            self.stream.reset(VarInt::from_u32(0)).ok();
+            self.stream.reset(VarInt::from_u32(0));
         }
     }
 }

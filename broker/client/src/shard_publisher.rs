@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
+use felix_quic::{SendStream, WriteError};
 use felix_wire::{BatchBuilder, ErrorCode, Incarnation, ProducerId, ShardId, StreamName};
-use quinn::{SendStream, WriteError};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::ack::{Ack, Untold};
@@ -386,8 +386,7 @@ impl State {
         };
         let unwritten = self.outbox.unwritten();
         let frames = frames.min(unwritten.len());
-        let polled = pin!(stream.write_chunks(&mut unwritten[..frames])).poll(cx);
-        match polled {
+        match stream.poll_write_chunks(cx, &mut unwritten[..frames]) {
             Poll::Pending => Ok(Poll::Pending),
             Poll::Ready(Ok(written)) => {
                 self.outbox.written(written.chunks);
@@ -401,9 +400,7 @@ impl State {
                 self.stream = None;
                 Err(match error {
                     WriteError::Stopped(code) => ended_by(code_of(code), 0),
-                    WriteError::ConnectionLost(_)
-                    | WriteError::ClosedStream
-                    | WriteError::ZeroRttRejected => Left::Reopen,
+                    WriteError::ConnectionLost(_) | WriteError::ClosedStream => Left::Reopen,
                 })
             }
         }

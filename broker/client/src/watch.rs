@@ -7,8 +7,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use felix_quic::{Connection, ConnectionStats, VarInt};
 use felix_wire::StreamName;
-use quinn::{Connection, ConnectionStats, VarInt};
 use tokio::time::{MissedTickBehavior, interval};
 
 /// Time between two looks at the counters.

@@ -1,80 +1,14 @@
-//! UDP sockets for QUIC that wake a task for what it waits for and nothing else.
+//! A UDP socket for one task, which sends and receives whole trains with as few system calls and copies as it can.
 //!
-//! A socket that is registered for reading and writing, as tokio's are, wakes its thread for each datagram that was sent:
-//! there is room in the send buffer once more, which nobody waits for. And it is read twice for each wake-up, the second
-//! time to be told that it is empty. Where one datagram comes and one goes at a time these are half of all system calls.
-//! On Linux the sockets here are registered for reading alone, for writing while the send buffer is full, and are not read
-//! again when less came than was asked for. Elsewhere they are quinn's own.
+//! A train is a row of datagrams of one size, of which only the last may be shorter. The kernel takes it in one piece (segmentation
+//! offload) and hands it out in one piece (receive offload). A single datagram is the shortest train.
 
+mod buffers;
 #[cfg(target_os = "linux")]
+mod epoll;
+#[cfg(any(test, not(target_os = "linux")))]
+mod portable;
 mod socket;
 
-use std::future::Future;
-use std::net::UdpSocket;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
-
-use quinn::congestion::{ControllerFactory, CubicConfig};
-use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
-
-/// Datagrams that a connection may send before the first acknowledgement. Peers acknowledge each 20th packet or after 2 ms,
-/// so with fewer a new connection stands still for 2 ms after each handful of records. Chromium's QUIC begins with 32 as well
-/// (`kInitialCongestionWindow`).
-const FIRST_DATAGRAMS: u64 = 32;
-
-/// Silence after which a peer is given up, counted by QUIC from the last packet that came from it, or from the first ping after
-/// that. A broker pings after 20 s, so it gives up a client that vanished 50 s after its last packet.
-pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Round trip that a new connection expects of its path, until it has measured one: three of them pass until a lost first
-/// packet is sent again. quinn's own figure of 333 ms is meant for all of the internet.
-pub const fn first_round_trip(loopback: bool) -> Duration {
-    Duration::from_millis(if loopback { 5 } else { 50 })
-}
-
-/// Congestion control of a connection whose first datagrams have so many bytes. quinn's own first window, 12,000 bytes, is
-/// less than two datagrams of 6,500, with which a handshake can stand still for good.
-pub fn congestion_control(datagram_bytes: u16) -> Arc<dyn ControllerFactory + Send + Sync> {
-    let mut cubic = CubicConfig::default();
-    cubic.initial_window(FIRST_DATAGRAMS * u64::from(datagram_bytes));
-    Arc::new(cubic)
-}
-
-/// Tokio with such sockets, for [`quinn::Endpoint::new`].
-#[derive(Clone, Copy, Debug)]
-pub struct UdpRuntime;
-
-impl Runtime for UdpRuntime {
-    fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
-        TokioRuntime.new_timer(at)
-    }
-
-    fn spawn(&self, future: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        TokioRuntime.spawn(future);
-    }
-
-    fn wrap_udp_socket(&self, socket: UdpSocket) -> std::io::Result<Arc<dyn AsyncUdpSocket>> {
-        #[cfg(target_os = "linux")]
-        return Ok(Arc::new(socket::Socket::new(socket)?));
-        #[cfg(not(target_os = "linux"))]
-        return TokioRuntime.wrap_udp_socket(socket);
-    }
-
-    fn now(&self) -> Instant {
-        TokioRuntime.now()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_new_connection_may_send_more_than_peers_wait_for_to_acknowledge() {
-        for bytes in [1200, 6500] {
-            let window = congestion_control(bytes).build(Instant::now(), bytes).window();
-            assert!(window > 20 * u64::from(bytes), "{window}");
-        }
-    }
-}
+pub use quinn_udp::{EcnCodepoint, RecvMeta, Transmit};
+pub use socket::{MAX_TRAIN_BYTES, Socket, Train};

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use felix_quic::{SendStream, VarInt};
 use felix_wire::{ErrorFrame, Frame, MetadataRequest, StreamName};
-use quinn::{SendStream, VarInt};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::connect::encoded;
@@ -61,7 +61,7 @@ impl Control {
     }
 
     /// Runs until the stream ends. Then it closes the connection, so that everything that is open there moves to the next one.
-    pub(super) async fn run(mut self, connection: quinn::Connection) {
+    pub(super) async fn run(mut self, connection: felix_quic::Connection) {
         loop {
             tokio::select! {
                 request = self.queue.recv(), if self.waiting.len() < CONTROL_QUEUE => {

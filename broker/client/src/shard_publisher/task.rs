@@ -8,10 +8,10 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use felix_quic::SendStream;
 use felix_wire::{
     ErrorCode, ErrorKind, Frame, FrameKind, MAX_ANSWER_BYTES, OpenPublish, ProducerEpoch, PublishOpened,
 };
-use quinn::SendStream;
 use tokio::time::Sleep;
 
 use super::{ShardPublisher, State, Task};
@@ -243,8 +243,7 @@ impl ShardPublisher {
         }
         if state.closing && state.outbox.is_idle() {
             if let Some(stream) = &mut state.stream {
-                // A stream that is closed already is finished too.
-                stream.finish().ok();
+                stream.finish();
             }
             return Poll::Ready(Left::Done);
         }

@@ -10,8 +10,8 @@ use std::{
 };
 
 use felix_access::{Checked, Mode, TokenRefusal, Verifier, printable};
+use felix_quic::Connection;
 use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName};
-use quinn::Connection;
 use tokio::sync::oneshot;
 
 use super::{

@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use felix_quic::{Connection, RecvStream, SendStream};
 use felix_wire::{
     ErrorCode, FEATURE_NAMES, FEATURE_RENEWAL, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES,
     MAX_REQUEST_BYTES, Metadata, MetadataRequest, Subscribe, VERSION, Welcome,
 };
-use quinn::{Connection, RecvStream, SendStream};
 use tokio::{task::JoinSet, time};
 use tracing::{Instrument as _, debug_span};
 
@@ -84,8 +84,8 @@ pub(crate) async fn serve(broker: Arc<Broker>, connection: Connection, entered: 
             // Answered without a task: there are as many as the memory for them holds.
             broker.note_refusal(Limit::Streams);
             let code = close_code(ErrorCode::Overloaded);
-            send.reset(code).ok();
-            recv.stop(code).ok();
+            send.reset(code);
+            recv.stop(code);
             continue;
         };
         let task = StreamTask {
@@ -139,7 +139,8 @@ async fn greet(
     entered: &Arc<Entered>,
     seat: &Seat,
 ) -> Result<Control, Refused> {
-    let lost = |error: quinn::ConnectionError| Refused::new(ErrorCode::ProtocolViolation, error.to_string());
+    let lost =
+        |error: felix_quic::ConnectionError| Refused::new(ErrorCode::ProtocolViolation, error.to_string());
     let (mut send, recv) = connection.accept_bi().await.map_err(lost)?;
     let mut reader = FrameReader::new(Arc::clone(entered), recv);
     let first = reader.control(MAX_HELLO_BYTES).await?;

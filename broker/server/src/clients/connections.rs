@@ -11,7 +11,7 @@ use std::{
     },
 };
 
-use quinn::{Connection, VarInt};
+use felix_quic::{Connection, VarInt};
 
 use crate::{
     clients::turns::Turns,

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
+use felix_quic::{ReadError, RecvStream};
 use felix_wire::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, MAX_FRAME_BYTES};
-use quinn::{ReadError, RecvStream};
-use tokio::io::AsyncReadExt;
 
 use crate::clients::connections::Entered;
 
@@ -60,13 +59,11 @@ impl FrameReader {
     pub(crate) async fn fill(&mut self, body: &mut BytesMut, length: usize) -> Result<(), FrameError> {
         while body.len() < length {
             let missing = length - body.len();
-            let mut rest = body.limit(missing);
-            let read = self.stream.read_buf(&mut rest).await;
-            // It is what quinn has made the other one of.
-            let read = read.map_err(|error| error.downcast().unwrap_or(ReadError::ClosedStream))?;
-            if read == 0 {
-                return Err(FrameError::Cut);
-            }
+            let read = self
+                .stream
+                .read(body.limit(missing))
+                .await?
+                .ok_or(FrameError::Cut)?;
             self.connection.read(read as u64);
         }
         Ok(())
@@ -75,8 +72,8 @@ impl FrameReader {
     /// Reads over bytes without keeping them.
     pub(crate) async fn skip(&mut self, mut length: usize) -> Result<(), FrameError> {
         while length > 0 {
-            let chunk = self.stream.read_chunk(length, true).await?;
-            let read = chunk.ok_or(FrameError::Cut)?.bytes.len();
+            let chunk = self.stream.read_chunk(length).await?;
+            let read = chunk.ok_or(FrameError::Cut)?.len();
             self.connection.read(read as u64);
             length -= read;
         }

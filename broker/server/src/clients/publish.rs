@@ -14,11 +14,11 @@ use std::{
 
 use bytes::BytesMut;
 use felix_core::{BATCH_OVERHEAD, Publish, PublisherId};
+use felix_quic::SendStream;
 use felix_wire::{
     AckEntry, BatchError, ErrorCode, Frame, HEADER_LEN, IncomingBatch, MAX_BATCH_BYTES, OpenPublish, Origin,
     ProducerEpoch, ProducerId, PublishOpened, RecordError, Refusal,
 };
-use quinn::SendStream;
 use tokio::time;
 
 use answers::{Answers, Sent};
@@ -94,12 +94,12 @@ pub(crate) async fn serve(
     drop(publisher);
     match served {
         Ok(()) => {
-            send.finish().ok();
+            send.finish();
         }
         // The client may go on sending. If it were told to stop, it would not look for further answers.
         Err(refused) if is_revoked || refused.refusal.code == ErrorCode::ShuttingDown => {
             if write_frame(&broker, &mut send, &refused.frame()).await {
-                send.finish().ok();
+                send.finish();
             }
         }
         Err(refused) => refuse(&broker, &mut send, reader.stream(), refused).await,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use felix_core::AttachError;
+use felix_quic::{Connection, RecvStream, SendStream, VarInt};
 use felix_wire::{ErrorCode, ErrorFrame, Frame, Refusal};
-use quinn::{Connection, RecvStream, SendStream, VarInt};
 use tokio::time;
 
 use crate::{
@@ -98,7 +98,7 @@ pub(crate) async fn write_frame(broker: &Broker, send: &mut SendStream, frame: &
         biased;
         written = send.write_chunk(encode(frame)) => written.is_ok(),
         () = too_late => {
-            send.reset(close_code(ErrorCode::ShuttingDown)).ok();
+            send.reset(close_code(ErrorCode::ShuttingDown));
             false
         }
     }
@@ -110,7 +110,7 @@ pub(crate) async fn refuse(broker: &Broker, send: &mut SendStream, recv: &mut Re
     tracing::debug!(code = %refused.refusal.code, refused.message, "a stream is refused");
     // Where the client is gone, there is nobody to tell.
     if write_frame(broker, send, &refused.frame()).await {
-        send.finish().ok();
+        send.finish();
     }
-    recv.stop(code).ok();
+    recv.stop(code);
 }

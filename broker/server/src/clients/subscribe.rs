@@ -14,9 +14,9 @@ use std::{
 };
 
 use felix_core::{Attach, Delivery, MAX_BATCHES_PER_POLL, Source};
+use felix_quic::SendStream;
 use felix_store::{MIN_WINDOW_BYTES, SlowSubscriberPolicy, StreamSpec};
 use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, SlowPolicy, Subscribe, Subscribed, SubscribedNamed};
-use quinn::SendStream;
 use tokio::time;
 
 use log_cursor::LogCursor;
@@ -97,17 +97,17 @@ pub(crate) async fn serve(
     drop((subscription, grant));
     match served {
         Ok(()) => {
-            send.finish().ok();
+            send.finish();
         }
         // Inside a frame another one would be read as a part of it. There is no room for one either.
         Err(refused) if cut => {
-            send.reset(close_code(refused.refusal.code)).ok();
+            send.reset(close_code(refused.refusal.code));
         }
         Err(refused) if refused.refusal.code == ErrorCode::ShuttingDown => {
             send.write_chunk(encode(&refused.frame())).await.ok();
-            send.finish().ok();
+            send.finish();
             // What was delivered shall arrive before the connection is closed.
-            send.stopped().await.ok();
+            send.stopped().await;
         }
         Err(refused) => refuse(&broker, &mut send, reader.stream(), refused).await,
     }

@@ -21,7 +21,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use quinn::{SendStream, WriteError};
+use felix_quic::{SendStream, WriteError};
 use tokio::{sync::Semaphore, time};
 
 /// How many writes have their turn at once. With several, a stream without room of its own does not hold up all others.

@@ -3,7 +3,7 @@
 
 use std::{cell::Cell, io, num::NonZero, thread, time::Duration};
 
-use quinn_proto::{ConnectionId, ConnectionIdGenerator, InvalidCid};
+use felix_quic::{ConnectionId, ConnectionIdGenerator, InvalidCid};
 use ring::hmac;
 use tokio::runtime::{self, Handle};
 use tokio_util::sync::CancellationToken;

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use felix_access::Mode;
-use quinn::{Endpoint, Incoming};
+use felix_quic::{Endpoint, Incoming};
 use tokio::time;
 use tracing::{Instrument as _, debug_span};
 
@@ -61,12 +61,9 @@ impl Listener {
         }
         if (are_many || self.broker.lobby.is_half_full() || self.broker.connections.places_are_few())
             && !incoming.remote_address_validated()
-            && incoming.may_retry()
         {
             self.broker.metrics.observe_limit(Limit::Retry);
-            // Whether it can be sent is the kernel's affair; the client asks again.
-            incoming.retry().ok();
-            return;
+            return incoming.retry();
         }
         let Some(handshake) = handshakes.enter() else {
             // Clients send first packets again.
@@ -110,15 +107,15 @@ struct Places {
 async fn shake_hands(
     broker: Arc<Broker>,
     incoming: Incoming,
-    config: Arc<quinn::ServerConfig>,
+    config: Arc<felix_quic::ServerConfig>,
     places: Places,
 ) {
     let peer = incoming.remote_address();
-    let (accepted, id) = lanes::with_id_made(|| incoming.accept_with(config));
+    let (accepted, id) = lanes::with_id_made(|| incoming.accept(Some(config)));
     let connected = match accepted {
         Ok(connecting) => tokio::select! {
             biased;
-            connected = time::timeout(HANDSHAKE_TIMEOUT, connecting) => connected,
+            connected = time::timeout(HANDSHAKE_TIMEOUT, connecting.established()) => connected,
             () = places.seat.displaced() => return broker.note_refusal(Limit::Unauthenticated),
         },
         Err(error) => return tracing::debug!(%peer, %error, "a handshake did not begin"),

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use quinn::udp::{Transmit, UdpSocketState};
+use quinn_udp::{Transmit, UdpSocketState};
 use socket2::SockRef;
 
 use crate::process::settings::{LARGEST_MTU, SAFE_MTU, Settings};
@@ -20,7 +20,7 @@ const IP_OVERHEAD: u32 = 48;
 /// Where no interface says more: what Ethernet carries.
 const USUAL_MTU: u32 = 1500;
 
-/// Datagrams that QUIC hands to the kernel at once.
+/// Datagrams of the test's train. So many of the largest size fit into one.
 const SEGMENTS: usize = 10;
 /// How often the test is tried: a busy machine may drop what it would carry at another time.
 const TRIES: usize = 3;

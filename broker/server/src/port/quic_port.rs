@@ -7,8 +7,7 @@ use std::{
     time::Duration,
 };
 
-use felix_udp::UdpRuntime;
-use quinn::{Endpoint, VarInt};
+use felix_quic::{Endpoint, VarInt};
 use tokio::{
     runtime::Handle,
     task::{JoinHandle, JoinSet},
@@ -60,7 +59,6 @@ impl QuicPort {
                 transport::endpoint_config(keys, lane),
                 Some(configs.any()),
                 socket,
-                Arc::new(UdpRuntime),
             )?;
             Ok(OpenLane {
                 lane,

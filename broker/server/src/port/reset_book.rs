@@ -172,7 +172,7 @@ mod tests {
 
     fn client(number: u8) -> Entry {
         Entry {
-            id: quinn_proto::ConnectionId::new(&[number; 8]),
+            id: felix_quic::ConnectionId::new(&[number; 8]),
             remote: ([127, 0, 0, number], 4000).into(),
             local: None,
         }

@@ -2,10 +2,11 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use felix_udp::{IDLE_TIMEOUT, congestion_control, first_round_trip};
-use quinn::{
-    AckFrequencyConfig, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, ServerConfig, TransportConfig,
+use felix_quic::{
+    AckFrequencyConfig, EndpointConfig, IDLE_TIMEOUT, IdleTimeout, MtuDiscoveryConfig, ServerConfig,
+    TransportConfig, congestion_control,
     crypto::rustls::{NoInitialCipherSuite, QuicServerConfig},
+    first_round_trip,
 };
 use ring::{hkdf, hmac};
 

@@ -370,7 +370,7 @@ async fn assemble(
 
 #[cfg(test)]
 mod tests {
-    use quinn::VarInt;
+    use felix_quic::VarInt;
 
     use super::*;
     use crate::EmbeddedConfig;

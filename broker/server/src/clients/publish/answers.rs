@@ -2,8 +2,8 @@
 
 use std::{collections::VecDeque, future::Future, sync::atomic::Ordering::Relaxed, time::Duration};
 
+use felix_quic::SendStream;
 use felix_wire::{AckEntry, Acks, ErrorCode, Frame, MAX_ACKS_PER_FRAME, MAX_UNACKED_BATCHES};
-use quinn::SendStream;
 use tokio::time;
 
 use super::{
@@ -124,7 +124,7 @@ impl Publisher {
                 () = self.answers_hold_up_others() => {
                     let refused = unread();
                     // Inside a frame another one would be read as a part of it. There is no room for one either.
-                    send.reset(close_code(refused.refusal.code)).ok();
+                    send.reset(close_code(refused.refusal.code));
                     return Err(refused);
                 }
             };

@@ -104,7 +104,7 @@ impl BookFile {
 mod tests {
     use std::fs;
 
-    use quinn_proto::ConnectionId;
+    use felix_quic::ConnectionId;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 
-use quinn_proto::ConnectionId;
+use felix_quic::ConnectionId;
 use ring::hmac;
 
 use crate::port::lanes::ID_BYTES;

@@ -2,7 +2,7 @@
 
 use std::{io, net::UdpSocket, time::Duration};
 
-use quinn::udp::{Transmit, UdpSockRef, UdpSocketState};
+use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
 use ring::hmac;
 use tokio::time::{self, MissedTickBehavior};
 
@@ -79,7 +79,7 @@ fn reset(key: &hmac::Key, client: &Entry) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use quinn_proto::ConnectionId;
+    use felix_quic::ConnectionId;
 
     use super::*;
 

@@ -1,0 +1,167 @@
+//! A connection as its users see it.
+
+mod state;
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quinn_proto::{ConnectionError, ConnectionStats, Dir, StreamId, VarInt};
+use tokio::sync::Notify;
+
+use crate::{RecvStream, SendStream};
+pub(crate) use state::{Place, Shared, State};
+
+/// A connection whose handshake is under way. Dropping it closes the connection.
+#[derive(Debug)]
+pub struct Connecting(Connection);
+
+impl Connecting {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self(Connection(Arc::new(ClosedOnDrop(shared))))
+    }
+
+    /// Waits for the end of the handshake.
+    ///
+    /// # Errors
+    /// Why the connection has ended before that.
+    pub async fn established(self) -> Result<Connection, ConnectionError> {
+        let connection = self.0;
+        connection
+            .wait_for(&connection.shared().changed, |state| {
+                state.is_connected.then_some(())
+            })
+            .await?;
+        Ok(connection)
+    }
+}
+
+/// A connection. It is closed with code 0 when its last clone and its last stream are dropped.
+#[derive(Clone)]
+pub struct Connection(Arc<ClosedOnDrop>);
+
+struct ClosedOnDrop(Arc<Shared>);
+
+impl Drop for ClosedOnDrop {
+    fn drop(&mut self) {
+        self.0.close(VarInt::from_u32(0), Bytes::new());
+    }
+}
+
+impl Connection {
+    pub(crate) fn shared(&self) -> &Arc<Shared> {
+        &self.0.0
+    }
+
+    /// Opens a stream in both directions, as soon as the peer allows one. The peer learns of it with its first byte.
+    ///
+    /// # Errors
+    /// The connection has ended.
+    pub async fn open_bi(&self) -> Result<(SendStream, RecvStream), ConnectionError> {
+        let open = |state: &mut State| match state.end {
+            Some(_) => None,
+            None => state.protocol.streams().open(Dir::Bi),
+        };
+        Ok(self.halves(self.wait_for(&self.shared().more_streams, open).await?))
+    }
+
+    /// Waits for the next stream that the peer opens.
+    ///
+    /// # Errors
+    /// The connection has ended, and all streams were accepted that came before that.
+    pub async fn accept_bi(&self) -> Result<(SendStream, RecvStream), ConnectionError> {
+        let accept = |state: &mut State| state.protocol.streams().accept(Dir::Bi);
+        Ok(self.halves(self.wait_for(&self.shared().changed, accept).await?))
+    }
+
+    fn halves(&self, id: StreamId) -> (SendStream, RecvStream) {
+        (
+            SendStream::new(self.clone(), id),
+            RecvStream::new(self.clone(), id),
+        )
+    }
+
+    /// Ends the connection at once. What the peer has not received yet is lost.
+    pub fn close(&self, code: VarInt, reason: &[u8]) {
+        self.shared().close(code, Bytes::copy_from_slice(reason));
+    }
+
+    /// Waits until the connection has ended, and returns why.
+    pub async fn closed(&self) -> ConnectionError {
+        let Err(reason) = self
+            .wait_for(&self.shared().changed, |_| None::<std::convert::Infallible>)
+            .await;
+        reason
+    }
+
+    /// Why the connection has ended, if it has.
+    pub fn close_reason(&self) -> Option<ConnectionError> {
+        self.shared().lock().end.clone()
+    }
+
+    /// The peer's address, which may change.
+    pub fn remote_address(&self) -> SocketAddr {
+        self.shared().lock().protocol.remote_address()
+    }
+
+    /// The address to which the peer has sent its first packet, where the system tells that.
+    pub fn local_ip(&self) -> Option<IpAddr> {
+        self.shared().lock().protocol.local_ip()
+    }
+
+    /// The counters of the connection.
+    pub fn stats(&self) -> ConnectionStats {
+        self.shared().lock().protocol.stats()
+    }
+
+    /// A number that no other connection of the process has while this one is held.
+    pub fn stable_id(&self) -> usize {
+        Arc::as_ptr(self.shared()).addr()
+    }
+
+    /// Sets how many streams the peer may have open.
+    pub fn set_max_concurrent_bi_streams(&self, count: VarInt) {
+        self.shared()
+            .change(|state| state.protocol.set_max_concurrent_streams(Dir::Bi, count));
+    }
+
+    /// Sets how many bytes of all streams may be written and not yet acknowledged.
+    pub fn set_send_window(&self, bytes: u64) {
+        self.shared()
+            .change(|state| state.protocol.set_send_window(bytes));
+    }
+
+    /// Sets how many bytes of all streams may be received and not yet read.
+    pub fn set_receive_window(&self, bytes: VarInt) {
+        self.shared()
+            .change(|state| state.protocol.set_receive_window(bytes));
+    }
+
+    /// Repeats `attempt` after each piece of `news`, until it gives something or the connection has ended.
+    async fn wait_for<T>(
+        &self,
+        news: &Notify,
+        attempt: impl Fn(&mut State) -> Option<T>,
+    ) -> Result<T, ConnectionError> {
+        loop {
+            let next = news.notified();
+            {
+                let mut state = self.shared().lock();
+                if let Some(found) = attempt(&mut state) {
+                    return Ok(found);
+                }
+                if let Some(reason) = &state.end {
+                    return Err(reason.clone());
+                }
+            }
+            next.await;
+        }
+    }
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Connection").field(&self.stable_id()).finish()
+    }
+}

@@ -1,0 +1,269 @@
+//! The task of an endpoint. In each turn it sends for the connections on its agenda, receives, and looks at the deadlines. Then
+//! other tasks run, so that what they answer leaves together with QUIC's acknowledgements. Sending and receiving are both limited
+//! in bytes, so that neither keeps the other, or the other tasks, waiting.
+
+mod deadlines;
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Instant;
+
+use bytes::Bytes;
+use felix_udp::{EcnCodepoint, MAX_TRAIN_BYTES, Socket, Train};
+use quinn_proto::{ConnectionEvent, ConnectionHandle, Transmit, VarInt};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::time::{self, Sleep};
+
+use crate::connection::{Place, Shared};
+use crate::endpoint::Router;
+use deadlines::Deadlines;
+
+/// Bytes after which a connection lets the next one send.
+const SENT_FOR_ONE: usize = 120 << 10;
+/// Bytes after which a turn stops sending.
+const SENT_IN_A_TURN: usize = 1 << 20;
+/// Bytes after which a turn stops receiving.
+const RECEIVED_IN_A_TURN: usize = 120 << 10;
+/// What a train counts at least when it is sent: the system call costs about as much as these bytes.
+const LEAST_SENT: usize = 16 << 10;
+/// What a train counts at least when it is received. A turn can so receive more short trains than it can provoke.
+const LEAST_RECEIVED: usize = 512;
+
+thread_local! {
+    /// The memory in which the drivers of a thread build their trains.
+    static TRAIN: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
+
+/// See the module.
+pub(crate) struct Driver {
+    socket: Socket,
+    router: Arc<Router>,
+    /// The connections that may have something to send, in the order in which they are served.
+    queue: VecDeque<Arc<Shared>>,
+    /// A train for which the socket had no room. No other is built until it has left.
+    held_back: Option<(Transmit, Vec<u8>)>,
+    deadlines: Deadlines,
+    alarm: Pin<Box<Sleep>>,
+    /// Whether the runtime has other threads. A task that lets others run first wakes one of these, which costs more than it saves.
+    has_other_threads: bool,
+    /// These two are empty between turns, and kept for their memory.
+    trains: Vec<Train>,
+    events: Vec<(ConnectionHandle, ConnectionEvent)>,
+}
+
+impl Driver {
+    pub(crate) fn new(socket: Socket, router: Arc<Router>) -> Self {
+        Self {
+            socket,
+            router,
+            queue: VecDeque::new(),
+            held_back: None,
+            deadlines: Deadlines::default(),
+            alarm: Box::pin(time::sleep_until(time::Instant::now())),
+            has_other_threads: Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread,
+            trains: Vec::new(),
+            events: Vec::new(),
+        }
+    }
+
+    /// Runs one turn, and returns whether work is left.
+    fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        let sent = self.send();
+        // A busy runtime looks at its sockets only now and then, and acknowledgements must not wait for that.
+        if sent >= SENT_FOR_ONE {
+            self.socket.receive(&mut self.trains);
+        }
+        let has_more_to_receive = self.receive(cx)?;
+        self.expire();
+        if self.has_other_threads && sent == 0 {
+            self.send();
+        }
+        let has_more_to_send = match self.held_back {
+            Some(_) => self.socket.poll_room(cx).is_ready(),
+            None => !self.queue.is_empty(),
+        };
+        Ok(has_more_to_receive || has_more_to_send || self.poll_alarm(cx).is_ready())
+    }
+
+    /// Serves each waiting connection once at most, and returns the bytes that count for this.
+    fn send(&mut self) -> usize {
+        let router = Arc::clone(&self.router);
+        router.agenda.take_into(&mut self.queue);
+        self.held_back
+            .take_if(|(transmit, bytes)| send_train(&self.socket, transmit, bytes));
+        let mut train = TRAIN.take();
+        let mut sent = 0;
+        for _ in 0..self.queue.len() {
+            if sent >= SENT_IN_A_TURN || self.held_back.is_some() {
+                break;
+            }
+            if let Some(connection) = self.queue.pop_front() {
+                sent += router
+                    .isolated(&connection, || self.serve(&connection, &mut train))
+                    .unwrap_or(0);
+            }
+        }
+        TRAIN.set(train);
+        sent
+    }
+
+    /// Sends for one connection, and returns the bytes that count for this. It goes to the end of the queue if it may have more.
+    fn serve(&mut self, connection: &Arc<Shared>, train: &mut Vec<u8>) -> usize {
+        let mut sent = 0;
+        loop {
+            let mut state = connection.lock();
+            if state.place == Place::Gone {
+                return sent;
+            }
+            connection.wake_users(&mut state);
+            if let Some(request) = state.protocol.poll_endpoint_events() {
+                drop(state);
+                self.router.serve(connection, request);
+                continue;
+            }
+            let may_send = sent < SENT_FOR_ONE && self.held_back.is_none();
+            let fit = MAX_TRAIN_BYTES / usize::from(state.protocol.current_mtu());
+            let datagrams = fit.clamp(1, self.socket.max_datagrams());
+            train.clear();
+            if may_send && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), datagrams, train)
+            {
+                drop(state);
+                sent += transmit.size.max(LEAST_SENT);
+                if !send_train(&self.socket, &transmit, train) {
+                    self.held_back = Some((transmit, train.clone()));
+                }
+                continue;
+            }
+            if let Some(at) = state.protocol.poll_timeout() {
+                self.deadlines.no_later_than(connection.handle, at);
+            }
+            // The attempt to send may itself have ended the connection, which the next round then hears of.
+            if may_send && !state.protocol.is_drained() {
+                state.place = Place::Idle;
+            } else {
+                self.queue.push_back(Arc::clone(connection));
+            }
+            return sent;
+        }
+    }
+
+    /// Receives up to the limit of a turn, and returns whether there may be more.
+    fn receive(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        let mut received = 0;
+        loop {
+            for train in self.trains.drain(..) {
+                received += train.bytes.len().max(LEAST_RECEIVED);
+                self.router.deliver(Instant::now(), train, &mut self.events);
+            }
+            if received >= RECEIVED_IN_A_TURN {
+                return Ok(true);
+            }
+            // Each call uses up some of the task's budget, so this also ends if nothing but errors is read.
+            if self.socket.poll_receive(cx, &mut self.trains)?.is_pending() {
+                return Ok(false);
+            }
+        }
+    }
+
+    /// Tells the time to the connections whose deadline has come.
+    fn expire(&mut self) {
+        let now = Instant::now();
+        while let Some(handle) = self.deadlines.pop_due(now) {
+            let Some(connection) = self.router.lock().connections.get(&handle).cloned() else {
+                continue;
+            };
+            self.router.isolated(&connection, || {
+                connection.change(|state| {
+                    state.protocol.handle_timeout(now);
+                    // This must not wait for the connection's turn, which a full socket may hold up for good.
+                    connection.wake_users(state);
+                    if let Some(at) = state.protocol.poll_timeout().filter(|at| *at > now) {
+                        self.deadlines.no_later_than(handle, at);
+                    }
+                });
+            });
+        }
+    }
+
+    /// Waits for the earliest deadline.
+    fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(at) = self.deadlines.earliest() else {
+            return Poll::Pending;
+        };
+        if self.alarm.deadline() != at.into() {
+            self.alarm.as_mut().reset(at.into());
+        }
+        self.alarm.as_mut().poll(cx)
+    }
+
+    /// Sends the endpoint's own datagrams, and returns whether the endpoint is still needed.
+    fn serve_endpoint(&self) -> bool {
+        let mut routes = self.router.lock();
+        let replies = std::mem::take(&mut routes.replies);
+        let is_needed = routes.is_held || !routes.connections.is_empty();
+        drop(routes);
+        for (transmit, bytes) in replies {
+            // If the socket is full, the peer asks again.
+            send_train(&self.socket, &transmit, &bytes);
+        }
+        is_needed
+    }
+}
+
+impl Future for Driver {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        // A turn fails only when the runtime ends.
+        let Ok(has_more) = self.turn(cx) else {
+            return Poll::Ready(());
+        };
+        if !self.serve_endpoint() {
+            return Poll::Ready(());
+        }
+        if has_more || !self.router.agenda.try_sleep(cx.waker()) {
+            cx.waker().wake_by_ref();
+        }
+        Poll::Pending
+    }
+}
+
+impl Drop for Driver {
+    /// A runtime that ends drops its tasks, as where `main` returns. Users of the connections on other runtimes are told. So are
+    /// servers, which would otherwise keep a client's place until they gave the silent connection up.
+    fn drop(&mut self) {
+        self.router.close(
+            VarInt::from_u32(0),
+            &Bytes::from_static(b"the client's runtime has ended"),
+        );
+        let connections: Vec<_> = self.router.lock().connections.values().cloned().collect();
+        for connection in connections {
+            self.router.forget(&connection);
+            let mut bytes = Vec::new();
+            let mut state = connection.lock();
+            if state.protocol.side().is_client()
+                && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), 1, &mut bytes)
+            {
+                drop(state);
+                send_train(&self.socket, &transmit, &bytes);
+            }
+        }
+        // The agenda and its connections hold each other.
+        self.router.agenda.take_into(&mut self.queue);
+    }
+}
+
+/// Sends a train, and returns `false` if the socket has no room for it.
+fn send_train(socket: &Socket, transmit: &Transmit, bytes: &[u8]) -> bool {
+    socket.try_send(&felix_udp::Transmit {
+        destination: transmit.destination,
+        ecn: transmit.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
+        contents: &bytes[..transmit.size],
+        segment_size: transmit.segment_size,
+        src_ip: transmit.src_ip,
+    })
+}

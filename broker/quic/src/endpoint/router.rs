@@ -1,0 +1,210 @@
+//! What the driver and the users of an endpoint share: its connections, and the way from a datagram to one of them.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
+
+use bytes::Bytes;
+use felix_udp::Train;
+use quinn_proto::{
+    ConnectionError, ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint, EndpointEvent, Transmit,
+    TransportErrorCode, VarInt,
+};
+use rustc_hash::FxHashMap;
+use tokio::sync::Notify;
+
+use crate::agenda::Agenda;
+use crate::connection::{Connecting, Place, Shared};
+use crate::lock;
+
+/// Most replies that wait for the driver. Further ones are dropped, and their peers ask again.
+const MAX_REPLIES: usize = 1024;
+
+/// One endpoint.
+pub(crate) struct Router {
+    routes: Mutex<Routes>,
+    pub(crate) agenda: Arc<Agenda>,
+    /// Tells that a peer wants to connect, that the last connection is gone, or that the endpoint is closed.
+    pub(super) changed: Notify,
+}
+
+/// What the lock of an endpoint guards.
+pub(crate) struct Routes {
+    pub(super) protocol: quinn_proto::Endpoint,
+    pub(crate) connections: FxHashMap<ConnectionHandle, Arc<Shared>>,
+    /// Peers that want to connect. `ServerConfig::max_incoming` limits their number.
+    pub(super) incoming: VecDeque<quinn_proto::Incoming>,
+    /// Datagrams for peers that have no connection: refusals, retries and stateless resets.
+    pub(crate) replies: Vec<(Transmit, Vec<u8>)>,
+    pub(super) is_closed: bool,
+    /// Whether an [`Endpoint`](super::Endpoint) is left, so that new connections may come.
+    pub(crate) is_held: bool,
+}
+
+impl Routes {
+    /// Leaves a datagram for the driver to send.
+    pub(super) fn reply(&mut self, transmit: Transmit, bytes: Vec<u8>) {
+        if self.replies.len() < MAX_REPLIES {
+            self.replies.push((transmit, bytes));
+        }
+    }
+
+    pub(super) fn refuse(&mut self, incoming: quinn_proto::Incoming) {
+        let mut bytes = Vec::new();
+        let transmit = self.protocol.refuse(incoming, &mut bytes);
+        self.reply(transmit, bytes);
+    }
+}
+
+impl Router {
+    pub(super) fn new(protocol: quinn_proto::Endpoint) -> Self {
+        Self {
+            routes: Mutex::new(Routes {
+                protocol,
+                connections: FxHashMap::default(),
+                incoming: VecDeque::new(),
+                replies: Vec::new(),
+                is_closed: false,
+                is_held: true,
+            }),
+            agenda: Arc::default(),
+            changed: Notify::new(),
+        }
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Routes> {
+        lock(&self.routes)
+    }
+
+    /// Changes the endpoint and has the driver look at it.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Routes) -> T) -> T {
+        let result = change(&mut self.lock());
+        self.agenda.wake_driver();
+        result
+    }
+
+    pub(super) fn add(
+        &self,
+        routes: &mut Routes,
+        (handle, protocol): (ConnectionHandle, quinn_proto::Connection),
+    ) -> Connecting {
+        let connection = Shared::start(handle, protocol, &self.agenda);
+        routes.connections.insert(handle, Arc::clone(&connection));
+        Connecting::new(connection)
+    }
+
+    /// Closes all connections and takes no new ones.
+    pub(crate) fn close(&self, code: VarInt, reason: &Bytes) {
+        self.change(|routes| {
+            routes.is_closed = true;
+            while let Some(incoming) = routes.incoming.pop_front() {
+                routes.refuse(incoming);
+            }
+            for connection in routes.connections.values() {
+                connection.close(code, reason.clone());
+            }
+        });
+        self.changed.notify_waiters();
+    }
+
+    /// Takes datagrams off a train and adds them to `events`, with the numbers of their connections.
+    fn route(
+        &self,
+        now: Instant,
+        Train { meta, mut bytes }: Train,
+        events: &mut Vec<(ConnectionHandle, ConnectionEvent)>,
+    ) {
+        let mut routes = self.lock();
+        let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
+        while !bytes.is_empty() {
+            let datagram = if (1..bytes.len()).contains(&meta.stride) {
+                bytes.split_to(meta.stride)
+            } else {
+                std::mem::take(&mut bytes)
+            };
+            let mut reply = Vec::new();
+            match routes
+                .protocol
+                .handle(now, meta.addr, meta.dst_ip, ecn, datagram, &mut reply)
+            {
+                Some(DatagramEvent::ConnectionEvent(handle, event)) => events.push((handle, event)),
+                Some(DatagramEvent::NewConnection(incoming)) if routes.is_closed || !routes.is_held => {
+                    routes.refuse(incoming)
+                }
+                Some(DatagramEvent::NewConnection(incoming)) => {
+                    routes.incoming.push_back(incoming);
+                    self.changed.notify_waiters();
+                }
+                Some(DatagramEvent::Response(transmit)) => routes.reply(transmit, reply),
+                None => {}
+            }
+        }
+    }
+
+    /// Hands the datagrams of a train to their connections, and wakes the tasks that have waited for them. `events` is empty memory
+    /// to work in.
+    pub(crate) fn deliver(
+        &self,
+        now: Instant,
+        train: Train,
+        events: &mut Vec<(ConnectionHandle, ConnectionEvent)>,
+    ) {
+        self.route(now, train, events);
+        // A train nearly always belongs to one connection.
+        while let Some(&(handle, _)) = events.first() {
+            let count = events.iter().take_while(|(other, _)| *other == handle).count();
+            let events = events.drain(..count);
+            let Some(connection) = self.lock().connections.get(&handle).cloned() else {
+                continue;
+            };
+            self.isolated(&connection, || {
+                connection.change(|state| {
+                    events.for_each(|(_, event)| state.protocol.handle_event(event));
+                    connection.wake_users(state);
+                });
+            });
+        }
+    }
+
+    /// Does work for a connection. If that panics, this connection ends and the others of the endpoint go on.
+    pub(crate) fn isolated<T>(&self, connection: &Shared, work: impl FnOnce() -> T) -> Option<T> {
+        let done = catch_unwind(AssertUnwindSafe(work)).ok();
+        if done.is_none() {
+            tracing::error!("a QUIC connection is given up after a panic");
+            self.forget(connection);
+        }
+        done
+    }
+
+    /// Does what a connection asks of its endpoint, such as making connection ids.
+    pub(crate) fn serve(&self, connection: &Shared, request: EndpointEvent) {
+        if request.is_drained() {
+            return self.forget(connection);
+        }
+        let answer = self.lock().protocol.handle_event(connection.handle, request);
+        if let Some(answer) = answer {
+            connection.lock().protocol.handle_event(answer);
+        }
+    }
+
+    /// Removes a connection from the endpoint. One that has not ended yet ends with an internal error.
+    pub(crate) fn forget(&self, connection: &Shared) {
+        let mut routes = self.lock();
+        let mut state = connection.lock();
+        if std::mem::replace(&mut state.place, Place::Gone) == Place::Gone {
+            return;
+        }
+        connection.end(
+            &mut state,
+            ConnectionError::TransportError(TransportErrorCode::INTERNAL_ERROR.into()),
+        );
+        routes
+            .protocol
+            .handle_event(connection.handle, EndpointEvent::drained());
+        routes.connections.remove(&connection.handle);
+        if routes.connections.is_empty() {
+            self.changed.notify_waiters();
+        }
+    }
+}

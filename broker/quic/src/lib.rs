@@ -1,0 +1,32 @@
+//! Runs the QUIC of quinn-proto on tokio. quinn-proto makes all decisions of the protocol; this crate brings it datagrams and the
+//! time, and wakes the tasks that wait for streams.
+//!
+//! Each [`Endpoint`] has one task, the driver, which owns the socket and the timers of all connections. Other tasks, on any thread,
+//! read and write a stream under the lock of its connection, and put the connection on the driver's agenda if there is something to
+//! send. Locks are taken in this order: endpoint, connection, agenda. None is held during a system call on the socket.
+
+mod agenda;
+mod connection;
+mod driver;
+mod endpoint;
+mod recv_stream;
+mod send_stream;
+mod settings;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use connection::{Connecting, Connection};
+pub use endpoint::{Endpoint, Incoming};
+pub use quinn_proto::{
+    AckFrequencyConfig, ClientConfig, ConnectError, ConnectionError, ConnectionId, ConnectionIdGenerator,
+    ConnectionStats, EndpointConfig, IdleTimeout, InvalidCid, MtuDiscoveryConfig, ServerConfig,
+    TransportConfig, VarInt, Written, crypto,
+};
+pub use recv_stream::{ReadError, RecvStream};
+pub use send_stream::{SendStream, WriteError};
+pub use settings::{IDLE_TIMEOUT, congestion_control, first_round_trip};
+
+/// Locks also after a panic, because those who wait still have to be told of the end.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,135 @@
+//! The half of a stream that is written.
+
+use std::future::poll_fn;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use quinn_proto::{ConnectionError, FinishError, StreamId, VarInt, Written};
+
+use crate::Connection;
+
+/// Why nothing more can be written.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum WriteError {
+    /// The peer reads no more, and has given this code.
+    #[error("the peer has stopped the stream with code {0}")]
+    Stopped(VarInt),
+    /// The connection has ended.
+    #[error("the connection is lost: {0}")]
+    ConnectionLost(ConnectionError),
+    /// This side has finished or reset the stream.
+    #[error("the stream is closed")]
+    ClosedStream,
+}
+
+/// The half of a stream that is written. Dropping it finishes the stream.
+#[derive(Debug)]
+pub struct SendStream {
+    connection: Connection,
+    id: StreamId,
+}
+
+impl SendStream {
+    pub(crate) const fn new(connection: Connection, id: StreamId) -> Self {
+        Self { connection, id }
+    }
+
+    /// Takes as much of the chunks as there is room for, without a copy. What was taken is cut off them.
+    ///
+    /// # Errors
+    /// The stream or the connection has ended.
+    pub fn poll_write_chunks(
+        &mut self,
+        cx: &Context<'_>,
+        chunks: &mut [Bytes],
+    ) -> Poll<Result<Written, WriteError>> {
+        // A write that finds no room needs a turn too, because the peer is told of that.
+        self.connection.shared().change(|state| {
+            if let Some(reason) = &state.end {
+                return Poll::Ready(Err(WriteError::ConnectionLost(reason.clone())));
+            }
+            let mut stream = state.protocol.send_stream(self.id);
+            Poll::Ready(match stream.write_chunks(chunks) {
+                Ok(written) => Ok(written),
+                Err(quinn_proto::WriteError::Stopped(code)) => Err(WriteError::Stopped(code)),
+                Err(quinn_proto::WriteError::ClosedStream) => Err(WriteError::ClosedStream),
+                // While the connection's window is full, the protocol says this also of a stream that was stopped.
+                Err(quinn_proto::WriteError::Blocked) => match stream.stopped() {
+                    Ok(Some(code)) => Err(WriteError::Stopped(code)),
+                    Ok(None) | Err(_) => {
+                        state.writers.insert(self.id, cx.waker().clone());
+                        return Poll::Pending;
+                    }
+                },
+            })
+        })
+    }
+
+    /// Waits until a part of the chunks is taken. Nothing is written if the future is dropped.
+    ///
+    /// # Errors
+    /// The stream or the connection has ended.
+    pub async fn write_chunks(&mut self, chunks: &mut [Bytes]) -> Result<Written, WriteError> {
+        poll_fn(|cx| self.poll_write_chunks(cx, chunks)).await
+    }
+
+    /// Writes all of the chunks. If the future is dropped, a part may have been written.
+    ///
+    /// # Errors
+    /// The stream or the connection has ended.
+    pub async fn write_all_chunks(&mut self, mut chunks: &mut [Bytes]) -> Result<(), WriteError> {
+        while !chunks.is_empty() {
+            let written = self.write_chunks(chunks).await?;
+            chunks = &mut chunks[written.chunks..];
+        }
+        Ok(())
+    }
+
+    /// Writes all of one chunk. If the future is dropped, a part may have been written.
+    ///
+    /// # Errors
+    /// The stream or the connection has ended.
+    pub async fn write_chunk(&mut self, chunk: Bytes) -> Result<(), WriteError> {
+        self.write_all_chunks(&mut [chunk]).await
+    }
+
+    /// Ends the stream behind what was written, unless it has ended already.
+    pub fn finish(&mut self) {
+        self.connection.shared().change(|state| {
+            state.writers.remove(&self.id);
+            let mut stream = state.protocol.send_stream(self.id);
+            if state.end.is_none()
+                && let Err(FinishError::Stopped(code)) = stream.finish()
+            {
+                // Only a reset frees a stream that the peer has stopped.
+                stream.reset(code).ok();
+            }
+        });
+    }
+
+    /// Ends the stream at once, unless it has ended already. What the peer has not read yet may be lost.
+    pub fn reset(&mut self, code: VarInt) {
+        self.connection
+            .shared()
+            .change(|state| state.protocol.send_stream(self.id).reset(code).ok());
+    }
+
+    /// Waits until nothing is left to send: the peer has stopped the stream or has received all of it, or the connection has ended.
+    pub async fn stopped(&mut self) {
+        poll_fn(|cx| {
+            let mut state = self.connection.shared().lock();
+            if state.end.is_some() || state.protocol.send_stream(self.id).stopped() != Ok(None) {
+                return Poll::Ready(());
+            }
+            state.writers.insert(self.id, cx.waker().clone());
+            Poll::Pending
+        })
+        .await;
+    }
+}
+
+impl Drop for SendStream {
+    fn drop(&mut self) {
+        self.finish();
+    }
+}

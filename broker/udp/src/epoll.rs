@@ -1,0 +1,112 @@
+//! Waits for a socket on Linux.
+//!
+//! Tokio registers its sockets for reading and writing, so each datagram that was sent wakes the thread: there is room in the send
+//! buffer again, which nobody waits for. This socket is registered for writing only while the send buffer is full.
+
+use std::io;
+use std::net::UdpSocket;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
+type Registration = AsyncFd<Arc<UdpSocket>>;
+
+/// A socket that the runtime watches.
+#[derive(Debug)]
+pub(crate) struct Watched {
+    reading: Registration,
+    /// The same socket once more, because epoll takes a descriptor only once. It is made early, so that waiting needs no free
+    /// descriptor.
+    second: Arc<UdpSocket>,
+    writing: Option<Registration>,
+}
+
+impl Watched {
+    pub(crate) fn new(socket: UdpSocket) -> io::Result<Self> {
+        Ok(Self {
+            second: Arc::new(socket.try_clone()?),
+            reading: register(Arc::new(socket), Interest::READABLE)?,
+            writing: None,
+        })
+    }
+
+    pub(crate) fn socket(&self) -> &UdpSocket {
+        self.reading.get_ref()
+    }
+
+    /// Calls `read` once the socket is readable. `read` returns whether it has left the socket empty.
+    pub(crate) fn poll_read(
+        &self,
+        cx: &mut Context<'_>,
+        read: impl FnOnce() -> bool,
+    ) -> Poll<io::Result<()>> {
+        let mut readable = ready!(self.reading.poll_read_ready(cx))?;
+        if read() {
+            readable.clear_ready();
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Waits until the send buffer, which was found full, may have room.
+    pub(crate) fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let writing = match &mut self.writing {
+            Some(writing) => writing,
+            none => none.insert(register(Arc::clone(&self.second), Interest::WRITABLE)?),
+        };
+        let room = ready!(writing.poll_write_ready(cx)).map(drop);
+        self.writing = None;
+        Poll::Ready(room)
+    }
+}
+
+#[allow(
+    unsafe_code,
+    reason = "tokio takes the caller's word that a descriptor is owned"
+)]
+fn register(socket: Arc<UdpSocket>, interest: Interest) -> io::Result<Registration> {
+    // SAFETY: a `UdpSocket` owns its descriptor, which is the same and open for as long as it lives.
+    let registered = unsafe { AsyncFd::register_with_interest(socket, interest) };
+    registered.map_err(io::Error::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::os::fd::AsRawFd;
+    use std::task::Waker;
+
+    use super::*;
+
+    /// Whether any epoll of this process is asked to tell that the descriptor may be written.
+    fn is_watched_for_writing(socket: &UdpSocket) -> bool {
+        const EPOLLOUT: u64 = 4;
+        let descriptor = socket.as_raw_fd().to_string();
+        std::fs::read_dir("/proc/self/fdinfo").unwrap().any(|file| {
+            // Other tests close their files meanwhile.
+            let text = std::fs::read_to_string(file.unwrap().path()).unwrap_or_default();
+            let words: Vec<&str> = text.split_whitespace().collect();
+            words.windows(4).any(|words| {
+                words[..3] == ["tfd:", &descriptor, "events:"]
+                    && u64::from_str_radix(words[3], 16).unwrap() & EPOLLOUT != 0
+            })
+        })
+    }
+
+    #[tokio::test]
+    async fn a_socket_is_watched_for_writing_only_while_room_is_waited_for() {
+        let mut watched = Watched::new(UdpSocket::bind("127.0.0.1:0").unwrap()).unwrap();
+        for _ in 0..3 {
+            assert!(!is_watched_for_writing(watched.socket()));
+            assert!(!is_watched_for_writing(&watched.second));
+            assert!(
+                watched
+                    .poll_room(&mut Context::from_waker(Waker::noop()))
+                    .is_pending()
+            );
+            assert!(is_watched_for_writing(&watched.second));
+            poll_fn(|cx| watched.poll_room(cx)).await.unwrap();
+        }
+    }
+}
