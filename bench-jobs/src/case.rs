@@ -179,8 +179,8 @@ async fn here(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::R
 async fn apart(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
     let (target, mut access) = Apart::start(case, args, directory).await?;
     let path = path_before(&mut access, case, args)?;
-    let mut subscribers = Role::start(args.workers)?;
-    let mut publisher = Role::start(args.workers)?;
+    let mut subscribers = Role::start(args.workers, args.clients_network.as_deref())?;
+    let mut publisher = Role::start(args.workers, args.clients_network.as_deref())?;
     let connect = |access: &Access| (case.clone(), access.clone());
     let (role_case, role_access) = connect(&access);
     subscribers
@@ -249,7 +249,7 @@ impl Apart {
                     Some(program) => program.clone(),
                     None => processes::beside("felix-broker")?,
                 };
-                servers::felix(&program, &args.broker_arg, case.class, directory).await?
+                servers::felix(&program, args.server_ip, &args.broker_arg, case.class, directory).await?
             }
             Target::Nats | Target::NatsPlain | Target::JetStream => {
                 if !nats::AVAILABLE {
@@ -259,7 +259,7 @@ impl Apart {
                     .nats_server
                     .as_ref()
                     .context("--nats-server names no program; dev/nats/build builds one")?;
-                servers::nats(program, case, directory).await?
+                servers::nats(program, args.server_ip, case, directory).await?
             }
         };
         Ok((Self::Server(server), access))
@@ -270,7 +270,7 @@ impl Apart {
         workers: usize,
         directory: &path::Path,
     ) -> anyhow::Result<(Self, Access)> {
-        let mut role = Role::start(workers)?;
+        let mut role = Role::start(workers, None)?;
         let (case, directory) = (case.clone(), PathBuf::from(directory));
         role.ask(&Ask::Serve { case, directory }).await?;
         let Answer::Serving(access) = role.answer().await? else {

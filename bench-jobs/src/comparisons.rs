@@ -1,6 +1,7 @@
 //! `felix-bench table`: the broker against relays that do nothing else and against NATS, case by case, as ratios of runs side
 //! by side, with their intervals and the bound that each must keep.
 
+mod baseline;
 mod cases;
 mod durable;
 mod lines;
@@ -61,7 +62,10 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
     {
         bail!("--only {wish}: no comparison has such a name; --list without --only shows them all");
     }
-    let (comparisons, rows) = (selection.comparisons(), selection.durable_rows());
+    let (comparisons, mut rows) = (selection.comparisons(), selection.durable_rows());
+    if args.baseline.is_some() {
+        rows.clear();
+    }
     if args.list {
         comparisons.iter().for_each(|one| println!("{}", one.name()));
         rows.iter().for_each(|row| println!("{}", row.name));
@@ -89,7 +93,10 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
     let mut table = Table::new(args, seed)?;
     table.references().await?;
     for comparisons in in_rounds(&comparisons) {
-        table.compare(comparisons).await?;
+        match &args.baseline {
+            Some(folder) => table.compare_with_baseline(comparisons, folder).await?,
+            None => table.compare(comparisons).await?,
+        }
     }
     for row in rows {
         table.compare_durable(row).await?;
@@ -228,7 +235,7 @@ impl<'a> Table<'a> {
         let Some(first) = comparisons.first() else {
             return Ok(());
         };
-        let own = self.command(first, Target::Felix);
+        let own = self.command(&self.program, first, Target::Felix);
         let others = comparisons.iter().map(|comparison| {
             let names = Names {
                 name: comparison.name(),
@@ -240,7 +247,7 @@ impl<'a> Table<'a> {
                 names,
                 figures: &comparison.figures,
                 contender: Contender {
-                    command: self.command(comparison, comparison.against),
+                    command: self.command(&self.program, comparison, comparison.against),
                     read: pairs::last_object,
                 },
             }
@@ -249,10 +256,10 @@ impl<'a> Table<'a> {
         self.run_rounds(&own, others).await
     }
 
-    fn command(&self, comparison: &Comparison, target: Target) -> String {
+    fn command(&self, program: &str, comparison: &Comparison, target: Target) -> String {
         let mut command = format!(
             "{} case --target {} --layout {} --seconds {} {}",
-            quoted(&self.program),
+            quoted(program),
             flag(target),
             comparison.layout,
             self.args.seconds,

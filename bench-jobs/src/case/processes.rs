@@ -22,10 +22,15 @@ pub(super) struct Role {
 }
 
 impl Role {
-    /// Starts one with a runtime of so many threads.
-    pub(super) fn start(workers: usize) -> anyhow::Result<Self> {
+    /// Starts one with a runtime of so many threads, in this network namespace or in another.
+    pub(super) fn start(workers: usize, network: Option<&Path>) -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("finding this program")?;
-        Self::of(Command::new(program).args(["role", "--workers", &workers.to_string()]))
+        let mut command = Command::new(&program);
+        if let Some(network) = network {
+            command = Command::new("nsenter");
+            command.arg(format!("--net={}", network.display())).arg(program);
+        }
+        Self::of(command.args(["role", "--workers", &workers.to_string()]))
     }
 
     fn of(command: &mut Command) -> anyhow::Result<Self> {

@@ -1,6 +1,6 @@
 //! The servers of layout 2 that are programs of their own: `felix-broker` and `nats-server`.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +53,11 @@ pub(crate) struct BrokerProcess {
 impl BrokerProcess {
     /// Starts a broker on a data directory, with `more` flags, and waits until it listens.
     pub(crate) async fn start(program: &Path, more: &[String], data: &Path) -> anyhow::Result<Self> {
-        let (server, listening) = Server::start(program, broker_arguments(data, more), listening).await?;
+        Self::start_at(program, Ipv4Addr::LOCALHOST.into(), more, data).await
+    }
+
+    async fn start_at(program: &Path, ip: IpAddr, more: &[String], data: &Path) -> anyhow::Result<Self> {
+        let (server, listening) = Server::start(program, broker_arguments(ip, data, more), listening).await?;
         Ok(Self {
             server,
             listening,
@@ -105,11 +109,12 @@ impl BrokerProcess {
 /// Starts a broker with its data in `directory`, and makes the stream.
 pub(super) async fn felix(
     program: &Path,
+    ip: IpAddr,
     more: &[String],
     class: Class,
     directory: &Path,
 ) -> anyhow::Result<(Server, Access)> {
-    let broker = BrokerProcess::start(program, more, &directory.join("data")).await?;
+    let broker = BrokerProcess::start_at(program, ip, more, &directory.join("data")).await?;
     broker.create_stream(STREAM, &stream_spec(class)).await?;
     let access = Access {
         address: broker.listening.quic,
@@ -118,10 +123,10 @@ pub(super) async fn felix(
     Ok((broker.server, access))
 }
 
-fn broker_arguments(data: &Path, more: &[String]) -> Vec<String> {
+fn broker_arguments(ip: IpAddr, data: &Path, more: &[String]) -> Vec<String> {
     let mut arguments = vec![format!("--data-dir={}", data.display())];
-    let any_port =
-        ["--quic-bind", "--metrics-bind", "--admin-bind"].map(|flag| format!("{flag}=127.0.0.1:0"));
+    arguments.push(format!("--quic-bind={}", SocketAddr::new(ip, 0)));
+    let any_port = ["--metrics-bind", "--admin-bind"].map(|flag| format!("{flag}=127.0.0.1:0"));
     arguments.extend(any_port);
     arguments.extend(["--log-format=json".into(), "--log-level=info".into()]);
     arguments.extend_from_slice(more);
@@ -190,15 +195,20 @@ async fn exchange(
 }
 
 /// Starts a NATS server for one of the targets that have one.
-pub(super) async fn nats(program: &Path, case: &Case, directory: &Path) -> anyhow::Result<(Server, Access)> {
-    let made = rcgen::generate_simple_self_signed(vec!["localhost".into(), "127.0.0.1".into()])?;
+pub(super) async fn nats(
+    program: &Path,
+    ip: IpAddr,
+    case: &Case,
+    directory: &Path,
+) -> anyhow::Result<(Server, Access)> {
+    let made = rcgen::generate_simple_self_signed(vec!["localhost".into(), ip.to_string()])?;
     let (certificate, key) = (directory.join("nats.crt"), directory.join("nats.key"));
     std::fs::write(&certificate, made.cert.pem())?;
     std::fs::write(&key, made.signing_key.serialize_pem())?;
     let config = directory.join("nats.conf");
     let tls = (case.target != Target::NatsPlain).then_some((&certificate, &key));
     let store = (case.target == Target::JetStream).then_some(directory);
-    std::fs::write(&config, nats_config(tls, store, case.class))?;
+    std::fs::write(&config, nats_config(ip, tls, store, case.class))?;
     let arguments = vec!["--config".into(), config.display().to_string()];
     let (server, address) = Server::start(program, arguments, nats_address).await?;
     let access = Access {
@@ -209,8 +219,8 @@ pub(super) async fn nats(program: &Path, case: &Case, directory: &Path) -> anyho
 }
 
 /// All else is NATS's default: a measurement against a server that was tuned down would say nothing.
-fn nats_config(tls: Option<(&PathBuf, &PathBuf)>, store: Option<&Path>, class: Class) -> String {
-    let mut config = String::from("host: \"127.0.0.1\"\nport: -1\n");
+fn nats_config(ip: IpAddr, tls: Option<(&PathBuf, &PathBuf)>, store: Option<&Path>, class: Class) -> String {
+    let mut config = format!("host: \"{ip}\"\nport: -1\n");
     if let Some((certificate, key)) = tls {
         config.push_str(&format!(
             "tls {{\n  cert_file: {:?}\n  key_file: {:?}\n}}\n",
@@ -242,6 +252,8 @@ fn nats_address(line: &str) -> Option<SocketAddr> {
 mod tests {
     use super::*;
 
+    const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
     #[test]
     fn a_brokers_log_says_where_it_listens() {
         let line = r#"{"timestamp":"t","level":"INFO","fields":{"message":"the broker serves","version":"0.1.0",
@@ -255,7 +267,7 @@ mod tests {
 
     #[test]
     fn flags_given_last_are_the_users() {
-        let arguments = broker_arguments(Path::new("/d"), &["--memory-budget=1GiB".into()]);
+        let arguments = broker_arguments(HERE, Path::new("/d"), &["--memory-budget=1GiB".into()]);
         assert_eq!(arguments.first().map(String::as_str), Some("--data-dir=/d"));
         assert_eq!(arguments.last().map(String::as_str), Some("--memory-budget=1GiB"));
         assert_eq!(
@@ -270,14 +282,14 @@ mod tests {
     #[test]
     fn a_nats_server_has_tls_where_asked_for_and_a_port_of_the_systems_choice() {
         let (certificate, key) = (PathBuf::from("/d/a.crt"), PathBuf::from("/d/a.key"));
-        let with = nats_config(Some((&certificate, &key)), None, Class::Memory);
+        let with = nats_config(HERE, Some((&certificate, &key)), None, Class::Memory);
         assert_eq!(
             with,
             "host: \"127.0.0.1\"\nport: -1\ntls {\n  cert_file: \"/d/a.crt\"\n  key_file: \"/d/a.key\"\n}\n"
         );
-        let synced = nats_config(None, Some(Path::new("/d")), Class::Durable);
+        let synced = nats_config(HERE, None, Some(Path::new("/d")), Class::Durable);
         assert!(synced.ends_with("  sync_interval: always\n}\n"));
-        let stored = nats_config(None, Some(Path::new("/d")), Class::Memory);
+        let stored = nats_config(HERE, None, Some(Path::new("/d")), Class::Memory);
         assert!(!stored.contains("tls") && stored.ends_with("jetstream {\n  store_dir: \"/d\"\n}\n"));
         let line = "[1] 2026/11/30 17:00:00.000000 [INF] Listening for client connections on 127.0.0.1:4222";
         assert_eq!(nats_address(line), "127.0.0.1:4222".parse().ok());

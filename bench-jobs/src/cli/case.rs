@@ -1,5 +1,6 @@
 //! The flags of `case`.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -95,6 +96,23 @@ pub struct CaseArgs {
     /// Felix in layout 2: a further flag for the broker. May be repeated.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     pub broker_arg: Vec<String>,
+    /// Felix and NATS in layout 2: the address of this machine at which the server waits for clients.
+    #[arg(
+        long,
+        value_name = "IP",
+        env = "FELIX_BENCH_SERVER_IP",
+        default_value = "127.0.0.1"
+    )]
+    pub server_ip: IpAddr,
+    /// Felix and NATS in layout 2: run publisher and subscribers in this network namespace, such as `/proc/PID/ns/net` of a pod.
+    /// Needs root, and a `--server-ip` that they reach from there.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "FELIX_BENCH_CLIENTS_NETWORK",
+        conflicts_with = "mtu"
+    )]
+    pub clients_network: Option<PathBuf>,
     /// NATS: the server's program; `dev/nats/build` builds one.
     #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
     pub nats_server: Option<PathBuf>,
@@ -134,6 +152,12 @@ impl CaseArgs {
             return Err(
                 "NATS sends no datagrams: leave out --lost, --late, --twice and --through-path".into(),
             );
+        }
+        let has_server = self.layout == 2 && (self.target == Target::Felix || self.target.is_nats());
+        if self.clients_network.is_some()
+            && (!has_server || self.server_ip.is_loopback() || self.faults().is_some())
+        {
+            return Err("--clients-network needs Felix or NATS in layout 2, no path, and a --server-ip that is not loopback".into());
         }
         self.case().check(self.layout)
     }

@@ -50,6 +50,10 @@ pub struct TableArgs {
     /// The same for a fan-out of one to ten.
     #[arg(long, value_name = "COMMAND")]
     pub reference_fanout: Option<String>,
+    /// Compare with another build instead of with other targets: a folder with its `felix-bench` and `felix-broker`. Durable
+    /// streams are left out.
+    #[arg(long, value_name = "FOLDER", conflicts_with = "broker")]
+    pub baseline: Option<PathBuf>,
     /// The broker's program. Without it, `felix-broker` beside this one.
     #[arg(long, value_name = "FILE")]
     pub broker: Option<PathBuf>,

@@ -6,7 +6,7 @@ use clap::ValueEnum;
 
 use super::durable::{ROWS, Row};
 use crate::case::plan::Target;
-use crate::loopback::USUAL_MTU;
+use crate::loopback::{ETHERNET_MTU, USUAL_MTU};
 use crate::units::{grouped, time};
 
 /// A figure of a run.
@@ -210,6 +210,14 @@ const THROUGH_PATH: &[(Target, Figure, f64)] = &[(Relay, Bytes, 0.9), (RelayEnds
 /// Names of the cases that the README shows. With small packets these are measured alone.
 const SHOWN: [&str; 5] = ["1to1-256", "1to1-1024", "1to1-4096", "1to10-1024", "acked-1to1"];
 
+/// The bounds against NATS with TLS that take the place of the usual ones with packets of 1,500 bytes.
+const ON_ETHERNET: [(&str, f64); 4] = [
+    ("1to1-256", 5.0),
+    ("1to1-1024", 1.7),
+    ("1to1-4096", 1.5),
+    ("1to10-1024", 3.0),
+];
+
 /// One comparison: the broker and one other, in one layout, on one network.
 pub(super) struct Comparison {
     pub(super) case: &'static TableCase,
@@ -224,7 +232,12 @@ pub(super) struct Comparison {
 impl Comparison {
     /// For `--only`, and for people.
     pub(super) fn name(&self) -> String {
-        let name = format!("layout{}/{}/{}", self.layout, self.case.name, flag(self.against));
+        self.name_against(&flag(self.against))
+    }
+
+    /// The name of the same case with another opponent.
+    pub(super) fn name_against(&self, other: &str) -> String {
+        let name = format!("layout{}/{}/{other}", self.layout, self.case.name);
         if self.packet == USUAL_MTU {
             name
         } else {
@@ -317,6 +330,12 @@ fn comparisons_of(case: &'static TableCase, layout: u8, packet: u32) -> impl Ite
     let others = [Relay, RelayEnds, Nats, NatsPlain, JetStream]
         .into_iter()
         .filter(move |against| layout == 2 || !against.is_nats());
+    let bound_of = move |against, usual| {
+        let own = ON_ETHERNET
+            .iter()
+            .find(|(name, _)| (*name, Nats, ETHERNET_MTU) == (case.name, against, packet));
+        own.map_or(usual, |(_, bound)| *bound)
+    };
     let compared = others.map(move |against| Comparison {
         case,
         layout,
@@ -326,7 +345,7 @@ fn comparisons_of(case: &'static TableCase, layout: u8, packet: u32) -> impl Ite
             .bounds
             .iter()
             .filter(|(other, ..)| *other == against)
-            .map(|(_, figure, bound)| (*figure, *bound))
+            .map(|(_, figure, bound)| (*figure, bound_of(against, *bound)))
             .collect(),
     });
     compared.filter(|comparison| !comparison.figures.is_empty())
@@ -352,7 +371,6 @@ mod tests {
 
     use super::*;
     use crate::cli::{Cli, Command};
-    use crate::loopback::ETHERNET_MTU;
 
     fn comparisons(only: &[&str], short: bool) -> Vec<Comparison> {
         let only: Vec<_> = only.iter().map(|&text| text.into()).collect();

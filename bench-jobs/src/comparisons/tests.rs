@@ -16,6 +16,7 @@ fn args(directory: &Path) -> TableArgs {
         json: directory.join("table.jsonl"),
         reference: None,
         reference_fanout: None,
+        baseline: None,
         broker: None,
         nats_server: None,
         seed: Some(1),

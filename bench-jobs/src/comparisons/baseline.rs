@@ -1,0 +1,55 @@
+//! The comparison of this build with another one, for those who change the way of a record.
+
+use std::path::Path;
+
+use anyhow::ensure;
+
+use super::cases::{Comparison, flag};
+use super::rounds::Contender;
+use super::sides::Sides;
+use super::{Compared, Names, Table, pairs_of};
+use crate::case::plan::Target;
+use crate::pairs;
+
+impl Table<'_> {
+    /// Compares the broker with that of the build in `folder`, in one case. So it does with the relay, if that is among the
+    /// comparisons.
+    pub(super) async fn compare_with_baseline(
+        &mut self,
+        comparisons: &[Comparison],
+        folder: &Path,
+    ) -> anyhow::Result<()> {
+        let other = folder.join("felix-bench");
+        ensure!(
+            other.is_file(),
+            "--baseline {}: name a folder with felix-bench and felix-broker",
+            folder.display()
+        );
+        let other = other.display().to_string();
+        let of_relay = comparisons.iter().find(|one| one.against == Target::Relay);
+        for (target, comparison) in [(Target::Felix, comparisons.first()), (Target::Relay, of_relay)] {
+            let Some(comparison) = comparison else { continue };
+            let contenders = [&self.program, &other].map(|program| Contender {
+                command: self.command(program, comparison, target),
+                read: pairs::last_object,
+            });
+            let compared = Compared {
+                names: Names {
+                    name: comparison.name_against(&format!("baseline-{}", flag(target))),
+                    title: comparison.title(),
+                    layout: comparison.layout.to_string(),
+                    against: format!("{} of the baseline", flag(target)),
+                },
+                figures: comparison
+                    .figures
+                    .iter()
+                    .map(|&(figure, _)| (figure, Some(1.0)))
+                    .collect(),
+                sides: Sides::Runs(0, 1),
+            };
+            self.take_turns(contenders.into(), vec![compared], pairs_of(self.args))
+                .await?;
+        }
+        Ok(())
+    }
+}
