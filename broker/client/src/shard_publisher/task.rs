@@ -8,11 +8,11 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use felix_quic::SendStream;
 use felix_wire::{
     ErrorCode, ErrorKind, Frame, FrameKind, MAX_ANSWER_BYTES, OpenPublish, Owner, ProducerEpoch,
     PublishOpened,
 };
-use quinn::SendStream;
 use tokio::time::Sleep;
 
 use super::{ShardPublisher, State, Task};
@@ -306,8 +306,7 @@ impl ShardPublisher {
         }
         if state.closing && state.outbox.is_idle() {
             if let Some(stream) = &mut state.stream {
-                // A stream that is closed already is finished too.
-                stream.finish().ok();
+                stream.finish();
             }
             return Poll::Ready(Left::Done);
         }
