@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use felix_wire::{Owner, Routes, ShardId, StreamName};
+use futures::FutureExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -120,7 +121,12 @@ impl Route {
             self.stay();
         }
         let link = self.links.get().await?;
-        let (opened, owner) = attempt(link.clone()).await?;
+        let (opened, owner) = attempt(link.clone()).await.inspect_err(|_| {
+            // This broker may be unable to pass the shard on. One poll begins an attempt at the owner, if one is due.
+            if let Some(owner) = self.owner() {
+                self.links.reach(&owner).now_or_never();
+            }
+        })?;
         Ok((opened, self.opened(&link, before.as_ref(), owner)))
     }
 

@@ -173,6 +173,16 @@ async fn they_follow_pushed_routes_and_a_new_life_is_told() {
 }
 
 #[tokio::test]
+async fn a_known_owner_is_reached_although_the_first_broker_refuses() {
+    let broker = Broker::start(1).await;
+    broker.place(0, 0, broker.address);
+    let mut subscription = broker.client().await.subscribe(STREAM).open().await.unwrap();
+    broker.refuse_at(0);
+    broker.accept(broker.new_owner(0, 1), 1);
+    idle_until(&mut subscription, broker.open_at([0, 1, 0])).await;
+}
+
+#[tokio::test]
 async fn each_connection_gets_the_new_token() {
     let broker = Broker::start(1).await;
     broker.accept(broker.new_owner(0, 1), 1);
