@@ -1,5 +1,6 @@
 //! One connection to the broker's admin API. Answers stay JSON values, so `--json` also shows the fields of newer brokers.
 
+pub(crate) mod brokers;
 pub(crate) mod clients;
 pub(crate) mod streams;
 

@@ -42,6 +42,8 @@ pub(crate) enum Command {
     Tail(Tail),
     /// List the streams and what they keep
     Streams,
+    /// List the brokers, and how many shards each leads
+    Brokers,
     /// List who is connected, from where, and how far behind: the slowest 100
     Clients,
     /// Measure latency and throughput for about a minute, at full load

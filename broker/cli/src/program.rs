@@ -80,6 +80,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         }
         Command::Tail(tail) => tail::run(&tail, &connection, options, stop).await?,
         Command::Streams => stop.guard(admin::streams::list(&connection, options)).await?,
+        Command::Brokers => stop.guard(admin::brokers::list(&connection, options)).await?,
         Command::Clients => stop.guard(admin::clients::list(&connection, options)).await?,
         Command::Bench(bench) => bench::run(&bench, &connection, options, stop).await?,
     }

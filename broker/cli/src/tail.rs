@@ -4,7 +4,9 @@ mod format;
 
 use std::{mem, time::Duration};
 
-use felix_client::{Client, Delivery, Nanos, SlowPolicy, Start, StreamClass, Subscription};
+use felix_client::{
+    Client, Delivery, ErrorCode, Nanos, SlowPolicy, Start, StreamClass, SubscribeError, Subscription,
+};
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -100,6 +102,16 @@ impl<'a> Reader<'a> {
                 .await?;
             self.tell_of_connection();
             let Ok(next) = next else { continue };
+            // The other shards go on while the broker of one is away.
+            if let Err(SubscribeError::Refused {
+                code: ErrorCode::NotLeader,
+                message,
+            }) = &next
+                && !self.flags.exit
+            {
+                output::note(message);
+                continue;
+            }
             let Some(first) = next? else { break };
             if !self.print_from(first).await? {
                 break;

@@ -1,5 +1,7 @@
 //! `felix streams`: each stream with what its shards keep.
 
+use std::collections::BTreeMap;
+
 use felix_bench::memory_size;
 use jiff::Timestamp;
 use serde_json::Value;
@@ -42,7 +44,11 @@ pub(crate) async fn list(connection: &Connection, options: Options) -> Result<()
         }
     }
     if !options.json {
-        output::write(table::render(&HEADINGS, rows.into_iter())).await?;
+        let mut headings = HEADINGS.to_vec();
+        if rows.iter().any(|row| row.len() > HEADINGS.len()) {
+            headings.extend(["COPIES", "LEADERS"]);
+        }
+        output::write(table::render(&headings, rows.into_iter())).await?;
     }
     Ok(())
 }
@@ -83,5 +89,34 @@ fn row(stream: &Value, now: Timestamp) -> Vec<String> {
             .unwrap_or(if damaged { "damaged" } else { "open" })
             .to_owned(),
     ]);
+    row.extend(places(shards).into_iter().flatten());
     row
+}
+
+/// The fewest copies that a shard has, and how many shards each broker leads. Only a cluster names leaders.
+fn places(shards: &[Value]) -> Option<[String; 2]> {
+    let mut leaders = BTreeMap::<_, usize>::new();
+    for shard in shards {
+        *leaders.entry(shard["leaderName"].as_str()?).or_default() += 1;
+    }
+    let leaders: Vec<_> = leaders
+        .iter()
+        .map(|(name, shards)| format!("{name}={shards}"))
+        .collect();
+    let copies = shards.iter().map(|shard| items(&shard["copies"]).len()).min()?;
+    Some([copies.to_string(), leaders.join(",")])
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn leaders_are_counted_in_a_cluster_only() {
+        let shards = ["b", "a", "b"].map(|name| json!({"leaderName": name, "copies": [name]}));
+        assert_eq!(places(&shards).unwrap(), ["1", "a=1,b=2"]);
+        assert_eq!(places(&[json!({"state": "open"})]), None);
+    }
 }

@@ -12,6 +12,8 @@ pub(super) struct Cluster {
     pub(super) name: String,
     pub(super) namespace: String,
     pub(super) uid: String,
+    /// The pod whose admin API is asked: a ready one, if there is any.
+    pub(super) admin_pod: String,
 }
 
 pub(super) struct Broker {
@@ -47,7 +49,14 @@ impl Cluster {
         })?;
         let [name, namespace, uid] =
             ["name", "namespace", "uid"].map(|field| text(&all[index]["metadata"][field]).to_owned());
-        Ok(Self { name, namespace, uid })
+        let ready = all[index]["status"]["brokers"][0]["pod"].as_str();
+        let admin_pod = ready.map_or_else(|| format!("{name}-broker-0"), str::to_owned);
+        Ok(Self {
+            name,
+            namespace,
+            uid,
+            admin_pod,
+        })
     }
 
     pub(super) async fn broker(&self, kubectl: &Kubectl) -> Result<Broker, Failure> {

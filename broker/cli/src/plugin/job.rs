@@ -49,11 +49,11 @@ impl Identity {
     pub(super) fn choose(command: &Command, account: Option<Account>) -> Result<Self, Failure> {
         match (command, account) {
             (Command::Publish(_) | Command::Tail(_), account) => Ok(Self::Client(account)),
-            (Command::Streams | Command::Clients, None) => Ok(Self::Admin),
+            (Command::Streams | Command::Brokers | Command::Clients, None) => Ok(Self::Admin),
             (Command::Bench(_), None) => Ok(Self::Client(None)),
-            (Command::Streams | Command::Clients | Command::Bench(_), Some(_)) => Err(Failure::usage(
-                "--service-account is for publish and tail only; leave it out",
-            )),
+            (Command::Streams | Command::Brokers | Command::Clients | Command::Bench(_), Some(_)) => Err(
+                Failure::usage("--service-account is for publish and tail only; leave it out"),
+            ),
         }
     }
 
@@ -113,7 +113,12 @@ pub(super) fn build(cluster: &Cluster, broker: &Broker, identity: &Identity) -> 
 }
 
 fn pod(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Value {
-    let Cluster { name, namespace, .. } = cluster;
+    let Cluster {
+        name,
+        namespace,
+        admin_pod,
+        ..
+    } = cluster;
     let host = format!("{name}.{namespace}.svc");
     let (variable, token) = match identity {
         // A cluster of the type None ignores it, and the pod goes on working when the type changes.
@@ -147,7 +152,7 @@ fn pod(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Value {
             "command": [PROGRAM, "idle", LIFETIME_SECONDS.to_string()],
             "env": [
                 { "name": "FELIX_ADDRESS", "value": format!("{host}:5000") },
-                { "name": "FELIX_ADMIN_API", "value": format!("{name}-broker-0.{name}-brokers.{namespace}.svc:8443") },
+                { "name": "FELIX_ADMIN_API", "value": format!("{admin_pod}.{name}-brokers.{namespace}.svc:8443") },
                 { "name": "FELIX_CA", "value": "/etc/felix/ca.crt" },
                 { "name": variable, "value": "/etc/felix/token" },
             ],
@@ -166,12 +171,21 @@ mod tests {
     use super::*;
 
     fn job(identity: &Identity) -> Job {
-        let [name, namespace, uid] = ["demo", "felix", "1"].map(str::to_owned);
+        let [name, namespace, uid, admin_pod] = ["demo", "felix", "1", "demo-broker-0"].map(str::to_owned);
         let broker = Broker {
             pod: json!({ "volumes": [{ "secret": "demo-admin-token" }] }),
             ca_pem: String::new(),
         };
-        build(&Cluster { name, namespace, uid }, &broker, identity)
+        build(
+            &Cluster {
+                name,
+                namespace,
+                uid,
+                admin_pod,
+            },
+            &broker,
+            identity,
+        )
     }
 
     #[test]

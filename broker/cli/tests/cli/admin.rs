@@ -30,6 +30,18 @@ async fn streams_are_listed_with_what_they_keep() {
 }
 
 #[tokio::test]
+async fn a_broker_without_peers_is_listed_alone() {
+    let broker = Broker::start().await;
+    for run in BOTH {
+        let brokers = run(&broker, "brokers --json").ends(0).await.json();
+        assert!(
+            matches!(&brokers[..], [alone] if alone["id"].is_string()),
+            "{brokers:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn failures_name_the_flag() {
     let broker = Broker::start().await;
     broker
