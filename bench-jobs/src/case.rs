@@ -5,6 +5,7 @@
 //! order and unchanged, or the run has failed. In layout 1 all of it is in this process, on one runtime of two workers; in
 //! layout 2 the target, the publisher and all subscribers are a process each.
 
+pub(crate) mod cluster;
 mod ends;
 pub(crate) mod felix;
 mod forwarder;
@@ -33,6 +34,7 @@ use crate::clock::now_ns;
 use crate::cpu;
 use crate::engine::meter::Window;
 use crate::engine::pace::{Pace, Report, STALL};
+use cluster::Cluster;
 use ends::{Access, Delivered, Publisher};
 use plan::{Case, Target};
 use processes::{Role, Server};
@@ -202,8 +204,8 @@ async fn apart(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::
     let Answer::Ready { report_to } = publisher.answer().await? else {
         bail!("the publisher answered out of turn");
     };
-    let pids = [target.pid(), subscribers.pid(), publisher.pid()];
-    let pids: Vec<u32> = pids.into_iter().flatten().collect();
+    let pids = [subscribers.pid(), publisher.pid()];
+    let pids: Vec<u32> = pids.into_iter().flatten().chain(target.pids()).collect();
     let window = window(args);
     subscribers.ask(&Ask::Begin { window, report_to }).await?;
     let Answer::Begun = subscribers.answer().await? else {
@@ -217,6 +219,9 @@ async fn apart(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::
         bail!("the publisher answered out of turn");
     };
     let publishing = began.elapsed();
+    if let Apart::Cluster(cluster) = &target {
+        cluster.check_way().await?;
+    }
     let total = published.iter().sum();
     subscribers.ask(&Ask::Finish { published }).await?;
     let Answer::Delivered(delivered) = subscribers.answer().await? else {
@@ -236,6 +241,7 @@ async fn apart(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::
 enum Apart {
     Role(Role),
     Server(Server),
+    Cluster(Box<Cluster>),
 }
 
 impl Apart {
@@ -249,6 +255,10 @@ impl Apart {
                     Some(program) => program.clone(),
                     None => processes::beside("felix-broker")?,
                 };
+                if let Some(way) = args.cluster {
+                    let (cluster, access) = Cluster::start(&program, args, way, directory).await?;
+                    return Ok((Self::Cluster(Box::new(cluster)), access));
+                }
                 servers::felix(&program, args.server_ip, &args.broker_arg, case.class, directory).await?
             }
             Target::Nats | Target::NatsPlain | Target::JetStream => {
@@ -279,10 +289,11 @@ impl Apart {
         Ok((Self::Role(role), access))
     }
 
-    fn pid(&self) -> Option<u32> {
+    fn pids(&self) -> Vec<u32> {
         match self {
-            Self::Role(role) => role.pid(),
-            Self::Server(server) => server.pid(),
+            Self::Role(role) => Vec::from_iter(role.pid()),
+            Self::Server(server) => Vec::from_iter(server.pid()),
+            Self::Cluster(cluster) => cluster.pids(),
         }
     }
 }

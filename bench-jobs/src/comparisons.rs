@@ -3,6 +3,7 @@
 
 mod baseline;
 mod cases;
+mod cluster;
 mod durable;
 mod lines;
 mod rounds;
@@ -62,7 +63,7 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
     {
         bail!("--only {wish}: no comparison has such a name; --list without --only shows them all");
     }
-    let (comparisons, mut rows) = (selection.comparisons(), selection.durable_rows());
+    let (comparisons, mut rows) = (selection.comparisons(), selection.rows());
     if args.baseline.is_some() {
         rows.clear();
     }
@@ -99,7 +100,7 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
         }
     }
     for row in rows {
-        table.compare_durable(row).await?;
+        table.compare_row(row).await?;
     }
     table.verdict()
 }
@@ -139,7 +140,7 @@ fn durable_pairs_of(args: &TableArgs) -> usize {
 /// Where and how it was measured: a figure without these cannot be compared with another.
 fn describe_run(args: &TableArgs, seed: u64) -> String {
     format!(
-        "felix-bench {LONG_VERSION}; {}; {} pairs of {} s, {} for durable streams; seed {seed}",
+        "felix-bench {LONG_VERSION}; {}; {} pairs of {} s, {} for durable streams and clusters; seed {seed}",
         Environment::read().line(),
         pairs_of(args),
         args.seconds,
@@ -274,7 +275,7 @@ impl<'a> Table<'a> {
     }
 
     /// Measures a row of durable streams in a folder that is removed afterwards, with all that its commands have kept there.
-    async fn compare_durable(&mut self, row: &Row) -> anyhow::Result<()> {
+    async fn compare_row(&mut self, row: &Row) -> anyhow::Result<()> {
         let args = self.args;
         let folder = disk::folder_in(&args.data_dir)?;
         let contenders = row.commands.iter().map(|arguments| {

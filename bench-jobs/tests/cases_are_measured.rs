@@ -40,6 +40,16 @@ fn felix_with_a_durable_stream() {
 }
 
 #[test]
+fn felix_in_a_cluster() {
+    for way in ["direct", "passed-on"] {
+        measured(&format!(
+            "--target felix --batch 64 --cluster {way} --broker {}",
+            broker()
+        ));
+    }
+}
+
+#[test]
 fn the_raw_relay() {
     for layout in [1, 2] {
         measured(&format!("--target relay --layout {layout} --batch 64 --fanout 2"));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use felix_broker::FullStreamSpec;
 use felix_client::{Builder, Client};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::Request;
+use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -67,8 +67,53 @@ impl BrokerProcess {
 
     /// Creates a stream, unless it exists.
     pub(crate) async fn create_stream(&self, name: &str, spec: &FullStreamSpec) -> anyhow::Result<()> {
-        let token = self.data.join("admin/token");
-        create_stream(self.listening.admin, &self.ca(), &token, name, spec).await
+        let body = serde_json::json!({"owner": "felix-bench", "spec": spec});
+        let answer = self
+            .admin(Method::PUT, &format!("streams/{name}"), body.to_string())
+            .await;
+        answer.map(drop).context("the broker did not take the stream")
+    }
+
+    /// Calls the admin API at a path below `/api/v1/`.
+    pub(super) async fn admin(&self, method: Method, path: &str, body: String) -> anyhow::Result<String> {
+        let (ca, token) = (&self.ca(), &self.data.join("admin/token"));
+        let mut roots = rustls::RootCertStore::empty();
+        for certificate in
+            CertificateDer::pem_file_iter(ca).with_context(|| format!("reading {}", ca.display()))?
+        {
+            roots.add(certificate?)?;
+        }
+        let provider = felix_tls::provider();
+        let config = rustls::ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let token = std::fs::read_to_string(token).with_context(|| format!("reading {}", token.display()))?;
+        let tcp = TcpStream::connect(self.listening.admin)
+            .await
+            .context("connecting to the admin API")?;
+        let tls = TlsConnector::from(Arc::new(config))
+            .connect(ServerName::try_from("localhost")?, tcp)
+            .await?;
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("/api/v1/{path}"))
+            .header("host", "localhost")
+            .header("authorization", format!("Bearer {}", token.trim()))
+            .header("content-type", "application/json")
+            .body(Full::new(Bytes::from(body)))?;
+        exchange(tls, request).await
+    }
+
+    pub(super) fn access(&self) -> Access {
+        Access {
+            address: self.listening.quic,
+            ca: self.ca(),
+        }
+    }
+
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.server.pid()
     }
 
     /// A client that asks for the lane of a stream's first shard, so that runs do not differ by the lane that they get.
@@ -116,10 +161,7 @@ pub(super) async fn felix(
 ) -> anyhow::Result<(Server, Access)> {
     let broker = BrokerProcess::start_at(program, ip, more, &directory.join("data")).await?;
     broker.create_stream(STREAM, &stream_spec(class)).await?;
-    let access = Access {
-        address: broker.listening.quic,
-        ca: broker.ca(),
-    };
+    let access = broker.access();
     Ok((broker.server, access))
 }
 
@@ -136,43 +178,6 @@ fn broker_arguments(ip: IpAddr, data: &Path, more: &[String]) -> Vec<String> {
 /// Reads the line in which a broker says where it serves.
 fn listening(line: &str) -> Option<Listening> {
     serde_json::from_str::<LogLine>(line).ok().map(|line| line.fields)
-}
-
-async fn create_stream(
-    admin: SocketAddr,
-    ca: &Path,
-    token: &Path,
-    name: &str,
-    spec: &FullStreamSpec,
-) -> anyhow::Result<()> {
-    let mut roots = rustls::RootCertStore::empty();
-    for certificate in
-        CertificateDer::pem_file_iter(ca).with_context(|| format!("reading {}", ca.display()))?
-    {
-        roots.add(certificate?)?;
-    }
-    let provider = felix_tls::provider();
-    let config = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    let token = std::fs::read_to_string(token).with_context(|| format!("reading {}", token.display()))?;
-    let tcp = TcpStream::connect(admin)
-        .await
-        .context("connecting to the admin API")?;
-    let tls = TlsConnector::from(Arc::new(config))
-        .connect(ServerName::try_from("localhost")?, tcp)
-        .await?;
-    let body = serde_json::json!({"owner": "felix-bench", "spec": spec});
-    let request = Request::put(format!("/api/v1/streams/{name}"))
-        .header("host", "localhost")
-        .header("authorization", format!("Bearer {}", token.trim()))
-        .header("content-type", "application/json")
-        .body(Full::new(Bytes::from(body.to_string())))?;
-    exchange(tls, request)
-        .await
-        .context("the broker did not take the stream")?;
-    Ok(())
 }
 
 /// Sends one request and returns the text of its answer. Fails unless that reports success.

@@ -7,6 +7,7 @@ use clap::Args;
 use felix_path::Faults;
 
 use super::{Class, bounded, packet, seconds};
+use crate::case::cluster::Way;
 use crate::case::plan::{Case, Target};
 use crate::disk;
 
@@ -93,6 +94,9 @@ pub struct CaseArgs {
     /// Felix in layout 2: the broker's program. Without it, `felix-broker` beside this one.
     #[arg(long, value_name = "FILE")]
     pub broker: Option<PathBuf>,
+    /// Felix in layout 2: start three brokers, and give clients the address of one that does not own the shard.
+    #[arg(long, value_enum, value_name = "WAY", conflicts_with_all = ["lost", "late", "twice", "through_path", "clients_network", "server_ip"])]
+    pub cluster: Option<Way>,
     /// Felix in layout 2: a further flag for the broker. May be repeated.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     pub broker_arg: Vec<String>,
@@ -158,6 +162,9 @@ impl CaseArgs {
             && (!has_server || self.server_ip.is_loopback() || self.faults().is_some())
         {
             return Err("--clients-network needs Felix or NATS in layout 2, no path, and a --server-ip that is not loopback".into());
+        }
+        if self.cluster.is_some() && (self.target, self.layout) != (Target::Felix, 2) {
+            return Err("--cluster needs --target felix and --layout 2".into());
         }
         self.case().check(self.layout)
     }

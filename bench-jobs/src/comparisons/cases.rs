@@ -4,7 +4,8 @@ use std::slice;
 
 use clap::ValueEnum;
 
-use super::durable::{ROWS, Row};
+use super::durable::Row;
+use super::{cluster, durable};
 use crate::case::plan::Target;
 use crate::loopback::{ETHERNET_MTU, USUAL_MTU};
 use crate::units::{grouped, time};
@@ -291,10 +292,12 @@ impl Selection<'_> {
         comparisons
     }
 
-    /// The rows of durable streams. They are about the disk, so they are measured on the machine's own loopback alone.
-    pub(super) fn durable_rows(&self) -> Vec<&'static Row> {
+    /// The rows of durable streams and clusters. They are measured on the machine's own loopback alone.
+    pub(super) fn rows(&self) -> Vec<&'static Row> {
         let wanted = !self.short && self.packets.contains(&USUAL_MTU);
-        ROWS.iter()
+        durable::ROWS
+            .iter()
+            .chain(cluster::ROWS)
             .filter(|row| wanted && is_asked_for(row.name, self.only))
             .collect()
     }
@@ -320,7 +323,7 @@ impl Selection<'_> {
                 packets: self.packets.clone(),
                 ..*self
             };
-            alone.comparisons().is_empty() && alone.durable_rows().is_empty()
+            alone.comparisons().is_empty() && alone.rows().is_empty()
         })
     }
 }

@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn every_row_has_the_commands_that_its_lines_need() {
-        for row in ROWS {
+        for row in ROWS.iter().chain(crate::comparisons::cluster::ROWS) {
             for command in row.commands {
                 let line = format!("felix-bench {command} --seconds 1 --data-dir data");
                 if let Command::Case(args) = Cli::try_parse_from(line.split(' ')).unwrap().command {

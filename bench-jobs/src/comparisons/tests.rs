@@ -101,7 +101,7 @@ fn the_short_table_takes_some_twelve_minutes() {
         short: true,
         packets: vec![loopback::ETHERNET_MTU, loopback::USUAL_MTU],
     };
-    let minutes = minutes(&selection.comparisons(), &selection.durable_rows(), &args);
+    let minutes = minutes(&selection.comparisons(), &selection.rows(), &args);
     assert!((10.0..12.5).contains(&minutes), "{minutes}");
 }
 

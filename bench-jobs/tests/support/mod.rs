@@ -27,9 +27,7 @@ pub(crate) fn case(flags: &str, seconds: f64) -> Output {
 pub(crate) fn measured(flags: &str) -> Value {
     let mut seconds = SECONDS;
     let mut output = case(flags, seconds);
-    while seconds < SECONDS_MAX
-        && String::from_utf8_lossy(&output.stderr).contains("nothing arrived in the window")
-    {
+    while seconds < SECONDS_MAX && String::from_utf8_lossy(&output.stderr).contains("measure for longer") {
         seconds *= 2.0;
         output = case(flags, seconds);
     }
