@@ -1,0 +1,300 @@
+//! One member of the group: takes ticks, messages and proposals, and says what is to be written and sent.
+
+use raft::{
+    Config, INVALID_ID, RawNode, SnapshotStatus, StateRole,
+    eraftpb::{Entry, EntryType, Message, MessageType},
+};
+use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
+
+use crate::{Document, Log, message, voters::Step};
+
+const HEARTBEAT_TICKS: usize = 2;
+/// A member stays true to a silent leader for so long, and stands for election before twice that time.
+const ELECTION_TICKS: usize = 6;
+/// A leader drops proposals while so many entries are not committed.
+const MAX_UNCOMMITTED: usize = 16;
+/// A message has at most so many bytes of entries, or one entry.
+const MESSAGE_BYTES: u64 = 256 << 10;
+const MESSAGES_IN_FLIGHT: usize = 8;
+/// Of the reads that wait for entries, only so many of the newest are kept.
+const MAX_READS: usize = 16;
+
+/// What the caller has to do. **The file comes first:** until it is safe, no message may leave and the document may not be shown.
+#[derive(Debug, Default)]
+pub struct Output {
+    /// The bytes that replace the member's file, all or nothing.
+    pub file: Option<Vec<u8>>,
+    /// Messages with their receivers. They may be lost, repeated or reordered.
+    pub messages: Vec<(u64, Vec<u8>)>,
+    /// The tickets of [`Group::read`] for which the document is new enough now.
+    pub reads: Vec<u64>,
+}
+
+/// Why a member takes no further part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Halt {
+    /// The leader counts on entries that it does not have.
+    #[error(
+        "the data directory is an older copy: it lacks changes that this broker has confirmed; put the newest one back, or empty it, so that the broker joins as a new one"
+    )]
+    Forgot,
+    /// It does not understand a change or a document.
+    #[error(
+        "the catalogue has a change that this version does not understand; run the version of the other brokers"
+    )]
+    NotUnderstood,
+}
+
+/// One member.
+pub struct Group<D: Document> {
+    node: RawNode<Log<D>>,
+    chance: Xoshiro256PlusPlus,
+    election_ticks: usize,
+    has_to_write: bool,
+    messages: Vec<(u64, Vec<u8>)>,
+    /// Tickets, each with the index that has to be applied first.
+    reads: Vec<(u64, u64)>,
+    halt: Option<Halt>,
+}
+
+impl<D: Document> Group<D> {
+    /// Opens a member with what it has kept. Its time-outs follow from `seed`.
+    ///
+    /// # Panics
+    /// If `id` is 0.
+    pub fn open(id: u64, log: Log<D>, seed: u64) -> Self {
+        let config = Config {
+            election_tick: ELECTION_TICKS,
+            heartbeat_tick: HEARTBEAT_TICKS,
+            applied: log.applied,
+            max_size_per_msg: MESSAGE_BYTES,
+            max_inflight_msgs: MESSAGES_IN_FLIGHT,
+            check_quorum: true,
+            pre_vote: true,
+            ..Config::new(id)
+        };
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let mut group = Self {
+            node: RawNode::new(&config, log, &logger).expect("the id is not 0"),
+            chance: Xoshiro256PlusPlus::seed_from_u64(seed),
+            election_ticks: ELECTION_TICKS,
+            has_to_write: false,
+            messages: Vec::new(),
+            reads: Vec::new(),
+            halt: None,
+        };
+        if group.log().voters() == [id] {
+            group.node.campaign().ok();
+        }
+        group.advance();
+        group
+    }
+
+    /// Makes this member the only voter, with this document. If it was a member before, the others will follow it and lose what
+    /// only they knew.
+    pub fn found(&mut self, document: D) {
+        let id = self.node.raft.id;
+        *self = Self::open(id, self.log().founded(id, document), self.chance.next_u64());
+    }
+
+    /// What it keeps.
+    pub fn log(&self) -> &Log<D> {
+        self.node.store()
+    }
+
+    /// The leader, if it has lately heard of one.
+    pub fn leader(&self) -> Option<u64> {
+        let raft = &self.node.raft;
+        // A learner never stands for election, so the library lets it believe in its leader for ever.
+        (raft.leader_id != INVALID_ID && raft.election_elapsed < 2 * ELECTION_TICKS).then_some(raft.leader_id)
+    }
+
+    /// Lets a unit of time pass.
+    pub fn tick(&mut self) {
+        if self.node.raft.election_elapsed == 0 {
+            self.election_ticks = ELECTION_TICKS + self.chance.next_u32() as usize % ELECTION_TICKS;
+        }
+        // The library draws its own at each change of role, from a source that has no seed.
+        self.node
+            .raft
+            .set_randomized_election_timeout(self.election_ticks);
+        self.node.tick();
+        self.advance();
+    }
+
+    /// Takes a message of another member. One that cannot be read is dropped.
+    pub fn receive(&mut self, from: u64, bytes: &[u8]) {
+        let Some(mut message) = message::decode(bytes) else {
+            return;
+        };
+        let raft = &self.node.raft;
+        (message.from, message.to) = (from, raft.id);
+        let kind = message.msg_type;
+        // A leader names only what this member has answered for. The library would panic.
+        if kind == MessageType::MsgHeartbeat && message.commit > raft.raft_log.last_index() {
+            self.halt = Some(Halt::Forgot);
+        }
+        // A request that was passed on once more would seem to come from this member.
+        let is_astray = matches!(kind, MessageType::MsgPropose | MessageType::MsgReadIndex) && !self.leads();
+        if self.halt.is_some() || is_astray {
+            return;
+        }
+        if kind == MessageType::MsgPropose {
+            return self.propose(&message.entries[0].data);
+        }
+        if kind == MessageType::MsgRequestPreVoteResponse && message.reject {
+            // A refusal says what is committed, but the library drops one of an older term. If only a former voter knows that it has
+            // lost its vote, the others would ask for it for ever.
+            message.term = message.term.max(raft.term);
+        }
+        if kind == MessageType::MsgReadIndex {
+            // The library takes a late answer to a repeated request for a new one, and would confirm later reads with it.
+            let request = &mut message.entries[0].data;
+            *request = [request, &self.chance.next_u64().to_le_bytes()[..]]
+                .concat()
+                .into();
+        }
+        // It refuses the answers of members that have left.
+        self.node.step(message).ok();
+        self.advance();
+    }
+
+    /// Asks for a change. The proposal may get lost, so it is to be repeated until the document shows what became of it.
+    pub fn propose(&mut self, change: &[u8]) {
+        let waiting = self.log().unapplied();
+        if !self.leads()
+            || (waiting.len() < MAX_UNCOMMITTED && waiting.iter().all(|entry| entry.data != change))
+        {
+            self.node.propose(Vec::new(), change.to_vec()).ok();
+            self.advance();
+        }
+    }
+
+    /// Asks to be told when the document has all changes that are committed now. The request may get lost. A ticket may be used only
+    /// once, also after a restart.
+    pub fn read(&mut self, ticket: u64) {
+        self.node.read_index(ticket.to_le_bytes().to_vec());
+        self.advance();
+    }
+
+    /// What follows from the inputs since the last call.
+    ///
+    /// # Errors
+    /// See [`Halt`].
+    pub fn take_output(&mut self) -> Result<Output, Halt> {
+        self.change_members();
+        if let Some(halt) = self.halt {
+            return Err(halt);
+        }
+        let log = self.node.mut_store();
+        let file = std::mem::take(&mut self.has_to_write).then(|| {
+            log.syncs += 1;
+            log.encode()
+        });
+        let reads = self
+            .reads
+            .extract_if(.., |(_, index)| *index <= log.applied)
+            .map(|(ticket, _)| ticket)
+            .collect();
+        self.reads.drain(..self.reads.len().saturating_sub(MAX_READS));
+        Ok(Output {
+            file,
+            messages: std::mem::take(&mut self.messages),
+            reads,
+        })
+    }
+
+    fn leads(&self) -> bool {
+        self.node.raft.state == StateRole::Leader
+    }
+
+    fn change_members(&mut self) {
+        let (raft, log) = (&self.node.raft, self.log());
+        let may_change = self.leads() && raft.commit_to_current_term() && !raft.has_pending_conf();
+        let Some(document) = log.document().filter(|_| may_change) else {
+            return;
+        };
+        let keeps_up = |id| {
+            raft.prs()
+                .get(id)
+                .is_some_and(|peer| peer.recent_active && peer.matched >= log.applied)
+        };
+        if let Some(step) = Step::next(raft.id, &log.members, &document.members(), keeps_up) {
+            self.node.propose_conf_change(step.encode(), step.change()).ok();
+            self.advance();
+        }
+    }
+
+    /// Tells the library at once that all is written. That is safe because nothing gets out before the next file.
+    fn advance(&mut self) {
+        while self.halt.is_none() && self.node.has_ready() {
+            let mut ready = self.node.ready();
+            let log = self.node.mut_store();
+            if !ready.snapshot().is_empty() && !log.install(ready.snapshot()) {
+                self.halt = Some(Halt::NotUnderstood);
+                return;
+            }
+            log.append(ready.entries());
+            if let Some(state) = ready.hs() {
+                (log.term, log.vote) = (state.term, state.vote);
+            }
+            self.has_to_write |= ready.must_sync();
+            for read in ready.take_read_states() {
+                self.reads.extend(
+                    read.request_ctx
+                        .first_chunk()
+                        .map(|ticket| (u64::from_le_bytes(*ticket), read.index)),
+                );
+            }
+            let (early, late, committed) = (
+                ready.take_messages(),
+                ready.take_persisted_messages(),
+                ready.take_committed_entries(),
+            );
+            let mut rest = self.node.advance_append(ready);
+            for entry in committed.iter().chain(rest.committed_entries()) {
+                self.apply(entry);
+            }
+            self.node.advance_apply();
+            for message in [early, late, rest.take_messages()].iter().flatten() {
+                self.send(message);
+            }
+            self.node.mut_store().drop_old_entries();
+        }
+    }
+
+    fn apply(&mut self, entry: &Entry) {
+        let is_understood = if entry.entry_type == EntryType::EntryConfChange {
+            self.apply_step(&entry.context).is_some()
+        } else {
+            let document = self.node.mut_store().document.as_mut();
+            entry.data.is_empty() || document.is_some_and(|document| document.apply(&entry.data))
+        };
+        if !is_understood {
+            self.halt = Some(Halt::NotUnderstood);
+        }
+        self.node.mut_store().applied = entry.index;
+    }
+
+    fn apply_step(&mut self, step: &[u8]) -> Option<()> {
+        let members = self.node.apply_conf_change(&Step::decode(step)?.change()).ok()?;
+        self.node.mut_store().members = members;
+        // Other commits are learned again after a restart, but nobody may go back to former voters.
+        self.has_to_write = true;
+        // The library lets a leader go on that has lost its vote, and panics at its next commit.
+        if self.leads() && !self.node.raft.promotable() {
+            let term = self.node.raft.term;
+            self.node.raft.become_follower(term, INVALID_ID);
+        }
+        Some(())
+    }
+
+    fn send(&mut self, message: &Message) {
+        self.messages
+            .extend(message::encode(message).map(|bytes| (message.to, bytes)));
+        if message.msg_type == MessageType::MsgSnapshot {
+            // If it is lost, the member refuses the next entries and gets another.
+            self.node.report_snapshot(message.to, SnapshotStatus::Finish);
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! The bytes of Raft's messages. They name no sender and no receiver, since the connection does.
+
+use bytes::Bytes;
+use raft::eraftpb::{Message, MessageType};
+
+use crate::codec::{Reader, Writer};
+
+/// The number of a kind is its place in this list.
+const KINDS: [MessageType; 13] = [
+    MessageType::MsgPropose,
+    MessageType::MsgAppend,
+    MessageType::MsgAppendResponse,
+    MessageType::MsgRequestVote,
+    MessageType::MsgRequestVoteResponse,
+    MessageType::MsgRequestPreVote,
+    MessageType::MsgRequestPreVoteResponse,
+    MessageType::MsgSnapshot,
+    MessageType::MsgHeartbeat,
+    MessageType::MsgHeartbeatResponse,
+    MessageType::MsgReadIndex,
+    MessageType::MsgReadIndexResp,
+    MessageType::MsgTimeoutNow,
+];
+
+/// `None` for a kind that never leaves its member.
+pub(crate) fn encode(message: &Message) -> Option<Vec<u8>> {
+    let kind = KINDS.iter().position(|kind| *kind == message.msg_type)?;
+    let mut out = Writer::default();
+    out.numbers([kind as u64, message.term, message.log_term, message.index]);
+    out.numbers([
+        message.commit,
+        message.commit_term,
+        message.reject.into(),
+        message.reject_hint,
+    ]);
+    out.bytes(&message.context);
+    out.entries(&message.entries);
+    if message.msg_type == MessageType::MsgSnapshot {
+        let about = message.get_snapshot().get_metadata();
+        out.numbers([about.index, about.term]);
+        out.members(about.get_conf_state());
+        out.bytes(&message.get_snapshot().data);
+    }
+    Some(out.0)
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Option<Message> {
+    let mut fields = Reader(bytes);
+    let mut message = Message {
+        msg_type: *KINDS.get(usize::try_from(fields.number()?).ok()?)?,
+        term: fields.number()?,
+        log_term: fields.number()?,
+        index: fields.number()?,
+        commit: fields.number()?,
+        commit_term: fields.number()?,
+        reject: fields.number()? != 0,
+        reject_hint: fields.number()?,
+        context: Bytes::copy_from_slice(fields.bytes()?),
+        ..Message::default()
+    };
+    message.entries = fields.entries(message.index)?.into();
+    if message.msg_type == MessageType::MsgSnapshot {
+        let about = message.mut_snapshot().mut_metadata();
+        (about.index, about.term) = (fields.number()?, fields.number()?);
+        about.set_conf_state(fields.members()?);
+        message.mut_snapshot().data = Bytes::copy_from_slice(fields.bytes()?);
+    }
+    let needs_entry = matches!(
+        message.msg_type,
+        MessageType::MsgPropose | MessageType::MsgReadIndex
+    );
+    (!needs_entry || message.entries.len() == 1).then_some(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::eraftpb::Entry;
+
+    use super::*;
+
+    #[test]
+    fn messages_come_back_whole_and_no_length_is_believed() {
+        for msg_type in KINDS {
+            let entry = Entry {
+                index: 4,
+                term: 2,
+                data: "change".into(),
+                ..Entry::default()
+            };
+            let message = Message {
+                msg_type,
+                term: 2,
+                index: 3,
+                entries: vec![entry].into(),
+                ..Message::default()
+            };
+            let bytes = encode(&message).unwrap();
+            assert_eq!(decode(&bytes).unwrap().entries, message.entries);
+            assert_eq!(encode(&decode(&bytes).unwrap()).unwrap(), bytes);
+            for place in 0..bytes.len() {
+                assert_eq!(decode(&bytes[..place]), None);
+                let mut damaged = bytes.clone();
+                damaged[place] = 0xff;
+                assert_ne!(decode(&damaged), decode(&bytes));
+            }
+        }
+    }
+}

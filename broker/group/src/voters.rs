@@ -1,0 +1,142 @@
+//! Decides who votes: one member, three from three members on, and five from five on. The others learn. One member changes at a time.
+
+use std::collections::BTreeMap;
+
+use raft::eraftpb::{ConfChange, ConfChangeType, ConfState};
+
+use crate::{
+    Presence,
+    codec::{Reader, Writer},
+};
+
+/// What becomes of one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Vote(u64),
+    Learn(u64),
+    Leave(u64),
+}
+
+impl Step {
+    /// The leader's next step towards the `wanted` members. `keeps_up` says whether a member answers and has all entries.
+    pub(crate) fn next(
+        leader: u64,
+        now: &ConfState,
+        wanted: &BTreeMap<u64, Presence>,
+        keeps_up: impl Fn(u64) -> bool,
+    ) -> Option<Self> {
+        let others = || now.voters.iter().copied().filter(|id| *id != leader);
+        let learners = || now.learners.iter().copied();
+        if let Some(gone) = others()
+            .chain(learners())
+            .filter(|id| !wanted.contains_key(id))
+            .min()
+        {
+            return Some(Self::Leave(gone));
+        }
+        if let Some(new) = wanted
+            .keys()
+            .find(|id| !now.voters.contains(id) && !now.learners.contains(id))
+        {
+            return Some(Self::Learn(*new));
+        }
+        let size = [5, 3].into_iter().find(|size| wanted.len() >= *size).unwrap_or(1);
+        let silent = others().filter(|id| wanted[id] == Presence::Silent).min();
+        let spare = || learners().filter(|id| wanted[id] == Presence::Present && keeps_up(*id));
+        let voters = now.voters.len();
+        if voters > size {
+            return silent
+                .or_else(|| others().min_by_key(|id| (keeps_up(*id), *id)))
+                .map(Self::Learn);
+        }
+        // An even number of voters bears no more failures than one voter fewer, so it is only passed through.
+        if voters.is_multiple_of(2) {
+            return spare().min().map(Self::Vote).or_else(|| silent.map(Self::Learn));
+        }
+        let grows = voters < size && spare().count() >= 2;
+        spare()
+            .min()
+            .filter(|_| grows || silent.is_some())
+            .map(Self::Vote)
+    }
+
+    pub(crate) fn change(self) -> ConfChange {
+        let (change_type, node_id) = match self {
+            Self::Vote(id) => (ConfChangeType::AddNode, id),
+            Self::Learn(id) => (ConfChangeType::AddLearnerNode, id),
+            Self::Leave(id) => (ConfChangeType::RemoveNode, id),
+        };
+        ConfChange {
+            change_type,
+            node_id,
+            ..ConfChange::default()
+        }
+    }
+
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let mut out = Writer::default();
+        out.numbers(match self {
+            Self::Vote(id) => [0, id],
+            Self::Learn(id) => [1, id],
+            Self::Leave(id) => [2, id],
+        });
+        out.0
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut fields = Reader(bytes);
+        match (fields.number()?, fields.number()?) {
+            (0, id) => Some(Self::Vote(id)),
+            (1, id) => Some(Self::Learn(id)),
+            (2, id) => Some(Self::Leave(id)),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The voters after all steps, if the members are numbered from 1 on and the first one leads.
+    fn settle(voters: u64, members: u64, silent: &[u64]) -> Vec<u64> {
+        let presence = |id| {
+            if silent.contains(&id) {
+                Presence::Silent
+            } else {
+                Presence::Present
+            }
+        };
+        let wanted = (1..=members).map(|id| (id, presence(id))).collect();
+        let mut now = ConfState::from((1..=voters, []));
+        while let Some(step) = Step::next(1, &now, &wanted, |id| !silent.contains(&id)) {
+            now.voters.retain(|id| *id != step.change().node_id);
+            now.learners.retain(|id| *id != step.change().node_id);
+            match step {
+                Step::Vote(id) => now.voters.push(id),
+                Step::Learn(id) => now.learners.push(id),
+                Step::Leave(_) => {}
+            }
+        }
+        assert_eq!(now.voters.len() + now.learners.len(), wanted.len());
+        now.voters
+    }
+
+    #[test]
+    fn one_three_or_five_members_vote() {
+        for voters in [1, 3, 5] {
+            let sizes: Vec<_> = (1..=9)
+                .map(|members| settle(voters, members, &[]).len())
+                .collect();
+            assert_eq!(sizes, [1, 1, 3, 3, 5, 5, 5, 5, 5]);
+        }
+    }
+
+    #[test]
+    fn a_silent_member_gets_no_vote_and_keeps_its_own_until_another_can_take_it() {
+        assert_eq!(settle(1, 3, &[2]), [1]);
+        assert_eq!(settle(3, 3, &[2]), [1, 2, 3]);
+        assert_eq!(settle(3, 4, &[2]), [1, 3, 4]);
+        assert_eq!(settle(3, 5, &[2, 4]), [1, 3, 5]);
+    }
+}

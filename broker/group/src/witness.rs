@@ -1,0 +1,155 @@
+//! Remembers how far the disk of each peer has come, and so knows a disk that was restored or copied.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    FileError,
+    codec::{Reader, Writer},
+};
+
+const MAGIC: &[u8; 8] = b"FELIXWIT";
+
+/// What a broker says about its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mark {
+    /// A random number that was drawn at its start.
+    pub run: u64,
+    /// A number that rises on its disk with each sync.
+    pub syncs: u64,
+}
+
+/// Why a peer is not listened to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Distrust {
+    /// Its disk has gone back in time.
+    #[error(
+        "the data directory is an older copy: it stands at sync {found}, and a peer has seen it at {known}; put the newest one back, or empty it, so that the broker joins as a new one"
+    )]
+    Restored {
+        /// The number with which it has started.
+        found: u64,
+        /// The highest number that it has named before.
+        known: u64,
+    },
+    /// Another process has its id.
+    #[error(
+        "another broker with the same id is running; if this data directory is a copy, empty it, so that the broker joins as a new one"
+    )]
+    Twin,
+}
+
+/// The newest mark of each peer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Witness {
+    /// The syncs of the own disk that the group's file does not count.
+    pub own_syncs: u64,
+    peers: BTreeMap<u64, Mark>,
+}
+
+impl Witness {
+    /// Judges a peer by the mark with which it has `started`. `living` is the run of that id to which a connection is open.
+    ///
+    /// # Errors
+    /// See [`Distrust`]; nothing is remembered then.
+    pub fn meet(&mut self, id: u64, started: Mark, living: Option<u64>) -> Result<(), Distrust> {
+        let known = self.peers.entry(id).or_insert(started);
+        if known.run == started.run {
+            return Ok(());
+        }
+        if started.syncs < known.syncs {
+            return Err(Distrust::Restored {
+                found: started.syncs,
+                known: known.syncs,
+            });
+        }
+        if living == Some(known.run) {
+            return Err(Distrust::Twin);
+        }
+        *known = started;
+        Ok(())
+    }
+
+    /// Notes the mark of a message. Returns false if another run of its sender was met since; the message does not count then.
+    pub fn hear(&mut self, id: u64, mark: Mark) -> bool {
+        let known = self.peers.get_mut(&id).filter(|known| known.run == mark.run);
+        known
+            .map(|known| known.syncs = known.syncs.max(mark.syncs))
+            .is_some()
+    }
+
+    /// Forgets the peers that no longer matter.
+    pub fn retain(&mut self, matters: impl Fn(u64) -> bool) {
+        self.peers.retain(|id, _| matters(*id));
+    }
+
+    /// The bytes of its file.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut file = Writer::for_file(MAGIC);
+        file.numbers([self.own_syncs, self.peers.len() as u64]);
+        file.numbers(
+            self.peers
+                .iter()
+                .flat_map(|(id, mark)| [*id, mark.run, mark.syncs]),
+        );
+        file.into_file()
+    }
+
+    /// Reads its file.
+    ///
+    /// # Errors
+    /// See [`FileError`].
+    pub fn decode(file: &[u8]) -> Result<Self, FileError> {
+        Self::read(Reader::of_file(MAGIC, file)?).ok_or(FileError::LaterFormat)
+    }
+
+    fn read(mut fields: Reader<'_>) -> Option<Self> {
+        let (own_syncs, count) = (fields.number()?, fields.number()?);
+        let peers = (0..count).map(|_| {
+            Some((
+                fields.number()?,
+                Mark {
+                    run: fields.number()?,
+                    syncs: fields.number()?,
+                },
+            ))
+        });
+        Some(Self {
+            own_syncs,
+            peers: peers.collect::<Option<_>>()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restart_is_told_from_an_older_copy_and_from_a_twin() {
+        let mark = |run, syncs| Mark { run, syncs };
+        let mut witness = Witness::default();
+        assert_eq!(witness.meet(7, mark(1, 10), None), Ok(()));
+        assert!(witness.hear(7, mark(1, 12)) && witness.hear(7, mark(1, 11)));
+        let mut witness = Witness::decode(&witness.encode()).unwrap();
+        assert_eq!(witness.meet(7, mark(1, 10), Some(1)), Ok(()));
+        assert_eq!(
+            witness.meet(7, mark(2, 11), None),
+            Err(Distrust::Restored { found: 11, known: 12 })
+        );
+        assert_eq!(witness.meet(7, mark(2, 12), Some(1)), Err(Distrust::Twin));
+        assert!(!witness.hear(7, mark(2, 12)));
+        assert_eq!(witness.meet(7, mark(2, 12), None), Ok(()));
+        assert!(!witness.hear(7, mark(1, 13)));
+    }
+
+    #[test]
+    fn a_file_with_any_byte_changed_or_missing_is_damaged() {
+        let file = Witness::default().encode();
+        for place in 0..file.len() {
+            let mut changed = file.clone();
+            changed[place] ^= 1;
+            assert_eq!(Witness::decode(&changed), Err(FileError::Damaged));
+            assert_eq!(Witness::decode(&file[..place]), Err(FileError::Damaged));
+        }
+    }
+}
