@@ -143,9 +143,9 @@ impl Volume {
     }
 
     /// Makes the folders of a new stream. Blocks.
-    pub fn create(&self, incarnation: Incarnation, shards: u32) -> io::Result<()> {
+    pub fn create(&self, incarnation: Incarnation, shards: impl IntoIterator<Item = u32>) -> io::Result<()> {
         let Disk { machine, root, .. } = &*self.work.disk;
-        for shard in (0..shards).map(ShardId) {
+        for shard in shards.into_iter().map(ShardId) {
             machine.create_folder(&ShardKey { incarnation, shard }.folder(root))?;
         }
         machine.sync_folder(root)

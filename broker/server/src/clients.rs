@@ -3,9 +3,11 @@
 pub(crate) mod connection;
 pub(crate) mod connections;
 pub(crate) mod door;
+mod forward;
 pub(crate) mod frames;
 pub(crate) mod patience;
 pub(crate) mod publish;
 pub(crate) mod refusal;
+mod routes;
 pub(crate) mod subscribe;
 pub(crate) mod turns;

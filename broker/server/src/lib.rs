@@ -5,6 +5,7 @@
 
 mod access;
 mod clients;
+mod cluster;
 mod http;
 mod port;
 mod process;

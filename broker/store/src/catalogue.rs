@@ -1,6 +1,9 @@
 //! The document: which streams exist, whose they are and which life of their name this is; and the rules of change.
 
 mod access;
+mod change;
+mod cluster;
+mod placement;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::spec::{SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
+pub use change::Change;
+pub use cluster::{Contact, MAX_BROKERS, Member};
 
 /// Most streams that one catalogue holds: the document is rewritten as a whole on each change.
 const MAX_STREAMS: usize = 10_000;
@@ -18,8 +23,10 @@ const MAX_OWNER_BYTES: usize = 600;
 pub(crate) const FIRST_FORMAT: u32 = 1;
 /// The format of a document with logs.
 const LOGS_FORMAT: u32 = 2;
-/// The format of a document with authentication, and the latest one. Brokers that would let everybody in refuse it.
+/// The format of a document with authentication. Brokers that would let everybody in refuse it.
 pub(crate) const FORMAT: u32 = 3;
+/// The format of a cluster's document, and the latest one.
+pub(crate) const CLUSTER_FORMAT: u32 = 4;
 
 /// The truth about a cluster, as one document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +40,11 @@ pub struct Catalogue {
     deleted: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     authentication: Option<Trust>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cluster: Option<cluster::Cluster>,
+    /// In a cluster, the ids of the latest changes by the version that they were made to.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    changes: BTreeMap<u64, u64>,
 }
 
 /// One stream as the catalogue knows it.
@@ -57,6 +69,28 @@ pub struct StreamEntry {
 pub struct ShardEntry {
     /// Leadership generation, raised each time a log is opened within one incarnation.
     pub term: u32,
+    /// The key of the broker that leads it and has its only copy.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub broker: u64,
+    /// The version of the catalogue that has placed it there; 0 if it was there before the cluster.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub placed: u64,
+    /// The version with which its present life began; 0 for the first. Its incarnation is that of the stream XOR this number.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub life: u64,
+}
+
+impl ShardEntry {
+    const NEW: Self = Self {
+        term: 1,
+        broker: 0,
+        placed: 0,
+        life: 0,
+    };
+}
+
+const fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// A request to create or change a stream.
@@ -134,6 +168,8 @@ impl Catalogue {
             streams: BTreeMap::new(),
             deleted: BTreeSet::new(),
             authentication: None,
+            cluster: None,
+            changes: BTreeMap::new(),
         }
     }
 
@@ -159,9 +195,11 @@ impl Catalogue {
             .filter(|(_, entry)| entry.spec.class == StreamClass::Durable)
     }
 
-    /// The incarnations of deleted streams whose logs are yet to be removed.
-    pub fn deleted(&self) -> &BTreeSet<String> {
-        &self.deleted
+    /// The incarnations of deleted streams whose logs a broker has yet to remove.
+    pub fn deleted(&self, broker: u64) -> &BTreeSet<String> {
+        self.members()
+            .get(&broker)
+            .map_or(&self.deleted, |member| &member.deleted)
     }
 
     /// Whether any stream, live or deleted, has logs.
@@ -171,7 +209,9 @@ impl Catalogue {
 
     /// The oldest format that can hold the document.
     fn oldest_format(&self) -> u32 {
-        if self.authentication.is_some() {
+        if self.cluster.is_some() {
+            CLUSTER_FORMAT
+        } else if self.authentication.is_some() {
             FORMAT
         } else if self.has_logs() {
             LOGS_FORMAT
@@ -201,6 +241,7 @@ impl Catalogue {
                 self.format = self.format.max(LOGS_FORMAT);
             }
             self.version += 1;
+            self.place_shards();
             return Ok(PutOutcome::Created);
         };
         entry.check_owner(put.owner)?;
@@ -235,17 +276,29 @@ impl Catalogue {
             .streams
             .remove(name)
             .filter(|entry| entry.spec.class == StreamClass::Durable);
-        self.deleted.extend(durable.map(|entry| entry.incarnation));
+        if let Some(entry) = durable {
+            for shard in &entry.shards {
+                self.deleted_mut(shard.broker).insert(entry.incarnation.clone());
+            }
+        }
         self.version += 1;
         Ok(())
     }
 
-    /// Forgets deleted streams whose logs are gone.
-    pub fn forget_deleted(&mut self, incarnations: &BTreeSet<String>) {
-        let before = self.deleted.len();
-        self.deleted.retain(|deleted| !incarnations.contains(deleted));
-        self.version += u64::from(self.deleted.len() < before);
+    /// Forgets deleted streams whose logs a broker has removed.
+    pub fn forget_deleted(&mut self, broker: u64, incarnations: &BTreeSet<String>) {
+        self.version += u64::from(!self.deleted(broker).is_disjoint(incarnations));
+        self.deleted_mut(broker)
+            .retain(|deleted| !incarnations.contains(deleted));
         self.format = self.oldest_format();
+    }
+
+    fn deleted_mut(&mut self, broker: u64) -> &mut BTreeSet<String> {
+        let member = self
+            .cluster
+            .as_mut()
+            .and_then(|cluster| cluster.members.get_mut(&broker));
+        member.map_or(&mut self.deleted, |member| &mut member.deleted)
     }
 
     /// Lets go of a stream without removing it: the next put adopts it. Says whether anything changed.
@@ -266,7 +319,7 @@ impl Catalogue {
         Ok(changed)
     }
 
-    /// The broker has started. Memory streams begin a new life, because their records are gone, and durable ones a new term.
+    /// A broker without peers has started. Memory streams begin a new life, because their records are gone, and durable ones a new term.
     /// Says whether there is any stream.
     pub fn restart_streams(&mut self, mut incarnation: impl FnMut() -> String) -> bool {
         for entry in self.streams.values_mut() {
@@ -274,7 +327,7 @@ impl Catalogue {
                 StreamClass::Durable => entry.shards.iter_mut().for_each(|shard| shard.term += 1),
                 StreamClass::Memory => {
                     entry.incarnation = incarnation();
-                    entry.shards.fill(ShardEntry { term: 1 });
+                    entry.shards.fill(ShardEntry::NEW);
                 }
             }
         }
@@ -301,7 +354,7 @@ impl StreamEntry {
             owner: Some(put.owner.to_owned()),
             spec: put.spec.clone(),
             created_at_ms: put.now_ms,
-            shards: vec![ShardEntry { term: 1 }; usize::from(put.spec.shards)],
+            shards: vec![ShardEntry::NEW; usize::from(put.spec.shards)],
         }
     }
 
@@ -441,10 +494,16 @@ mod tests {
         let life = BTreeSet::from([durable.incarnation.to_owned()]);
         catalogue.put_stream(durable).unwrap();
         catalogue.restart_streams(|| "another".into());
-        assert_eq!(catalogue.streams()["orders"].shards, [ShardEntry { term: 2 }]);
+        assert_eq!(
+            catalogue.streams()["orders"].shards,
+            [ShardEntry {
+                term: 2,
+                ..ShardEntry::NEW
+            }]
+        );
         catalogue.delete_stream("orders", "a", None).unwrap();
-        assert_eq!((catalogue.deleted(), catalogue.format), (&life, 2));
-        catalogue.forget_deleted(&life);
+        assert_eq!((catalogue.deleted(0), catalogue.format), (&life, 2));
+        catalogue.forget_deleted(0, &life);
         let as_released = r#"{"format":1,"clusterId":"c","version":5,"streams":{}}"#;
         assert_eq!(serde_json::to_string(&catalogue).unwrap(), as_released);
     }

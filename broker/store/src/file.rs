@@ -11,8 +11,8 @@ use tokio::sync::watch;
 
 use crate::{
     Catalogue, Store, SwapError, SwapFuture,
-    catalogue::{FIRST_FORMAT, FORMAT},
-    reserve::{self, with_reserve},
+    catalogue::{CLUSTER_FORMAT, FIRST_FORMAT, FORMAT},
+    reserve::{refill_reserve, with_reserve},
 };
 
 const FILE: &str = "catalogue.json";
@@ -53,13 +53,21 @@ pub enum OpenError {
     },
     /// The document was written by another version of the software.
     #[error(
-        "{path} has format {found}, this broker reads formats up to {FORMAT}; use the version that wrote it"
+        "{path} has format {found}, this broker reads formats up to {CLUSTER_FORMAT}; use the version that wrote it"
     )]
     Format {
         /// The file.
         path: PathBuf,
         /// The format that it has.
         found: u32,
+    },
+    /// The catalogue is kept by a cluster.
+    #[error(
+        "{path} belongs to a broker with peers, which cannot run alone; set peer_ca, peer_cert and peer_key"
+    )]
+    HandedOver {
+        /// The file.
+        path: PathBuf,
     },
     /// The document is about another cluster.
     #[error("{path} belongs to cluster {found}, not {expected}; use another data directory")]
@@ -85,6 +93,15 @@ impl FileStore {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(source) => Err(OpenError::Io { path, source }),
         }
+    }
+
+    /// Replaces the catalogue in `directory` by a file with which no broker starts alone. Blocks.
+    ///
+    /// # Errors
+    /// What the system says.
+    pub fn hand_over(directory: &Path) -> io::Result<()> {
+        write_temporary(directory, &serde_json::json!({ "format": CLUSTER_FORMAT }))?;
+        put_in_place(directory)
     }
 
     /// Opens the catalogue of `cluster_id` in `directory`, or writes the first, empty one. Blocks.
@@ -156,7 +173,7 @@ impl Shared {
             return Err(SwapError::Unknown(error.to_string()));
         }
         if next.has_logs() {
-            reserve::refill(&self.directory, bytes);
+            refill_reserve(&self.directory, bytes);
         }
         let next = Arc::new(next);
         self.newest.send_replace(Arc::clone(&next));
@@ -175,6 +192,11 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<Catalogue, OpenError> {
         reason: error.to_string(),
     };
     let form: Form = serde_json::from_slice(bytes).map_err(damaged)?;
+    if form.format == CLUSTER_FORMAT {
+        return Err(OpenError::HandedOver {
+            path: path.to_owned(),
+        });
+    }
     if !(FIRST_FORMAT..=FORMAT).contains(&form.format) {
         return Err(OpenError::Format {
             path: path.to_owned(),
@@ -190,7 +212,7 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<Catalogue, OpenError> {
 }
 
 /// Gives the length of the document.
-fn write_temporary(directory: &Path, catalogue: &Catalogue) -> io::Result<usize> {
+fn write_temporary(directory: &Path, catalogue: &impl serde::Serialize) -> io::Result<usize> {
     let bytes = serde_json::to_vec(catalogue)?;
     let mut file = File::create(directory.join(TEMPORARY))?;
     file.write_all(&bytes)?;

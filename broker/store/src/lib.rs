@@ -11,12 +11,13 @@ mod spec;
 mod store;
 
 pub use catalogue::{
-    Catalogue, ChangeError, PutAuthentication, PutOutcome, PutStream, ShardEntry, StreamEntry,
+    Catalogue, Change, ChangeError, Contact, MAX_BROKERS, Member, PutAuthentication, PutOutcome, PutStream,
+    ShardEntry, StreamEntry,
 };
 pub use file::{FileStore, OpenError};
-pub use reserve::{RESERVE_FILE, with_reserve};
+pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};
 pub use spec::{
     MAX_RING_BYTES, MAX_SHARDS, MIN_RING_BYTES, MIN_WINDOW_BYTES, OverloadPolicy, RetentionSpec,
     SlowSubscriberPolicy, SlowSubscriberSpec, SpecError, StreamClass, StreamSpec,
 };
-pub use store::{Store, SwapError, SwapFuture};
+pub use store::{CatchUpFuture, Store, SwapError, SwapFuture};

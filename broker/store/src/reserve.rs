@@ -13,7 +13,7 @@ pub const RESERVE_FILE: &str = "reserve";
 const SPARE_BYTES: u64 = 256 << 10;
 
 /// Makes the reserve large enough for one more catalogue of this length, as far as there is space.
-pub(crate) fn refill(directory: &Path, catalogue_bytes: usize) {
+pub fn refill_reserve(directory: &Path, catalogue_bytes: usize) {
     let append = || {
         let mut file = OpenOptions::new()
             .append(true)

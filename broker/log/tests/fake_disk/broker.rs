@@ -106,7 +106,7 @@ impl Broker {
     pub(crate) fn create(&mut self, shards: u32, retention: Retention) {
         self.last_incarnation += 1;
         let incarnation = Incarnation(self.last_incarnation);
-        if self.volume().create(incarnation, shards).is_err() {
+        if self.volume().create(incarnation, 0..shards).is_err() {
             return self.delete(incarnation);
         }
         for shard in (0..shards).map(ShardId) {

@@ -111,7 +111,7 @@ impl Broker {
         }
         let change = self.catalogue.change(|next| {
             let former = next.mode();
-            next.put_authentication(put, self.gate.policies.now())
+            next.put_authentication(put.clone(), self.gate.policies.now())
                 .map(|()| former)
         });
         let (former, catalogue) = change.await?;

@@ -113,7 +113,7 @@ async fn fetch(broker: &Broker, provider: &Issuer, what: Fetch) -> anyhow::Resul
         since: broker.gate.policies.now(),
     };
     let stored = broker.catalogue.change(|next| {
-        next.put_provider_keys(provider, keys);
+        next.put_provider_keys(provider, keys.clone());
         Ok(())
     });
     stored.await?;

@@ -12,10 +12,10 @@ use std::{
 };
 
 use felix_wire::{Offset, StreamName};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::{audit::Subject, gate::Gate, policy::Action};
-use crate::shards::shard::ShardHandle;
+use super::{audit::Subject, policy::Action};
+use crate::{process::broker::Broker, shards::shard::ShardHandle};
 
 const MAX_CLIENTS: usize = 100;
 /// Most streams in each of a client's two lists.
@@ -45,7 +45,7 @@ impl Progress {
     }
 }
 
-#[derive(Default, Serialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ClientsReport {
     total: usize,
@@ -53,9 +53,11 @@ pub(crate) struct ClientsReport {
     clients: Vec<ClientReport>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ClientReport {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    broker: Option<String>,
     who: Option<String>,
     address: SocketAddr,
     agent: String,
@@ -68,7 +70,31 @@ pub(super) struct ClientReport {
 
 impl ClientsReport {
     /// Counts all clients, and lists first those that would be refused and then the slowest.
-    pub(crate) async fn of(gate: &Gate) -> Self {
+    pub(crate) async fn of(broker: &Broker) -> Self {
+        let mut all = Self::default();
+        for session in broker.gate.sessions() {
+            let mut client = session.report();
+            client.broker = broker
+                .cluster
+                .as_ref()
+                .map(|cluster| cluster.contact.name.clone());
+            all.total += 1;
+            all.would_be_refused += usize::from(client.would_be_refused.is_some());
+            all.insert(client);
+            tokio::task::consume_budget().await;
+        }
+        all
+    }
+
+    /// Adds the clients of another broker.
+    pub(crate) fn merge(mut self, other: Self) -> Self {
+        self.total += other.total;
+        self.would_be_refused += other.would_be_refused;
+        other.clients.into_iter().for_each(|client| self.insert(client));
+        self
+    }
+
+    fn insert(&mut self, client: ClientReport) {
         let rank = |client: &ClientReport| {
             (
                 client.would_be_refused.is_none(),
@@ -76,23 +102,16 @@ impl ClientsReport {
                 client.address,
             )
         };
-        let mut all = Self::default();
-        for session in gate.sessions() {
-            let client = session.report();
-            all.total += 1;
-            all.would_be_refused += usize::from(client.would_be_refused.is_some());
-            let index = all.clients.partition_point(|other| rank(other) <= rank(&client));
-            all.clients.insert(index, client);
-            all.clients.truncate(MAX_CLIENTS);
-            tokio::task::consume_budget().await;
-        }
-        all
+        let index = self.clients.partition_point(|other| rank(other) <= rank(&client));
+        self.clients.insert(index, client);
+        self.clients.truncate(MAX_CLIENTS);
     }
 }
 
 impl ClientReport {
     pub(super) fn new(subject: Subject<'_>, connected: Duration) -> Self {
         Self {
+            broker: None,
             who: subject.who,
             address: subject.address,
             agent: subject.agent.to_owned(),

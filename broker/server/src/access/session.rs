@@ -5,13 +5,14 @@
 
 use std::{
     collections::HashMap,
+    net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Instant,
 };
 
 use felix_access::{Checked, Mode, TokenRefusal, Verifier, printable};
 use felix_quic::Connection;
-use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName};
+use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName, VERSION};
 use tokio::sync::oneshot;
 
 use super::{
@@ -26,6 +27,8 @@ use crate::{clients::refusal::Refused, process::gauge::Counted, process::memory:
 pub(crate) struct Session {
     gate: Arc<Gate>,
     connection: Connection,
+    /// The address of a client that another broker passes on.
+    forwarded_for: Option<SocketAddr>,
     agent: String,
     since: Instant,
     state: Mutex<State>,
@@ -93,6 +96,7 @@ impl Session {
         gate: &Arc<Gate>,
         connection: &Connection,
         hello: &Hello,
+        forwarded_for: Option<SocketAddr>,
     ) -> Result<Arc<Self>, Refused> {
         let token = match hello.auth {
             AuthMethod::Token => &hello.token[..],
@@ -101,6 +105,7 @@ impl Session {
         let session = Arc::new(Self {
             gate: Arc::clone(gate),
             connection: connection.clone(),
+            forwarded_for,
             agent: printable(&hello.agent),
             since: Instant::now(),
             state: Mutex::new(State {
@@ -116,6 +121,24 @@ impl Session {
         drop(state);
         gate.add(connection.stable_id(), &session);
         Ok(session)
+    }
+
+    /// The hello that the client would say now, with its newest token.
+    pub(crate) fn hello(&self, features: u64) -> Hello {
+        let token = self.lock().token.bytes.clone();
+        let auth = if token.is_empty() {
+            AuthMethod::None
+        } else {
+            AuthMethod::Token
+        };
+        Hello {
+            min_version: VERSION,
+            max_version: VERSION,
+            features,
+            agent: self.agent.clone(),
+            auth,
+            token: token.into(),
+        }
     }
 
     /// Counts the memory for a renewal while it is read.
@@ -292,7 +315,9 @@ impl Session {
     }
 
     fn subject(&self, token: &Token) -> Subject<'_> {
-        let mut address = self.connection.remote_address();
+        let mut address = self
+            .forwarded_for
+            .unwrap_or_else(|| self.connection.remote_address());
         address.set_ip(address.ip().to_canonical());
         Subject {
             who: token.checked.owner(),

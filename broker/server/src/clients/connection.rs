@@ -1,11 +1,13 @@
 //! One client connection: hello first, then each stream to the task that serves it.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use felix_quic::{Connection, RecvStream, SendStream};
+use felix_store::Store as _;
 use felix_wire::{
-    ErrorCode, FEATURE_NAMES, FEATURE_RENEWAL, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES,
-    MAX_REQUEST_BYTES, Metadata, MetadataRequest, Subscribe, VERSION, Welcome,
+    ErrorCode, FEATURE_NAMES, FEATURE_RENEWAL, FEATURE_ROUTES, Frame, FrameKind, GoAway, Hello,
+    MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, RenewToken, Subscribe, VERSION, Welcome,
 };
 use tokio::{task::JoinSet, time};
 use tracing::{Instrument as _, debug_span};
@@ -13,10 +15,12 @@ use tracing::{Instrument as _, debug_span};
 use crate::{
     access::{lobby::Seat, policy::Action, session::Session},
     clients::connections::Entered,
-    clients::door::{Caller, find_stream},
+    clients::door::{Caller, Wish, find_owner, find_stream, settle_doubt},
+    clients::forward::{Relays, pass_on},
     clients::frames::{FrameError, FrameReader},
     clients::publish,
     clients::refusal::{Refused, close_code, encode, refuse},
+    clients::routes::RouteNews,
     clients::subscribe::{self, Named},
     process::broker::{Broker, Phase},
     process::gauge::{Counted, Gauge},
@@ -41,10 +45,16 @@ const STREAMS_A_PLACE: u32 = (STREAM_BYTES / CLOSED_STREAM_BYTES) as u32;
 /// Publishers and subscriptions of one connection at most.
 const MAX_STREAMS: u32 = 4096;
 
-/// Serves a connection until it ends.
-pub(crate) async fn serve(broker: Arc<Broker>, connection: Connection, entered: Arc<Entered>, seat: Seat) {
+/// Serves a connection until it ends. It is that of a peer if it is `forwarded_for` a client.
+pub(crate) async fn serve(
+    broker: Arc<Broker>,
+    connection: Connection,
+    entered: Arc<Entered>,
+    seat: Seat,
+    forwarded_for: Option<SocketAddr>,
+) {
     let greeted = tokio::select! {
-        greeted = time::timeout(FIRST_FRAME_TIMEOUT, greet(&broker, &connection, &entered, &seat)) => greeted,
+        greeted = time::timeout(FIRST_FRAME_TIMEOUT, greet(&broker, &connection, &entered, &seat, forwarded_for)) => greeted,
         () = seat.displaced() => Ok(Err(displaced(&broker))),
     };
     let control = match greeted {
@@ -55,7 +65,7 @@ pub(crate) async fn serve(broker: Arc<Broker>, connection: Connection, entered: 
             return refused.close(&connection);
         }
     };
-    let session = Arc::clone(&control.session);
+    let (session, relays) = (Arc::clone(&control.session), control.relays.clone());
     // Whatever they wait for, the tasks end with this function, which ends with the connection.
     let mut tasks = JoinSet::new();
     tasks.spawn({
@@ -95,6 +105,7 @@ pub(crate) async fn serve(broker: Arc<Broker>, connection: Connection, entered: 
                 connection: Arc::clone(&entered),
                 session: Arc::clone(&session),
             },
+            relays: relays.clone(),
             _place: place,
         };
         tasks.spawn(task.serve(send, recv).in_current_span());
@@ -138,6 +149,7 @@ async fn greet(
     connection: &Connection,
     entered: &Arc<Entered>,
     seat: &Seat,
+    forwarded_for: Option<SocketAddr>,
 ) -> Result<Control, Refused> {
     let lost =
         |error: felix_quic::ConnectionError| Refused::new(ErrorCode::ProtocolViolation, error.to_string());
@@ -149,19 +161,28 @@ async fn greet(
     };
     let version = agree(&hello)?;
     tracing::debug!(peer = %connection.remote_address(), agent = hello.agent, version, "a client says hello");
-    let session = Session::begin(&broker.gate, connection, &hello)?;
+    let session = Session::begin(&broker.gate, connection, &hello, forwarded_for)?;
     if !seat.keep() {
         return Err(displaced(broker));
     }
+    // A stream is passed on once at most.
+    let cluster = broker.cluster.as_ref().filter(|_| forwarded_for.is_none());
+    let features = hello.features & (FEATURE_NAMES | FEATURE_RENEWAL | cluster.map_or(0, |_| FEATURE_ROUTES));
     let welcome = Frame::Welcome(Welcome {
         version,
-        features: hello.features & (FEATURE_NAMES | FEATURE_RENEWAL),
+        features,
         cluster_id: broker.identity.cluster_id.clone(),
         broker_id: broker.identity.broker_id.clone(),
     });
     let written = send.write_chunk(encode(&welcome)).await;
     written.map_err(|error| Refused::new(ErrorCode::ProtocolViolation, error.to_string()))?;
     Ok(Control {
+        relays: cluster.map(|cluster| Arc::new(Relays::new(cluster, connection, &session, features))),
+        routes: RouteNews::new(
+            cluster
+                .filter(|_| features & FEATURE_ROUTES != 0)
+                .map(|cluster| cluster.watch()),
+        ),
         send,
         reader,
         session,
@@ -197,6 +218,8 @@ struct Control {
     send: SendStream,
     reader: FrameReader,
     session: Arc<Session>,
+    relays: Option<Arc<Relays>>,
+    routes: RouteNews,
 }
 
 impl Control {
@@ -212,6 +235,9 @@ impl Control {
             let frame = loop {
                 tokio::select! {
                     frame = &mut request => break frame,
+                    Some(news) = self.routes.next() => for frame in news {
+                        self.send.write_chunk(encode(&frame)).await.ok();
+                    },
                     () = &mut leaving, if !told => {
                         told = true;
                         let message = "the broker stops".to_owned();
@@ -221,13 +247,16 @@ impl Control {
                     }
                 }
             };
+            let (who, relays) = (&*self.session, self.relays.as_deref());
             let answer = match frame {
-                Ok(Ok(Frame::MetadataRequest(request))) => metadata(broker, &self.session, request),
-                Ok(Ok(Frame::Commit(commit))) => subscribe::commit(broker, &self.session, &commit)
+                Ok(Ok(Frame::MetadataRequest(request))) => metadata(broker, who, request, &mut self.routes)
+                    .await
+                    .map_or_else(Refused::frame, Frame::Metadata),
+                Ok(Ok(Frame::Commit(commit))) => subscribe::commit(broker, who, relays, &commit)
+                    .await
                     .map_or_else(Refused::frame, |()| Frame::Committed),
-                Ok(Ok(Frame::RenewToken(renewal))) => self
-                    .session
-                    .renew(&renewal.token)
+                Ok(Ok(Frame::RenewToken(renewal))) => renew(who, relays, renewal)
+                    .await
                     .map_or_else(Refused::frame, |()| Frame::TokenRenewed),
                 Ok(Err(refused)) => refused.frame(),
                 Ok(Ok(other)) => return Err(out_of_place(other.kind())),
@@ -260,16 +289,29 @@ async fn read_request(
     }
 }
 
-fn metadata(broker: &Broker, who: &Session, request: MetadataRequest) -> Frame {
-    match find_stream(broker, who, &request.stream, Action::Metadata) {
-        Ok(stream) => Frame::Metadata(Metadata {
-            stream: request.stream,
-            incarnation: stream.incarnation(),
-            class: stream.class(),
-            shards: u32::try_from(stream.shards().len()).unwrap_or(u32::MAX),
-        }),
-        Err(refused) => refused.frame(),
+async fn renew(who: &Session, relays: Option<&Relays>, renewal: RenewToken) -> Result<(), Refused> {
+    who.renew(&renewal.token)?;
+    if let Some(relays) = relays {
+        relays.renew(renewal).await;
     }
+    Ok(())
+}
+
+async fn metadata(
+    broker: &Broker,
+    who: &Session,
+    request: MetadataRequest,
+    routes: &mut RouteNews,
+) -> Result<Metadata, Refused> {
+    settle_doubt(broker, who, (&request.stream, Action::Metadata), |_| true).await?;
+    let stream = find_stream(broker, who, &request.stream, Action::Metadata)?;
+    routes.add(&request.stream);
+    Ok(Metadata {
+        stream: request.stream,
+        incarnation: stream.incarnation(),
+        class: stream.class(),
+        shards: stream.shard_count(),
+    })
 }
 
 /// Serves one further stream of a connection.
@@ -277,6 +319,8 @@ struct StreamTask {
     broker: Arc<Broker>,
     connection: Connection,
     caller: Caller,
+    /// `None` unless the stream may be passed on.
+    relays: Option<Arc<Relays>>,
     _place: Counted,
 }
 
@@ -289,10 +333,45 @@ impl StreamTask {
             .await;
     }
 
+    /// Passes the stream on until it ends if another broker owns its shard, and says whether it did.
+    async fn forward(
+        &self,
+        first: &Frame,
+        bytes: Bytes,
+        stream: (&mut SendStream, &mut RecvStream),
+    ) -> Result<bool, Refused> {
+        let Some(wish) = Wish::of(first).filter(|_| self.broker.cluster.is_some()) else {
+            return Ok(false);
+        };
+        let owner = find_owner(&self.broker, &self.caller.session, &wish, self.relays.is_some()).await?;
+        let Some((owner, relays)) = owner.zip(self.relays.as_deref()) else {
+            return Ok(false);
+        };
+        pass_on(
+            &self.broker,
+            (&self.caller.connection, relays),
+            (owner, &wish),
+            bytes,
+            stream,
+        )
+        .await?;
+        Ok(true)
+    }
+
     /// Reads the first frame of a stream and serves what it asks for.
     async fn serve(self, mut send: SendStream, recv: RecvStream) {
         let mut reader = FrameReader::new(Arc::clone(&self.caller.connection), recv);
-        let first = time::timeout(FIRST_FRAME_TIMEOUT, reader.control(MAX_REQUEST_BYTES)).await;
+        let first = match time::timeout(FIRST_FRAME_TIMEOUT, reader.control_with_bytes(MAX_REQUEST_BYTES))
+            .await
+        {
+            Ok(Ok((first, bytes))) => match self.forward(&first, bytes, (&mut send, reader.stream())).await {
+                Ok(true) => return,
+                Ok(false) => Ok(Ok(first)),
+                Err(refused) => return refuse(&self.broker, &mut send, reader.stream(), refused).await,
+            },
+            Ok(Err(error)) => Ok(Err(error)),
+            Err(late) => Err(late),
+        };
         let refused = match first {
             Ok(Ok(Frame::OpenPublish(open))) => {
                 let tasks = self.broker.stopping.publisher_tasks.token();

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use felix_wire::{ErrorCode, ShardId, StreamName};
+use felix_store::Store as _;
+use felix_wire::{ErrorCode, Frame, Incarnation, ShardId, StreamName, SubscribeNamed};
 
 use crate::{
     access::{
@@ -14,7 +15,7 @@ use crate::{
     clients::refusal::Refused,
     process::broker::{Broker, Phase},
     shards::shard::ShardHandle,
-    shards::streams::Stream,
+    shards::streams::{Place, Stream},
 };
 
 /// The client behind a request.
@@ -34,6 +35,101 @@ pub(crate) struct Opened {
     pub(crate) grant: Grant,
 }
 
+/// What the first frame of a stream asks for.
+pub(crate) struct Wish<'a> {
+    pub(crate) stream: &'a StreamName,
+    pub(crate) shard: ShardId,
+    pub(crate) what: Use,
+    /// The life that the client was in, or 0.
+    life: Incarnation,
+}
+
+impl<'a> Wish<'a> {
+    pub(crate) const fn of(first: &'a Frame) -> Option<Self> {
+        if let Frame::OpenPublish(open) = first {
+            return Some(Self {
+                stream: &open.stream,
+                shard: open.shard,
+                what: Use::Publish,
+                life: Incarnation(0),
+            });
+        }
+        let (Frame::Subscribe(open) | Frame::SubscribeNamed(SubscribeNamed { subscribe: open, .. })) = first
+        else {
+            return None;
+        };
+        Some(Self {
+            stream: &open.stream,
+            shard: open.shard,
+            what: Use::Subscribe,
+            life: open.incarnation,
+        })
+    }
+}
+
+/// The other broker that owns a shard. `None` if the request is answered here, be it with a refusal.
+pub(crate) async fn find_owner(
+    broker: &Broker,
+    who: &Session,
+    wish: &Wish<'_>,
+    may_pass_on: bool,
+) -> Result<Option<u64>, Refused> {
+    let streams = broker.catalogue.streams();
+    let action = match wish.what {
+        Use::Publish => Action::Publish,
+        Use::Subscribe => Action::Subscribe,
+    };
+    let is_plain = |stream: &Stream| {
+        stream.place(wish.shard).is_some_and(|place| {
+            // Lives are numbered upwards, so a lower one is known to be over.
+            let knows_life = wish.life.0 == 0 || wish.life.0 ^ stream.incarnation().0 <= place.life.into();
+            if place.broker == streams.broker() {
+                knows_life
+            } else {
+                may_pass_on
+            }
+        })
+    };
+    settle_doubt(broker, who, (wish.stream, action), is_plain).await?;
+    let owner = streams
+        .get(wish.stream.as_str())
+        .and_then(|stream| stream.place(wish.shard))
+        .map(|place| place.broker);
+    let other = owner.filter(|owner| may_pass_on && *owner != streams.broker());
+    if other.is_some() {
+        // The owner decides again. This keeps a client without a right from using up the peers' memory.
+        who.check(wish.stream, action)?;
+    }
+    Ok(other)
+}
+
+/// Asks the cluster for the newest catalogue, unless the stream is known and the request `is_plain`: the client may know more than this
+/// broker.
+pub(crate) async fn settle_doubt(
+    broker: &Broker,
+    who: &Session,
+    (name, action): (&StreamName, Action),
+    is_plain: impl Fn(&Stream) -> bool,
+) -> Result<(), Refused> {
+    if let Some(cluster) = &broker.cluster
+        && !broker
+            .catalogue
+            .streams()
+            .get(name.as_str())
+            .is_some_and(|stream| is_plain(&stream))
+    {
+        // Otherwise the delay would tell anybody whether the stream exists.
+        who.check(name, action)?;
+        cluster.catch_up().await.map_err(|error| {
+            Refused::new(
+                ErrorCode::NotLeader,
+                format!("stream {name} cannot be looked up: {error}"),
+            )
+        })?;
+    }
+    Ok(())
+}
+
 /// Finds the shard that a connection wants to use, and waits until its log is recovered.
 pub(crate) async fn open_shard(
     broker: &Broker,
@@ -50,7 +146,7 @@ pub(crate) async fn open_shard(
         return Err(Refused::stopping());
     }
     let (stream, mut grant) = find_allowed(broker, name, || who.session.open(name, action))?;
-    let shard = Arc::clone(find_shard(&stream, shard)?);
+    let shard = find_shard(&stream, shard)?;
     tokio::select! {
         biased;
         refused = grant.revoked() => return Err(refused),
@@ -84,8 +180,21 @@ fn find_allowed<T>(
     name: &StreamName,
     decide: impl FnOnce() -> Result<T, Refused>,
 ) -> Result<(Arc<Stream>, T), Refused> {
-    let stream = broker.catalogue.streams().get(name);
+    let stream = broker.catalogue.streams().get(name.as_str());
     let allowed = decide()?;
+    // In a cluster the rules may be several changes ahead, and those of a new stream must not open the deleted one either.
+    if let (Some(cluster), Some(stream)) = (&broker.cluster, &stream)
+        && cluster
+            .catalogue()
+            .streams()
+            .get(name.as_str())
+            .is_some_and(|entry| entry.incarnation != stream.incarnation().to_string())
+    {
+        return Err(Refused::new(
+            ErrorCode::NotLeader,
+            format!("stream {name} is being created anew; try again"),
+        ));
+    }
     let unknown = || {
         let message = format!("there is no stream {name}; create it first");
         Refused::new(ErrorCode::UnknownStream, message)
@@ -93,10 +202,21 @@ fn find_allowed<T>(
     Ok((stream.ok_or_else(unknown)?, allowed))
 }
 
-/// Finds a shard of a stream.
-pub(crate) fn find_shard(stream: &Stream, shard: ShardId) -> Result<&Arc<ShardHandle>, Refused> {
-    stream.shard(shard).ok_or_else(|| {
-        let message = format!("stream {} has {} shards", stream.name(), stream.shards().len());
+/// Finds a shard that this broker serves.
+pub(crate) fn find_shard(stream: &Stream, shard: ShardId) -> Result<Arc<ShardHandle>, Refused> {
+    find_place(stream, shard)?.shard.ok_or_else(|| {
+        let message = format!(
+            "shard {shard} of stream {} has moved, or its broker cannot create its log; try again",
+            stream.name()
+        );
+        Refused::new(ErrorCode::NotLeader, message)
+    })
+}
+
+/// Finds where a shard is.
+pub(crate) fn find_place(stream: &Stream, shard: ShardId) -> Result<Place, Refused> {
+    stream.place(shard).ok_or_else(|| {
+        let message = format!("stream {} has {} shards", stream.name(), stream.shard_count());
         Refused::new(ErrorCode::UnknownShard, message)
     })
 }

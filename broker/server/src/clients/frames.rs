@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use felix_quic::{ReadError, RecvStream};
 use felix_wire::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, MAX_FRAME_BYTES};
 
@@ -88,12 +88,23 @@ impl FrameReader {
 
     /// Does the same for a frame whose head was read.
     pub(crate) async fn rest_of(&mut self, head: FrameHead, limit: usize) -> Result<Frame, FrameError> {
+        Ok(Frame::decode(head.kind, self.short_body(head, limit).await?)?)
+    }
+
+    /// Reads a control frame and also returns its bytes, which may have fields that this broker does not know.
+    pub(crate) async fn control_with_bytes(&mut self, limit: usize) -> Result<(Frame, Bytes), FrameError> {
+        let head = self.head().await?;
+        let body = self.short_body(head, limit).await?;
+        let bytes = [&head.to_bytes()[..], &body].concat();
+        Ok((Frame::decode(head.kind, body)?, bytes.into()))
+    }
+
+    async fn short_body(&mut self, head: FrameHead, limit: usize) -> Result<Bytes, FrameError> {
         let bytes = head.length as usize;
         if bytes > limit {
             return Err(DecodeError::FrameTooLarge { bytes, limit }.into());
         }
-        let body = self.body(bytes).await?;
-        Ok(Frame::decode(head.kind, body.freeze())?)
+        Ok(self.body(bytes).await?.freeze())
     }
 
     /// The stream, to refuse what else comes on it.

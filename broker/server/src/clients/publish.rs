@@ -79,10 +79,10 @@ pub(crate) async fn serve(
         return refuse(&broker, &mut send, reader.stream(), refused).await;
     };
     let opened = Frame::PublishOpened(PublishOpened {
-        incarnation: publisher.stream.incarnation(),
+        incarnation: publisher.shard.incarnation,
         max_batch_bytes: u32::try_from(publisher.max_batch_bytes).unwrap_or(u32::MAX),
         max_record_bytes: u32::try_from(publisher.max_record_bytes).unwrap_or(u32::MAX),
-        owner: None,
+        owner: broker.as_owner(),
     });
     if !write_frame(&broker, &mut send, &opened).await {
         return;

@@ -21,7 +21,7 @@ const FAREWELL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Refused {
     pub(crate) refusal: Refusal,
-    message: String,
+    pub(crate) message: String,
 }
 
 impl Refused {
@@ -71,7 +71,10 @@ impl From<AttachError> for Refused {
 
 impl From<Ended> for Refused {
     fn from(Ended: Ended) -> Self {
-        Self::new(ErrorCode::StreamEnded, "the stream was deleted")
+        Self::new(
+            ErrorCode::StreamEnded,
+            "the stream was deleted, or the shard has begun a new life",
+        )
     }
 }
 

@@ -20,7 +20,7 @@ use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, SlowPolicy, Subscribe, Sub
 use tokio::time;
 
 use log_cursor::LogCursor;
-pub(crate) use named::{Named, commit};
+pub(crate) use named::{Named, commit, creator_for_peer};
 use write::{MAX_HEADS_BYTES, Write};
 
 use crate::{
@@ -193,11 +193,11 @@ impl Subscription {
             )
         };
         let subscribed = Subscribed {
-            incarnation: stream.incarnation(),
+            incarnation: shard.incarnation,
             from,
             policy,
             window,
-            owner: None,
+            owner: broker.as_owner(),
         };
         let subscription = Self {
             broker: Arc::clone(broker),

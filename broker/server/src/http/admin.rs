@@ -2,6 +2,8 @@
 
 mod access;
 mod answer;
+mod cluster;
+mod peers;
 mod storage;
 mod subscriptions;
 mod token;
@@ -17,14 +19,15 @@ use axum::{
     http::StatusCode,
     middleware::{self, Next},
     response::{IntoResponse, Response},
-    routing::{delete, get},
+    routing::{delete, get, post},
 };
 use felix_store::{PutOutcome, StreamSpec};
 use felix_wire::StreamName;
 use serde::Deserialize;
 
 use answer::{ApiError, BrokerView, StreamAnswer, StreamView, StreamsView};
-use storage::ShardsView;
+pub(crate) use peers::{Question, answer_peer};
+use storage::{ShardsView, Troubles};
 pub(crate) use token::AdminToken;
 pub use token::TokenError;
 
@@ -42,9 +45,7 @@ struct Api {
 
 impl Api {
     fn live_stream(&self, name: &str) -> Result<Arc<Stream>, ApiError> {
-        let stream = StreamName::new(name)
-            .ok()
-            .and_then(|name| self.broker.catalogue().streams().get(&name));
+        let stream = self.broker.catalogue().streams().get(name);
         stream.ok_or_else(ApiError::no_such_stream)
     }
 }
@@ -53,7 +54,6 @@ impl Api {
 pub(crate) fn router(broker: Arc<Broker>, token: Arc<AdminToken>) -> Router {
     let api = Api { broker, token };
     Router::new()
-        .route("/api/v1/broker", get(show_broker))
         .route(
             "/api/v1/authentication",
             get(access::show)
@@ -73,6 +73,15 @@ pub(crate) fn router(broker: Arc<Broker>, token: Arc<AdminToken>) -> Router {
             "/api/v1/streams/{name}/subscriptions/{subscription}",
             delete(subscriptions::delete),
         )
+        .route("/api/v1/cluster/brokers/{id}", delete(cluster::remove_broker))
+        .route_layer(middleware::from_fn_with_state(
+            api.clone(),
+            cluster::require_serving,
+        ))
+        .route("/api/v1/broker", get(show_broker))
+        .route("/api/v1/cluster", get(cluster::show))
+        .route("/api/v1/cluster/found", post(cluster::found))
+        .route("/api/v1/cluster/recover", post(cluster::recover))
         .fallback(async || ApiError::no_such_path())
         .method_not_allowed_fallback(async || ApiError::method_not_allowed())
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
@@ -94,10 +103,11 @@ async fn show_broker(State(api): State<Api>) -> Json<BrokerView> {
 
 async fn list_streams(State(api): State<Api>) -> Json<StreamsView> {
     let catalogue = api.broker.catalogue().current();
+    let mut troubles = Troubles::everywhere(&api.broker, None).await;
     let streams = catalogue
         .streams()
         .iter()
-        .map(|(name, entry)| StreamView::new(&api.broker, name, entry))
+        .map(|(name, entry)| StreamView::new(&api.broker, name, entry, &mut troubles))
         .collect();
     Json(StreamsView {
         catalogue_version: catalogue.version(),
@@ -111,6 +121,7 @@ async fn show_stream(
 ) -> Result<Json<StreamAnswer>, ApiError> {
     let catalogue = api.broker.catalogue().current();
     StreamAnswer::of(&api.broker, &catalogue, &name)
+        .await
         .map(Json)
         .ok_or_else(ApiError::no_such_stream)
 }
@@ -148,8 +159,9 @@ async fn put_stream(
         PutOutcome::Created => StatusCode::CREATED,
         PutOutcome::Changed | PutOutcome::Same => StatusCode::OK,
     };
-    let answer =
-        StreamAnswer::of(&api.broker, &catalogue, name.as_str()).ok_or_else(ApiError::no_such_stream)?;
+    let answer = StreamAnswer::of(&api.broker, &catalogue, name.as_str())
+        .await
+        .ok_or_else(ApiError::no_such_stream)?;
     Ok((status, Json(answer)))
 }
 
@@ -189,6 +201,7 @@ async fn release_owner(
         .release(&name, &query.owner, query.catalogue_version)
         .await?;
     StreamAnswer::of(&api.broker, &catalogue, &name)
+        .await
         .map(Json)
         .ok_or_else(ApiError::no_such_stream)
 }

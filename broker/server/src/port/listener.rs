@@ -49,7 +49,7 @@ impl Listener {
     }
 
     fn admit(&self, incoming: Incoming) {
-        if self.broker.stopping.has_reached(Phase::Leaving) {
+        if self.broker.stopping.has_reached(Phase::Leaving) || !self.broker.may_serve() {
             self.broker.metrics.observe_connection_refused();
             return incoming.refuse();
         }
@@ -138,7 +138,7 @@ async fn shake_hands(
     });
     // Spans are made where the level is debug; else one is a look at a static, and entering it another.
     let span = debug_span!("connection", %peer, lane = places.lane.index);
-    connection::serve(broker, connection, entered, places.seat)
+    connection::serve(broker, connection, entered, places.seat, None)
         .instrument(span)
         .await;
 }

@@ -138,7 +138,8 @@ pub enum ConfigError {
     InitialSuite(#[from] NoInitialCipherSuite),
 }
 
-fn transport(ack_threshold: u32) -> TransportConfig {
+/// What all connections of a broker have in common.
+pub(crate) fn transport(ack_threshold: u32) -> TransportConfig {
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(ack_threshold.into())
         .max_ack_delay(Some(MAX_ACK_DELAY));

@@ -98,10 +98,7 @@ pub(crate) struct BufferHandle {
 /// The first socket is bound without any sharing option, so that a port in use is refused, also where the other process, or
 /// another broker of the same user, would share it.
 pub(crate) fn bind(address: SocketAddr, lanes: u8) -> Result<Vec<UdpSocket>, BindError> {
-    let failed = |source| BindError::new("quic_bind", address, source);
-    let first = socket(address).map_err(failed)?;
-    first.bind(&address.into()).map_err(failed)?;
-    let first = UdpSocket::from(first);
+    let first = bind_alone("quic_bind", address)?;
     let others = if lanes > 1 {
         share(&first, lanes).unwrap_or_else(|error| {
             tracing::warn!(%error, lanes, "this system does not steer datagrams to lanes: there is one lane");
@@ -111,6 +108,14 @@ pub(crate) fn bind(address: SocketAddr, lanes: u8) -> Result<Vec<UdpSocket>, Bin
         Vec::new()
     };
     Ok([first].into_iter().chain(others).collect())
+}
+
+/// Binds one socket to the address that `setting` names.
+pub(crate) fn bind_alone(setting: &'static str, address: SocketAddr) -> Result<UdpSocket, BindError> {
+    let failed = |source| BindError::new(setting, address, source);
+    let socket = socket(address).map_err(failed)?;
+    socket.bind(&address.into()).map_err(failed)?;
+    Ok(socket.into())
 }
 
 /// Binds further sockets to the port of `first`, and has the kernel steer datagrams. On failure `first` is alone again.

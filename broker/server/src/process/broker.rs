@@ -16,6 +16,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::{
     access::{gate::Gate, lobby::Lobby, providers},
     clients::connections::Connections,
+    cluster::{Cluster, Standing, as_owner, report::ClusterFigures},
     port::mtu::DatagramSizes,
     port::reset_book::ResetBook,
     port::udp::Buffers,
@@ -43,6 +44,8 @@ pub(crate) struct Broker {
     pub(crate) identity: Identity,
     pub(crate) clock: Clock,
     pub(crate) catalogue: CatalogueService,
+    /// `None` for a broker without peers.
+    pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) metrics: Metrics,
     pub(crate) limits: Limits,
     pub(crate) connections: Connections,
@@ -137,7 +140,19 @@ impl Broker {
 
     /// Whether clients are served. A probe that sees a change a moment late does no harm.
     pub(crate) fn is_ready(&self) -> bool {
-        self.ready.load(Relaxed)
+        self.ready.load(Relaxed) && self.may_serve()
+    }
+
+    /// Whether its cluster, if it has one, lets it serve.
+    pub(crate) fn may_serve(&self) -> bool {
+        self.cluster
+            .as_ref()
+            .is_none_or(|cluster| cluster.standing() == Standing::Serving)
+    }
+
+    /// How it names itself to the clients of its shards.
+    pub(crate) fn as_owner(&self) -> Option<felix_wire::Owner> {
+        self.cluster.as_ref().map(|cluster| as_owner(&cluster.contact))
     }
 
     pub(crate) fn render_metrics(&self) -> String {
@@ -166,6 +181,7 @@ impl Broker {
             certificate_expiry_seconds: self.certificate.not_after().saturating_sub(now_seconds),
             dropped: self.catalogue.streams().dropped(),
             key_ages: providers::key_ages(&catalogue, self.gate.policies.now()),
+            cluster: ClusterFigures::of(self.cluster.as_deref(), &catalogue),
             lags: names::lags(self.catalogue.streams()),
             storage: StorageReport::of(self.catalogue.streams()),
         })
@@ -177,14 +193,19 @@ impl Broker {
         let handshakes = Budget::handshakes_used(self.handshakes.count());
         let budget = &self.budget;
         let share = |name, budget, used| MemoryShare { name, budget, used };
-        vec![
+        let peers = self
+            .cluster
+            .as_ref()
+            .map(|cluster| share("peers", budget.peers, cluster.forward_memory.count() as u64));
+        let shares = [
             share("rings", budget.rings, rings),
             share("in_flight", budget.in_flight, self.in_flight.used()),
             share("send", budget.send, send),
             share("receive", budget.receive, receive),
             share("connections", budget.connections, connections),
             share("handshakes", budget.handshakes, handshakes),
-        ]
+        ];
+        shares.into_iter().chain(peers).collect()
     }
 }
 

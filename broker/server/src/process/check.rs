@@ -1,14 +1,15 @@
 //! `felix-broker check DIR`: reads the logs of a stopped broker and names every damage.
 
-use std::{io::Write, path::Path};
+use std::{io::Write, path::Path, sync::Arc};
 
 use anyhow::Context;
 use felix_log::{Finding, ShardKey, ThisMachine};
-use felix_store::FileStore;
+use felix_store::{Catalogue, FileStore, OpenError};
 use felix_wire::ShardId;
 
 use crate::{
-    process::data_dir::{LOGS, lock_for_reading},
+    cluster::{disk::Disk, protocol::key_of},
+    process::data_dir::{LOGS, lock_for_reading, read_identity},
     shards::storage::parse,
 };
 
@@ -18,7 +19,7 @@ use crate::{
 /// The directory is in use, or its catalogue or its journal cannot be read.
 pub fn check(data_dir: &Path, out: &mut impl Write) -> anyhow::Result<bool> {
     let _no_broker_starts = lock_for_reading(data_dir)?;
-    let catalogue = FileStore::read(data_dir)?.with_context(|| {
+    let (catalogue, broker, prepared) = read_catalogue(data_dir)?.with_context(|| {
         format!(
             "{} has no catalogue; name the data directory of a broker",
             data_dir.display()
@@ -27,7 +28,10 @@ pub fn check(data_dir: &Path, out: &mut impl Write) -> anyhow::Result<bool> {
     let mut shards = Vec::new();
     for (name, entry) in catalogue.durable_streams() {
         let incarnation = parse(&entry.incarnation)?;
-        let keys = (0..u32::from(entry.spec.shards)).map(|shard| ShardKey {
+        let own = (0..)
+            .zip(&entry.shards)
+            .filter(|(_, shard)| shard.broker == broker && shard.placed <= prepared);
+        let keys = own.map(|(shard, _)| ShardKey {
             incarnation,
             shard: ShardId(shard),
         });
@@ -67,6 +71,23 @@ pub fn check(data_dir: &Path, out: &mut impl Write) -> anyhow::Result<bool> {
         shards.len()
     )?;
     Ok(damaged == 0)
+}
+
+/// The catalogue, the broker's key in it, and the version up to which its shards have logs.
+fn read_catalogue(data_dir: &Path) -> anyhow::Result<Option<(Arc<Catalogue>, u64, u64)>> {
+    match FileStore::read(data_dir) {
+        Err(OpenError::HandedOver { .. }) => {
+            let key = key_of(
+                &read_identity(data_dir)
+                    .context("reading the broker's id")?
+                    .broker_id,
+            );
+            Ok(Disk::new(data_dir)
+                .read_catalogue()?
+                .map(|(catalogue, prepared)| (catalogue, key, prepared)))
+        }
+        alone => Ok(alone?.map(|catalogue| (Arc::new(catalogue), 0, 0))),
+    }
 }
 
 fn describe(finding: &Finding) -> String {

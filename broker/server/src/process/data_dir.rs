@@ -19,8 +19,11 @@ const TLS: &str = "tls";
 const RESET_BOOK: &str = "peers";
 /// The folder with the logs of durable streams.
 pub(crate) const LOGS: &str = "logs";
+/// The folder with the files of a broker with peers.
+pub(crate) const CLUSTER: &str = "cluster";
 /// What the broker itself puts at the top; the store adds the catalogue.
-const KNOWN: [&str; 10] = [
+const KNOWN: [&str; 11] = [
+    CLUSTER,
     LOCK,
     IDENTITY,
     KEYS,
@@ -65,6 +68,18 @@ pub(crate) struct QuicKeys {
     pub(crate) reset: [u8; KEY_BYTES],
     /// Makes address validation tokens.
     pub(crate) token: [u8; KEY_BYTES],
+}
+
+impl QuicKeys {
+    /// The keys of the peer port. With the same ones, either port would give away the tokens that reset the other's connections.
+    pub(crate) fn for_peers(&self) -> Self {
+        let mut keys = self.clone();
+        for key in [&mut keys.reset, &mut keys.token] {
+            let hash = ring::digest::digest(&ring::digest::SHA512, key);
+            key.copy_from_slice(hash.as_ref());
+        }
+        keys
+    }
 }
 
 /// Why a data directory cannot be used.
@@ -221,6 +236,11 @@ pub(crate) fn lock_for_reading(directory: &Path) -> io::Result<Option<File>> {
         ))),
         Err(TryLockError::Error(error)) => Err(error),
     }
+}
+
+/// Reads whose a directory is, and changes nothing.
+pub(crate) fn read_identity(directory: &Path) -> io::Result<Identity> {
+    Ok(serde_json::from_slice(&fs::read(directory.join(IDENTITY))?)?)
 }
 
 fn read_or_mark(directory: &Path, cluster_id: Option<&str>) -> Result<Identity, DataDirError> {

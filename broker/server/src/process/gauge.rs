@@ -49,6 +49,16 @@ impl Gauge {
     }
 }
 
+impl Counted {
+    /// Gives back all but `number` of them.
+    pub(crate) fn shrunk_to(mut self, number: usize) -> Self {
+        let spare = self.number.saturating_sub(number);
+        self.count.fetch_sub(spare, Relaxed);
+        self.number -= spare;
+        self
+    }
+}
+
 impl Drop for Counted {
     fn drop(&mut self) {
         self.count.fetch_sub(self.number, Relaxed);

@@ -46,6 +46,8 @@ pub(crate) struct Budget {
     pub(crate) receive: u64,
     pub(crate) connections: u64,
     pub(crate) handshakes: u64,
+    /// What a broker with peers sets aside before the rest is divided.
+    pub(crate) peers: u64,
 }
 
 impl Budget {
@@ -59,6 +61,16 @@ impl Budget {
             receive: 2 * part,
             connections: 5 * part,
             handshakes: part,
+            peers: 0,
+        }
+    }
+
+    /// Divides the budget of a broker with peers.
+    pub(crate) const fn with_peers(total: u64) -> Self {
+        let peers = total / 8;
+        Self {
+            peers,
+            ..Self::new(total - peers)
         }
     }
 

@@ -1,6 +1,7 @@
 //! What the broker counts where it happens. Everything that is a state is read when somebody asks.
 
 mod access;
+mod cluster;
 mod exposition;
 mod histogram;
 mod log;
@@ -25,6 +26,7 @@ pub(crate) use table::TABLE;
 pub(crate) struct Metrics {
     pub(crate) log: Arc<LogMetrics>,
     pub(crate) access: AccessMetrics,
+    pub(crate) cluster: cluster::ClusterMetrics,
     stored: Counter,
     refused: Family<ResultLabel, Counter>,
     publish_records: Counter,

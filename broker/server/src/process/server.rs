@@ -12,7 +12,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use felix_store::{FileStore, Store as _, with_reserve};
+use felix_store::{FileStore, Store, with_reserve};
 use felix_wire::ErrorCode;
 use tokio::{runtime::Handle, task::JoinHandle, time};
 use tokio_rustls::TlsAcceptor;
@@ -22,6 +22,11 @@ use crate::{
     access::{gate::Gate, lobby::Lobby, providers},
     clients::connections::Connections,
     clients::refusal::close_code,
+    cluster::{
+        self, Cluster,
+        disk::{Disk, Kept},
+        port::{PeerPort, PeerTls},
+    },
     http::admin::{self, AdminToken, TokenError},
     http::probes,
     http::serve::HttpPort,
@@ -79,6 +84,9 @@ pub enum StartError {
     /// A port cannot be used.
     #[error(transparent)]
     Bind(#[from] BindError),
+    /// A file or a setting of a broker with peers cannot be used.
+    #[error("{0}")]
+    Cluster(String),
     /// The system refuses something else.
     #[error("starting the endpoint: {0}")]
     Io(#[from] io::Error),
@@ -93,6 +101,8 @@ pub struct Server {
     drain_timeout: Duration,
     stop_serving: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
+    /// The task that takes part in the cluster, and what ends it.
+    member: Option<(JoinHandle<()>, CancellationToken)>,
     /// Keeps the directory locked until the very end.
     data_dir: DataDir,
 }
@@ -116,7 +126,20 @@ struct Prepared {
     ca_file: Option<PathBuf>,
     token: Arc<AdminToken>,
     sizes: DatagramSizes,
-    store: Arc<FileStore>,
+}
+
+/// Where the catalogue was found.
+enum Found {
+    Alone(FileStore),
+    WithPeers(Box<Kept>, Arc<PeerTls>),
+}
+
+/// The parts of a broker that depend on whether it has peers.
+struct Basis {
+    budget: Budget,
+    metrics: Metrics,
+    store: Arc<dyn Store>,
+    cluster: Option<Arc<Cluster>>,
 }
 
 impl Server {
@@ -132,7 +155,7 @@ impl Server {
         background: &Handle,
     ) -> Result<Self, StartError> {
         let for_files = settings.clone();
-        let prepared = background
+        let (prepared, found) = background
             .spawn_blocking(move || prepare(&for_files))
             .await
             .map_err(io::Error::other)??;
@@ -158,8 +181,9 @@ impl Server {
             metrics: metrics_port.address(),
             admin: admin_port.address(),
         };
-        let broker =
-            Arc::new(assemble(&settings, &prepared, buffers, &lanes[..port.lanes()], background).await?);
+        let basis = Basis::new(&settings, &prepared, found, addresses.quic.port(), background)?;
+        let lanes = &lanes[..port.lanes()];
+        let broker = Arc::new(assemble(&settings, &prepared, basis, buffers, lanes, background).await?);
         let stop_serving = CancellationToken::new();
         let acceptor = Some(TlsAcceptor::from(Arc::new(admin_tls)));
         let admin = admin::router(Arc::clone(&broker), Arc::clone(&prepared.token));
@@ -172,18 +196,11 @@ impl Server {
             background.spawn(metrics_port.serve(None, plain, stop_serving.clone())),
             background.spawn(admin_port.serve(acceptor, admin, stop_serving.clone())),
             background.spawn(upkeep::buffers(Arc::clone(&broker), handle, stop_serving.clone())),
-            background.spawn(upkeep::places(Arc::clone(&broker), stop_serving.clone())),
-            background.spawn(upkeep::logs(Arc::clone(&broker), stop_serving.clone())),
-            background.spawn(Arc::clone(&broker.gate).review(stop_serving.clone())),
-            background.spawn(providers::follow(Arc::clone(&broker), stop_serving.clone())),
-            background.spawn(upkeep::files(
-                Arc::clone(&broker),
-                prepared.token,
-                stop_serving.clone(),
-            )),
         ]);
+        tasks.extend(look_after(&broker, prepared.token, background, &stop_serving));
         broker.ready.store(true, Relaxed);
         Ok(Self {
+            member: take_part(&broker, background),
             broker,
             port,
             addresses,
@@ -255,7 +272,83 @@ impl Server {
         // The connections are closed, so this has every commit that was answered.
         names::write_positions(broker.catalogue.streams(), broker.clock.now()).await;
         broker.catalogue.stop(LOGS_STOP_TIME).await;
+        if let Some((task, leave)) = self.member {
+            leave.cancel();
+            task.await.ok();
+        }
     }
+}
+
+impl Basis {
+    fn new(
+        settings: &Settings,
+        prepared: &Prepared,
+        found: Found,
+        client_port: u16,
+        background: &Handle,
+    ) -> Result<Self, StartError> {
+        let memory = settings
+            .memory_budget
+            .map_or_else(Budget::of_this_process, |budget| budget.0);
+        let metrics = Metrics::default();
+        let (kept, tls) = match found {
+            Found::Alone(store) => {
+                return Ok(Self {
+                    budget: Budget::new(memory),
+                    metrics,
+                    store: Arc::new(store),
+                    cluster: None,
+                });
+            }
+            Found::WithPeers(kept, tls) => (*kept, tls),
+        };
+        // A busy lane must not make its broker seem dead.
+        let _beside_the_lanes = background.enter();
+        let port = PeerPort::open(settings, tls, &prepared.keys, prepared.sizes)?;
+        let contact = cluster::contact(
+            settings,
+            prepared.data_dir.identity(),
+            (client_port, port.endpoint.local_addr().port()),
+        );
+        let budget = Budget::with_peers(memory);
+        let cluster = Arc::new(Cluster::new(
+            settings,
+            contact,
+            kept,
+            port,
+            budget.peers,
+            Arc::clone(&metrics.log),
+        )?);
+        Ok(Self {
+            budget,
+            metrics,
+            store: cluster.clone(),
+            cluster: Some(cluster),
+        })
+    }
+}
+
+fn take_part(broker: &Arc<Broker>, background: &Handle) -> Option<(JoinHandle<()>, CancellationToken)> {
+    let leave = CancellationToken::new();
+    Some((
+        background.spawn(broker.cluster.clone()?.run(Arc::clone(broker), leave.clone())),
+        leave,
+    ))
+}
+
+fn look_after(
+    broker: &Arc<Broker>,
+    token: Arc<AdminToken>,
+    background: &Handle,
+    stop: &CancellationToken,
+) -> [JoinHandle<()>; 5] {
+    [
+        background.spawn(upkeep::places(Arc::clone(broker), stop.clone())),
+        background.spawn(upkeep::logs(Arc::clone(broker), stop.clone())),
+        background.spawn(Arc::clone(&broker.gate).review(stop.clone())),
+        background.spawn(providers::follow(Arc::clone(broker), stop.clone())),
+        background.spawn(upkeep::files(Arc::clone(broker), token, stop.clone())),
+    ]
 }
 
 /// Tells clients of a former process through the first socket: all have the port's address.
@@ -265,7 +358,7 @@ fn teller(sockets: &[UdpSocket], keys: &QuicKeys) -> io::Result<Teller> {
 }
 
 /// Reads and makes files. Blocks.
-fn prepare(settings: &Settings) -> Result<Prepared, StartError> {
+fn prepare(settings: &Settings) -> Result<(Prepared, Found), StartError> {
     let data_dir = DataDir::open(&settings.data_dir, settings.cluster_id.as_deref())?;
     let keys = data_dir.quic_keys()?;
     let (files, ca_file) = match (&settings.tls_cert, &settings.tls_key) {
@@ -288,31 +381,36 @@ fn prepare(settings: &Settings) -> Result<Prepared, StartError> {
         Some(path) => path.clone(),
         None => data_dir.admin_token_file()?,
     };
-    let store = FileStore::open(data_dir.path(), &data_dir.identity().cluster_id)?;
-    Ok(Prepared {
+    let cluster_id = &data_dir.identity().cluster_id;
+    let found = match PeerTls::load(settings, cluster_id)? {
+        Some(tls) => Found::WithPeers(Box::new(Disk::new(data_dir.path()).open(cluster_id)?), tls),
+        None => Found::Alone(FileStore::open(data_dir.path(), cluster_id)?),
+    };
+    let prepared = Prepared {
         keys,
         certificate: Certificate::load(files)?,
         ca_file,
         token: Arc::new(AdminToken::load(token_file)?),
         sizes: DatagramSizes::new(settings, Interfaces::of_this_machine()).tested(settings.quic_bind.ip()),
-        store: Arc::new(store),
         data_dir,
-    })
+    };
+    Ok((prepared, found))
 }
 
 async fn assemble(
     settings: &Settings,
     prepared: &Prepared,
+    Basis {
+        budget,
+        metrics,
+        store,
+        cluster,
+    }: Basis,
     buffers: udp::Buffers,
     lanes: &[Handle],
     background: &Handle,
 ) -> Result<Broker, StartError> {
     let clock = Clock::start();
-    let budget = Budget::new(
-        settings
-            .memory_budget
-            .map_or_else(Budget::of_this_process, |budget| budget.0),
-    );
     let memory = MemoryAccount::new(budget.rings);
     let in_flight = InFlight::new(budget.in_flight);
     let wanted = usize::try_from(settings.max_connections).unwrap_or(usize::MAX);
@@ -324,14 +422,13 @@ async fn assemble(
             "the memory budget allows fewer connections than max_connections"
         );
     }
-    let metrics = Metrics::default();
     let storage = Storage::new(
         prepared.data_dir.path(),
         budget.rings / 4,
         Arc::clone(&metrics.log),
     );
-    let streams = LiveStreams::new(memory.clone(), Arc::new(storage));
-    let store = Arc::clone(&prepared.store);
+    let key = cluster.as_ref().map_or(0, |cluster| cluster.key);
+    let streams = LiveStreams::new(key, memory.clone(), Arc::new(storage));
     let open_streams = Gauge::new(budget.max_streams());
     Ok(Broker {
         identity: prepared.data_dir.identity().clone(),
@@ -340,6 +437,7 @@ async fn assemble(
         lobby: Lobby::new(connections),
         catalogue: CatalogueService::start(store, streams, clock).await?,
         metrics,
+        cluster,
         limits: Limits::default(),
         connections: Connections::new(
             connections,

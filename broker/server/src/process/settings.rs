@@ -1,6 +1,7 @@
 //! Every setting of the broker: one table that gives flag, variable, YAML key, default and documentation the same name.
 
 mod error;
+mod peers;
 mod sources;
 mod value;
 
@@ -93,6 +94,23 @@ settings! {
     tls_key: Option<PathBuf> = None;
     /// File with the bearer token of the admin API. Unset: the broker creates one in data_dir/admin/token.
     admin_token_file: Option<PathBuf> = None;
+    /// Peer ports of the cluster's brokers, as host:port with commas between them. The list may include this broker, and a
+    /// name may have several addresses. With it, a broker never founds a cluster by itself.
+    join: Option<String> = None;
+    /// PEM file with the CAs that sign the certificates of peers. Unset: the broker has no peers.
+    peer_ca: Option<PathBuf> = None;
+    /// PEM file with the certificate chain that is shown to peers. It needs the DNS name peer.CLUSTER_ID.felix.internal.
+    peer_cert: Option<PathBuf> = None;
+    /// PEM file with the private key of peer_cert.
+    peer_key: Option<PathBuf> = None;
+    /// Address and UDP port for peers. It is only opened if peer_ca is set.
+    peer_bind: SocketAddr = Some("0.0.0.0:5001");
+    /// Name or IP address at which peers and clients reach this broker. Unset: the address in peer_bind.
+    advertised_host: Option<String> = None;
+    /// Name in tls_cert that clients check when they are sent to this broker. Unset: advertised_host.
+    advertised_tls_name: Option<String> = None;
+    /// Name of this broker in the lists and messages of its cluster. Unset: the host name.
+    broker_name: Option<String> = None;
     /// Number of threads that serve clients, each with its own socket. Unset: one for each core that the process may
     /// use, at most 16, and fewer if their sockets could use more than a quarter of the memory limit. 1 where the kernel
     /// cannot spread packets over sockets.
@@ -177,6 +195,7 @@ impl Settings {
     /// Bounds, and settings that only make sense together. Gives name and remedy of the first that is wrong.
     fn check(&self) -> Result<(), (&'static str, String)> {
         self.check_network()?;
+        self.check_peers()?;
         if self
             .memory_budget
             .is_some_and(|budget| budget.0 < MIN_MEMORY_BUDGET)

@@ -100,6 +100,11 @@ impl Certificate {
         Ok(true)
     }
 
+    /// The certificate in use, with its key.
+    pub(crate) fn key(&self) -> Arc<CertifiedKey> {
+        Arc::clone(&self.current.load().key)
+    }
+
     /// End of validity of the certificate in use, in seconds since 1970.
     pub(crate) fn not_after(&self) -> i64 {
         self.current.load().not_after
@@ -108,7 +113,7 @@ impl Certificate {
 
 impl ResolvesServerCert for Certificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.current.load().key))
+        Some(self.key())
     }
 }
 

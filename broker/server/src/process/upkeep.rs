@@ -118,6 +118,7 @@ pub(crate) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
 /// Takes changed certificates and tokens into use.
 pub(crate) async fn files(broker: Arc<Broker>, token: Arc<AdminToken>, stop: CancellationToken) {
     let (mut certificate_failure, mut token_failure) = (Failure::default(), Failure::default());
+    let mut peer_failure = Failure::default();
     loop {
         tokio::select! {
             () = time::sleep(RELOAD_INTERVAL) => {}
@@ -130,6 +131,14 @@ pub(crate) async fn files(broker: Arc<Broker>, token: Arc<AdminToken>, stop: Can
         };
         certificate_failure.note(&broker, WatchedFile::Certificate, certificate);
         token_failure.note(&broker, WatchedFile::AdminToken, admin_token);
+        if let Some(tls) = broker
+            .cluster
+            .as_ref()
+            .map(|cluster| Arc::clone(&cluster.port.tls))
+            && let Ok(looked) = spawn_blocking(move || tls.reload()).await
+        {
+            peer_failure.note(&broker, WatchedFile::Certificate, looked);
+        }
     }
 }
 

@@ -8,6 +8,9 @@ use tokio::sync::{Mutex, watch};
 
 use crate::{process::clock::Clock, shards::storage::Storage, shards::streams::LiveStreams};
 
+/// So often a change is decided anew because another broker was first.
+const MAX_CONFLICTS: usize = 32;
+
 /// The catalogue's document and the streams that it stands for.
 pub(crate) struct CatalogueService {
     store: Arc<dyn Store>,
@@ -41,7 +44,8 @@ pub enum CatalogueError {
 }
 
 impl CatalogueService {
-    /// Begins to serve what the store holds. Memory streams begin a new life: their records did not survive.
+    /// Begins to serve what the store holds. Memory streams begin a new life: their records did not survive. In a cluster that
+    /// waits until a majority has noted the start.
     pub(crate) async fn start(
         store: Arc<dyn Store>,
         streams: LiveStreams,
@@ -57,9 +61,12 @@ impl CatalogueService {
         };
         let storage = service.streams.storage();
         storage
-            .start(service.current())
+            .start(service.current(), service.streams.broker())
             .await
             .map_err(CatalogueError::Logs)?;
+        if service.streams.has_peers() {
+            return Ok(service);
+        }
         let begun = service.change(|next| {
             next.restart_streams(new_incarnation);
             Ok(())
@@ -100,7 +107,7 @@ impl CatalogueService {
                 name: new.name.as_str(),
                 owner: new.owner,
                 expected_version: new.expected_version,
-                spec: new.spec,
+                spec: new.spec.clone(),
                 incarnation: &incarnation,
                 now_ms,
             })
@@ -123,10 +130,11 @@ impl CatalogueService {
 
     /// Waits until there are deleted streams, removes their logs, and has the catalogue forget those whose logs are gone.
     pub(crate) async fn finish_deletions(&self) -> Result<(), CatalogueError> {
+        let broker = self.streams.broker();
         // The store outlives this service, so the watch does not end.
         self.newest
             .clone()
-            .wait_for(|catalogue| !catalogue.deleted().is_empty())
+            .wait_for(|catalogue| !catalogue.deleted(broker).is_empty())
             .await
             .ok();
         let catalogue = {
@@ -134,8 +142,10 @@ impl CatalogueService {
             let _changing = self.changing.lock().await;
             self.current()
         };
+        // In a cluster they have ended after this.
+        self.store.catch_up().await?;
         let (mut gone, mut outcome) = (BTreeSet::new(), Ok(()));
-        for incarnation in catalogue.deleted() {
+        for incarnation in catalogue.deleted(broker) {
             match self.streams.storage().remove(incarnation).await {
                 Ok(()) => {
                     gone.insert(incarnation.clone());
@@ -144,7 +154,7 @@ impl CatalogueService {
             }
         }
         let forgotten = self.change(|next| {
-            next.forget_deleted(&gone);
+            next.forget_deleted(broker, &gone);
             Ok(())
         });
         forgotten.await.and(outcome)
@@ -163,9 +173,24 @@ impl CatalogueService {
             .1)
     }
 
+    /// Makes a change to the newest document. It is decided again if another broker has changed that meanwhile.
+    pub(crate) async fn change<T>(
+        &self,
+        mut change: impl FnMut(&mut Catalogue) -> Result<T, ChangeError>,
+    ) -> Result<(T, Arc<Catalogue>), CatalogueError> {
+        self.store.catch_up().await?;
+        for _ in 0..MAX_CONFLICTS {
+            match self.try_change(&mut change).await {
+                Err(CatalogueError::Store(SwapError::Conflict { .. })) => {}
+                outcome => return outcome,
+            }
+        }
+        self.try_change(change).await
+    }
+
     /// Once the store was asked, the change runs to its end, whether or not the caller is still there: what the store has
     /// taken is served.
-    pub(crate) async fn change<T>(
+    async fn try_change<T>(
         &self,
         change: impl FnOnce(&mut Catalogue) -> Result<T, ChangeError>,
     ) -> Result<(T, Arc<Catalogue>), CatalogueError> {
@@ -179,6 +204,10 @@ impl CatalogueService {
         let (store, streams) = (Arc::clone(&self.store), Arc::clone(&self.streams));
         let swapping = tokio::spawn(async move {
             let _changing = changing;
+            if streams.has_peers() {
+                // Each broker of a cluster makes its folders and follows by itself.
+                return Ok(store.compare_and_swap(seen.version(), next).await?);
+            }
             let swapped = swap(&*store, streams.storage(), &seen, next).await?;
             streams.follow(&swapped);
             Ok::<_, CatalogueError>(swapped)
@@ -203,7 +232,7 @@ async fn swap(
     let Some(new) = new.map(|(_, entry)| entry.clone()) else {
         return Ok(store.compare_and_swap(seen.version(), next).await?);
     };
-    let refused = match storage.create(&new).await {
+    let refused = match storage.create(&new, 0).await {
         Ok(()) => match store.compare_and_swap(seen.version(), next).await {
             Err(error @ (SwapError::Conflict { .. } | SwapError::Failed(_))) => error.into(),
             may_exist => return Ok(may_exist?),
@@ -260,7 +289,7 @@ mod tests {
             newest: watch::Sender::new(Arc::new(Catalogue::new("c"))),
             go_on: Arc::default(),
         });
-        let streams = LiveStreams::new(MemoryAccount::new(1 << 20), Storage::unused());
+        let streams = LiveStreams::new(0, MemoryAccount::new(1 << 20), Storage::unused());
         let service = CatalogueService::start(Arc::clone(&store) as _, streams, Clock::start())
             .await
             .unwrap();
@@ -282,6 +311,6 @@ mod tests {
         newest.changed().await.unwrap();
         let (outcome, _) = put().await.unwrap();
         assert_eq!(outcome, PutOutcome::Same);
-        assert!(service.streams().get(&name).is_some());
+        assert!(service.streams().get(name.as_str()).is_some());
     }
 }

@@ -2,8 +2,9 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
+use felix_log::ShardState;
 use felix_wire::{Nanos, SubscriptionName};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::shards::{
     shard::NamesError,
@@ -14,24 +15,24 @@ use crate::shards::{
 const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A name, as the admin API shows it.
-#[derive(Default, Serialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct NameReport {
     name: String,
     lag: u64,
     shards: Vec<ShardPosition>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 struct ShardPosition {
     shard: usize,
     position: u64,
     lag: u64,
 }
 
-/// The names that any shard of a stream knows, in their order.
+/// The names that this broker's shards of a stream know, in their order.
 pub(crate) fn list(stream: &Stream) -> Vec<NameReport> {
     let mut reports = BTreeMap::new();
-    for (shard, handle) in stream.shards().iter().enumerate() {
+    for (shard, handle) in stream.shards() {
         handle.with_names(|names, tail| {
             for (name, position, lag) in names.list(tail) {
                 let report = reports.entry(name.clone()).or_insert_with(|| NameReport {
@@ -48,6 +49,33 @@ pub(crate) fn list(stream: &Stream) -> Vec<NameReport> {
         });
     }
     reports.into_values().collect()
+}
+
+/// Fails while the list would lack names, because a log is not open.
+pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<NameReport>, NamesError> {
+    for (_, shard) in stream.shards() {
+        match shard.status().state {
+            ShardState::Opening => return Err(NamesError::Opening),
+            ShardState::Unreadable => return Err(NamesError::Failed),
+            ShardState::Open | ShardState::Full | ShardState::Failed => {}
+        }
+    }
+    Ok(list(stream))
+}
+
+/// Makes one list of the lists of several brokers.
+pub(crate) fn merge(mut reports: Vec<NameReport>) -> Vec<NameReport> {
+    reports.sort_by(|one, other| one.name.cmp(&other.name));
+    reports.dedup_by(|part, whole| {
+        let is_same = part.name == whole.name;
+        if is_same {
+            whole.lag += part.lag;
+            whole.shards.append(&mut part.shards);
+            whole.shards.sort_by_key(|position| position.shard);
+        }
+        is_same
+    });
+    reports
 }
 
 /// One series of the metric of lags.
@@ -80,28 +108,41 @@ pub(crate) fn lags(streams: &LiveStreams) -> Vec<Lag> {
     lags
 }
 
-/// Deletes a name from all shards, and says whether any had it. Shard 0 comes first: what a crash then leaves in others counts for
-/// no later subscription. A name that is created again meanwhile stays.
-pub(crate) async fn delete(stream: &Stream, name: &SubscriptionName, now: Nanos) -> Result<bool, NamesError> {
-    let mut known = Vec::new();
-    for shard in stream.shards() {
+/// Deletes a name from this broker's shards, and says whether any had it. Shard 0 comes first: what a crash then leaves in others
+/// counts for no later subscription. A name that is created again meanwhile stays, so only one that a generation `up_to` this one has
+/// created is deleted. The owner of shard 0 returns that bound for the other brokers.
+pub(crate) async fn delete(
+    stream: &Stream,
+    name: &SubscriptionName,
+    mut up_to: u64,
+    now: Nanos,
+) -> Result<(bool, u64), NamesError> {
+    let (mut known, given) = (Vec::new(), up_to);
+    for (number, shard) in stream.shards() {
         shard.check_log()?;
+        let (claim, tail) = shard.with_names(|names, tail| (names.claim(name), tail));
+        if number == 0 {
+            up_to = claim.map_or(tail.0, |claim| claim.generation.0);
+        }
         known.extend(
-            shard
-                .with_names(|names, _| names.claim(name))
+            claim
+                .filter(|claim| claim.created.0 <= given)
                 .map(|claim| (shard, claim)),
         );
     }
     for (shard, claim) in &known {
         shard.delete_name(name, claim.created, now).await?;
     }
-    Ok(!known.is_empty())
+    Ok((!known.is_empty(), up_to))
 }
 
 /// Gives every log the positions that it needs, in at most one control batch. What a log does not take stays due for the next call.
 pub(crate) async fn write_positions(streams: &LiveStreams, now: Nanos) {
     let streams = streams.durable();
-    let shards = streams.iter().flat_map(|stream| stream.shards());
+    let shards = streams
+        .iter()
+        .flat_map(|stream| stream.shards())
+        .map(|(_, shard)| shard);
     // All are asked before any is waited for, so that they make room at the same time.
     let waiting: Vec<_> = shards
         .filter(|shard| matches!(shard.try_write_positions(now), Ok(false)))

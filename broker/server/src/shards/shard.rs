@@ -34,6 +34,8 @@ pub(crate) use names::NamesError;
 #[derive(Debug)]
 pub(crate) struct ShardHandle {
     state: Mutex<State>,
+    /// This life of the shard.
+    pub(crate) incarnation: felix_wire::Incarnation,
     /// Woken when there is more to read.
     pub(crate) readers: Notify,
     /// Woken when the stream's life is over.
@@ -88,6 +90,7 @@ impl ShardHandle {
         };
         Self {
             state: Mutex::new(state),
+            incarnation: config.incarnation,
             readers: Notify::new(),
             over: Notify::new(),
             publishers: Notify::new(),

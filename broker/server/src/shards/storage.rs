@@ -53,7 +53,7 @@ impl Storage {
     }
 
     /// Takes over the logs of a former process, if there are any.
-    pub(crate) async fn start(self: &Arc<Self>, catalogue: Arc<Catalogue>) -> io::Result<()> {
+    pub(crate) async fn start(self: &Arc<Self>, catalogue: Arc<Catalogue>, broker: u64) -> io::Result<()> {
         let this = Arc::clone(self);
         spawn_blocking(move || {
             if !catalogue.has_logs() && !this.data_dir.join(LOGS).is_dir() {
@@ -63,7 +63,7 @@ impl Storage {
                 .durable_streams()
                 .map(|(_, entry)| (&entry.incarnation, entry.shards.len()));
             let deleted = catalogue
-                .deleted()
+                .deleted(broker)
                 .iter()
                 .map(|incarnation| (incarnation, usize::MAX));
             let shards: HashMap<&String, usize> = live.chain(deleted).collect();
@@ -86,10 +86,14 @@ impl Storage {
         .await?
     }
 
-    /// Makes the folders of a stream that is about to be created.
-    pub(crate) async fn create(self: &Arc<Self>, entry: &StreamEntry) -> io::Result<()> {
-        let (this, incarnation, shards) = (Arc::clone(self), parse(&entry.incarnation)?, entry.spec.shards);
-        spawn_blocking(move || this.open()?.create(incarnation, u32::from(shards))).await?
+    /// Makes the folders for a broker's shards of a new stream.
+    pub(crate) async fn create(self: &Arc<Self>, entry: &StreamEntry, broker: u64) -> io::Result<()> {
+        let (this, incarnation) = (Arc::clone(self), parse(&entry.incarnation)?);
+        let own = (0..)
+            .zip(&entry.shards)
+            .filter(|(_, shard)| shard.broker == broker);
+        let shards: Vec<u32> = own.map(|(number, _)| number).collect();
+        spawn_blocking(move || this.open()?.create(incarnation, shards)).await?
     }
 
     /// Closes the logs of a stream and removes their folders.
@@ -102,7 +106,7 @@ impl Storage {
         removed.await.map_err(io::Error::other)?
     }
 
-    /// Blocks. Only the one writer of the catalogue calls this, so there are never two volumes.
+    /// Blocks. Only the one who follows the catalogue calls this, so there are never two volumes.
     fn open(&self) -> io::Result<&Volume> {
         if let Some(volume) = self.volume() {
             return Ok(volume);

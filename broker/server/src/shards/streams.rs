@@ -8,7 +8,7 @@ use std::{
 use arc_swap::ArcSwap;
 use felix_core::{Dropped, Limits, ShardConfig};
 use felix_log::{Retention, ShardKey, Volume};
-use felix_store::{Catalogue, OverloadPolicy, SlowSubscriberPolicy, StreamEntry, StreamSpec};
+use felix_store::{Catalogue, OverloadPolicy, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec};
 use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
 
 use crate::{
@@ -29,9 +29,24 @@ pub(crate) struct Stream {
     name: StreamName,
     incarnation: Incarnation,
     spec: ArcSwap<StreamSpec>,
-    shards: Vec<Arc<ShardHandle>>,
+    places: RwLock<Vec<Place>>,
+    /// What former lives of its shards have dropped here.
+    formerly_dropped: Mutex<Dropped>,
     /// Which policies a subscription has had, in the order of [`SlowSubscriberPolicy::ALL`].
     policies_seen: Mutex<[bool; 3]>,
+}
+
+/// Where a shard is, and in which life.
+#[derive(Clone, Default)]
+pub(crate) struct Place {
+    /// The key of its owner.
+    pub(crate) broker: u64,
+    /// See [`ShardEntry::life`].
+    pub(crate) life: u64,
+    /// `None` unless this broker serves it.
+    pub(crate) shard: Option<Arc<ShardHandle>>,
+    /// Where it ended when this broker last lost touch with the catalogue.
+    tail_when_cut_off: u64,
 }
 
 /// Where the shards of a stream get their logs.
@@ -78,31 +93,18 @@ fn retention(spec: &StreamSpec) -> Retention {
 }
 
 impl Stream {
-    fn new(name: &StreamName, entry: &StreamEntry, logs: Logs<'_>, memory: &MemoryAccount) -> Self {
+    fn new(name: &StreamName, entry: &StreamEntry) -> Self {
         // The catalogue was checked when it was written; a damaged id only has to differ from every other.
         let incarnation = entry
             .incarnation
             .parse()
             .unwrap_or_else(|_| Incarnation(rand::random()));
-        let shard = |(number, shard): (u32, &felix_store::ShardEntry)| {
-            let config = ShardConfig {
-                incarnation,
-                shard: ShardId(number),
-                term: Term(u64::from(shard.term)),
-                reached: logs.reached(),
-                ring_bytes: entry.spec.ring_bytes,
-                limits: Limits::default(),
-            };
-            let shard = logs.begin_shard(config, &entry.spec, memory.clone());
-            let holder = Arc::downgrade(&shard);
-            memory.register(holder);
-            shard
-        };
         Self {
             name: name.clone(),
             incarnation,
             spec: ArcSwap::from_pointee(entry.spec.clone()),
-            shards: (0..).zip(&entry.shards).map(shard).collect(),
+            places: RwLock::new(vec![Place::default(); entry.shards.len()]),
+            formerly_dropped: Mutex::default(),
             policies_seen: Mutex::default(),
         }
     }
@@ -131,12 +133,91 @@ impl Stream {
         self.spec.load().overload == OverloadPolicy::Shed
     }
 
-    pub(crate) fn shards(&self) -> &[Arc<ShardHandle>] {
-        &self.shards
+    pub(crate) fn shard_count(&self) -> u32 {
+        self.spec.load().shards.into()
     }
 
-    pub(crate) fn shard(&self, shard: ShardId) -> Option<&Arc<ShardHandle>> {
-        self.shards.get(usize::try_from(shard.0).ok()?)
+    /// The shards that this broker serves, with their numbers.
+    pub(crate) fn shards(&self) -> Vec<(usize, Arc<ShardHandle>)> {
+        let places = self.places.read().unwrap_or_else(PoisonError::into_inner);
+        places
+            .iter()
+            .enumerate()
+            .filter_map(|(number, place)| Some((number, place.shard.clone()?)))
+            .collect()
+    }
+
+    pub(crate) fn place(&self, shard: ShardId) -> Option<Place> {
+        self.places
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(shard.0 as usize)
+            .cloned()
+    }
+
+    /// The brokers that own its shards, that of shard 0 first.
+    pub(crate) fn owners(&self) -> Vec<u64> {
+        let mut owners = Vec::new();
+        for place in self.places.read().unwrap_or_else(PoisonError::into_inner).iter() {
+            if !owners.contains(&place.broker) {
+                owners.push(place.broker);
+            }
+        }
+        owners
+    }
+
+    /// The incarnation of its shards in a life.
+    pub(crate) fn incarnation_of(&self, life: u64) -> Incarnation {
+        Incarnation(self.incarnation.0 ^ u128::from(life))
+    }
+
+    /// Ends the lives that are over and begins the shards for which there are `logs`. Returns how many records the ended lives took
+    /// while this broker was cut off.
+    fn follow<'a>(
+        &self,
+        entry: &StreamEntry,
+        logs: impl Fn(&ShardEntry) -> Option<Logs<'a>>,
+        memory: &MemoryAccount,
+    ) -> u64 {
+        let mut places = self.places.write().unwrap_or_else(PoisonError::into_inner);
+        let mut abandoned = 0;
+        for ((number, wanted), place) in (0..).zip(&entry.shards).zip(places.iter_mut()) {
+            if (place.broker, place.life) != (wanted.broker, wanted.life) {
+                if let Some(shard) = &place.shard {
+                    shard.end();
+                    abandoned += shard.tail().0.saturating_sub(place.tail_when_cut_off);
+                    add(
+                        &mut self
+                            .formerly_dropped
+                            .lock()
+                            .unwrap_or_else(PoisonError::into_inner),
+                        shard,
+                    );
+                }
+                *place = Place {
+                    broker: wanted.broker,
+                    life: wanted.life,
+                    ..Place::default()
+                };
+            }
+            if let (None, Some(logs)) = (&place.shard, logs(wanted)) {
+                let config = ShardConfig {
+                    incarnation: self.incarnation_of(wanted.life),
+                    shard: ShardId(number),
+                    term: Term(u64::from(wanted.term)),
+                    reached: logs.reached(),
+                    ring_bytes: entry.spec.ring_bytes,
+                    limits: Limits::default(),
+                };
+                let holder = Arc::downgrade(place.shard.insert(logs.begin_shard(
+                    config,
+                    &entry.spec,
+                    memory.clone(),
+                )));
+                memory.register(holder);
+            }
+        }
+        abandoned
     }
 
     /// From now on the metrics show what this policy drops, be it nothing.
@@ -152,7 +233,7 @@ impl Stream {
     fn change_spec(&self, spec: &StreamSpec) {
         if **self.spec.load() != *spec {
             self.spec.store(Arc::new(spec.clone()));
-            for shard in &self.shards {
+            for (_, shard) in self.shards() {
                 shard.resize(spec.ring_bytes);
                 if let Some(log) = shard.disk_log() {
                     log.set_retention(retention(spec));
@@ -162,18 +243,19 @@ impl Stream {
     }
 
     fn end(&self) {
-        for shard in &self.shards {
+        for (_, shard) in self.shards() {
             shard.end();
         }
     }
 
     /// What was dropped under each policy that a subscription has had.
     fn dropped(&self) -> impl Iterator<Item = (SlowSubscriberPolicy, u64)> + use<> {
-        let mut sum = Dropped::default();
-        for shard in &self.shards {
-            let dropped = shard.dropped();
-            sum.drop_new += dropped.drop_new;
-            sum.drop_old += dropped.drop_old;
+        let mut sum = *self
+            .formerly_dropped
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        for (_, shard) in self.shards() {
+            add(&mut sum, &shard);
         }
         let seen = *self.policies_seen.lock().unwrap_or_else(PoisonError::into_inner);
         let records = [sum.drop_new, sum.drop_old, 0];
@@ -182,8 +264,15 @@ impl Stream {
     }
 }
 
+fn add(sum: &mut Dropped, shard: &ShardHandle) {
+    let dropped = shard.dropped();
+    sum.drop_new += dropped.drop_new;
+    sum.drop_old += dropped.drop_old;
+}
+
 /// All live streams by name.
 pub(crate) struct LiveStreams {
+    broker: u64,
     live: RwLock<HashMap<StreamName, Arc<Stream>>>,
     /// What former lives dropped.
     former: Mutex<DropSeries>,
@@ -194,8 +283,9 @@ pub(crate) struct LiveStreams {
 }
 
 impl LiveStreams {
-    pub(crate) fn new(memory: MemoryAccount, storage: Arc<Storage>) -> Self {
+    pub(crate) fn new(broker: u64, memory: MemoryAccount, storage: Arc<Storage>) -> Self {
         Self {
+            broker,
             storage,
             live: RwLock::default(),
             former: Mutex::default(),
@@ -208,6 +298,29 @@ impl LiveStreams {
     #[cfg(feature = "late-log")]
     pub(crate) fn use_log(&self, log: Log) {
         *self.log.lock().unwrap_or_else(PoisonError::into_inner) = log;
+    }
+
+    /// This broker's key in the catalogue.
+    pub(crate) const fn broker(&self) -> u64 {
+        self.broker
+    }
+
+    pub(crate) const fn has_peers(&self) -> bool {
+        self.broker != 0
+    }
+
+    /// Notes where the shards end, since other brokers may give them a new life from now on without this one knowing.
+    pub(crate) fn note_cut_off(&self) {
+        for stream in self.live.read().unwrap_or_else(PoisonError::into_inner).values() {
+            for place in stream
+                .places
+                .write()
+                .unwrap_or_else(PoisonError::into_inner)
+                .iter_mut()
+            {
+                place.tail_when_cut_off = place.shard.as_ref().map_or(0, |shard| shard.tail().0);
+            }
+        }
     }
 
     pub(crate) fn storage(&self) -> &Arc<Storage> {
@@ -224,7 +337,7 @@ impl LiveStreams {
     }
 
     /// The stream of a name.
-    pub(crate) fn get(&self, name: &StreamName) -> Option<Arc<Stream>> {
+    pub(crate) fn get(&self, name: &str) -> Option<Arc<Stream>> {
         self.live
             .read()
             .unwrap_or_else(PoisonError::into_inner)
@@ -234,6 +347,12 @@ impl LiveStreams {
 
     /// Makes the live streams those of the document: new ones begin, changed ones change, others end.
     pub(crate) fn follow(&self, catalogue: &Catalogue) {
+        self.follow_prepared(catalogue, u64::MAX);
+    }
+
+    /// Does the same, but durable shards that were placed after the version `prepared` wait for their folders. Returns how many
+    /// records were abandoned.
+    pub(crate) fn follow_prepared(&self, catalogue: &Catalogue, prepared: u64) -> u64 {
         let mut live = self.live.write().unwrap_or_else(PoisonError::into_inner);
         let ended: Vec<StreamName> = live
             .values()
@@ -249,22 +368,28 @@ impl LiveStreams {
             }
         }
         let log = self.log.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut abandoned = 0;
         for (name, entry) in catalogue.streams() {
-            if let Some(stream) = live.get(name.as_str()) {
-                stream.change_spec(&entry.spec);
-                continue;
-            }
-            let logs = match entry.spec.class {
-                felix_store::StreamClass::Memory => Some(Logs::InMemory(&log)),
-                felix_store::StreamClass::Durable => self.storage.volume().map(Logs::On),
-            };
-            let (Ok(name), Some(logs)) = (StreamName::new(name), logs) else {
+            let Ok(name) = StreamName::new(name) else {
                 tracing::error!(name, "the catalogue names a stream that cannot be served");
                 continue;
             };
-            let stream = Stream::new(&name, entry, logs, &self.memory);
-            live.insert(name, Arc::new(stream));
+            let stream = live
+                .entry(name)
+                .or_insert_with_key(|name| Arc::new(Stream::new(name, entry)));
+            let logs = |shard: &ShardEntry| match entry.spec.class {
+                _ if shard.broker != self.broker => None,
+                felix_store::StreamClass::Memory => Some(Logs::InMemory(&log)),
+                felix_store::StreamClass::Durable => self
+                    .storage
+                    .volume()
+                    .filter(|_| shard.placed <= prepared)
+                    .map(Logs::On),
+            };
+            stream.change_spec(&entry.spec);
+            abandoned += stream.follow(entry, logs, &self.memory);
         }
+        abandoned
     }
 
     /// Records dropped by stream and policy since the process began, with a bound on the number of series.
@@ -298,8 +423,8 @@ impl LiveStreams {
     pub(crate) fn bytes_beside_rings(&self) -> u64 {
         let live = self.live.read().unwrap_or_else(PoisonError::into_inner);
         live.values()
-            .flat_map(|stream| &stream.shards)
-            .map(|shard| shard.bytes_beside_ring())
+            .flat_map(|stream| stream.shards())
+            .map(|(_, shard)| shard.bytes_beside_ring())
             .sum()
     }
 
@@ -338,7 +463,7 @@ mod tests {
 
     #[test]
     fn what_deleted_streams_dropped_takes_bounded_memory() {
-        let streams = LiveStreams::new(MemoryAccount::new(1 << 20), Storage::unused());
+        let streams = LiveStreams::new(0, MemoryAccount::new(1 << 20), Storage::unused());
         let mut catalogue = Catalogue::new("cluster");
         for number in 0..2 * MAX_SERIES {
             let name = format!("orders-{number}");
@@ -352,7 +477,7 @@ mod tests {
             };
             catalogue.put_stream(put).unwrap();
             streams.follow(&catalogue);
-            let stream = streams.get(&StreamName::new(&name).unwrap()).unwrap();
+            let stream = streams.get(&name).unwrap();
             stream.note_policy(SlowPolicy::DropOld);
             catalogue.delete_stream(&name, "owner", None).unwrap();
             streams.follow(&catalogue);

@@ -1,17 +1,20 @@
 //! What a named subscription asks of the broker beyond records: to hold its name, and to commit.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use felix_core::{Claim, NameRefusal};
 use felix_wire::{
-    Commit, ErrorCode, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName,
+    Commit, ErrorCode, Frame, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName,
 };
+use futures::future::join_all;
 
 use super::log_cursor::LogCursor;
 use crate::{
     access::{policy::Action, session::Session},
-    clients::door::{find_shard, find_stream},
+    clients::door::{find_place, find_shard, find_stream, settle_doubt},
+    clients::forward::Relays,
     clients::refusal::Refused,
+    cluster::protocol::Request,
     process::broker::Broker,
     shards::shard::{NamesError, ShardHandle},
     shards::streams::Stream,
@@ -33,7 +36,7 @@ impl Named {
         shard: &Arc<ShardHandle>,
         request: &Subscribe,
     ) -> Result<LogCursor, Refused> {
-        let granted = self.granted(stream, request).await?;
+        let granted = self.granted(broker, stream, request).await?;
         let name = &self.name;
         let log = shard.disk_log().ok_or(NamesError::NotDurable)?;
         let held = shard.with_names(|names, _| names.claim(name));
@@ -64,14 +67,17 @@ impl Named {
     }
 
     /// The claim that shard 0 has given to this subscription; `None` if it asks for one.
-    async fn granted(&self, stream: &Stream, request: &Subscribe) -> Result<Option<Claim>, Refused> {
+    async fn granted(
+        &self,
+        broker: &Broker,
+        stream: &Stream,
+        request: &Subscribe,
+    ) -> Result<Option<Claim>, Refused> {
         if ![Incarnation(0), stream.incarnation()].contains(&request.incarnation) {
             return Err(NameRefusal::Unknown.into());
         }
         if self.generation != Generation::NEW {
-            let first = find_shard(stream, ShardId(0))?;
-            first.recovered().await.map_err(|_| NamesError::Failed)?;
-            return Ok(Some(first.held_by(&self.name, self.generation)?));
+            return self.claim(broker, stream, request).await.map(Some);
         }
         if request.shard != ShardId(0) || self.committed.is_some() {
             let message = "generation 0 is only for the first opening of shard 0; send the generation that shard 0 gave";
@@ -79,6 +85,62 @@ impl Named {
         }
         Ok(None)
     }
+
+    /// Asks shard 0, wherever it is, whether this generation holds the name.
+    async fn claim(&self, broker: &Broker, stream: &Stream, request: &Subscribe) -> Result<Claim, Refused> {
+        let (owner, generation) = (find_place(stream, ShardId(0))?.broker, self.generation);
+        let Some(cluster) = broker.cluster.as_ref().filter(|cluster| cluster.key != owner) else {
+            return claim_in_first_shard(stream, &self.name, generation).await;
+        };
+        // One that holds the name here can go on while shard 0 is away. A newer one will take this shard too.
+        if let Ok(claim) = find_shard(stream, request.shard)?.held_by(&self.name, generation) {
+            return Ok(claim);
+        }
+        let question = Request::Claim {
+            stream: stream.name().to_string(),
+            incarnation: stream.incarnation().to_string(),
+            name: self.name.to_string(),
+            generation: generation.0,
+        };
+        let answer = cluster.peers.ask(owner, &question).await;
+        let created =
+            answer.ok_or_else(|| cluster.away(owner, &format!("shard 0 of stream {}", stream.name())))??;
+        Ok(Claim {
+            created: Generation(created),
+            generation,
+        })
+    }
+}
+
+async fn claim_in_first_shard(
+    stream: &Stream,
+    name: &SubscriptionName,
+    generation: Generation,
+) -> Result<Claim, Refused> {
+    let first = find_shard(stream, ShardId(0))?;
+    first.recovered().await.map_err(|_| NamesError::Failed)?;
+    Ok(first.held_by(name, generation)?)
+}
+
+/// Answers [`Request::Claim`].
+pub(crate) async fn creator_for_peer(
+    broker: &Broker,
+    (stream, incarnation): (&str, &str),
+    name: &str,
+    generation: u64,
+) -> Result<u64, Refused> {
+    let stream = broker
+        .catalogue
+        .streams()
+        .get(stream)
+        .filter(|stream| stream.incarnation().to_string() == incarnation);
+    let (stream, name) = stream
+        .zip(SubscriptionName::new(name).ok())
+        .ok_or(NameRefusal::Unknown)?;
+    Ok(claim_in_first_shard(&stream, &name, Generation(generation))
+        .await?
+        .created
+        .0)
 }
 
 /// Ends when a subscription has lost its name, so never if it has none.
@@ -91,21 +153,52 @@ pub(super) async fn lost(named: Option<&Named>, shard: Arc<ShardHandle>) -> Refu
         .into()
 }
 
-/// Moves the positions of a name. This never waits, since other requests of the connection stand behind it.
-pub(crate) fn commit(broker: &Broker, who: &Session, commit: &Commit) -> Result<(), Refused> {
+/// Moves the positions of a name, and passes on those of other brokers. This never waits for a disk, since other requests of the
+/// connection stand behind it.
+pub(crate) async fn commit(
+    broker: &Broker,
+    who: &Session,
+    relays: Option<&Relays>,
+    commit: &Commit,
+) -> Result<(), Refused> {
+    settle_doubt(broker, who, (&commit.stream, Action::Subscribe), |stream| {
+        stream.incarnation() == commit.incarnation
+    })
+    .await?;
     let stream = find_stream(broker, who, &commit.stream, Action::Subscribe)?;
     if stream.incarnation() != commit.incarnation {
         return Err(NameRefusal::Unknown.into());
     }
-    let first = find_shard(&stream, ShardId(0))?;
-    first.check_log()?;
-    first.held_by(&commit.name, commit.generation)?;
-    for (shard, offset) in &commit.positions {
-        let shard = find_shard(&stream, *shard)?;
-        shard.check_log()?;
-        shard.commit(&commit.name, commit.generation, *offset)?;
+    if let Some(first) = find_place(&stream, ShardId(0))?.shard {
+        first.check_log()?;
+        first.held_by(&commit.name, commit.generation)?;
     }
-    Ok(())
+    let mut elsewhere = BTreeMap::<u64, Vec<_>>::new();
+    for &(shard, offset) in &commit.positions {
+        let owner = find_place(&stream, shard)?.broker;
+        if relays.is_some_and(|relays| relays.cluster.key != owner) {
+            elsewhere.entry(owner).or_default().push((shard, offset));
+            continue;
+        }
+        let shard = find_shard(&stream, shard)?;
+        shard.check_log()?;
+        shard.commit(&commit.name, commit.generation, offset)?;
+    }
+    let Some(relays) = relays else { return Ok(()) };
+    let parts = elsewhere.into_iter().map(|(owner, positions)| async move {
+        let what = format!("shard {} of stream {}", positions[0].0, commit.stream);
+        relays
+            .ask(
+                owner,
+                &what,
+                &Frame::Commit(Commit {
+                    positions,
+                    ..commit.clone()
+                }),
+            )
+            .await
+    });
+    join_all(parts).await.into_iter().collect()
 }
 
 impl From<NamesError> for Refused {

@@ -10,7 +10,11 @@ use felix_access::{Authentication, Rule};
 use felix_store::{Catalogue, PutAuthentication};
 use serde::{Deserialize, Serialize};
 
-use super::{Api, answer::ApiError};
+use super::{
+    Api,
+    answer::ApiError,
+    peers::{Question, ask_others},
+};
 use crate::access::report::ClientsReport;
 
 /// Largest body of a put, which may have the rules of all streams.
@@ -60,5 +64,10 @@ pub(super) async fn put(
 }
 
 pub(super) async fn list_clients(State(api): State<Api>) -> Json<ClientsReport> {
-    Json(ClientsReport::of(&api.broker.gate).await)
+    let others = ask_others(&api.broker, Question::Clients).await;
+    Json(
+        others
+            .into_iter()
+            .fold(ClientsReport::of(&api.broker).await, ClientsReport::merge),
+    )
 }

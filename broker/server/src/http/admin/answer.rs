@@ -6,12 +6,13 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use felix_access::Mode;
-use felix_store::{Catalogue, ChangeError, StreamEntry, StreamSpec, SwapError};
+use felix_store::{Catalogue, ChangeError, StreamClass, StreamEntry, StreamSpec, SwapError};
 use felix_wire::ErrorKind;
 use serde::Serialize;
 
-use super::storage::StorageView;
+use super::storage::{StorageView, Troubles};
 use crate::{
+    clients::refusal::Refused,
     port::udp::{Buffer, Buffers},
     process::broker::Broker,
     shards::catalogue::CatalogueError,
@@ -96,11 +97,12 @@ pub(super) struct StreamAnswer {
 }
 
 impl StreamAnswer {
-    pub(super) fn of(broker: &Broker, catalogue: &Catalogue, name: &str) -> Option<Self> {
+    pub(super) async fn of(broker: &Broker, catalogue: &Catalogue, name: &str) -> Option<Self> {
         let entry = catalogue.streams().get(name)?;
+        let mut troubles = Troubles::everywhere(broker, Some(name)).await;
         Some(Self {
             catalogue_version: catalogue.version(),
-            stream: StreamView::new(broker, name, entry),
+            stream: StreamView::new(broker, name, entry, &mut troubles),
         })
     }
 }
@@ -124,17 +126,29 @@ pub(super) struct StreamView {
     created_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     storage: Option<StorageView<Vec<usize>>>,
+    /// The shards whose broker is down.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    waiting_shards: Vec<usize>,
 }
 
 impl StreamView {
-    pub(super) fn new(broker: &Broker, name: &str, entry: &StreamEntry) -> Self {
+    pub(super) fn new(broker: &Broker, name: &str, entry: &StreamEntry, troubles: &mut Troubles) -> Self {
+        let is_down = |owner| {
+            broker
+                .cluster
+                .as_ref()
+                .is_some_and(|cluster| !cluster.is_up(owner))
+        };
         let millis = i64::try_from(entry.created_at_ms).unwrap_or(i64::MAX);
         Self {
             name: name.to_owned(),
             incarnation: entry.incarnation.clone(),
             owner: entry.owner.clone(),
             spec: entry.spec.clone(),
-            storage: StorageView::of_stream(broker.catalogue().streams(), name),
+            storage: (entry.spec.class == StreamClass::Durable).then(|| troubles.take(name)),
+            waiting_shards: (0..entry.shards.len())
+                .filter(|number| is_down(entry.shards[*number].broker))
+                .collect(),
             created_at: jiff::Timestamp::from_millisecond(millis)
                 .unwrap_or_default()
                 .to_string(),
@@ -210,6 +224,24 @@ impl ApiError {
         Self::new(StatusCode::NOT_FOUND, "NotFound", ErrorKind::DoNotRetry, message)
     }
 
+    pub(super) fn no_peers() -> Self {
+        let message = "this broker has no peers; set peer_ca, peer_cert and peer_key".to_owned();
+        Self::new(StatusCode::NOT_FOUND, "NotFound", ErrorKind::DoNotRetry, message)
+    }
+
+    pub(super) fn not_serving(message: String) -> Self {
+        Self::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "NotServing",
+            ErrorKind::Retry,
+            message,
+        )
+    }
+
+    pub(super) fn conflict(code: &'static str, message: String) -> Self {
+        Self::new(StatusCode::CONFLICT, code, ErrorKind::DoNotRetry, message)
+    }
+
     pub(super) fn no_such_path() -> Self {
         let message = "there is nothing at this path; the API is below /api/v1".to_owned();
         Self::new(
@@ -248,7 +280,14 @@ impl From<CatalogueError> for ApiError {
 
 impl From<NamesError> for ApiError {
     fn from(error: NamesError) -> Self {
-        let code = error.code();
+        Refused::from(error).into()
+    }
+}
+
+/// What this broker or another says about names.
+impl From<Refused> for ApiError {
+    fn from(error: Refused) -> Self {
+        let code = error.refusal.code;
         if code.kind() == ErrorKind::DoNotRetry {
             return Self::no_such_subscription();
         }
@@ -256,7 +295,7 @@ impl From<NamesError> for ApiError {
             StatusCode::SERVICE_UNAVAILABLE,
             code.name(),
             code.kind(),
-            error.to_string(),
+            error.message,
         )
     }
 }
@@ -305,7 +344,13 @@ impl From<SwapError> for ApiError {
                 ErrorKind::Retry,
                 message,
             ),
-            SwapError::Unknown(_) => Self::new(
+            SwapError::NoMajority => Self::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "NoMajority",
+                ErrorKind::Retry,
+                message,
+            ),
+            SwapError::Unknown(_) | SwapError::Unconfirmed => Self::new(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "StoreUnknown",
                 ErrorKind::Unknown,

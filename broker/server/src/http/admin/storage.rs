@@ -1,11 +1,12 @@
 //! What the admin API says about the volume and about what shards keep.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use felix_log::{Reader, ShardState, Status};
-use felix_wire::{Nanos, StreamClass, StreamName};
-use serde::Serialize;
+use felix_log::{Reader, ShardState};
+use felix_wire::{Nanos, ShardId};
+use serde::{Deserialize, Serialize};
 
+use super::peers::{Question, ask_others};
 use crate::{
     process::broker::Broker,
     shards::{
@@ -16,7 +17,7 @@ use crate::{
 };
 
 /// What is wrong with logs. `Shards` is a count for the broker, and a list of numbers for a stream.
-#[derive(Serialize)]
+#[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct StorageView<Shards> {
     full: bool,
@@ -39,38 +40,71 @@ impl StorageView<u64> {
     }
 }
 
-impl StorageView<Vec<usize>> {
-    /// `None` unless the stream is durable.
-    pub(super) fn of_stream(streams: &LiveStreams, name: &str) -> Option<Self> {
-        let stream = streams
-            .get(&StreamName::new(name).ok()?)
-            .filter(|stream| stream.class() == StreamClass::Durable)?;
-        let shards: Vec<Status> = stream.shards().iter().map(|shard| shard.status()).collect();
-        let numbers = |wanted: fn(&Status) -> bool| {
-            (0..shards.len())
-                .filter(|number| wanted(&shards[*number]))
-                .collect()
-        };
-        Some(Self {
-            full: shards.iter().any(|shard| shard.state == ShardState::Full) || streams.storage().is_full(),
-            failed_shards: numbers(|shard| shard.state == ShardState::Failed),
-            unreadable_shards: numbers(|shard| shard.state == ShardState::Unreadable),
-            damaged_shards: numbers(|shard| !shard.damaged.is_empty()),
-        })
+/// The streams with whose logs something is wrong.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Troubles(BTreeMap<String, StorageView<Vec<usize>>>);
+
+impl Troubles {
+    /// Looks at this broker's shards of `only` one stream, or of all.
+    pub(super) fn here(streams: &LiveStreams, only: Option<&str>) -> Self {
+        let is_full = streams.storage().is_full();
+        let mut troubles = BTreeMap::new();
+        for stream in only.map_or_else(|| streams.durable(), |name| Vec::from_iter(streams.get(name))) {
+            let mut view = StorageView::<Vec<usize>>::default();
+            for (number, shard) in stream.shards() {
+                let status = shard.status();
+                view.full |= is_full || status.state == ShardState::Full;
+                view.failed_shards
+                    .extend((status.state == ShardState::Failed).then_some(number));
+                view.unreadable_shards
+                    .extend((status.state == ShardState::Unreadable).then_some(number));
+                view.damaged_shards
+                    .extend((!status.damaged.is_empty()).then_some(number));
+            }
+            if view != StorageView::default() {
+                troubles.insert(stream.name().to_string(), view);
+            }
+        }
+        Self(troubles)
+    }
+
+    /// Does the same on all brokers that answer.
+    pub(super) async fn everywhere(broker: &Broker, only: Option<&str>) -> Self {
+        let others: Vec<Self> = ask_others(broker, Question::Troubles(only.map(str::to_owned))).await;
+        let mut all = Self::here(broker.catalogue().streams(), only);
+        for (name, part) in others.into_iter().flat_map(|other| other.0) {
+            let whole = all.0.entry(name).or_default();
+            whole.full |= part.full;
+            for (shards, more) in [
+                (&mut whole.failed_shards, part.failed_shards),
+                (&mut whole.unreadable_shards, part.unreadable_shards),
+                (&mut whole.damaged_shards, part.damaged_shards),
+            ] {
+                shards.extend(more);
+                shards.sort_unstable();
+            }
+        }
+        all
+    }
+
+    pub(super) fn take(&mut self, stream: &str) -> StorageView<Vec<usize>> {
+        self.0.remove(stream).unwrap_or_default()
     }
 }
 
 /// The shards of a stream.
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 pub(super) struct ShardsView {
     shards: Vec<ShardView>,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ShardView {
     shard: usize,
-    state: &'static str,
+    state: String,
+    #[serde(flatten, skip_deserializing)]
+    place: Option<PlaceView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<String>,
     first_offset: u64,
@@ -81,23 +115,72 @@ struct ShardView {
     damaged: Vec<RangeView>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 struct RangeView {
     from: u64,
     to: u64,
 }
 
+/// Where a shard of a cluster is.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct PlaceView {
+    leader: String,
+    leader_name: String,
+    copies: [String; 1],
+    incarnation: String,
+}
+
 impl ShardsView {
+    /// All shards. One is `waiting` if its broker does not tell of it.
     pub(super) async fn of(broker: &Broker, stream: &Stream) -> Self {
+        let mut parts: Vec<Self> = ask_others(broker, Question::Shards(stream.name().to_string())).await;
+        parts.push(Self::here(broker, stream).await);
+        let mut told: BTreeMap<_, _> = parts
+            .into_iter()
+            .flat_map(|part| part.shards)
+            .map(|view| (view.shard, view))
+            .collect();
+        let catalogue = broker.catalogue().current();
+        let place = |number| {
+            let place = stream.place(ShardId(number))?;
+            let owner = &catalogue.members().get(&place.broker)?.contact;
+            Some(PlaceView {
+                leader: owner.id.clone(),
+                leader_name: owner.name.clone(),
+                copies: [owner.id.clone()],
+                incarnation: stream.incarnation_of(place.life).to_string(),
+            })
+        };
+        let shards = (0..stream.shard_count()).map(|number| {
+            let shard = number as usize;
+            let waiting = || ShardView {
+                shard,
+                state: "waiting".to_owned(),
+                ..ShardView::default()
+            };
+            ShardView {
+                place: place(number),
+                ..told.remove(&shard).unwrap_or_else(waiting)
+            }
+        });
+        Self {
+            shards: shards.collect(),
+        }
+    }
+
+    /// The shards of this broker.
+    pub(super) async fn here(broker: &Broker, stream: &Stream) -> Self {
         let mut shards = Vec::new();
-        for (number, shard) in stream.shards().iter().enumerate() {
-            let oldest = oldest_time(broker, shard)
+        for (number, shard) in stream.shards() {
+            let oldest = oldest_time(broker, &shard)
                 .await
                 .and_then(|time| jiff::Timestamp::from_nanosecond(time.0.into()).ok());
             let status = shard.status();
             shards.push(ShardView {
                 shard: number,
-                state: status.state.name(),
+                state: status.state.name().to_owned(),
+                place: None,
                 failure: status.failure,
                 first_offset: status.offsets.start.0,
                 next_offset: status.offsets.end.0,

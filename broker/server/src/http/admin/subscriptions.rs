@@ -5,15 +5,15 @@ use axum::{
     extract::{Path, State},
     http::StatusCode,
 };
-use felix_log::ShardState;
 use felix_wire::SubscriptionName;
 use serde::Serialize;
 
-use super::{Api, answer::ApiError};
-use crate::shards::{
-    names::{self, NameReport},
-    shard::NamesError,
+use super::{
+    Api,
+    answer::ApiError,
+    peers::{Question, ask_owner},
 };
+use crate::shards::names::{self, NameReport};
 
 #[derive(Serialize)]
 pub(super) struct SubscriptionsView {
@@ -25,15 +25,12 @@ pub(super) async fn list(
     Path(stream): Path<String>,
 ) -> Result<Json<SubscriptionsView>, ApiError> {
     let stream = api.live_stream(&stream)?;
-    // Until all logs are open, the list would lack names.
-    for shard in stream.shards() {
-        match shard.status().state {
-            ShardState::Opening => return Err(NamesError::Opening.into()),
-            ShardState::Unreadable => return Err(NamesError::Failed.into()),
-            ShardState::Open | ShardState::Full | ShardState::Failed => {}
-        }
+    let mut parts = names::list_when_open(&stream)?;
+    for owner in stream.owners() {
+        let part = ask_owner(&api.broker, owner, Question::Names(stream.name().to_string())).await?;
+        parts.append(&mut part.unwrap_or_default());
     }
-    let subscriptions = names::list(&stream);
+    let subscriptions = names::merge(parts);
     Ok(Json(SubscriptionsView { subscriptions }))
 }
 
@@ -44,7 +41,20 @@ pub(super) async fn delete(
     let stream = api.live_stream(&stream)?;
     let name =
         SubscriptionName::new(&name).map_err(|error| ApiError::invalid("subscription", error.to_string()))?;
-    if names::delete(&stream, &name, api.broker.clock.now()).await? {
+    let (mut was_known, mut up_to) = (false, u64::MAX);
+    for owner in stream.owners() {
+        let question = Question::DeleteName {
+            stream: stream.name().to_string(),
+            name: name.to_string(),
+            up_to,
+        };
+        let (knew, bound) = match ask_owner(&api.broker, owner, question).await? {
+            Some(answer) => answer,
+            None => names::delete(&stream, &name, up_to, api.broker.clock.now()).await?,
+        };
+        (was_known, up_to) = (was_known || knew, bound);
+    }
+    if was_known {
         Ok(StatusCode::NO_CONTENT)
     } else {
         Err(ApiError::no_such_subscription())

@@ -1,5 +1,6 @@
 //! The metrics as a scraper reads them: what was counted, and what is read from the broker at that moment.
 
+mod cluster;
 mod storage;
 
 use std::{sync::atomic::AtomicU64, time::Duration};
@@ -18,7 +19,8 @@ use prometheus_client::{
 
 use super::{AccessMetrics, FileLabel, Limit, Metrics, ResultLabel, WatchedFile, table::*};
 use crate::{
-    port::mtu::DatagramSizes, port::udp::Buffers, shards::names::Lag, shards::storage_report::StorageReport,
+    cluster::report::ClusterFigures, port::mtu::DatagramSizes, port::udp::Buffers, shards::names::Lag,
+    shards::storage_report::StorageReport,
 };
 
 /// What is read from the broker when somebody asks.
@@ -43,6 +45,7 @@ pub(crate) struct Snapshot {
     pub(crate) certificate_expiry_seconds: i64,
     pub(crate) dropped: Vec<Dropped>,
     pub(crate) storage: StorageReport,
+    pub(crate) cluster: ClusterFigures,
     pub(crate) lags: Vec<Lag>,
     /// Seconds, by the name of the identity provider.
     pub(crate) key_ages: Vec<(String, u64)>,
@@ -144,6 +147,7 @@ impl Metrics {
         register_dropped(&mut registry, &snapshot.dropped);
         register_lags(&mut registry, &snapshot.lags);
         register_access(&mut registry, &self.access, &snapshot.key_ages);
+        cluster::register_cluster(&mut registry, &self.cluster, &snapshot.cluster);
         storage::register_storage(&mut registry, &self.log, &snapshot.storage);
         let mut text = String::new();
         // Writing to a string does not fail.
@@ -363,6 +367,7 @@ mod tests {
         storage.bytes.push(("orders".into(), 9));
         Snapshot {
             storage,
+            cluster: ClusterFigures::default(),
             key_ages: vec![("company".into(), 4)],
             lags: vec![Lag {
                 stream: "orders".into(),

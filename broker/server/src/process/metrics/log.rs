@@ -36,6 +36,11 @@ impl LogMetrics {
         commits.bytes.inc_by(commit.bytes);
     }
 
+    /// How often logs were synced.
+    pub(crate) fn syncs(&self) -> u64 {
+        self.journal.syncs.get() + self.segments.syncs.get()
+    }
+
     /// A log was read for a subscription.
     pub(crate) fn observe_read(&self, read: &Read) {
         match read {

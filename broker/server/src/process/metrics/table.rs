@@ -54,6 +54,18 @@ metrics! {
     PUBLISHERS = "gauge" "felix_publishers" [""] "Publishers, one for each publisher and shard";
     STREAMS = "gauge" "felix_streams" [""] "Streams in the catalogue";
     CATALOGUE_VERSION = "gauge" "felix_catalogue_version" [""] "Version of the catalogue";
+    LEADER = "gauge" "felix_catalogue_leader" [""] "Whether this broker leads the catalogue, 1 or 0";
+    MAJORITY = "gauge" "felix_catalogue_has_majority" [""] "Whether this broker is in touch with a leader of the catalogue, 1 or 0";
+    BROKERS = "gauge" "felix_cluster_brokers" [""] "Brokers in the catalogue";
+    BROKERS_UP = "gauge" "felix_cluster_brokers_up" [""] "Brokers that this one reaches and that serve, itself included";
+    SHARDS_LED = "gauge" "felix_shards_led" [""] "Shards that this broker leads";
+    SHARDS_WAITING = "gauge" "felix_shards_waiting" [""] "Shards of the whole cluster whose broker is down";
+    FORWARDED_OPEN = "gauge" "felix_forwarded_streams_open" [""] "Publishers and subscriptions that are being passed on to another broker";
+    FORWARDED_STREAMS = "counter" "felix_forwarded_streams_total" [""] "Publishers and subscriptions that were passed on";
+    FORWARDED_BYTES = "counter" "felix_forwarded_bytes_total" [""] "Bytes passed on, in both directions";
+    PEERS_REFUSED = "counter" "felix_peers_refused_total" [""] "Connections to the peer port that were not let in";
+    ABANDONED = "counter" "felix_abandoned_records_total" [""]
+        "Upper limit of the records that memory shards took here after they had begun a new life elsewhere";
     RING_BYTES = "gauge" "felix_ring_bytes" [""] "Bytes of batches kept in the rings of all shards";
     SYNC_TIME = "histogram" "felix_log_sync_seconds" [""] "Time of a sync that acknowledgements wait for";
     SYNCS = "counter" "felix_log_syncs_total" ["file"] "Syncs that acknowledgements waited for: of the journal or of a segment";

@@ -203,7 +203,7 @@ mod tests {
             incarnation: config().incarnation,
             shard: config().shard,
         };
-        volume.create(key.incarnation, 1).unwrap();
+        volume.create(key.incarnation, [0]).unwrap();
         let memory = MemoryAccount::new(1000);
         let durable = Arc::new_cyclic(|owner: &Weak<ShardHandle>| {
             let log = volume.log(

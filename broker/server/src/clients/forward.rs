@@ -1,0 +1,170 @@
+//! Passes a client's stream on to the broker that owns its shard, as bytes.
+
+mod relay;
+
+use std::{future::poll_fn, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use felix_quic::{ReadError, RecvStream, SendStream, VarInt, WriteError};
+use felix_wire::ErrorCode;
+use tokio::time;
+
+pub(crate) use relay::Relays;
+
+use crate::{
+    clients::{
+        connections::{Entered, Use},
+        door::Wish,
+        refusal::{Refused, close_code},
+        turns::Line,
+    },
+    process::{
+        broker::Broker,
+        gauge::{Counted, Gauge},
+    },
+};
+
+/// So many bytes are moved at once while the peers' share of the memory has room.
+const PIECE_BYTES: usize = 64 << 10;
+/// So many are moved otherwise. The stream's own place pays for them.
+const SMALL_PIECE_BYTES: usize = 2 << 10;
+/// A publisher that its owner does not read for so long is parked, as it would be there.
+const PARKED_AFTER: Duration = Duration::from_millis(250);
+/// How long the last answers may take to arrive before the client is told to stop.
+const LAST_ANSWERS: Duration = Duration::from_secs(1);
+
+/// Copies both directions until they have ended. `first` is the frame that was read already. After an error nothing has been written
+/// to the client.
+pub(crate) async fn pass_on(
+    broker: &Broker,
+    (client, relays): (&Arc<Entered>, &Relays),
+    (owner, wish): (u64, &Wish<'_>),
+    first: Bytes,
+    (to_client, from_client): (&mut SendStream, &mut RecvStream),
+) -> Result<(), Refused> {
+    let what = format!("shard {} of stream {}", wish.shard, wish.stream);
+    let (_relay, mut to_owner, mut from_owner) = relays.open(owner, &what, first).await?;
+    let _counted = (client.begin(wish.what), relays.cluster.forwarded_streams.enter());
+    broker.metrics.cluster.forwarded_streams.inc();
+    let pump = Pump {
+        broker,
+        client,
+        memory: &relays.cluster.forward_memory,
+        what: wish.what,
+    };
+    let (code, ()) = tokio::join!(pump.run(from_client, &mut to_owner, Towards::Owner), async {
+        let code = pump.run(&mut from_owner, to_client, Towards::Client).await;
+        from_owner.stop(code);
+    });
+    // A client that is told to stop looks for no further answers.
+    time::timeout(LAST_ANSWERS, to_client.stopped()).await.ok();
+    from_client.stop(code);
+    Ok(())
+}
+
+#[derive(Clone, Copy)]
+enum Towards {
+    Owner,
+    Client,
+}
+
+struct Pump<'a> {
+    broker: &'a Broker,
+    client: &'a Arc<Entered>,
+    memory: &'a Gauge,
+    what: Use,
+}
+
+impl Pump<'_> {
+    /// Copies one direction, ends `to` as `from` has ended, and returns the code with which `from` is to be stopped.
+    async fn run(&self, from: &mut RecvStream, to: &mut SendStream, towards: Towards) -> VarInt {
+        let lost = close_code(ErrorCode::NotLeader);
+        let code = loop {
+            let read = tokio::select! {
+                biased;
+                read = self.read(from) => read,
+                // Only a write gives the code.
+                () = to.stopped() => break if let Err(WriteError::Stopped(code)) = to.write_chunks(&mut []).await { code } else { lost },
+            };
+            let (piece, _memory) = match read {
+                Ok(Some(read)) => read,
+                Ok(None) => {
+                    to.finish();
+                    return VarInt::default();
+                }
+                Err(ReadError::Reset(code)) => break code,
+                Err(ReadError::ConnectionLost(_)) => break lost,
+            };
+            self.broker
+                .metrics
+                .cluster
+                .forwarded_bytes
+                .inc_by(piece.len() as u64);
+            let written = match towards {
+                Towards::Owner => self.write_to_owner(to, piece).await,
+                Towards::Client => {
+                    self.client
+                        .turns()
+                        .write(to, &mut [piece], Line::Usual, drop)
+                        .await
+                }
+            };
+            match written {
+                Ok(()) => tokio::task::consume_budget().await,
+                Err(WriteError::Stopped(code)) => break code,
+                Err(WriteError::ConnectionLost(_) | WriteError::ClosedStream) => break lost,
+            }
+        };
+        // The stream may stand within a frame, so it must not seem to end in good order.
+        to.reset(code);
+        code
+    }
+
+    /// Copies what has arrived, since QUIC's chunks share their memory with much else. A stream that waits holds nothing.
+    async fn read(&self, from: &mut RecvStream) -> Result<Option<(Bytes, Option<Counted>)>, ReadError> {
+        poll_fn(|cx| {
+            let is_roomy = self.memory.count() < self.memory.limit() / 4 * 3;
+            let memory = is_roomy.then(|| self.memory.enter_many(PIECE_BYTES)).flatten();
+            let mut wanted = if memory.is_some() {
+                PIECE_BYTES
+            } else {
+                SMALL_PIECE_BYTES
+            };
+            let mut chunks = Vec::new();
+            let read = from.poll_read(cx, wanted, |chunk| {
+                wanted -= chunk.len();
+                chunks.push(chunk);
+                wanted
+            });
+            read.map_ok(|read| {
+                read.map(|bytes| {
+                    (
+                        chunks.concat().into(),
+                        memory.map(|memory| memory.shrunk_to(bytes)),
+                    )
+                })
+            })
+        })
+        .await
+    }
+
+    /// Gives up if the wait would cut off the subscriptions of the client's connection.
+    async fn write_to_owner(&self, to: &mut SendStream, piece: Bytes) -> Result<(), WriteError> {
+        self.client.read(piece.len() as u64);
+        let in_the_way = async {
+            loop {
+                time::sleep(PARKED_AFTER).await;
+                match self.client.park() {
+                    Some(_parked) => std::future::pending().await,
+                    None if self.client.is_cut_off() => return,
+                    None => {}
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            written = to.write_chunk(piece) => written,
+            () = in_the_way, if self.what == Use::Publish => Err(WriteError::Stopped(close_code(ErrorCode::Overloaded))),
+        }
+    }
+}

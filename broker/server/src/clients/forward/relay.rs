@@ -1,0 +1,282 @@
+//! The connections over which one client is passed on, one for each owner. To the owner such a connection is the client itself, with
+//! its address, features and token. So the owner checks the rights, and a slow client holds up no other.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, PoisonError, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use felix_quic::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
+use felix_wire::{ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, MAX_HELLO_BYTES, RenewToken};
+use futures::future::join_all;
+use tokio::{sync::Mutex, time};
+
+use crate::{
+    access::session::Session,
+    clients::refusal::{Refused, encode},
+    cluster::{
+        Cluster,
+        protocol::{self, Opening, PATIENTLY, read_exactly},
+    },
+    process::gauge::{Counted, Gauge},
+};
+
+/// What a connection takes beside its windows.
+const CONNECTION_BYTES: usize = 48 << 10;
+const MIN_WINDOW: usize = 32 << 10;
+const MAX_WINDOW: usize = 4 << 20;
+/// A relay is closed when it was not used for so long.
+const LINGER: Duration = Duration::from_secs(2);
+/// It is closed so soon while memory is short.
+const SHORT_LINGER: Duration = Duration::from_millis(200);
+const MEMORY_TRIES: usize = 10;
+
+/// It is locked while its relay is made.
+type Slot = Arc<Mutex<Weak<Relay>>>;
+
+/// The relays of one client.
+pub(crate) struct Relays {
+    pub(crate) cluster: Arc<Cluster>,
+    client: Connection,
+    session: Arc<Session>,
+    features: u64,
+    slots: std::sync::Mutex<HashMap<u64, Slot>>,
+}
+
+pub(super) struct Relay {
+    connection: Connection,
+    control: Mutex<(SendStream, RecvStream)>,
+    was_used: AtomicBool,
+    _memory: Counted,
+}
+
+impl Relays {
+    pub(crate) fn new(
+        cluster: &Arc<Cluster>,
+        client: &Connection,
+        session: &Arc<Session>,
+        features: u64,
+    ) -> Self {
+        Self {
+            cluster: Arc::clone(cluster),
+            client: client.clone(),
+            session: Arc::clone(session),
+            features,
+            slots: std::sync::Mutex::default(),
+        }
+    }
+
+    /// Opens a stream to the owner of `what`, and sends its first frame.
+    pub(super) async fn open(
+        &self,
+        owner: u64,
+        what: &str,
+        first: Bytes,
+    ) -> Result<(Arc<Relay>, SendStream, RecvStream), Refused> {
+        let relay = self.to(owner, what).await?;
+        let opened = time::timeout(PATIENTLY, relay.connection.open_bi()).await;
+        let opened = opened.map_err(|_| {
+            Refused::new(
+                ErrorCode::Overloaded,
+                format!("the broker of {what} takes no further stream now"),
+            )
+        })?;
+        let (mut send, recv) = opened.map_err(|_| self.cluster.away(owner, what))?;
+        send.write_chunk(first)
+            .await
+            .map_err(|_| self.cluster.away(owner, what))?;
+        Ok((relay, send, recv))
+    }
+
+    /// Passes on a request of the control stream whose answer is only yes or an error.
+    pub(crate) async fn ask(&self, owner: u64, what: &str, request: &Frame) -> Result<(), Refused> {
+        let answer = self.to(owner, what).await?.ask(request).await;
+        answer.ok_or_else(|| self.cluster.away(owner, what))?
+    }
+
+    /// Gives all owners the client's new token. One that does not take it must not go on with the old one.
+    pub(crate) async fn renew(&self, renewal: RenewToken) {
+        let slots: Vec<Slot> = self
+            .slots
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .values()
+            .cloned()
+            .collect();
+        let request = &Frame::RenewToken(renewal);
+        join_all(slots.into_iter().map(|slot| async move {
+            let relay = slot.lock().await.upgrade();
+            if let Some(relay) = relay
+                && !matches!(relay.ask(request).await, Some(Ok(())))
+            {
+                relay.close();
+            }
+        }))
+        .await;
+    }
+
+    async fn to(&self, owner: u64, what: &str) -> Result<Arc<Relay>, Refused> {
+        let link = self
+            .cluster
+            .peers
+            .wait_for_link(owner)
+            .await
+            .ok_or_else(|| self.cluster.away(owner, what))?;
+        let slot = Arc::clone(
+            self.slots
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .entry(owner)
+                .or_default(),
+        );
+        let found = async {
+            let mut slot = slot.lock().await;
+            if let Some(relay) = slot
+                .upgrade()
+                .filter(|relay| relay.connection.close_reason().is_none())
+            {
+                relay.was_used.store(true, Relaxed);
+                return Some(Ok(relay));
+            }
+            // Boxed, so that the tasks of streams stay small.
+            let made = Box::pin(self.connect(owner, &link.connection))
+                .await?
+                .map(Arc::new);
+            if let Ok(relay) = &made {
+                *slot = Arc::downgrade(relay);
+                tokio::spawn(
+                    Arc::clone(relay).linger(self.client.clone(), self.cluster.forward_memory.clone()),
+                );
+            }
+            Some(made)
+        };
+        time::timeout(PATIENTLY, found)
+            .await
+            .ok()
+            .flatten()
+            .ok_or_else(|| self.cluster.away(owner, what))?
+    }
+
+    /// `None` if the owner does not answer.
+    async fn connect(&self, owner: u64, link: &Connection) -> Option<Result<Relay, Refused>> {
+        let Some((memory, window)) = reserve(&self.cluster.forward_memory).await else {
+            let message = "the broker has no memory to pass on another client; let clients reach all brokers, or raise memory_budget";
+            return Some(Err(Refused::new(ErrorCode::Overloaded, message)));
+        };
+        let connection = self
+            .cluster
+            .port
+            .connect(link.remote_address(), window as u32)
+            .await
+            .ok()?;
+        let (mut opening, _) = connection.open_bi().await.ok()?;
+        protocol::write(
+            &mut opening,
+            &Opening::Client {
+                address: self.client.remote_address(),
+                owner,
+            },
+        )
+        .await
+        .ok()?;
+        let control = Mutex::new(connection.open_bi().await.ok()?);
+        let relay = Relay {
+            connection,
+            control,
+            was_used: AtomicBool::new(false),
+            _memory: memory,
+        };
+        let welcome = relay
+            .ask(&Frame::Hello(self.session.hello(self.features)))
+            .await?;
+        Some(welcome.map(|()| relay))
+    }
+}
+
+/// Takes the memory for a relay, and returns its window too. Clients that go to their owners soon give theirs back.
+async fn reserve(share: &Gauge) -> Option<(Counted, usize)> {
+    for _ in 0..MEMORY_TRIES {
+        // The first clients get large windows, and half of the memory is left for many with small ones.
+        let window = ((share.limit() / 2).saturating_sub(share.count()) / 16).clamp(MIN_WINDOW, MAX_WINDOW);
+        if let Some(memory) = share.enter_many(CONNECTION_BYTES + 2 * window) {
+            return Some((memory, window));
+        }
+        time::sleep(SHORT_LINGER).await;
+    }
+    None
+}
+
+impl Relay {
+    /// `None` if no answer comes. The relay is closed then, since a late answer would be taken for the next.
+    async fn ask(&self, request: &Frame) -> Option<Result<(), Refused>> {
+        match time::timeout(PATIENTLY, self.exchange(request)).await {
+            Ok(Ok(Frame::Error(error))) => Some(Err(Refused::new(error.code, error.message))),
+            Ok(Ok(_)) => Some(Ok(())),
+            Ok(Err(_)) | Err(_) => {
+                let refusal = self.refusal();
+                self.close();
+                refusal.map(Err)
+            }
+        }
+    }
+
+    async fn exchange(&self, request: &Frame) -> anyhow::Result<Frame> {
+        let (send, recv) = &mut *self.control.lock().await;
+        send.write_chunk(encode(request)).await?;
+        loop {
+            let head = FrameHead::decode(
+                read_exactly(recv, FRAME_HEAD_LEN).await?[..].try_into()?,
+                MAX_HELLO_BYTES,
+            )?;
+            let body = read_exactly(recv, head.length as usize).await?;
+            if !matches!(
+                head.kind,
+                FrameKind::GoAway | FrameKind::Routes | FrameKind::Optional(_)
+            ) {
+                return Ok(Frame::decode(head.kind, body.into())?);
+            }
+        }
+    }
+
+    /// Why the owner has closed the connection, if that concerns the client.
+    fn refusal(&self) -> Option<Refused> {
+        let ConnectionError::ApplicationClosed(close) = self.connection.close_reason()? else {
+            return None;
+        };
+        let code = ErrorCode::from_wire(u16::try_from(close.error_code.into_inner()).ok()?);
+        // On a stream that code would be final, while the client only needs its next token.
+        let code = if code == ErrorCode::Unauthenticated {
+            ErrorCode::TokenNotYetValid
+        } else {
+            code
+        };
+        matches!(code, ErrorCode::TokenNotYetValid | ErrorCode::Overloaded)
+            .then(|| Refused::new(code, String::from_utf8_lossy(&close.reason)))
+    }
+
+    /// Keeps the relay between two uses, and ends it with the client's connection.
+    async fn linger(self: Arc<Self>, client: Connection, share: Gauge) {
+        let pause = || {
+            if share.count() < share.limit() / 2 {
+                LINGER
+            } else {
+                SHORT_LINGER
+            }
+        };
+        while time::timeout(pause(), client.closed()).await.is_err() {
+            if Arc::strong_count(&self) == 1 && !self.was_used.swap(false, Relaxed) {
+                return;
+            }
+        }
+        self.close();
+    }
+
+    fn close(&self) {
+        self.connection.close(VarInt::default(), b"");
+    }
+}

@@ -1,0 +1,290 @@
+//! What a broker with peers has beyond one without: its place in the cluster, and the parts that keep it there.
+
+mod dial;
+pub(crate) mod disk;
+mod duties;
+mod follow;
+mod keeper;
+mod listen;
+mod peers;
+pub(crate) mod port;
+pub(crate) mod protocol;
+pub(crate) mod report;
+mod store;
+mod tls;
+
+use std::{
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use felix_group::Mark;
+use felix_store::{Catalogue, Contact};
+use felix_wire::{ErrorCode, Owner};
+use serde::Serialize;
+use tokio::{sync::watch, time};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    clients::refusal::close_code,
+    process::{
+        broker::Broker, data_dir::Identity, gauge::Gauge, metrics::LogMetrics, server::StartError,
+        settings::Settings,
+    },
+};
+use disk::{Disk, Kept};
+use keeper::Keeper;
+use peers::Peers;
+use port::PeerPort;
+use protocol::Greeting;
+
+/// For so long after its start a broker looks for an existing cluster before it founds one.
+const LOOK_AROUND: Duration = Duration::from_secs(1);
+
+/// This broker as a member of a cluster.
+pub(crate) struct Cluster {
+    pub(crate) key: u64,
+    pub(crate) contact: Contact,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) port: PeerPort,
+    /// The bytes that connections and streams take which are passed on.
+    pub(crate) forward_memory: Gauge,
+    pub(crate) forwarded_streams: Gauge,
+    started: Mark,
+    started_at: time::Instant,
+    join: Vec<String>,
+    disk: Disk,
+    prepared_at_start: u64,
+    keeper: Keeper,
+    /// The version of the catalogue that the live streams stand for.
+    followed: watch::Sender<u64>,
+    has_begun: AtomicBool,
+    /// Why it takes no further part.
+    refusal: OnceLock<String>,
+    refused: CancellationToken,
+    /// The latest reason why a peer could not be reached or joined.
+    hindrance: Mutex<Option<String>>,
+}
+
+/// How far a broker is on its way into the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Standing {
+    /// It is no member yet.
+    Waiting,
+    /// No majority has noted its start yet.
+    Starting,
+    Serving,
+    /// Its data directory cannot be trusted.
+    Refused,
+}
+
+impl Cluster {
+    /// Opens the catalogue's group. `memory` is the peers' share in bytes.
+    pub(crate) fn new(
+        settings: &Settings,
+        contact: Contact,
+        kept: Kept,
+        port: PeerPort,
+        memory: u64,
+        logs: Arc<LogMetrics>,
+    ) -> Result<Self, StartError> {
+        let key = protocol::key_of(&contact.id);
+        let started = Mark {
+            run: rand::random_range(1..=u64::MAX),
+            syncs: kept.log.syncs() + kept.witness.own_syncs,
+        };
+        let peers = Arc::new(Peers::new(kept.witness.clone(), started.syncs));
+        let disk = Disk::new(&settings.data_dir);
+        Ok(Self {
+            prepared_at_start: kept.prepared,
+            keeper: Keeper::start(key, kept, disk.clone(), Arc::clone(&peers), logs)?,
+            key,
+            contact,
+            peers,
+            port,
+            // The rest is for handshakes and for the links between brokers.
+            forward_memory: Gauge::new(usize::try_from(memory / 4 * 3).unwrap_or(usize::MAX)),
+            forwarded_streams: Gauge::new(usize::MAX),
+            started,
+            started_at: time::Instant::now(),
+            join: settings.peers_to_join().map(str::to_owned).collect(),
+            disk,
+            followed: watch::Sender::new(0),
+            has_begun: AtomicBool::new(false),
+            refusal: OnceLock::new(),
+            refused: CancellationToken::new(),
+            hindrance: Mutex::default(),
+        })
+    }
+
+    /// Takes part in the cluster until `stop`, or until this broker is refused.
+    pub(crate) async fn run(self: Arc<Self>, broker: Arc<Broker>, stop: CancellationToken) {
+        let work = async {
+            tokio::join!(
+                listen::run(&self, &broker),
+                dial::run(&self),
+                follow::run(&self, &broker),
+                duties::keep_own_entry(&self, &broker),
+                duties::watch_others(&self, &broker),
+            )
+        };
+        tokio::select! {
+            _ = work => {}
+            () = self.refused.cancelled() => {}
+            reason = self.keeper.halted() => self.refuse(reason),
+            () = async {
+                stop.cancelled().await;
+                self.keeper.stop().await;
+                // Peers learn the last number of this disk, so that they know any copy that was made before.
+                self.peers.ask_all::<()>(&protocol::Request::Ping, protocol::BRIEFLY).await;
+            } => {}
+        }
+        broker.connections.close_all(
+            close_code(ErrorCode::ShuttingDown),
+            "the broker has left its cluster",
+        );
+        self.keeper.stop().await;
+        self.port.close().await;
+    }
+
+    pub(crate) fn catalogue(&self) -> Arc<Catalogue> {
+        Arc::clone(&self.keeper.newest.borrow())
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        if self.refusal.get().is_some() {
+            Standing::Refused
+        } else if self.has_begun.load(Relaxed) {
+            Standing::Serving
+        } else if self.catalogue().founding() == 0 {
+            Standing::Waiting
+        } else {
+            Standing::Starting
+        }
+    }
+
+    /// Why this broker does not serve, and what helps.
+    pub(crate) fn problem(&self) -> Option<String> {
+        if self.standing() == Standing::Waiting
+            && let Some(name) = self.peers.holder_of_a_catalogue()
+        {
+            return Some(self.with_hindrance(&format!("broker {name} has a catalogue, and has not taken this broker in yet; ask it why with GET /api/v1/cluster")));
+        }
+        let wait = match self.standing() {
+            Standing::Serving => return None,
+            Standing::Refused => return self.refusal.get().cloned(),
+            Standing::Waiting => {
+                "the broker has not joined a cluster yet; check join, or found a new cluster with POST /api/v1/cluster/found"
+            }
+            Standing::Starting => "the broker waits for a majority of its cluster; start the other brokers",
+        };
+        Some(self.with_hindrance(wait))
+    }
+
+    fn with_hindrance(&self, wait: &str) -> String {
+        let hindrance = self.hindrance.lock().unwrap_or_else(PoisonError::into_inner);
+        hindrance
+            .as_ref()
+            .map_or_else(|| wait.to_owned(), |hindrance| format!("{wait} ({hindrance})"))
+    }
+
+    pub(crate) fn is_up(&self, broker: u64) -> bool {
+        broker == self.key || self.peers.link(broker).is_some()
+    }
+
+    /// Makes this broker the first member, unless it is a member already.
+    pub(crate) async fn found(&self) -> Result<(), String> {
+        if !self.join.is_empty() {
+            time::sleep_until(self.started_at + LOOK_AROUND).await;
+        }
+        if self.catalogue().founding() != 0 {
+            return Ok(());
+        }
+        if let Some(name) = self.peers.holder_of_a_catalogue() {
+            return Err(format!(
+                "broker {name} has a catalogue; let this broker join with an empty data directory, and found the cluster there if that is not done yet"
+            ));
+        }
+        self.keeper
+            .found(self.contact.clone())
+            .await
+            .ok_or_else(|| self.problem().unwrap_or_default())
+    }
+
+    /// Makes this broker's catalogue the truth, after most volumes were lost.
+    pub(crate) async fn recover(&self) -> Result<(), String> {
+        match self.standing() {
+            Standing::Waiting | Standing::Refused => Err(self.problem().unwrap_or_default()),
+            Standing::Starting | Standing::Serving if self.keeper.catch_up().await.is_ok() => {
+                Err("the cluster has a majority and needs no recovery".to_owned())
+            }
+            Standing::Starting | Standing::Serving => self
+                .keeper
+                .recover()
+                .await
+                .ok_or_else(|| "the broker is busy or stops; try again".to_owned()),
+        }
+    }
+
+    fn greeting(&self) -> Greeting {
+        let catalogue = self.catalogue();
+        Greeting {
+            contact: self.contact.clone(),
+            run: self.started.run,
+            syncs_at_start: self.started.syncs,
+            founding: catalogue.founding(),
+            has_catalogue: catalogue.version() > 1,
+        }
+    }
+
+    fn refuse(&self, reason: String) {
+        if self.refusal.set(reason.clone()).is_ok() {
+            tracing::error!(
+                reason,
+                "the broker cannot be a part of its cluster, and serves nobody"
+            );
+        }
+        self.refused.cancel();
+    }
+
+    fn note_hindrance(&self, reason: String) {
+        tracing::debug!(reason, "a peer cannot be used");
+        *self.hindrance.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason);
+    }
+}
+
+/// How others know and reach a broker that has these ports for clients and for peers.
+pub(crate) fn contact(settings: &Settings, identity: &Identity, (clients, peers): (u16, u16)) -> Contact {
+    let host = settings
+        .advertised_host
+        .clone()
+        .unwrap_or_else(|| settings.peer_bind.ip().to_string());
+    let at = |port| {
+        if host.contains(':') {
+            format!("[{host}]:{port}")
+        } else {
+            format!("{host}:{port}")
+        }
+    };
+    let machine = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+    Contact {
+        id: identity.broker_id.clone(),
+        name: settings.broker_name.clone().unwrap_or_else(machine),
+        address: at(clients),
+        peer_address: at(peers),
+        tls_name: settings.advertised_tls_name.clone().unwrap_or(host),
+    }
+}
+
+/// A broker as it is named to clients.
+pub(crate) fn as_owner(contact: &Contact) -> Owner {
+    Owner {
+        broker_id: contact.id.clone(),
+        address: contact.address.clone(),
+        server_name: contact.tls_name.clone(),
+    }
+}

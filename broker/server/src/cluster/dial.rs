@@ -1,0 +1,177 @@
+//! Finds the other brokers and keeps a link to each.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::Context;
+use felix_quic::{Connection, SendStream};
+use felix_store::Store as _;
+use tokio::{net, sync::mpsc, task::JoinSet, time};
+
+use super::{
+    Cluster,
+    peers::Link,
+    port::LINK_WINDOW,
+    protocol::{self, Greeting, MAX_REQUEST_BYTES, Opening, PATIENTLY, Pulse, Rebuff},
+};
+
+/// While a broker is missing, names are resolved and addresses are tried at this interval.
+const PAUSE: Duration = Duration::from_millis(500);
+/// An address that has refused this broker, or is its own, is left alone for so long.
+const PAUSE_AFTER_REBUFF: Duration = Duration::from_secs(3);
+/// A link that has nothing else to carry gets a pulse at this interval.
+const PULSE: Duration = Duration::from_secs(1);
+const MAX_ADDRESSES: usize = 64;
+/// Further messages for one peer are dropped. The group repeats what matters.
+const MAX_OUTBOX: usize = 32;
+
+pub(super) async fn run(cluster: &Arc<Cluster>) {
+    let (mut lookups, mut links) = (JoinSet::new(), JoinSet::new());
+    let (mut resolving, mut dialled) = (HashSet::new(), HashSet::new());
+    let (mut rounds, mut catalogue) = (time::interval(PAUSE), cluster.watch());
+    rounds.set_missed_tick_behavior(time::MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            _ = rounds.tick() => {}
+            Ok(()) = catalogue.changed() => {}
+            () = cluster.peers.changed.notified() => {}
+            Some(Ok(address)) = links.join_next() => {
+                dialled.remove(&address);
+                continue;
+            }
+            Some(Ok((name, addresses))) = lookups.join_next() => {
+                resolving.remove(&name);
+                for address in addresses {
+                    if dialled.len() < MAX_ADDRESSES && dialled.insert(address) {
+                        links.spawn(keep_link(Arc::clone(cluster), address));
+                    }
+                }
+                continue;
+            }
+        }
+        for name in wanted(cluster) {
+            if resolving.insert(name.clone()) {
+                lookups.spawn(resolve(Arc::clone(cluster), name));
+            }
+        }
+    }
+}
+
+/// Where the brokers may be to which there is no link.
+fn wanted(cluster: &Cluster) -> BTreeSet<String> {
+    let catalogue = cluster.catalogue();
+    let members = catalogue
+        .members()
+        .iter()
+        .map(|(key, member)| (*key, member.contact.peer_address.clone()));
+    let missing = members
+        .chain(cluster.peers.addresses())
+        .filter(|(key, _)| !cluster.is_up(*key));
+    let mut names: BTreeSet<String> = missing.map(|(_, address)| address).collect();
+    // A broker that knows only itself may have a disk from before the others came.
+    if !names.is_empty() || catalogue.members().len() <= 1 {
+        names.extend(cluster.join.iter().cloned());
+    }
+    names
+}
+
+async fn resolve(cluster: Arc<Cluster>, name: String) -> (String, Vec<SocketAddr>) {
+    let found = net::lookup_host(name.clone())
+        .await
+        .map_err(|error| cluster.note_hindrance(format!("{name}: {error}")));
+    (
+        name,
+        found
+            .into_iter()
+            .flatten()
+            .filter_map(|address| cluster.port.reachable(address))
+            .collect(),
+    )
+}
+
+/// Returns the address when it may be dialled again.
+async fn keep_link(cluster: Arc<Cluster>, address: SocketAddr) -> SocketAddr {
+    match greet(&cluster, address).await {
+        Ok((other, connection, send)) => carry(&cluster, &other, connection, send).await,
+        Err(error) => {
+            cluster.note_hindrance(format!("{address}: {error:#}"));
+            if error.is::<Rebuff>() {
+                time::sleep(PAUSE_AFTER_REBUFF).await;
+            }
+        }
+    }
+    address
+}
+
+async fn greet(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<(Greeting, Connection, SendStream)> {
+    let connection = cluster.port.connect(address, LINK_WINDOW).await?;
+    let own = cluster.greeting();
+    let exchange = async {
+        let (mut send, mut recv) = connection.open_bi().await?;
+        protocol::write(&mut send, &Opening::Link(own.clone())).await?;
+        anyhow::Ok((
+            send,
+            protocol::read::<Result<Greeting, Rebuff>>(&mut recv, MAX_REQUEST_BYTES).await?,
+        ))
+    };
+    // The peer may first have to wait for this broker's former process.
+    let (send, answer) = time::timeout(2 * PATIENTLY, exchange)
+        .await
+        .context("the peer does not greet")??;
+    // What was said of a broker before it founded the cluster no longer holds.
+    if let Err(Rebuff {
+        reason,
+        is_final: true,
+    }) = &answer
+        && own.founding == cluster.catalogue().founding()
+    {
+        cluster.refuse(reason.clone());
+    }
+    let other = answer?;
+    cluster
+        .peers
+        .meet(&cluster.greeting(), &other, &cluster.catalogue())
+        .await?;
+    Ok((other, connection, send))
+}
+
+async fn carry(cluster: &Cluster, other: &Greeting, connection: Connection, mut send: SendStream) {
+    let (outbox, mut messages) = mpsc::channel(MAX_OUTBOX);
+    let link = Link {
+        connection: connection.clone(),
+        run: other.run,
+        outbox,
+    };
+    if let Err(first) = cluster.peers.add_link(protocol::key_of(&other.contact.id), link) {
+        drop((connection, send));
+        first.connection.closed().await;
+        return;
+    }
+    let peer = &other.contact.name;
+    tracing::info!(peer, address = %connection.remote_address(), "a peer is reached");
+    let pulses = async {
+        let mut next = Some(Vec::new());
+        while let Some(message) = next {
+            let pulse = Pulse {
+                founding: cluster.catalogue().founding(),
+                syncs: cluster.peers.own_syncs(),
+                message,
+            };
+            pulse.write(&mut send).await?;
+            next = time::timeout(PULSE, messages.recv())
+                .await
+                .unwrap_or(Some(Vec::new()));
+        }
+        anyhow::Ok(())
+    };
+    tokio::select! {
+        _ = connection.closed() => {}
+        _ = pulses => connection.close(felix_quic::VarInt::default(), b""),
+    }
+    let reason = connection.closed().await;
+    tracing::warn!(peer, %reason, "the link to a peer is lost");
+}

@@ -1,0 +1,128 @@
+//! The files of a member, in the folder `cluster` of its data directory. Each is replaced as a whole. All functions block.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use felix_group::{FileError, Log, Witness};
+use felix_store::{Catalogue, FileStore, OpenError, refill_reserve, with_reserve};
+
+use super::store::Replica;
+use crate::process::{data_dir::CLUSTER, files, server::StartError};
+
+const GROUP: &str = "group";
+const MARKS: &str = "marks";
+const PREPARED: &str = "prepared";
+
+#[derive(Clone)]
+pub(crate) struct Disk {
+    data_dir: PathBuf,
+}
+
+/// What a broker finds at its start.
+pub(crate) struct Kept {
+    pub(super) log: Log<Replica>,
+    pub(super) witness: Witness,
+    pub(super) prepared: u64,
+    /// The group's document. Before there is one, that of the time without peers, or an empty one.
+    pub(crate) catalogue: Arc<Catalogue>,
+}
+
+impl Disk {
+    pub(crate) fn new(data_dir: &Path) -> Self {
+        Self {
+            data_dir: data_dir.to_owned(),
+        }
+    }
+
+    pub(crate) fn open(&self, cluster_id: &str) -> Result<Kept, StartError> {
+        files::create_directory(&self.data_dir.join(CLUSTER))?;
+        fs::File::open(&self.data_dir)?.sync_all()?;
+        // The end of catalogue.json is the moment of the takeover. A group's file beside it is the remains of a crash.
+        let (alone, log) = match FileStore::read(&self.data_dir) {
+            Ok(Some(alone)) => (Some(alone), None),
+            Ok(None) | Err(OpenError::HandedOver { .. }) => (None, self.read(GROUP, Log::<Replica>::decode)?),
+            Err(error) => return Err(error.into()),
+        };
+        let log = log.unwrap_or_else(Log::empty);
+        let catalogue = match log.document() {
+            Some(replica) => Arc::clone(&replica.0),
+            None => Arc::new(alone.unwrap_or_else(|| Catalogue::new(cluster_id))),
+        };
+        if catalogue.cluster_id() != cluster_id {
+            let (expected, found) = (cluster_id.to_owned(), catalogue.cluster_id().to_owned());
+            return Err(OpenError::OtherCluster {
+                path: self.data_dir.clone(),
+                expected,
+                found,
+            }
+            .into());
+        }
+        Ok(Kept {
+            log,
+            prepared: self.read_prepared()?,
+            witness: self.read(MARKS, Witness::decode)?.unwrap_or_default(),
+            catalogue,
+        })
+    }
+
+    /// Reads the newest catalogue and the version of [`Self::read_prepared`], and changes nothing.
+    pub(crate) fn read_catalogue(&self) -> Result<Option<(Arc<Catalogue>, u64)>, StartError> {
+        let newest = self
+            .read(GROUP, Log::<Replica>::decode)?
+            .and_then(|log| log.newest_document());
+        let prepared = self.read_prepared()?;
+        Ok(newest.map(|replica| (replica.0, prepared)))
+    }
+
+    /// The first write of a process also makes sure that no broker can start here alone.
+    pub(super) fn write_group(&self, file: &[u8], is_first: bool) -> io::Result<()> {
+        self.write(GROUP, file)?;
+        if is_first {
+            with_reserve(&self.data_dir, || FileStore::hand_over(&self.data_dir))?;
+        }
+        // The next file may hold the document and a change of the same size.
+        refill_reserve(&self.data_dir, 2 * file.len());
+        Ok(())
+    }
+
+    pub(super) fn write_marks(&self, witness: &Witness) -> io::Result<()> {
+        self.write(MARKS, &witness.encode())
+    }
+
+    /// The version of the catalogue up to which this broker's durable shards have got their folders.
+    fn read_prepared(&self) -> Result<u64, StartError> {
+        let version = self.read(PREPARED, |bytes| {
+            serde_json::from_slice(bytes).map_err(|_| FileError::Damaged)
+        })?;
+        Ok(version.unwrap_or(0))
+    }
+
+    pub(super) fn write_prepared(&self, version: u64) -> io::Result<()> {
+        self.write(PREPARED, version.to_string().as_bytes())
+    }
+
+    fn read<T>(
+        &self,
+        name: &str,
+        decode: impl Fn(&[u8]) -> Result<T, FileError>,
+    ) -> Result<Option<T>, StartError> {
+        let path = self.data_dir.join(CLUSTER).join(name);
+        match fs::read(&path) {
+            Ok(bytes) => decode(&bytes)
+                .map(Some)
+                .map_err(|error| StartError::Cluster(format!("{}: {error}", path.display()))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(source) => Err(OpenError::Io { path, source }.into()),
+        }
+    }
+
+    fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let path = self.data_dir.join(CLUSTER).join(name);
+        with_reserve(&self.data_dir, || {
+            files::write_atomic(&path, bytes, files::PRIVATE)
+        })
+    }
+}

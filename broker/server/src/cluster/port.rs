@@ -1,0 +1,128 @@
+//! The UDP port on which brokers reach each other, and its settings of QUIC.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::Context;
+use felix_quic::{
+    ClientConfig, Connection, Endpoint, IdleTimeout, MtuDiscoveryConfig, ServerConfig, TransportConfig,
+    congestion_control,
+    crypto::rustls::{QuicClientConfig, QuicServerConfig},
+    first_round_trip,
+};
+use felix_wire::ErrorCode;
+use tokio::time;
+
+use super::protocol::{BRIEFLY, PATIENTLY};
+pub(crate) use super::tls::PeerTls;
+use crate::{
+    clients::refusal::close_code,
+    port::{
+        lanes::Lane,
+        mtu::DatagramSizes,
+        transport::{self, ConfigError},
+        udp::{self, BufferHandle},
+    },
+    process::{data_dir::QuicKeys, server::StartError, settings::Settings},
+};
+
+/// The bytes that may be on their way over a link.
+pub(super) const LINK_WINDOW: u32 = 128 << 10;
+/// A peer that is silent for so long counts as down.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+const KEEP_ALIVE: Duration = Duration::from_secs(2);
+/// So many first packets may wait to be looked at, with so many bytes behind them.
+const MAX_INCOMING: usize = 128;
+const INCOMING_BYTES: u64 = 256 << 10;
+
+pub(crate) struct PeerPort {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) tls: Arc<PeerTls>,
+    sizes: DatagramSizes,
+    ack_threshold: u32,
+}
+
+impl PeerPort {
+    /// Opens the port on the current runtime.
+    pub(crate) fn open(
+        settings: &Settings,
+        tls: Arc<PeerTls>,
+        keys: &QuicKeys,
+        sizes: DatagramSizes,
+    ) -> Result<Self, StartError> {
+        let socket = udp::bind_alone("peer_bind", settings.peer_bind)?;
+        BufferHandle::new(
+            std::slice::from_ref(&socket),
+            settings.udp_recv_buffer.0,
+            settings.udp_send_buffer.0,
+        )?
+        .ask()?;
+        let ack_threshold = settings.ack_eliciting_threshold;
+        let crypto = QuicServerConfig::try_from(tls.server_config().map_err(ConfigError::from)?)
+            .map_err(ConfigError::from)?;
+        let mut config = ServerConfig::with_crypto(Arc::new(crypto));
+        config
+            .transport_config(Arc::new(between_peers(sizes, ack_threshold)))
+            .max_incoming(MAX_INCOMING)
+            .incoming_buffer_size_total(INCOMING_BYTES);
+        let own = transport::endpoint_config(&keys.for_peers(), Lane { index: 0, of: 1 });
+        Ok(Self {
+            endpoint: Endpoint::new(own, Some(config), socket)?,
+            tls,
+            sizes,
+            ack_threshold,
+        })
+    }
+
+    /// An address in the family of the socket, if it can be reached from there.
+    pub(super) fn reachable(&self, address: SocketAddr) -> Option<SocketAddr> {
+        match (self.endpoint.local_addr().is_ipv6(), address.ip()) {
+            (true, IpAddr::V4(ip)) => Some((ip.to_ipv6_mapped(), address.port()).into()),
+            (false, IpAddr::V6(_)) => None,
+            (true, IpAddr::V6(_)) | (false, IpAddr::V4(_)) => Some(address),
+        }
+    }
+
+    /// Makes a connection on which `window` bytes may be on their way in each direction.
+    pub(crate) async fn connect(&self, address: SocketAddr, window: u32) -> anyhow::Result<Connection> {
+        let mut transport = between_peers(self.sizes, self.ack_threshold);
+        transport
+            .keep_alive_interval(Some(KEEP_ALIVE))
+            .max_concurrent_bidi_streams(0_u32.into())
+            .send_window(window.into())
+            .receive_window(window.into())
+            // A stream that is not read leaves room for others.
+            .stream_receive_window((window / 4).into());
+        let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(self.tls.client_config()?)?));
+        config.transport_config(Arc::new(transport));
+        let connecting = self
+            .endpoint
+            .connect_with(config, address, &self.tls.name.to_str())?;
+        let connected = time::timeout(PATIENTLY, connecting.established())
+            .await
+            .ok()
+            .context("nobody answers")?;
+        connected.context("this is no peer port of this cluster; check the port, cluster_id and peer_ca")
+    }
+
+    pub(super) async fn close(&self) {
+        self.endpoint
+            .close(close_code(ErrorCode::ShuttingDown), b"the broker stops");
+        time::timeout(BRIEFLY, self.endpoint.wait_idle()).await.ok();
+    }
+}
+
+fn between_peers(sizes: DatagramSizes, ack_threshold: u32) -> TransportConfig {
+    let mut discovery = MtuDiscoveryConfig::default();
+    discovery.upper_bound(sizes.largest);
+    let mut transport = transport::transport(ack_threshold);
+    transport
+        .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
+        .initial_rtt(first_round_trip(false))
+        .congestion_controller_factory(congestion_control(sizes.initial))
+        .mtu_discovery_config(Some(discovery));
+    transport
+}

@@ -1,0 +1,118 @@
+//! The catalogue of a cluster as a [`Store`], and as the document of its group.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use felix_group::{Document, Presence};
+use felix_store::{Catalogue, CatchUpFuture, Store, SwapError, SwapFuture};
+use tokio::{sync::watch, time};
+
+use super::{
+    Cluster,
+    protocol::{BRIEFLY, Request},
+};
+
+/// A proposal is repeated so often, since a change of the leader may lose it.
+const PROPOSALS: usize = 10;
+const PROPOSAL_PAUSE: Duration = Duration::from_secs(1);
+
+/// One broker's copy of the catalogue.
+#[derive(Clone)]
+pub(super) struct Replica(pub(super) Arc<Catalogue>);
+
+impl Document for Replica {
+    fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(&*self.0).expect("a catalogue is valid JSON")
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok().map(Arc::new).map(Self)
+    }
+
+    fn apply(&mut self, change: &[u8]) -> bool {
+        serde_json::from_slice(change)
+            .map(|change| Arc::make_mut(&mut self.0).apply(change))
+            .is_ok()
+    }
+
+    fn members(&self) -> BTreeMap<u64, Presence> {
+        let presence = |is_silent| {
+            if is_silent {
+                Presence::Silent
+            } else {
+                Presence::Present
+            }
+        };
+        self.0
+            .members()
+            .iter()
+            .map(|(key, member)| (*key, presence(member.silent)))
+            .collect()
+    }
+}
+
+/// When a call is done, the live streams have followed too.
+impl Store for Cluster {
+    fn watch(&self) -> watch::Receiver<Arc<Catalogue>> {
+        self.keeper.newest.clone()
+    }
+
+    fn catch_up(&self) -> CatchUpFuture<'_> {
+        Box::pin(async {
+            self.keeper.catch_up().await?;
+            self.until_followed(self.catalogue().version())
+                .await
+                .ok_or(SwapError::NoMajority)
+        })
+    }
+
+    fn compare_and_swap(&self, expected: u64, next: Catalogue) -> SwapFuture<'_> {
+        Box::pin(async move {
+            let mut swapped = self.catalogue();
+            if swapped.version() != expected {
+                return Err(SwapError::Conflict {
+                    expected,
+                    actual: swapped.version(),
+                });
+            }
+            let id = rand::random();
+            let change = swapped.change_to(next, id);
+            let bytes = serde_json::to_vec(&change).map_err(|error| SwapError::Failed(error.into()))?;
+            let later = self
+                .propose(bytes.into(), expected)
+                .await
+                .ok_or(SwapError::Unconfirmed)?;
+            if later.change_of(expected).ok_or(SwapError::Unconfirmed)? != id {
+                return Err(SwapError::Conflict {
+                    expected,
+                    actual: later.version(),
+                });
+            }
+            Arc::make_mut(&mut swapped).apply(change);
+            // Whoever has made a rule or a stream may use it at once, at any broker that answers.
+            let follow = Request::Follow {
+                version: swapped.version(),
+            };
+            tokio::join!(
+                self.until_followed(swapped.version()),
+                self.peers.ask_all::<()>(&follow, BRIEFLY)
+            );
+            Ok(swapped)
+        })
+    }
+}
+
+impl Cluster {
+    /// Proposes a change until the catalogue has left the version that it is meant for.
+    async fn propose(&self, change: bytes::Bytes, version: u64) -> Option<Arc<Catalogue>> {
+        let mut newest = self.watch();
+        for _ in 0..PROPOSALS {
+            self.keeper.propose(change.clone());
+            if let Ok(later) =
+                time::timeout(PROPOSAL_PAUSE, newest.wait_for(|now| now.version() != version)).await
+            {
+                return later.ok().map(|later| Arc::clone(&later));
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,165 @@
+//! Mutual TLS between brokers. Both sides show a server's certificate from `peer_ca` that has the name of the cluster's peers.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use arc_swap::ArcSwap;
+use rustls::{
+    DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
+    client::{
+        Resumption, WebPkiServerVerifier,
+        danger::{HandshakeSignatureValid, ServerCertVerifier},
+    },
+    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+    server::danger::{ClientCertVerified, ClientCertVerifier},
+    version::TLS13,
+};
+
+use crate::process::{
+    files::without_mark,
+    server::StartError,
+    settings::Settings,
+    tls::{Certificate, CertificateFiles, TlsError},
+};
+
+const ALPN: &[u8] = b"felix-peer/1";
+
+#[derive(Debug)]
+pub(crate) struct PeerTls {
+    pub(super) name: ServerName<'static>,
+    certificate: Arc<Certificate>,
+    ca_file: PathBuf,
+    verifier: ArcSwap<WebPkiServerVerifier>,
+}
+
+impl PeerTls {
+    /// Reads the files, if the settings name any, and checks the own certificate as peers will. Blocks.
+    pub(crate) fn load(settings: &Settings, cluster_id: &str) -> Result<Option<Arc<Self>>, StartError> {
+        let (Some(ca_file), Some(certificate), Some(key)) = (
+            settings.peer_ca.clone(),
+            settings.peer_cert.clone(),
+            settings.peer_key.clone(),
+        ) else {
+            return Ok(None);
+        };
+        let name = format!("peer.{cluster_id}.felix.internal");
+        let tls = Self {
+            name: name.clone().try_into().map_err(|_| {
+                StartError::Cluster(format!(
+                    "cluster_id: {name} is no valid DNS name; choose another id"
+                ))
+            })?,
+            certificate: Certificate::load(CertificateFiles { certificate, key }).map_err(unusable)?,
+            verifier: ArcSwap::new(read_verifier(&ca_file)?),
+            ca_file,
+        };
+        let chain = &tls.certificate.key().cert;
+        tls.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).map_err(|error| {
+            StartError::Cluster(format!("peer_cert: {error}; use a server's certificate that peer_ca has signed for the name {name}"))
+        })?;
+        Ok(Some(Arc::new(tls)))
+    }
+
+    /// Reads the files again, and says whether the certificate is another one. Blocks.
+    pub(crate) fn reload(&self) -> Result<bool, StartError> {
+        self.verifier.store(read_verifier(&self.ca_file)?);
+        self.certificate.reload().map_err(unusable)
+    }
+
+    pub(super) fn server_config(self: &Arc<Self>) -> Result<rustls::ServerConfig, Error> {
+        let mut config = rustls::ServerConfig::builder_with_provider(felix_tls::server_provider())
+            .with_protocol_versions(&[&TLS13])?
+            .with_client_cert_verifier(self.clone())
+            .with_cert_resolver(self.certificate.clone());
+        config.alpn_protocols = vec![ALPN.to_vec()];
+        config.ignore_client_order = true;
+        // A resumed session would show no certificate.
+        config.send_tls13_tickets = 0;
+        Ok(config)
+    }
+
+    /// The configuration for one connection, with the files as they are now.
+    pub(super) fn client_config(&self) -> Result<rustls::ClientConfig, Error> {
+        let mut config = rustls::ClientConfig::builder_with_provider(felix_tls::provider())
+            .with_protocol_versions(&[&TLS13])?
+            .with_webpki_verifier(self.verifier.load_full())
+            .with_client_cert_resolver(Arc::new(rustls::sign::SingleCertAndKey::from(
+                self.certificate.key(),
+            )));
+        config.alpn_protocols = vec![ALPN.to_vec()];
+        config.resumption = Resumption::disabled();
+        Ok(config)
+    }
+}
+
+impl ClientCertVerifier for PeerTls {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.verifier
+            .load()
+            .verify_server_cert(own, chain, &self.name, &[], now)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verifier.load().verify_tls12_signature(message, own, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verifier.load().verify_tls13_signature(message, own, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.verifier.load().supported_verify_schemes()
+    }
+}
+
+fn read_verifier(path: &Path) -> Result<Arc<WebPkiServerVerifier>, StartError> {
+    let read = || {
+        let mut roots = RootCertStore::empty();
+        for certificate in CertificateDer::pem_slice_iter(without_mark(&fs::read(path)?)) {
+            roots.add(certificate?)?;
+        }
+        anyhow::Ok(
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), felix_tls::provider()).build()?,
+        )
+    };
+    read().map_err(|error| {
+        StartError::Cluster(format!(
+            "peer_ca: {}: {error}; name a PEM file with the certificate of the brokers' CA",
+            path.display()
+        ))
+    })
+}
+
+fn unusable(error: TlsError) -> StartError {
+    let reason = if let TlsError::File { path, source } = &error {
+        format!("{}: {source}", path.display())
+    } else {
+        error.to_string()
+    };
+    StartError::Cluster(format!(
+        "{reason}; set peer_cert and peer_key to the PEM files of a certificate and its key"
+    ))
+}

@@ -1,0 +1,11 @@
+//! What a broker with peers counts.
+
+use prometheus_client::metrics::counter::Counter;
+
+#[derive(Debug, Default)]
+pub(crate) struct ClusterMetrics {
+    pub(crate) forwarded_streams: Counter,
+    pub(crate) forwarded_bytes: Counter,
+    pub(crate) peers_refused: Counter,
+    pub(crate) abandoned_records: Counter,
+}

@@ -1,0 +1,27 @@
+//! The metrics of the cluster.
+
+use prometheus_client::registry::Registry;
+
+use super::{gauge, register};
+use crate::{
+    cluster::report::ClusterFigures,
+    process::metrics::{cluster::ClusterMetrics, table::*},
+};
+
+pub(super) fn register_cluster(registry: &mut Registry, counted: &ClusterMetrics, figures: &ClusterFigures) {
+    for (row, value) in [
+        (&BROKERS, figures.brokers),
+        (&BROKERS_UP, figures.brokers_up),
+        (&LEADER, figures.leads.into()),
+        (&MAJORITY, figures.has_majority.into()),
+        (&SHARDS_LED, figures.shards_led),
+        (&SHARDS_WAITING, figures.shards_waiting),
+        (&FORWARDED_OPEN, figures.forwarded_streams),
+    ] {
+        register(registry, row, gauge(value as u64));
+    }
+    register(registry, &FORWARDED_STREAMS, counted.forwarded_streams.clone());
+    register(registry, &FORWARDED_BYTES, counted.forwarded_bytes.clone());
+    register(registry, &PEERS_REFUSED, counted.peers_refused.clone());
+    register(registry, &ABANDONED, counted.abandoned_records.clone());
+}

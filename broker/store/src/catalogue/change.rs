@@ -1,0 +1,73 @@
+//! One change of a cluster's catalogue, as it travels to the other brokers. It carries results and not requests, so brokers of
+//! different versions cannot decide differently.
+
+use std::collections::BTreeMap;
+
+use felix_access::Trust;
+use serde::{Deserialize, Serialize};
+
+use super::{Catalogue, StreamEntry, cluster::Cluster};
+
+/// The document remembers the ids of so many changes, for brokers that learn of their own change from a later document.
+const REMEMBERED: usize = 32;
+
+/// The difference between two documents.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Change {
+    id: u64,
+    from: u64,
+    to: u64,
+    /// `None` removes a stream.
+    streams: BTreeMap<String, Option<StreamEntry>>,
+    authentication: Option<Trust>,
+    cluster: Option<Cluster>,
+}
+
+impl Catalogue {
+    /// The change that makes `next` of this document. `id` tells it from other changes of the same version.
+    pub fn change_to(&self, next: Self, id: u64) -> Change {
+        let gone = self
+            .streams
+            .keys()
+            .filter(|name| !next.streams.contains_key(*name));
+        let mut streams: BTreeMap<_, _> = gone.map(|name| (name.clone(), None)).collect();
+        let changed = next
+            .streams
+            .into_iter()
+            .filter(|(name, entry)| self.streams.get(name) != Some(entry));
+        streams.extend(changed.map(|(name, entry)| (name, Some(entry))));
+        Change {
+            id,
+            from: self.version,
+            to: next.version,
+            streams,
+            authentication: next.authentication,
+            cluster: next.cluster,
+        }
+    }
+
+    /// Makes a change, unless it was meant for another version.
+    pub fn apply(&mut self, change: Change) {
+        if change.from != self.version {
+            return;
+        }
+        for (name, entry) in change.streams {
+            match entry {
+                Some(entry) => self.streams.insert(name, entry),
+                None => self.streams.remove(&name),
+            };
+        }
+        (self.version, self.authentication, self.cluster) =
+            (change.to, change.authentication, change.cluster);
+        self.changes.insert(change.from, change.id);
+        if self.changes.len() > REMEMBERED {
+            self.changes.pop_first();
+        }
+    }
+
+    /// The id of the change that was made to a version, if that was lately.
+    pub fn change_of(&self, version: u64) -> Option<u64> {
+        self.changes.get(&version).copied()
+    }
+}

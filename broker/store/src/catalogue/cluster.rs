@@ -1,0 +1,240 @@
+//! The part of the catalogue that only a broker with peers has: who the brokers are, and how they come, restart and go.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{CLUSTER_FORMAT, Catalogue, ChangeError, ShardEntry};
+use crate::{SpecError, StreamClass};
+
+/// Most brokers that are not silent.
+pub const MAX_BROKERS: usize = 9;
+/// Most brokers, with those whose volumes were lost and that nobody has removed.
+const MAX_MEMBERS: usize = 32;
+/// A recovery skips more versions than its broker can have missed, so that no life of a shard comes twice.
+const VERSION_LEAP: u64 = 1_000_000_000;
+/// It skips terms too, since the logs of other brokers may have seen later ones.
+const TERM_LEAP: u32 = 100_000;
+const STREAMS_NAMED: usize = 10;
+
+/// The brokers of a cluster, each under its key: a number that stands for its id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Cluster {
+    founding: u64,
+    pub(super) members: BTreeMap<u64, Member>,
+    removed: BTreeSet<u64>,
+}
+
+/// Who a broker is and where it is reached. All but the id may change with each start.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Contact {
+    /// The id of its data directory.
+    pub id: String,
+    /// What people call it.
+    pub name: String,
+    /// Host and port for clients.
+    pub address: String,
+    /// The name in its certificate for clients.
+    pub tls_name: String,
+    /// Host and port for peers.
+    pub peer_address: String,
+}
+
+/// One broker as the catalogue knows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Member {
+    /// Who and where it is.
+    pub contact: Contact,
+    /// The random number of the process that may serve its shards; 0 before its first start.
+    pub run: u64,
+    /// Whether it has been silent for so long that its memory shards went to others.
+    pub silent: bool,
+    /// The incarnations of deleted streams whose logs it has yet to remove.
+    pub deleted: BTreeSet<String>,
+}
+
+impl Catalogue {
+    /// The random number that was drawn when the cluster was founded; 0 for a broker without peers.
+    pub fn founding(&self) -> u64 {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.founding)
+    }
+
+    /// The brokers by their keys. A broker without peers is not listed, and has the key 0.
+    pub fn members(&self) -> &BTreeMap<u64, Member> {
+        const NONE: &BTreeMap<u64, Member> = &BTreeMap::new();
+        self.cluster.as_ref().map_or(NONE, |cluster| &cluster.members)
+    }
+
+    /// Whether a broker was removed. It is never let in again.
+    pub fn has_removed(&self, broker: u64) -> bool {
+        self.cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.removed.contains(&broker))
+    }
+
+    /// Turns the catalogue of a broker without peers into that of a cluster, in which this broker has all shards.
+    pub fn found(&mut self, founding: u64, broker: u64, contact: Contact) {
+        let founder = Member {
+            contact,
+            deleted: std::mem::take(&mut self.deleted),
+            ..Member::default()
+        };
+        self.cluster = Some(Cluster {
+            founding,
+            members: [(broker, founder)].into(),
+            removed: BTreeSet::new(),
+        });
+        self.shards_mut().for_each(|(_, shard)| shard.broker = broker);
+        self.format = CLUSTER_FORMAT;
+        self.version += 1;
+    }
+
+    /// Makes this document later than any that other brokers have. All brokers then have to note their start again.
+    pub fn recover(&mut self) {
+        self.version += VERSION_LEAP;
+        for (_, shard) in self
+            .shards_mut()
+            .filter(|(class, _)| *class == StreamClass::Durable)
+        {
+            shard.term = shard.term.saturating_add(TERM_LEAP);
+        }
+        for member in self
+            .cluster
+            .iter_mut()
+            .flat_map(|cluster| cluster.members.values_mut())
+        {
+            member.run = 0;
+        }
+    }
+
+    /// Adds a broker, unless it is there already. It gets no shards before its start is noted.
+    ///
+    /// # Errors
+    /// The cluster is full, or the broker was removed from it.
+    pub fn admit(&mut self, broker: u64, contact: &Contact) -> Result<(), ChangeError> {
+        let cluster = self.cluster.as_mut().ok_or(ChangeError::NotFound)?;
+        let known = cluster.members.get(&broker);
+        if known.is_some_and(|member| member.contact.id == contact.id) {
+            return Ok(());
+        }
+        let objection = if known.is_some() || cluster.removed.contains(&broker) {
+            "this id was used before; empty the data directory, so that the broker joins as a new one"
+                .to_owned()
+        } else if cluster.members.values().filter(|member| !member.silent).count() >= MAX_BROKERS {
+            format!("the cluster has {MAX_BROKERS} brokers, its limit; stop this one")
+        } else if cluster.members.len() >= MAX_MEMBERS {
+            format!("the cluster lists {MAX_MEMBERS} brokers; remove those that are gone")
+        } else {
+            cluster.members.insert(
+                broker,
+                Member {
+                    contact: contact.clone(),
+                    ..Member::default()
+                },
+            );
+            self.version += 1;
+            return Ok(());
+        };
+        Err(SpecError {
+            field: "join",
+            message: objection,
+        }
+        .into())
+    }
+
+    /// Notes that a broker runs. If it is a new process, its memory shards begin a new life and its durable ones a new term.
+    pub fn note_running(&mut self, broker: u64, run: u64, contact: &Contact) {
+        let Some(member) = self
+            .member_mut(broker)
+            .filter(|member| member.run != run || member.silent)
+        else {
+            return;
+        };
+        let has_restarted = member.run != run;
+        (member.run, member.silent, member.contact) = (run, false, contact.clone());
+        self.version += 1;
+        let version = self.version;
+        for (class, shard) in self
+            .shards_mut()
+            .filter(|(_, shard)| has_restarted && shard.broker == broker)
+        {
+            match class {
+                StreamClass::Durable => shard.term += 1,
+                StreamClass::Memory => shard.life = version,
+            }
+        }
+    }
+
+    /// Notes that these runs of these brokers have fallen silent. Their memory shards begin a new life on other brokers.
+    pub fn note_silent(&mut self, runs: &[(u64, u64)]) {
+        let mut is_news = false;
+        for (broker, run) in runs {
+            if let Some(member) = self
+                .member_mut(*broker)
+                .filter(|member| member.run == *run && !member.silent)
+            {
+                (member.silent, is_news) = (true, true);
+            }
+        }
+        if is_news {
+            self.version += 1;
+            self.place_shards();
+        }
+    }
+
+    /// Forgets a broker for good.
+    ///
+    /// # Errors
+    /// There is no such broker, it is not silent, or it has shards.
+    pub fn remove_broker(&mut self, id: &str) -> Result<(), ChangeError> {
+        let refuse = |message| {
+            ChangeError::from(SpecError {
+                field: "broker",
+                message,
+            })
+        };
+        let found = self.members().iter().find(|(_, member)| member.contact.id == id);
+        let (&broker, member) = found
+            .ok_or_else(|| refuse("no broker has this id; GET /api/v1/cluster lists them".to_owned()))?;
+        let name = &member.contact.name;
+        if !member.silent {
+            return Err(refuse(format!(
+                "broker {name} is not known to be down; stop it and wait for 10 s"
+            )));
+        }
+        let held = self
+            .streams
+            .iter()
+            .filter(|(_, entry)| entry.shards.iter().any(|shard| shard.broker == broker));
+        let held: Vec<_> = held.map(|(name, _)| name.as_str()).take(STREAMS_NAMED).collect();
+        if !held.is_empty() {
+            let held = held.join(", ");
+            return Err(refuse(format!(
+                "broker {name} has the only copy of shards of {held}; bring its volume back, or delete these streams first"
+            )));
+        }
+        if let Some(cluster) = &mut self.cluster {
+            cluster.members.remove(&broker);
+            cluster.removed.insert(broker);
+        }
+        self.version += 1;
+        Ok(())
+    }
+
+    pub(super) fn member_mut(&mut self, broker: u64) -> Option<&mut Member> {
+        self.cluster.as_mut()?.members.get_mut(&broker)
+    }
+
+    fn shards_mut(&mut self) -> impl Iterator<Item = (StreamClass, &mut ShardEntry)> {
+        self.streams.values_mut().flat_map(|entry| {
+            let class = entry.spec.class;
+            entry.shards.iter_mut().map(move |shard| (class, shard))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;
