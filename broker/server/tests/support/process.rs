@@ -166,6 +166,16 @@ impl Process {
         serde_json::from_str(&line.unwrap().unwrap()).unwrap()
     }
 
+    /// Adds the rest of its log to the test's output, which is shown after a failure.
+    pub(crate) fn print_log(&mut self, name: String) {
+        let mut log = self.log.take().unwrap();
+        tokio::spawn(async move {
+            while let Ok(Some(line)) = log.next_line().await {
+                eprintln!("{name}: {line}");
+            }
+        });
+    }
+
     pub(crate) fn api(&self) -> Api {
         let token = std::fs::read_to_string(self.data_dir.join("admin/token")).unwrap();
         Api {

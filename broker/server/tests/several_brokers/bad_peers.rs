@@ -1,0 +1,142 @@
+//! Wrong settings, and strangers at the peer port.
+
+use std::{fs, net::UdpSocket, sync::Arc};
+
+use quinn::{ConnectionError, Endpoint, crypto::rustls::QuicClientConfig};
+use serde_json::json;
+
+use crate::{
+    site::{CLIENT_PORT, PEER_NAME, PEER_PORT, Site, until},
+    support::{STREAM, process, within},
+};
+
+async fn with_a_founder() -> Site {
+    let mut site = Site::new();
+    site.flags.remove("join");
+    site.start(0).await;
+    site.until_whole().await;
+    site
+}
+
+/// Sends garbage to the peer port, and returns how the connection has ended.
+async fn knock(site: &Site, shown: Option<(rcgen::Certificate, rcgen::KeyPair)>) -> ConnectionError {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(site.ca.der().clone()).unwrap();
+    let builder = rustls::ClientConfig::builder_with_provider(felix_tls::provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots);
+    let mut tls = match shown {
+        Some((certificate, key)) => builder
+            .with_client_auth_cert(
+                vec![certificate.der().clone()],
+                key.serialize_der().try_into().unwrap(),
+            )
+            .unwrap(),
+        None => builder.with_no_client_auth(),
+    };
+    tls.alpn_protocols = vec![b"felix-peer/1".to_vec()];
+    let config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()));
+    let endpoint = Endpoint::client(site.address(9, 0)).unwrap();
+    let ended = async {
+        let connection = endpoint
+            .connect_with(config, site.address(0, PEER_PORT), PEER_NAME)
+            .unwrap()
+            .await?;
+        connection.open_bi().await?.0.write_all(&[0xff; 100]).await.ok();
+        Err::<(), _>(connection.closed().await)
+    };
+    within(ended).await.unwrap_err()
+}
+
+#[tokio::test]
+async fn only_a_certificate_for_a_broker_of_this_cluster_is_let_in() {
+    let site = with_a_founder().await;
+    UdpSocket::bind(site.address(9, 0))
+        .unwrap()
+        .send_to(&[0xc3; 1200], site.address(0, PEER_PORT))
+        .unwrap();
+    let wrong = [
+        site.certificate("client.test"),
+        site.certificate("peer.other.felix.internal"),
+        Site::new().certificate(PEER_NAME),
+    ];
+    for shown in wrong.map(Some).into_iter().chain([None]) {
+        let ended = knock(&site, shown).await.to_string();
+        assert!(ended.contains("certificate"), "{ended}");
+    }
+    let ended = knock(&site, Some(site.certificate(PEER_NAME))).await.to_string();
+    assert!(!ended.contains("certificate"), "{ended}");
+    until(
+        async || site.metric(0, "felix_peers_refused_total").await,
+        |refused| *refused >= 5,
+    )
+    .await;
+    site.put_stream(0, STREAM, json!({})).await;
+}
+
+#[tokio::test]
+async fn a_broker_says_why_it_cannot_join() {
+    let (mut site, other) = (with_a_founder().await, with_a_founder().await);
+    let _mute = UdpSocket::bind(site.address(9, PEER_PORT)).unwrap();
+    for (address, words) in [
+        (site.address(1, PEER_PORT), "the broker itself"),
+        (site.address(9, PEER_PORT), "nobody answers"),
+        (site.address(0, CLIENT_PORT), "no peer port of this cluster"),
+        (other.address(0, PEER_PORT), "certificate"),
+    ] {
+        site.flags.insert("join", address.to_string());
+        site.start(1).await;
+        site.until_problem(1, "waiting", words).await;
+        site.kill(1).await;
+    }
+    // A broker that has streams of its own is refused, and keeps them.
+    site.start_with(1, &[]).await;
+    site.put_stream(1, STREAM, json!({})).await;
+    site.kill(1).await;
+    site.join(&[0]);
+    site.start(1).await;
+    site.until_problem(1, "refused", "catalogue of a broker without peers")
+        .await;
+    site.kill(1).await;
+    site.start_with(1, &[]).await;
+    assert_eq!(site.metric(1, "felix_streams").await, 1);
+}
+
+async fn ends_with(site: &Site, arguments: Vec<String>, words: &str) {
+    let mut command = process::command(&[]);
+    command.args(["quic", "metrics", "admin"].map(|port| format!("--{port}-bind=127.0.0.1:0")));
+    command.args(arguments).arg("--data-dir").arg(site.volume(0));
+    let (status, said) = process::run_to_end(command).await;
+    assert!(!status.success() && said.contains(words), "{said}");
+}
+
+#[tokio::test]
+async fn bad_settings_and_files_end_the_start() {
+    let (mut site, other) = (with_a_founder().await, Site::new());
+    site.stop(0).await;
+    for (flag, value, words) in [
+        ("join", Some("localhost"), "host:port"),
+        ("peer-key", None, "needs cluster_id, peer_ca"),
+        ("cluster-id", None, "needs cluster_id, peer_ca"),
+        ("cluster-id", Some("other"), "belongs to cluster test"),
+        ("peer-bind", None, "where others reach"),
+        ("advertised-host", Some("localhost:5001"), "without a port"),
+        ("peer-ca", Some(&other.flags["peer-ca"]), PEER_NAME),
+        ("peer-ca", Some(&site.flags["peer-key"]), "peer_ca"),
+        (
+            "peer-key",
+            Some(&other.flags["peer-key"]),
+            "set peer_cert and peer_key",
+        ),
+    ] {
+        let mut arguments = site.arguments(0);
+        arguments.retain(|argument| !argument.starts_with(&format!("--{flag}=")));
+        arguments.extend(value.map(|value| format!("--{flag}={value}")));
+        ends_with(&site, arguments, words).await;
+    }
+    ends_with(&site, Vec::new(), "cannot run alone").await;
+    let file = site.volume(0).join("cluster/group");
+    fs::write(&file, &fs::read(&file).unwrap()[..100]).unwrap();
+    ends_with(&site, site.arguments(0), "is damaged").await;
+}

@@ -1,0 +1,166 @@
+//! Brokers restart, fall silent, and lose their majority.
+
+use std::fs;
+
+use felix_wire::{ErrorCode, FEATURE_ROUTES, Frame, Incarnation, MetadataRequest, ShardId, StreamName};
+use hyper::Method;
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::{
+    known,
+    records::{from_the_start, publisher, receive, receive_all, send, shards_of},
+    site::{Site, until},
+    support::{STREAM, wire, within},
+};
+
+#[tokio::test]
+async fn a_restart_ends_only_the_memory_shards_of_its_broker() {
+    let mut site = Site::new().without_direct_routes().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 6}))
+        .await;
+    site.put_stream(0, "prices", json!({"shards": 6})).await;
+    let (client, owners) = (site[1].client().await, site.owners(1, "prices").await);
+    let (orders, mut read_orders) = (
+        publisher(&client, STREAM).await,
+        from_the_start(&client, STREAM).await,
+    );
+    let mut read_prices = from_the_start(&client, "prices").await;
+    receive_all(
+        &mut read_prices,
+        send(&publisher(&client, "prices").await, 0..100, 8).await,
+    )
+    .await;
+    // A shard can only tell a retry of a producer of which it has stored something.
+    receive_all(&mut read_orders, send(&orders, 0..100, 8).await).await;
+    let restart = async {
+        until(
+            async || site.metric(0, "felix_publish_records_total").await,
+            |records| *records > 150,
+        )
+        .await;
+        site.kill(0).await;
+        site.start(0).await;
+        site.until_whole().await;
+    };
+    let load = async {
+        for first in (100..2000).step_by(20) {
+            receive_all(&mut read_orders, send(&orders, first..first + 20, 100).await).await;
+        }
+    };
+    tokio::join!(load, restart);
+    let later = send(&publisher(&client, "prices").await, 100..200, 8).await;
+    assert_eq!(receive(&mut read_prices, later).await, shards_of(&owners, 0));
+}
+
+#[tokio::test]
+async fn durable_shards_wait_for_a_silent_broker_and_memory_shards_move() {
+    let site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
+        .await;
+    site.put_stream(0, "prices", json!({"shards": 3})).await;
+    let silent = site.owners(0, STREAM).await[0];
+    let (near, moving) = (
+        (silent + 1) % 3,
+        shards_of(&site.owners(0, "prices").await, silent),
+    );
+    let client = site[near].client().await;
+    let stored = send(&publisher(&client, STREAM).await, 0..50, 8).await;
+    let mut prices = from_the_start(&client, "prices").await;
+    receive_all(
+        &mut prices,
+        send(&publisher(&client, "prices").await, 0..50, 8).await,
+    )
+    .await;
+    let (_endpoint, connection) = wire::connect(&site[near]).await;
+    let (mut requests, mut news) = within(connection.open_bi()).await.unwrap();
+    let Frame::Hello(mut hello) = wire::hello() else {
+        unreachable!()
+    };
+    hello.features = FEATURE_ROUTES;
+    for frame in [
+        Frame::Hello(hello),
+        Frame::MetadataRequest(MetadataRequest {
+            stream: StreamName::new("prices").unwrap(),
+        }),
+    ] {
+        within(requests.write_all(&wire::encoded(&frame))).await.unwrap();
+        known::answer(&mut news).await.unwrap();
+    }
+
+    site.signal(silent, Signal::STOP);
+    let Frame::Routes(routes) = wire::read_frame(&mut news).await else {
+        panic!("no routes")
+    };
+    assert_eq!(routes.shards, [ShardId(moving[0])]);
+    assert!(!site.owners(near, "prices").await.contains(&silent));
+    assert_eq!(
+        site.get(near, "streams/orders").await["stream"]["waitingShards"],
+        json!([0])
+    );
+    assert_eq!(
+        site.get(near, "streams/orders/shards").await["shards"][0]["state"],
+        "waiting"
+    );
+    assert_eq!(site.metric(near, "felix_shards_waiting").await, 1);
+    let (code, message) = known::hello(&site[near], "")
+        .await
+        .unwrap()
+        .open(wire::open_publish(7))
+        .await
+        .unwrap_err();
+    assert!(
+        code == ErrorCode::NotLeader && message.contains(&format!("broker b{silent}")),
+        "{message}"
+    );
+    let later = send(&publisher(&site[near].client().await, "prices").await, 50..100, 8).await;
+
+    site.signal(silent, Signal::CONT);
+    site.until_whole().await;
+    assert_eq!(receive(&mut prices, later).await, moving);
+    assert_eq!(site.metric(silent, "felix_shards_led").await, 1);
+    receive_all(&mut from_the_start(&client, STREAM).await, stored).await;
+}
+
+#[tokio::test]
+async fn without_a_majority_a_broker_serves_on_but_does_not_start() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable"})).await;
+    let last = site.owners(0, STREAM).await[0];
+    site.kill((last + 1) % 3).await;
+    site.kill((last + 2) % 3).await;
+    site.until_view(last, |view| view["leader"].is_null()).await;
+    let stored = send(&publisher(&site[last].client().await, STREAM).await, 0..50, 8).await;
+    assert_eq!(site.metric(last, "felix_ready").await, 1);
+    assert_eq!(
+        site.call(last, Method::DELETE, "streams/orders?owner=test")
+            .await
+            .1["code"],
+        "NoMajority"
+    );
+    let Frame::Subscribe(mut unknown_life) = wire::subscribe(None, 0) else {
+        unreachable!()
+    };
+    unknown_life.incarnation = Incarnation(7);
+    let open = async |broker: &_| {
+        known::code(
+            known::hello(broker, "")
+                .await
+                .unwrap()
+                .open(Frame::Subscribe(unknown_life.clone()))
+                .await,
+        )
+    };
+    assert_eq!(open(&site[last]).await, Some(ErrorCode::NotLeader));
+
+    // All come back at other addresses.
+    site.kill(last).await;
+    (0..3).for_each(|broker| fs::rename(site.volume((last + broker) % 3), site.volume(broker + 3)).unwrap());
+    site.join(&[3, 4, 5]);
+    site.start(3).await;
+    site.until_problem(3, "starting", "waits for a majority").await;
+    site.start(4).await;
+    site.until_whole().await;
+    assert_eq!(open(&site[3]).await, None);
+    receive_all(&mut from_the_start(&site[4].client().await, STREAM).await, stored).await;
+}

@@ -1,0 +1,112 @@
+//! One broker becomes three, and three carry many shards.
+
+use std::{cell::Cell, fs, time::Duration};
+
+use hyper::Method;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    records::{Stored, from_the_start, publisher, receive, receive_all, send},
+    site::{Site, until},
+    support::STREAM,
+};
+
+#[tokio::test]
+async fn one_broker_grows_to_three_under_load() {
+    let mut site = Site::new();
+    site.start_with(0, &["--cluster-id=test"]).await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 4}))
+        .await;
+    site.put_stream(0, "prices", json!({})).await;
+    assert!(!site.volume(0).join("cluster").exists());
+    let (before, client) = (site.get(0, "streams").await, site[0].client().await);
+    let (orders, mut live) = (
+        publisher(&client, STREAM).await,
+        from_the_start(&client, STREAM).await,
+    );
+    let mut prices = from_the_start(&client, "prices").await;
+    let (sent, is_done, mut stored) = (Cell::new(0), Cell::new(false), Stored::new());
+    let load = async {
+        while !is_done.get() {
+            let more = send(&orders, sent.get()..sent.get() + 50, 100).await;
+            stored.extend(&more);
+            receive_all(&mut live, more).await;
+            sent.set(sent.get() + 50);
+        }
+    };
+    let growth = async {
+        site.start(1).await;
+        site.start(2).await;
+        until(async || sent.get(), |sent| *sent > 0).await;
+        site.stop(0).await;
+        site.start(0).await;
+        assert_eq!(site.call(0, Method::POST, "cluster/found").await.0, 200);
+        site.until_whole().await;
+        let so_far = sent.get();
+        until(async || sent.get(), |sent| *sent > so_far + 500).await;
+        is_done.set(true);
+    };
+    tokio::join!(load, growth);
+    assert_eq!(site.get(2, "streams").await["streams"], before["streams"]);
+    receive_all(&mut from_the_start(&site[2].client().await, STREAM).await, stored).await;
+    assert_eq!(
+        receive(
+            &mut prices,
+            send(&publisher(&client, "prices").await, 0..1, 8).await
+        )
+        .await,
+        [0]
+    );
+    site.put_stream(1, "later", json!({"shards": 2})).await;
+    assert!(!site.owners(0, "later").await.contains(&0));
+    assert_eq!(
+        fs::read_to_string(site.volume(0).join("catalogue.json")).unwrap(),
+        r#"{"format":4}"#
+    );
+    println!(
+        "one broker grew to three: both streams are there, and all {} durable records, once and in order",
+        sent.get()
+    );
+}
+
+#[tokio::test]
+async fn ten_thousand_idle_shards_cost_little() {
+    let site = &Site::new().with_three_brokers().await;
+    // The brokers make their changes at the same time, so some have to be decided again.
+    futures::future::join_all((0..10).map(|stream| async move {
+        site.put_stream(stream % 3, &format!("idle-{stream}"), json!({"shards": 1000}))
+            .await
+    }))
+    .await;
+    for broker in 0..3 {
+        until(
+            async || site.metric(broker, "felix_shards_led").await,
+            |shards| (3333..=3334).contains(shards),
+        )
+        .await;
+    }
+    let measure = async || {
+        let (begun, before) = (
+            Instant::now(),
+            [0, 1, 2].map(|broker| (broker, hundredths_used(site[broker].id()))),
+        );
+        sleep(Duration::from_secs(5)).await;
+        before.map(|(broker, before)| {
+            (hundredths_used(site[broker].id()) - before) / begun.elapsed().as_secs_f64()
+        })
+    };
+    let percent = until(measure, |percent| percent.iter().all(|percent| *percent < 2.0)).await;
+    println!("10000 idle memory shards: the brokers take {percent:.1?} % of a core");
+}
+
+/// The processor time of a process in hundredths of a second.
+fn hundredths_used(process: u32) -> f64 {
+    let status = fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
+    status
+        .split(' ')
+        .skip(13)
+        .take(2)
+        .map(|ticks| ticks.parse::<f64>().unwrap())
+        .sum()
+}

@@ -1,0 +1,177 @@
+//! Any broker serves any shard, until the client goes to the owner.
+
+use felix_client::Start;
+use felix_wire::{ErrorCode, Frame};
+use hyper::Method;
+use serde_json::{Value, json};
+
+use crate::{
+    known::{self, BOTH, CHECKOUT, KEY, rule},
+    records::{from_the_start, publisher, receive_all, send, shards_of},
+    site::{Site, until},
+    support::{STREAM, wire, within},
+};
+
+#[tokio::test]
+async fn a_client_with_one_address_uses_64_shards_and_soon_nothing_is_passed_on() {
+    let site = Site::new().with_three_brokers().await;
+    site.put_stream(1, STREAM, json!({"shards": 64})).await;
+    let owners = site.owners(2, STREAM).await;
+    let shards = [0, 1, 2].map(|broker| shards_of(&owners, broker).len());
+    assert!(shards.iter().all(|count| (21..=22).contains(count)), "{shards:?}");
+    let client = site[0].client().await;
+    let (publisher, mut subscription) = (
+        publisher(&client, STREAM).await,
+        from_the_start(&client, STREAM).await,
+    );
+    let mut sent = 0;
+    let mut round = async || {
+        sent += 1000;
+        receive_all(&mut subscription, send(&publisher, sent - 1000..sent, 100).await).await;
+        (
+            sent,
+            site.metric(0, "felix_forwarded_streams_open").await,
+            site.metric(0, "felix_forwarded_bytes_total").await,
+        )
+    };
+    let (records, _, bytes) = until(&mut round, |(_, open, _)| *open == 0).await;
+    assert!(bytes > 0);
+    assert_eq!(round().await, (records + 1000, 0, bytes));
+    println!(
+        "shards on the brokers: {shards:?}; passed on: {bytes} bytes during the first {records} records, 0 during the next 1000"
+    );
+}
+
+#[tokio::test]
+async fn names_and_large_records_work_through_one_broker() {
+    let site = Site::new().without_direct_routes().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 6}))
+        .await;
+    let first = site.owners(0, STREAM).await[0];
+    let (near, far) = ((first + 1) % 3, (first + 2) % 3);
+    let (client, other) = (site[near].client().await, site[far].client().await);
+    let publisher = publisher(&client, STREAM).await;
+    let mut old = within(client.subscribe(STREAM).name("billing").open())
+        .await
+        .unwrap();
+    receive_all(&mut old, send(&publisher, 0..60, 200_000).await).await;
+    within(old.commit()).await.unwrap();
+    assert!(site.metric(near, "felix_forwarded_bytes_total").await > 60 * 200_000);
+    let listed = site.get(far, "streams/orders/subscriptions").await;
+    assert_eq!(listed["subscriptions"].as_array().unwrap().len(), 1);
+    assert_eq!(listed["subscriptions"][0]["shards"].as_array().unwrap().len(), 6);
+
+    let mut new = within(
+        other
+            .subscribe(STREAM)
+            .name("billing")
+            .start(Start::Earliest)
+            .open(),
+    )
+    .await
+    .unwrap();
+    assert!(
+        within(old.next())
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("taken the name over")
+    );
+    receive_all(&mut new, send(&publisher, 60..120, 100).await).await;
+    for status in [204, 404] {
+        assert_eq!(
+            site.call(far, Method::DELETE, "streams/orders/subscriptions/billing")
+                .await
+                .0,
+            status
+        );
+    }
+    assert!(within(new.next()).await.is_err());
+    assert_eq!(
+        site.get(near, "streams/orders/subscriptions").await["subscriptions"],
+        json!([])
+    );
+
+    drop((publisher, old, new));
+    until(
+        async || {
+            site.metric(near, "felix_memory_used_bytes{share=\"peers\"}")
+                .await
+        },
+        |bytes| *bytes == 0,
+    )
+    .await;
+    site.change(near, Method::DELETE, "streams/orders?owner=test", None)
+        .await;
+    let logs = || (0..3).flat_map(|broker| site.volume(broker).join("logs").read_dir().unwrap().flatten());
+    until(
+        async || logs().filter(|entry| entry.path().is_dir()).count(),
+        |folders| *folders == 0,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
+    let site = Site::new().with_three_brokers().await;
+    let expiry = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + known::HOUR;
+    let token = |account| KEY.sign(&known::with(known::claims(account), "exp", expiry));
+    site.change(
+        0,
+        Method::PUT,
+        "authentication",
+        Some(json!({"spec": known::document("token")})),
+    )
+    .await;
+    site.put_stream(1, STREAM, json!({"access": [rule("shop/*", BOTH)]}))
+        .await;
+    let owner = site.owners(0, STREAM).await[0];
+    let near = (owner + 1) % 3;
+    assert_eq!(
+        known::code(known::hello(&site[near], "").await),
+        Some(ErrorCode::Unauthenticated)
+    );
+
+    let mut client = known::hello(&site[near], token(CHECKOUT)).await.unwrap();
+    let (mut send, mut recv) = client.open(wire::open_publish(7)).await.unwrap();
+    within(send.write_all(&wire::batch(7, 0, b"value")))
+        .await
+        .unwrap();
+    assert_eq!(wire::answers(&mut recv, 1).await, [Ok(0)]);
+    let clients = site.get(near, "clients").await;
+    let at = |broker: u8| {
+        clients["clients"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|client| client["broker"] == format!("b{broker}"))
+            .unwrap()
+    };
+    assert_eq!(
+        (&at(owner)["who"], &at(owner)["address"]),
+        (&Value::from(CHECKOUT), &at(near)["address"])
+    );
+
+    assert_eq!(client.renew(token("other/thing")).await, Ok(Frame::TokenRenewed));
+    assert_eq!(
+        known::code(known::answer(&mut recv).await),
+        Some(ErrorCode::Forbidden)
+    );
+    assert_eq!(
+        site.metric(owner, "felix_forbidden_total{action=\"publish\"}")
+            .await,
+        1
+    );
+    assert_eq!(
+        known::code(client.open(wire::open_publish(8)).await),
+        Some(ErrorCode::Forbidden)
+    );
+
+    client.renew(token(CHECKOUT)).await.unwrap();
+    let (_send, mut recv) = client.open(wire::subscribe(None, 0)).await.unwrap();
+    site.put_stream(near, STREAM, json!({"access": []})).await;
+    assert_eq!(
+        known::code(known::answer(&mut recv).await),
+        Some(ErrorCode::Forbidden)
+    );
+}

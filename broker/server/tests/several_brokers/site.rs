@@ -1,0 +1,285 @@
+//! The brokers of one test, each with a loopback address and a data directory of its own.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    net::{Ipv4Addr, SocketAddr},
+    ops::Index,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use hyper::Method;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
+
+use crate::support::{
+    PATIENCE, metric,
+    process::{self, Process},
+};
+
+pub(crate) const PEER_NAME: &str = "peer.test.felix.internal";
+pub(crate) const CLIENT_PORT: u16 = 15_000;
+pub(crate) const PEER_PORT: u16 = 15_001;
+
+pub(crate) struct Site {
+    brokers: BTreeMap<u8, Process>,
+    pub(crate) directory: TempDir,
+    pub(crate) ca: CertifiedIssuer<'static, KeyPair>,
+    network: [u8; 2],
+    /// The flags of the brokers that start from now on.
+    pub(crate) flags: BTreeMap<&'static str, String>,
+}
+
+impl Index<u8> for Site {
+    type Output = Process;
+
+    fn index(&self, number: u8) -> &Process {
+        &self.brokers[&number]
+    }
+}
+
+impl Site {
+    pub(crate) fn new() -> Self {
+        let mut ca = CertificateParams::default();
+        ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        ca.distinguished_name.push(DnType::CommonName, "test");
+        let mut site = Self {
+            brokers: BTreeMap::new(),
+            directory: tempfile::tempdir().unwrap(),
+            ca: CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap(),
+            network: [rand::random_range(1..255), rand::random()],
+            flags: BTreeMap::new(),
+        };
+        let (certificate, key) = site.certificate(PEER_NAME);
+        for (flag, pem) in [
+            ("peer-ca", site.ca.pem()),
+            ("peer-cert", certificate.pem()),
+            ("peer-key", key.serialize_pem()),
+        ] {
+            let path = site.directory.path().join(flag);
+            fs::write(&path, pem).unwrap();
+            site.flags.insert(flag, path.display().to_string());
+        }
+        site.join(&[0, 1, 2]);
+        site.flags.extend(
+            [
+                ("cluster-id", "test"),
+                ("advertised-tls-name", "localhost"),
+                ("lanes", "1"),
+            ]
+            .map(|(flag, value)| (flag, value.to_owned())),
+        );
+        site
+    }
+
+    /// Brokers name a certificate that they do not have, so clients stay with the one that they know.
+    pub(crate) fn without_direct_routes(mut self) -> Self {
+        self.flags
+            .insert("advertised-tls-name", "elsewhere.test".to_owned());
+        self
+    }
+
+    pub(crate) async fn with_three_brokers(mut self) -> Self {
+        for number in 0..3 {
+            self.start(number).await;
+        }
+        assert_eq!(self.call(0, Method::POST, "cluster/found").await.0, 200);
+        self.until_whole().await;
+        self
+    }
+
+    pub(crate) fn join(&mut self, numbers: &[u8]) {
+        let addresses: Vec<_> = numbers
+            .iter()
+            .map(|number| self.address(*number, PEER_PORT).to_string())
+            .collect();
+        self.flags.insert("join", addresses.join(","));
+    }
+
+    pub(crate) fn certificate(&self, name: &str) -> (rcgen::Certificate, KeyPair) {
+        let key = KeyPair::generate().unwrap();
+        (
+            CertificateParams::new([name.to_owned()])
+                .unwrap()
+                .signed_by(&key, &self.ca)
+                .unwrap(),
+            key,
+        )
+    }
+
+    pub(crate) fn address(&self, number: u8, port: u16) -> SocketAddr {
+        (
+            Ipv4Addr::new(127, self.network[0], self.network[1], number + 1),
+            port,
+        )
+            .into()
+    }
+
+    pub(crate) fn volume(&self, number: u8) -> PathBuf {
+        self.directory.path().join(number.to_string())
+    }
+
+    pub(crate) fn arguments(&self, number: u8) -> Vec<String> {
+        let own = [
+            format!("--broker-name=b{number}"),
+            format!("--peer-bind={}", self.address(number, PEER_PORT)),
+        ];
+        self.flags
+            .iter()
+            .map(|(flag, value)| format!("--{flag}={value}"))
+            .chain(own)
+            .collect()
+    }
+
+    pub(crate) async fn start(&mut self, number: u8) {
+        let arguments = self.arguments(number);
+        self.start_with(number, &Vec::from_iter(arguments.iter().map(String::as_str)))
+            .await;
+    }
+
+    pub(crate) async fn start_with(&mut self, number: u8, arguments: &[&str]) {
+        // All brokers sign their certificates for clients with the same CA.
+        let tls = self.volume(number).join("tls");
+        fs::create_dir_all(&tls).unwrap();
+        fs::write(tls.join("ca.crt"), self.ca.pem()).unwrap();
+        fs::write(tls.join("ca.key"), self.ca.key().serialize_pem()).unwrap();
+        let addresses = [CLIENT_PORT, 0, 0].map(|port| self.address(number, port));
+        let mut broker = process::start_with(&self.volume(number), addresses, arguments).await;
+        broker.print_log(format!("b{number}"));
+        self.brokers.insert(number, broker);
+    }
+
+    pub(crate) async fn kill(&mut self, number: u8) {
+        self.brokers.remove(&number).unwrap().kill().await;
+    }
+
+    pub(crate) async fn stop(&mut self, number: u8) {
+        assert!(self.brokers.remove(&number).unwrap().terminate().await.success());
+    }
+
+    pub(crate) fn signal(&self, number: u8, signal: Signal) {
+        kill_process(
+            Pid::from_raw(self[number].id().try_into().unwrap()).unwrap(),
+            signal,
+        )
+        .unwrap();
+    }
+
+    pub(crate) async fn call(&self, number: u8, method: Method, path: &str) -> (u16, Value) {
+        self[number]
+            .api()
+            .call(method, &format!("/api/v1/{path}"), None)
+            .await
+    }
+
+    pub(crate) async fn get(&self, number: u8, path: &str) -> Value {
+        self.call(number, Method::GET, path).await.1
+    }
+
+    /// Makes a change, and repeats it while the brokers elect a leader.
+    pub(crate) async fn change(
+        &self,
+        number: u8,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> (u16, Value) {
+        let (api, path) = (self[number].api(), format!("/api/v1/{path}"));
+        until(
+            async || api.call(method.clone(), &path, body.clone()).await,
+            |(status, _)| *status < 500,
+        )
+        .await
+    }
+
+    pub(crate) async fn put_stream(&self, number: u8, name: &str, spec: Value) {
+        let (status, answer) = self
+            .change(
+                number,
+                Method::PUT,
+                &format!("streams/{name}"),
+                Some(json!({"owner": "test", "spec": spec})),
+            )
+            .await;
+        assert!(status < 300, "{answer}");
+    }
+
+    /// The number of each shard's broker.
+    pub(crate) async fn owners(&self, number: u8, stream: &str) -> Vec<u8> {
+        let view = self.get(number, &format!("streams/{stream}/shards")).await;
+        view["shards"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|shard| shard["leaderName"].as_str().unwrap()[1..].parse().unwrap())
+            .collect()
+    }
+
+    pub(crate) async fn metric(&self, number: u8, series: &str) -> u64 {
+        metric(&self[number].metrics_text().await, series).unwrap()
+    }
+
+    pub(crate) async fn until_view(&self, number: u8, holds: impl Fn(&Value) -> bool) -> Value {
+        until(async || self.get(number, "cluster").await, holds).await
+    }
+
+    /// Waits until a broker gives these words as its reason not to serve.
+    pub(crate) async fn until_problem(&self, number: u8, state: &str, words: &str) {
+        self.until_view(number, |view| {
+            view["state"] == state && view["problem"].as_str().unwrap().contains(words)
+        })
+        .await;
+        assert_eq!(self.metric(number, "felix_ready").await, 0);
+        assert_eq!(self.get(number, "streams").await["code"], "NotServing");
+    }
+
+    /// Waits until all running brokers serve, vote and reach each other.
+    pub(crate) async fn until_whole(&self) {
+        let good = |view: &Value| {
+            view["brokers"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .filter(|broker| broker["up"] == true && broker["voter"] == true)
+                .count()
+        };
+        for number in self.brokers.keys() {
+            self.until_view(*number, |view| {
+                view["state"] == "serving" && view["leader"].is_string() && good(view) == self.brokers.len()
+            })
+            .await;
+        }
+    }
+}
+
+/// Looks again and again until something holds, and returns what it saw then.
+pub(crate) async fn until<T: std::fmt::Debug>(
+    mut look: impl AsyncFnMut() -> T,
+    holds: impl Fn(&T) -> bool,
+) -> T {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let seen = look().await;
+        if holds(&seen) {
+            return seen;
+        }
+        assert!(Instant::now() < deadline, "it stays at {seen:?}");
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+pub(crate) fn copy_volume(from: &Path, to: &Path) {
+    fs::remove_dir_all(to).ok();
+    assert!(
+        std::process::Command::new("cp")
+            .arg("-R")
+            .args([from, to])
+            .status()
+            .unwrap()
+            .success()
+    );
+}

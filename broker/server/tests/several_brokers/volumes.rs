@@ -1,0 +1,139 @@
+//! Volumes that were copied, restored or lost, and one that an earlier version has written.
+
+use std::{fs, path::Path};
+
+use hyper::Method;
+use serde_json::json;
+
+use crate::{
+    records::{from_the_start, publisher, receive_all, send, shards_of},
+    site::{Site, copy_volume, until},
+    support::{STREAM, next_number},
+};
+
+#[tokio::test]
+async fn copies_of_a_volume_are_refused_and_the_true_one_serves_on() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
+        .await;
+    let frozen_copy = |site: &Site, to| {
+        site.signal(2, rustix::process::Signal::STOP);
+        copy_volume(&site.volume(2), &site.volume(to));
+        site.signal(2, rustix::process::Signal::CONT);
+    };
+    frozen_copy(&site, 3);
+    site.start(3).await;
+    site.until_problem(3, "refused", "copy").await;
+    site.stop(3).await;
+    site.until_whole().await;
+
+    // Only records are added after this copy. The catalogue stays as it is.
+    frozen_copy(&site, 3);
+    let stored = send(&publisher(&site[0].client().await, STREAM).await, 0..50, 8).await;
+    site.stop(2).await;
+    assert!(felix_broker::check(&site.volume(2), &mut Vec::new()).unwrap());
+    for broker in [0, 1] {
+        site.stop(broker).await;
+        site.start(broker).await;
+    }
+    site.start(3).await;
+    site.until_problem(3, "refused", "an older copy").await;
+    site.stop(3).await;
+    site.start(2).await;
+    site.until_whole().await;
+    receive_all(&mut from_the_start(&site[1].client().await, STREAM).await, stored).await;
+}
+
+#[tokio::test]
+async fn a_wiped_volume_is_a_new_broker_and_the_old_one_can_be_given_up() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
+        .await;
+    let (old, lost) = (
+        site.get(0, "cluster").await["brokerId"].take(),
+        shards_of(&site.owners(0, STREAM).await, 0),
+    );
+    let path = format!("cluster/brokers/{}", old.as_str().unwrap());
+    let remove = async |site: &Site| site.change(1, Method::DELETE, &path, None).await.1;
+    assert!(
+        remove(&site).await["message"]
+            .as_str()
+            .unwrap()
+            .contains("not known to be down")
+    );
+    site.stop(0).await;
+    fs::rename(site.volume(0), site.volume(3)).unwrap();
+    site.start(0).await;
+    site.until_whole().await;
+    assert_ne!(site.get(0, "cluster").await["brokerId"], old);
+    assert_eq!(
+        site.get(0, "streams/orders").await["stream"]["waitingShards"],
+        json!(lost)
+    );
+    assert!(
+        remove(&site).await["message"]
+            .as_str()
+            .unwrap()
+            .contains("only copy of shards of orders")
+    );
+    site.change(2, Method::DELETE, "streams/orders?owner=test", None)
+        .await;
+    assert_eq!(remove(&site).await["brokers"].as_array().unwrap().len(), 3);
+    site.start(3).await;
+    site.until_problem(3, "refused", "was removed").await;
+}
+
+#[tokio::test]
+async fn after_the_loss_of_two_volumes_a_person_decides() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable"})).await;
+    let last = site.owners(0, STREAM).await[0];
+    let stored = send(&publisher(&site[last].client().await, STREAM).await, 0..50, 8).await;
+    assert_eq!(site.call(last, Method::POST, "cluster/recover").await.0, 409);
+    for broker in 0..3 {
+        site.kill(broker).await;
+    }
+    site.start(last).await;
+    let wiped = [(last + 1) % 3, (last + 2) % 3];
+    for broker in wiped {
+        fs::remove_dir_all(site.volume(broker)).unwrap();
+        site.start(broker).await;
+        site.until_problem(broker, "waiting", "has a catalogue").await;
+    }
+    site.until_problem(last, "starting", "waits for a majority").await;
+    assert_eq!(
+        site.call(wiped[0], Method::POST, "cluster/found").await.1["code"],
+        "AlreadyFounded"
+    );
+    assert_eq!(site.call(last, Method::POST, "cluster/recover").await.0, 200);
+    site.until_whole().await;
+    receive_all(
+        &mut from_the_start(&site[wiped[0]].client().await, STREAM).await,
+        stored,
+    )
+    .await;
+}
+
+/// The sample has three volumes with the durable stream `orders` of three shards and the records 0 to 8, and the memory stream `prices`.
+#[tokio::test]
+async fn the_first_format_opens() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/cluster-1");
+    let mut site = Site::new();
+    for broker in 0..3 {
+        copy_volume(&sample.join(broker.to_string()), &site.volume(broker));
+        assert!(felix_broker::check(&site.volume(broker), &mut Vec::new()).unwrap());
+        site.start(broker).await;
+    }
+    site.until_whole().await;
+    until(
+        async || site.metric(1, "felix_streams").await,
+        |streams| *streams == 2,
+    )
+    .await;
+    let (mut orders, mut numbers) = (from_the_start(&site[0].client().await, STREAM).await, Vec::new());
+    while numbers.len() < 9 {
+        numbers.push(next_number(&mut orders).await);
+    }
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(0..9));
+}
