@@ -10,6 +10,7 @@ mod support;
 mod bad_peers;
 mod failures;
 mod growing;
+mod moving;
 mod passing_on;
 mod records;
 mod site;

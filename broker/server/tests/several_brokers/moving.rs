@@ -1,0 +1,89 @@
+//! Clients lose nothing while they move to the owners of their shards, and commit there.
+
+use felix_client::{Client, Delivery, SlowPolicy, Start, Subscription};
+use serde_json::json;
+
+use crate::{
+    records::{Stored, publisher, receive_all, send},
+    site::{Site, until},
+    support::{STREAM, next, number_of, within},
+};
+
+/// Lets a subscription that has read everything move, until a broker passes nothing on.
+async fn until_moved(site: &Site, broker: u8, subscription: &mut Subscription) {
+    tokio::select! {
+        delivery = subscription.next() => panic!("{delivery:?}"),
+        _ = until(async || site.metric(broker, "felix_forwarded_streams_open").await, |open| *open == 0) => {}
+    }
+}
+
+#[tokio::test]
+async fn a_blocking_subscription_that_is_behind_the_ring_moves_without_a_gap() {
+    let site = Site::new().with_three_brokers().await;
+    site.put_stream(
+        0,
+        STREAM,
+        json!({"ringBytes": 1 << 20, "slowSubscriber": {"allowBlock": true, "windowBytes": 1 << 20}}),
+    )
+    .await;
+    let near = (site.owners(0, STREAM).await[0] + 1) % 3;
+    let client = site[near].client().await;
+    let mut subscription = within(client.subscribe(STREAM).policy(SlowPolicy::Block).open())
+        .await
+        .unwrap();
+    let publisher = publisher(&client, STREAM).await;
+    send(&publisher, 0..400, 10_000).await;
+    let reading = async {
+        for number in 0..2000 {
+            match next(&mut subscription).await {
+                Delivery::Record(record) => {
+                    assert_eq!((record.offset, number_of(&record.value)), (number, number))
+                }
+                Delivery::Gap(gap) => panic!("{gap}"),
+            }
+        }
+    };
+    tokio::join!(send(&publisher, 400..2000, 10_000), reading);
+    until_moved(&site, near, &mut subscription).await;
+}
+
+async fn billing(client: &Client) -> Subscription {
+    within(
+        client
+            .subscribe(STREAM)
+            .name("billing")
+            .start(Start::Earliest)
+            .open(),
+    )
+    .await
+    .unwrap()
+}
+
+#[tokio::test]
+async fn a_name_commits_at_each_owner_and_goes_on_while_one_is_away() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 6}))
+        .await;
+    let owners = site.owners(0, STREAM).await;
+    let (near, away) = ((owners[0] + 1) % 3, (owners[0] + 2) % 3);
+    let client = site[near].client().await;
+    let (publisher, mut first) = (publisher(&client, STREAM).await, billing(&client).await);
+    receive_all(&mut first, send(&publisher, 0..100, 100).await).await;
+    until_moved(&site, near, &mut first).await;
+    within(first.commit()).await.unwrap();
+    let stored = send(&publisher, 100..200, 100).await;
+    let (waiting, served): (Stored, Stored) = stored
+        .into_iter()
+        .partition(|(_, (shard, _))| owners[*shard as usize] == away);
+
+    site.stop(away).await;
+    let mut second = billing(&client).await;
+    receive_all(&mut second, served).await;
+    within(second.commit()).await.unwrap();
+    site.start(away).await;
+    receive_all(&mut second, waiting).await;
+    within(second.commit()).await.unwrap();
+
+    let mut third = billing(&client).await;
+    receive_all(&mut third, send(&publisher, 200..300, 100).await).await;
+}
