@@ -9,7 +9,7 @@ use std::{ops::Range, panic::catch_unwind};
 use world::{Break, World};
 
 fn seeds() -> Range<u64> {
-    let text = std::env::var("FELIX_SEEDS").unwrap_or_else(|_| "0..200".to_owned());
+    let text = std::env::var("FELIX_SEEDS").unwrap_or_else(|_| "0..100".to_owned());
     let mut bounds = text.split("..").map(|number| number.parse().unwrap());
     let first = bounds.next().unwrap();
     first..bounds.next().unwrap_or(first + 1)

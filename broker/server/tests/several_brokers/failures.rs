@@ -1,6 +1,6 @@
 //! Brokers restart, fall silent, and lose their majority.
 
-use std::fs;
+use std::{cell::Cell, fs};
 
 use felix_wire::{ErrorCode, FEATURE_ROUTES, Frame, Incarnation, MetadataRequest, ShardId, StreamName};
 use hyper::Method;
@@ -33,6 +33,7 @@ async fn a_restart_ends_only_the_memory_shards_of_its_broker() {
     .await;
     // A shard can only tell a retry of a producer of which it has stored something.
     receive_all(&mut read_orders, send(&orders, 0..100, 8).await).await;
+    let is_back = Cell::new(false);
     let restart = async {
         until(
             async || site.metric(0, "felix_publish_records_total").await,
@@ -42,10 +43,11 @@ async fn a_restart_ends_only_the_memory_shards_of_its_broker() {
         site.kill(0).await;
         site.start(0).await;
         site.until_whole().await;
+        is_back.set(true);
     };
     let load = async {
-        for first in (100..2000).step_by(20) {
-            receive_all(&mut read_orders, send(&orders, first..first + 20, 100).await).await;
+        for first in (100..).step_by(100).take_while(|_| !is_back.get()) {
+            receive_all(&mut read_orders, send(&orders, first..first + 100, 100).await).await;
         }
     };
     tokio::join!(load, restart);

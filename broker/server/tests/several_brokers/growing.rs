@@ -73,12 +73,15 @@ async fn one_broker_grows_to_three_under_load() {
 #[tokio::test]
 async fn ten_thousand_idle_shards_cost_little() {
     let site = &Site::new().with_three_brokers().await;
-    // The brokers make their changes at the same time, so some have to be decided again.
-    futures::future::join_all((0..10).map(|stream| async move {
-        site.put_stream(stream % 3, &format!("idle-{stream}"), json!({"shards": 1000}))
+    let put = async |number: u8, shards: u16| {
+        site.put_stream(number % 3, &format!("idle-{number}"), json!({"shards": shards}))
             .await
-    }))
-    .await;
+    };
+    // The brokers make these changes at the same time, so some have to be decided again.
+    futures::future::join_all((0..16).map(|number| put(number, 1))).await;
+    for number in 16..16 + 156 {
+        put(number, 64).await;
+    }
     for broker in 0..3 {
         until(
             async || site.metric(broker, "felix_shards_led").await,
