@@ -129,7 +129,8 @@ impl Rule {
         let is_account = |(namespace, name)| {
             is_name(namespace, MAX_NAME_BYTES) && (name == "*" || is_name(name, MAX_NAME_BYTES))
         };
-        let is_of_issuer = |(issuer, name)| is_name(issuer, MAX_NAME_BYTES) && is_text(name);
+        // `company:*` looks like a wildcard, but would match nobody.
+        let is_of_issuer = |(issuer, name)| is_name(issuer, MAX_NAME_BYTES) && is_text(name) && name != "*";
         let (field, is_good, form) = match (&self.service_account, &self.user, &self.group) {
             (Some(_), None, None) => (
                 "serviceAccount",
@@ -139,12 +140,12 @@ impl Rule {
             (None, Some(_), None) => (
                 "user",
                 split(&self.user, ':').is_some_and(is_of_issuer),
-                "ISSUER:USER, such as company:ann",
+                "ISSUER:USER for one user, such as company:ann",
             ),
             (None, None, Some(_)) => (
                 "group",
                 split(&self.group, ':').is_some_and(is_of_issuer),
-                "ISSUER:GROUP, such as company:platform",
+                "ISSUER:GROUP for one group, such as company:platform",
             ),
             _ => {
                 return Err(Invalid::new(

@@ -88,6 +88,11 @@ async fn a_bad_document_is_refused_by_field() {
         let (status, error) = put(&broker, "authentication", json!({"spec": spec})).await;
         assert_eq!((status, &error["field"]), (422, &json!(field)), "{error}");
     }
+    let body = json!({"spec": document("audit"), "streams": {"orders": [{"user": "a:*", "may": BOTH}]}});
+    assert_eq!(
+        put(&broker, "authentication", body).await.1["field"],
+        "streams.orders[0].user"
+    );
     assert_eq!(get(&broker, "authentication").await["spec"], document("token"));
 }
 
