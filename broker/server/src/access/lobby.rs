@@ -157,8 +157,9 @@ mod tests {
         assert_eq!(places.count(), 4);
         assert!(good.keep());
         drop(flood);
+        let waiting = lobby.lock();
         assert_eq!(
-            (places.count(), lobby.lock().count, lobby.lock().by_address.len()),
+            (places.count(), waiting.count, waiting.by_address.len()),
             (1, 0, 0)
         );
     }
