@@ -29,7 +29,7 @@ use crate::{
     clients::connections::{Entered, Use},
     clients::door::{Caller, Opened, open_shard},
     clients::frames::FrameReader,
-    clients::refusal::{Refused, refuse, write_frame},
+    clients::refusal::{Refused, close_code, refuse, write_frame},
     process::broker::{Broker, Phase},
     process::metrics::Limit,
     shards::shard::{Ended, Mailbox, ShardHandle},
@@ -108,6 +108,10 @@ pub(crate) async fn serve(
         // The last answers have to arrive before the stream is dropped, which tells the client to stop, and before the connection
         // is closed, because QUIC repeats nothing after that.
         time::timeout(LAST_ACKS, send.stopped()).await.ok();
+    }
+    if is_revoked {
+        // With this code a client still reads its last answers, however late they come.
+        reader.stream().stop(close_code(ErrorCode::Forbidden));
     }
 }
 
