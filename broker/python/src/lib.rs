@@ -3,6 +3,9 @@
 //! No thread of Rust's ever calls Python, because an interpreter that ends would abort the process in such a call. Threads of Python's
 //! fetch log lines and requests for tokens instead.
 
+// `cargo test --all-targets` builds a test program in spite of the manifest, and that would need libpython.
+#![cfg(not(test))]
+
 mod client;
 mod engine;
 mod errors;
