@@ -68,5 +68,5 @@ class Broker:
         # From 3.12 on, Python warns of every fork of a process with threads.
         command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", head + textwrap.dedent(program)]
         ended = subprocess.run(command, cwd=self.folder, capture_output=True, text=True)
-        assert (ended.returncode, ended.stderr) == (0, "")
+        assert (ended.returncode, ended.stderr) == (0, ""), ended.stderr
         return ended.stdout

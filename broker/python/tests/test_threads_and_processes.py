@@ -111,6 +111,26 @@ def test_a_program_that_closes_nothing_ends_cleanly_and_loses_nothing(broker: Br
     assert [int(record.value) for record in islice(orders, 1000)] == list(range(1000))
 
 
+def test_a_program_may_end_while_daemon_threads_get_errors(broker: Broker) -> None:
+    broker.run("""
+        import threading, time
+        publisher = connect().publisher("orders")
+        publisher.close()
+        def send():
+            while True:
+                try:
+                    publisher.send("x")
+                except felix.ClosedError:
+                    pass
+        for _ in range(8):
+            threading.Thread(target=send, daemon=True).start()
+        class SlowEnd:
+            def __del__(self, sleep=time.sleep):
+                sleep(0.1)
+        time.slow_end = SlowEnd()  # The threads wake while the interpreter ends.
+    """)
+
+
 def test_a_client_lives_as_long_as_its_parts_and_leaves_no_thread(broker: Broker) -> None:
     before = set(threading.enumerate())
     publisher = broker.client(token_from=lambda: "any").publisher("orders")

@@ -4,11 +4,18 @@ from ._records import Gap
 
 
 class FelixError(Exception):
-    """The base of all errors of Felix. `code` is the name of the broker's error, such as "Forbidden", if there is one."""
+    """The base of all errors of Felix."""
 
-    def __init__(self, message: str, code: str | None = None) -> None:
-        super().__init__(message)
-        self.code = code
+    # What the native module raises must have no __init__ in Python. An interpreter that ends stops daemon threads within such
+    # code, which aborts the process if Rust has called it.
+
+    @property
+    def code(self) -> str | None:
+        """The name of the broker's error, such as "Forbidden", if there is one."""
+        return self.args[1] if len(self.args) > 1 else None
+
+    def __str__(self) -> str:
+        return str(self.args[0]) if self.args else ""
 
 
 class RetryError(FelixError):
