@@ -89,6 +89,15 @@ groups:
         annotations:
           summary: The certificate of {{ $labels.pod }} in {{ $labels.namespace }} expires within 14 days
           description: The operator renews it long before. Is it running, and is the FelixCluster not paused?
+      - alert: FelixIssuerKeysOld
+        expr: felix_issuer_keys_age_seconds > 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has got no keys from issuer {{ $labels.issuer }} for an hour
+          description: >-
+            It refuses tokens with newer keys, and still accepts keys that were withdrawn. Its log says why. Check url and caConfigMap
+            of the issuer, and that the broker can reach it.
       # The chart asks for the operator of its own release here. Who loads this file beside several operators adds labels of
       # the one that is meant: another one that works would keep the alert silent.
       - alert: FelixOperatorGone
