@@ -1,11 +1,22 @@
 //! Clients of a cluster that run in the scenario's own process and dial the client Service.
 
 use anyhow::{Context, Result};
-use felix_client::Client;
+use felix_client::{Builder, Client};
 
 use crate::{Space, wait::QUICK};
 
 impl Space {
+    /// A client that needs no API server any more to connect.
+    ///
+    /// # Errors
+    /// If the cluster has no Service or no CA.
+    pub async fn client_of(&self, cluster: &str) -> Result<Builder> {
+        let client = Client::builder(&self.client_address(cluster).await?).server_name(cluster);
+        Ok(client
+            .ca_pem(self.ca_bundle(cluster).await?)
+            .connect_timeout(QUICK))
+    }
+
     /// A client of a cluster, by its client Service.
     ///
     /// # Errors

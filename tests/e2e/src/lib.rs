@@ -1,8 +1,10 @@
 //! What the end-to-end scenarios under `tests/` share: a namespace of their own on a real Kubernetes, ways to await what
 //! happens there, and eyes (metrics, Prometheus, the audit log).
 
+mod access;
 mod alerts;
 mod audit;
+mod client_pod;
 mod clients;
 mod crash_proxy;
 mod dashboards;
@@ -18,8 +20,10 @@ mod resync;
 mod space;
 mod wait;
 
-pub use alerts::await_alert;
+pub use access::round_trip;
+pub use alerts::{alert_expression, await_alert};
 pub use audit::{AuditLog, Write};
+pub use client_pod::{ClientPod, StartedPod};
 pub use crash_proxy::{CrashPoint, CrashProxy, Moment};
 pub use dashboards::check_dashboards;
 pub use felix::{Kind, cluster, stream};

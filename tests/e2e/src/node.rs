@@ -59,14 +59,9 @@ impl<'a> BrokerNode<'a> {
     pub async fn kill_broker(&self) -> Result<()> {
         let pods = self.space.api::<Pod>();
         let pod = pods.get(&self.pod).await?;
-        let id =
-            container(&pod).and_then(|broker| broker.container_id.as_ref()?.strip_prefix("containerd://"));
+        let id = container(&pod).and_then(|broker| broker.container_id.as_deref());
         let id = id.context("the broker has no container")?;
-        let socket = format!("/run/felix-kube/node-{}/containerd.sock", self.number);
-        self.in_volume(&format!(
-            "ctr -a {socket} -n k8s.io tasks kill --signal SIGKILL {id}"
-        ))
-        .await?;
+        self.kill_container(id).await?;
         await_object(
             &pods,
             &self.pod,
@@ -79,6 +74,19 @@ impl<'a> BrokerNode<'a> {
                     .then_some(())
             },
         )
+        .await
+    }
+
+    /// Sends a container SIGKILL, without asking the API server.
+    ///
+    /// # Errors
+    /// If it does not run on this node.
+    pub async fn kill_container(&self, id: &str) -> Result<()> {
+        let id = id.trim_start_matches("containerd://");
+        let socket = format!("/run/felix-kube/node-{}/containerd.sock", self.number);
+        self.in_volume(&format!(
+            "ctr -a {socket} -n k8s.io tasks kill --signal SIGKILL {id}"
+        ))
         .await
     }
 

@@ -318,6 +318,16 @@ impl Space {
         Ok(self.api::<Pod>().get(&format!("{cluster}-broker-0")).await?)
     }
 
+    /// The ID of the broker's container, which is another after each restart.
+    ///
+    /// # Errors
+    /// If it has none.
+    pub async fn broker_container(&self, cluster: &str) -> Result<String> {
+        let status = self.broker_pod(cluster).await?.status;
+        let id = status.and_then(|status| status.container_statuses?.into_iter().next()?.container_id);
+        id.context("the broker has no container")
+    }
+
     /// Awaits that the broker's pod is another one than `old` (a uid) and ready.
     ///
     /// # Errors

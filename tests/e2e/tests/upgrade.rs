@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use felix_client::{Delivery, Record, Start};
-use felix_e2e::{Kind, Space, USUAL, cluster, run, scenario, stream};
+use felix_e2e::{Kind, USUAL, cluster, run, scenario, stream};
 use serde_json::json;
 
 #[test]
@@ -19,7 +19,7 @@ fn an_upgrade_of_kubernetes_restarts_no_broker() -> Result<()> {
             .await?;
         let client = space.connect("demo").await?;
         let mut orders = client.subscribe("orders").start(Start::Latest).open().await?;
-        let before = running_broker(space).await?;
+        let before = space.broker_container("demo").await?;
         let from = space.client.apiserver_version().await?;
 
         run(&kube, &["upgrade"]).await?;
@@ -37,7 +37,7 @@ fn an_upgrade_of_kubernetes_restarts_no_broker() -> Result<()> {
         space
             .await_condition((Kind::Cluster, "demo"), "Progressing", settled, USUAL)
             .await?;
-        let after = running_broker(space).await?;
+        let after = space.broker_container("demo").await?;
         ensure!(before == after, "the broker was {before:?} and is {after:?}");
 
         let publisher = client.publisher("orders").open().await?;
@@ -49,13 +49,4 @@ fn an_upgrade_of_kubernetes_restarts_no_broker() -> Result<()> {
         );
         Ok(())
     })
-}
-
-/// The broker's pod and container.
-async fn running_broker(space: &Space) -> Result<(Option<String>, Option<String>)> {
-    let pod = space.broker_pod("demo").await?;
-    let containers = pod.status.and_then(|status| status.container_statuses);
-    let container = containers.and_then(|all| all.into_iter().next()?.container_id);
-    ensure!(container.is_some(), "the broker has no container");
-    Ok((pod.metadata.uid, container))
 }

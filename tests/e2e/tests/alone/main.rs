@@ -3,6 +3,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+mod api_server;
 mod children;
 mod every_namespace;
 mod kube_proxy;

@@ -11,9 +11,12 @@ fn two_resyncs_of_an_idle_cluster_write_nothing() -> Result<()> {
         let audit = AuditLog::open()?;
         space.install_operator(&[]).await?;
         resync_often(space).await?;
+        let closed = json!({
+            "authentication": { "type": "Token" }, "external": { "type": "NodePort", "names": ["felix.example.com"] },
+        });
         space
             .ready_cluster(
-                &cluster("demo", &json!({})),
+                &cluster("demo", &closed),
                 &[
                     stream("orders", "demo", &json!({})),
                     stream(
@@ -26,6 +29,9 @@ fn two_resyncs_of_an_idle_cluster_write_nothing() -> Result<()> {
             .await?;
         space
             .await_condition((Kind::Cluster, "demo"), "StorageWritable", ("True", None), QUICK)
+            .await?;
+        space
+            .await_condition((Kind::Cluster, "demo"), "ExternalReady", ("True", None), QUICK)
             .await?;
         let user = format!("system:serviceaccount:{}:felix-operator", space.name);
 

@@ -1,14 +1,17 @@
 //! Scenarios that run side by side on one Kubernetes, each in a namespace of its own.
 
+mod access;
 mod any_order;
 mod bad_input;
 mod ca_key;
 mod chart_definitions;
+mod closing;
 mod command_line;
 mod crash_points;
 mod durable;
 mod idle;
 mod life;
+mod outside;
 mod replaced;
 mod rollout;
 mod slow_subscribers;

@@ -3,7 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use felix_client::{Client, Record, SlowPolicy, Start};
 use felix_e2e::{
-    Kind, Prometheus, QUICK, SLOW, Space, chart_dir, check_dashboards, cluster, poll, scenario, stream,
+    Kind, Prometheus, QUICK, SLOW, Space, alert_expression, await_alert, chart_dir, check_dashboards,
+    cluster, poll, scenario, stream,
 };
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::{Value, json};
@@ -26,9 +27,10 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
             ),
             stream("ledger", "felix", &json!({ "class": "durable" })),
         ];
-        let ready = space
-            .ready_cluster(&cluster("felix", &json!({})), &streams)
-            .await?;
+        // Nothing listens at this port of the broker's own pod, so the keys of this issuer only grow older.
+        let issuer = json!({ "name": "away", "url": "https://127.0.0.1:1", "audience": "felix", "caConfigMap": "kube-root-ca.crt" });
+        let closed = json!({ "authentication": { "type": "Token", "issuers": [issuer] } });
+        let ready = space.ready_cluster(&cluster("felix", &closed), &streams).await?;
         check_conditions(&ready.data)?;
 
         let status = &run_benchmark(space, "matrix", "bench").await?;
@@ -43,7 +45,9 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         check_rows(durable["rows"].as_array().context("the status has no rows")?)?;
         eprintln!("whole-path: on a durable stream: {}", durable["message"]);
 
-        let client = space.connect("felix").await?;
+        check_alert_for_old_keys(&prometheus).await?;
+
+        let client = space.connect_with_token("felix").await?;
         let traffic = tokio::spawn(traffic(client));
         let asked = check_dashboards(&prometheus, &chart_dir().join("dashboards")).await;
         ensure!(
@@ -55,6 +59,16 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         eprintln!("whole-path: {} queries of dashboards found samples", asked?);
         Ok(())
     })
+}
+
+/// The alert is silent now, and comes for keys that are an hour older.
+async fn check_alert_for_old_keys(prometheus: &Prometheus<'_>) -> Result<()> {
+    const ALERT: &str = "FelixIssuerKeysOld";
+    const AGE: &str = "felix_issuer_keys_age_seconds";
+    let later = alert_expression(ALERT)?.replace(AGE, &format!("({AGE} + 3600)"));
+    let sample = poll(&later, QUICK, async || Ok(prometheus.query(&later).await?.pop())).await?;
+    ensure!(sample.labels["issuer"] == "away", "{sample:?}");
+    await_alert(prometheus, ALERT, false).await
 }
 
 /// Returns the status of a run that has passed.
