@@ -121,6 +121,10 @@ pub const MAX_CLUSTER_NAME: usize = 40;
     validation = Rule::new("!self.metadata.name.endsWith('-brokers')").message(
         "metadata.name: choose a name that does not end with -brokers; that is the headless Service of another cluster"
     ),
+    validation = Rule::new(KEEPS_ITS_BROKERS).message(
+        "spec.replicas: keep at least status.minReplicas, or set 0 to stop the cluster; brokers that have joined cannot be \
+         removed, because shards cannot move yet"
+    ),
     validation = Rule::new(keeps_its_size())
     .message(
         "spec.storage.size: a volume cannot shrink; keep the size or make it larger (a size that no volume has yet may \
@@ -133,12 +137,12 @@ pub const MAX_CLUSTER_NAME: usize = 40;
     "external: set authentication.type to Token, or remove external; otherwise everybody outside could use every stream"
 ))]
 pub struct FelixClusterSpec {
-    /// Number of brokers: 1, or 0 to stop the cluster and keep its volumes and certificates. Several brokers need
-    /// replication, which does not exist yet.
+    /// Number of brokers: 1, or 3 to 9. 0 stops the cluster and keeps its volumes and certificates. Growing from 1
+    /// restarts that broker, which empties its memory streams. Brokers that have joined cannot be removed.
     #[serde(default = "one")]
     #[schemars(range(min = 0, max = 99))]
-    #[x_kube(validation = Rule::new("self <= 1").message(
-        "set replicas to 1, or to 0 to stop the cluster: clusters of several brokers do not exist yet"
+    #[x_kube(validation = Rule::new("self != 2 && self <= 9").message(
+        "set replicas to 1, or to 3 to 9, or to 0 to stop the cluster; two brokers would have no majority while one is away"
     ))]
     pub replicas: i32,
     /// The broker image. By default that of the operator; the cluster keeps it when the operator is upgraded
@@ -204,6 +208,10 @@ pub struct FelixClusterSpec {
 fn one() -> i32 {
     1
 }
+
+/// The rule that no member is removed. An unchanged number passes, or the status of such a cluster could not be written.
+const KEEPS_ITS_BROKERS: &str = "self.spec.replicas == 0 || self.spec.replicas == oldSelf.spec.replicas || \
+    !has(oldSelf.status) || !has(oldSelf.status.minReplicas) || self.spec.replicas >= oldSelf.status.minReplicas";
 
 /// The rule that a volume does not shrink, unless it has not got that size yet.
 fn keeps_its_size() -> String {

@@ -117,7 +117,8 @@ fn cluster_names_leave_room_for_what_is_derived_from_them() {
 #[test]
 fn bad_clusters_are_refused_with_what_to_do() {
     for (pointer, value, message) in [
-        ("/replicas", json!(3), "set replicas to 1"),
+        ("/replicas", json!(2), "set replicas to 1, or to 3 to 9"),
+        ("/replicas", json!(10), "set replicas to 1, or to 3 to 9"),
         ("/storage/size", json!("0"), "at least 16Mi"),
         ("/storage/size", json!("100m"), "thousandths of a byte"),
         ("/storage/size", json!("2g"), "thousandths of a byte"),
@@ -372,6 +373,20 @@ fn a_volume_does_not_shrink_once_it_is_bound() {
             allowed,
             "{status} {reason}"
         );
+    }
+}
+
+#[test]
+fn brokers_that_have_joined_are_not_removed() {
+    let of = |replicas: i32| cluster(&with(small(), "/replicas", json!(replicas)));
+    check_update(&of(1), &of(3)).unwrap();
+    for before in [0, 1, 5, 9] {
+        let mut old = of(before);
+        old.status = Some(serde_json::from_value(json!({ "minReplicas": 5 })).unwrap());
+        for replicas in [0, 5, 9, before] {
+            check_update(&of(replicas), &old).unwrap();
+        }
+        change_refused(&of(4), &old, "keep at least status.minReplicas");
     }
 }
 

@@ -432,15 +432,15 @@ spec:
               replicas:
                 default: 1
                 description: |-
-                  Number of brokers: 1, or 0 to stop the cluster and keep its volumes and certificates. Several brokers need
-                  replication, which does not exist yet.
+                  Number of brokers: 1, or 3 to 9. 0 stops the cluster and keeps its volumes and certificates. Growing from 1
+                  restarts that broker, which empties its memory streams. Brokers that have joined cannot be removed.
                 format: int32
                 maximum: 99.0
                 minimum: 0.0
                 type: integer
                 x-kubernetes-validations:
-                - message: 'set replicas to 1, or to 0 to stop the cluster: clusters of several brokers do not exist yet'
-                  rule: self <= 1
+                - message: set replicas to 1, or to 3 to 9, or to 0 to stop the cluster; two brokers would have no majority while one is away
+                  rule: self != 2 && self <= 9
               resources:
                 description: |-
                   Processor time and memory of a broker, as in a pod; at least 64Mi. By default it requests 250m and 512Mi, and
@@ -874,7 +874,8 @@ spec:
               conditions:
                 description: |-
                   Ready, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
-                  LogsIntact, with Audit or Token AuthenticationApplied, and with spec.external ExternalReady.
+                  LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, and with several
+                  brokers BrokersConnected.
                 items:
                   description: One aspect of an object's state.
                   properties:
@@ -955,6 +956,14 @@ spec:
                   type: string
                 maxItems: 100
                 type: array
+              minReplicas:
+                description: |-
+                  The lowest spec.replicas, apart from 0, that runs all brokers that have joined. It is absent until a cluster of
+                  several brokers is founded.
+                format: int32
+                maximum: 99.0
+                minimum: 0.0
+                type: integer
               observedGeneration:
                 description: metadata.generation of the spec that this status describes.
                 format: int64
@@ -989,6 +998,8 @@ spec:
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')
         - message: 'metadata.name: choose a name that does not end with -brokers; that is the headless Service of another cluster'
           rule: '!self.metadata.name.endsWith(''-brokers'')'
+        - message: 'spec.replicas: keep at least status.minReplicas, or set 0 to stop the cluster; brokers that have joined cannot be removed, because shards cannot move yet'
+          rule: self.spec.replicas == 0 || self.spec.replicas == oldSelf.spec.replicas || !has(oldSelf.status) || !has(oldSelf.status.minReplicas) || self.spec.replicas >= oldSelf.status.minReplicas
         - message: 'spec.storage.size: a volume cannot shrink; keep the size or make it larger (a size that no volume has yet may be lowered: condition StorageBound is then False, or has the reason CannotGrow or Growing)'
           rule: '(!(oldSelf.spec.storage.size != string(oldSelf.spec.storage.size) || isQuantity(oldSelf.spec.storage.size)) || !(self.spec.storage.size != string(self.spec.storage.size) || isQuantity(self.spec.storage.size)) || (oldSelf.spec.storage.size == string(oldSelf.spec.storage.size) ? quantity(oldSelf.spec.storage.size) : quantity(''0'').add(oldSelf.spec.storage.size)).compareTo((self.spec.storage.size == string(self.spec.storage.size) ? quantity(self.spec.storage.size) : quantity(''0'').add(self.spec.storage.size))) <= 0) || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.type == ''StorageBound'' && (c.status == ''False'' || c.reason in [''CannotGrow'', ''Growing''])))'
     served: true

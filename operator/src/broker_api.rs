@@ -15,7 +15,10 @@ use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{CertificateDer, ServerName, pem::PemObject as _},
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 
 use crate::config::CONCURRENCY;
 
@@ -220,6 +223,34 @@ impl BrokerApi {
     /// See [`BrokerApiError`].
     pub(crate) async fn broker(&self) -> Result<BrokerInfo, BrokerApiError> {
         self.call(Method::GET, "/api/v1/broker", None::<&()>).await
+    }
+
+    /// How the broker sees its cluster. One without peers answers 404.
+    ///
+    /// # Errors
+    /// See [`BrokerApiError`].
+    pub(crate) async fn cluster<T: DeserializeOwned>(&self) -> Result<T, BrokerApiError> {
+        self.call(Method::GET, "/api/v1/cluster", None::<&()>).await
+    }
+
+    /// Makes the broker the first member of its cluster, unless it is a member already.
+    ///
+    /// # Errors
+    /// See [`BrokerApiError`].
+    pub(crate) async fn found_cluster<T: DeserializeOwned>(&self) -> Result<T, BrokerApiError> {
+        self.call(Method::POST, "/api/v1/cluster/found", None::<&()>)
+            .await
+    }
+
+    /// Removes a member that is down and has no durable shards.
+    ///
+    /// # Errors
+    /// See [`BrokerApiError`].
+    pub(crate) async fn forget_member(&self, id: &str) -> Result<(), BrokerApiError> {
+        let path = format!("/api/v1/cluster/brokers/{}", escaped(id));
+        self.call(Method::DELETE, &path, None::<&()>)
+            .await
+            .map(|IgnoredAny| ())
     }
 
     /// Whom the broker lets in.

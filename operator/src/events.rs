@@ -35,7 +35,9 @@ const SAME_EVENT: Duration = Duration::from_secs(360);
 const MAX_TOLD: usize = 1024;
 
 /// Reasons that every start, or every stop that was asked for, goes through.
-const PASSING: [&str; 8] = [
+const PASSING: [&str; 10] = [
+    "Founding",
+    "Joining",
     "NoClaim",
     "NoPod",
     "Pending",

@@ -27,6 +27,8 @@ pub(crate) const HOST: &str = "demo-broker-0.demo-brokers.ns.svc";
 
 /// One request.
 pub(crate) struct Asked<'a> {
+    /// The ordinal of the pod that is meant. One fake stands for three brokers.
+    pub(crate) ordinal: usize,
     /// For example GET.
     pub(crate) method: &'a str,
     /// With the query.
@@ -87,6 +89,10 @@ impl FakeBroker {
                             .requests
                             .push(format!("{} {path}", parts.method));
                         let (status, answer) = answer(Asked {
+                            ordinal: hosts()
+                                .iter()
+                                .position(|host| parts.headers[header::HOST] == host)
+                                .unwrap(),
                             method: parts.method.as_str(),
                             path: &path,
                             token: parts.headers[header::AUTHORIZATION].to_str().unwrap(),
@@ -134,14 +140,26 @@ pub(crate) fn about_itself(mode: &Value) -> Value {
     })
 }
 
-/// A CA (PEM) and a server configuration with a certificate of it for [`HOST`].
+/// What a member says about a cluster whose brokers are up, or not.
+pub(crate) fn cluster_view(up: &[bool]) -> Value {
+    let member = |(ordinal, up)| json!({ "id": format!("id-{ordinal}"), "name": format!("demo-broker-{ordinal}"), "voter": true, "up": up, "durableShards": 0 });
+    let has_majority = up.iter().filter(|up| **up).count() > up.len() / 2;
+    let brokers: Vec<Value> = up.iter().enumerate().map(member).collect();
+    json!({ "state": "serving", "leader": has_majority.then_some("id-0"), "brokers": brokers })
+}
+
+fn hosts() -> [String; 3] {
+    ["-0", "-1", "-2"].map(|ordinal| HOST.replace("-0", ordinal))
+}
+
+/// A CA (PEM) and a server configuration with a certificate of it for [`HOST`] and its peers.
 pub(crate) fn certificates() -> (String, ServerConfig) {
     let mut ca = CertificateParams::default();
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let ca_key = KeyPair::generate().unwrap();
     let ca_pem = ca.self_signed(&ca_key).unwrap().pem();
     let key = KeyPair::generate().unwrap();
-    let server = CertificateParams::new(vec![HOST.to_owned()]).unwrap();
+    let server = CertificateParams::new(hosts()).unwrap();
     let certificate = server.signed_by(&key, &Issuer::new(ca, ca_key)).unwrap();
     let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let provider = felix_tls::provider();

@@ -35,6 +35,8 @@ pub(crate) const ROLLOUT_RESTART: &str = "kubectl.kubernetes.io/restartedAt";
 pub(crate) const DELETE_STREAMS: &str = "felix.dev/delete-streams";
 /// On a FelixStream: the incarnation whose loss somebody has seen, so that the status need not tell it any longer.
 pub(crate) const ACCEPT_LOSS: &str = "felix.dev/accept-loss";
+/// On the CA's Secret, which outlives pods, volumes and the FelixCluster: the cluster was founded, and needs so many brokers.
+pub(crate) const MIN_REPLICAS: &str = "felix.dev/min-replicas";
 /// What a claim was made for (class and size), on the claim template and so on each claim.
 pub(crate) const REQUESTED_STORAGE: &str = "felix.dev/requested-storage";
 /// The ConfigMap with the largest UDP buffers that any FelixCluster asks for, in the namespace of the node tuner.
@@ -47,7 +49,7 @@ pub(crate) const BROKER_CONTAINER: &str = "broker";
 
 /// UDP port of QUIC.
 pub(crate) const QUIC_PORT: u16 = 5000;
-/// UDP port kept for brokers among themselves.
+/// UDP port for brokers among themselves.
 pub(crate) const PEER_PORT: u16 = 5001;
 /// TCP port of /livez, /readyz and /metrics.
 pub(crate) const METRICS_PORT: u16 = 8080;
@@ -137,8 +139,13 @@ impl ClusterNames {
 
     /// Whether a pod of this name is a broker's. Anybody can put our labels on a pod of his own.
     pub(crate) fn is_pod(&self, name: &str) -> bool {
-        let number = name.rsplit('-').next().and_then(|last| last.parse::<u16>().ok());
-        number.is_some_and(|number| name == self.pod(number.into()))
+        self.ordinal(name).is_some()
+    }
+
+    /// The ordinal of a broker's pod.
+    pub(crate) fn ordinal(&self, pod: &str) -> Option<i32> {
+        let number = pod.rsplit('-').next()?.parse::<u16>().ok()?.into();
+        (pod == self.pod(number)).then_some(number)
     }
 
     /// Whether a claim of this name is a broker's. A copy that somebody made of one carries our labels, too.
@@ -151,6 +158,11 @@ impl ClusterNames {
     /// The host name under which a pod's certificate is valid.
     pub(crate) fn pod_host(&self, pod: &str) -> String {
         format!("{pod}.{}.{}.svc", self.headless_service(), self.namespace)
+    }
+
+    /// Host and port at which a broker finds all its peers.
+    pub(crate) fn join_address(&self) -> String {
+        format!("{}.{}.svc:{PEER_PORT}", self.headless_service(), self.namespace)
     }
 
     /// Host and port that clients in this Kubernetes connect to.

@@ -15,7 +15,8 @@ pub struct FelixClusterStatus {
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
     /// Ready, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
-    /// LogsIntact, with Audit or Token AuthenticationApplied, and with spec.external ExternalReady.
+    /// LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, and with several
+    /// brokers BrokersConnected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
@@ -41,6 +42,11 @@ pub struct FelixClusterStatus {
     #[serde(default)]
     #[schemars(range(min = 0, max = 99))]
     pub ready_replicas: i32,
+    /// The lowest spec.replicas, apart from 0, that runs all brokers that have joined. It is absent until a cluster of
+    /// several brokers is founded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 99))]
+    pub min_replicas: Option<i32>,
     /// Label selector of the broker pods, for the scale subresource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]

@@ -44,7 +44,7 @@ async fn another_ca_and_another_name_are_refused() {
     let (other_ca, _) = certificates();
     for (host, ca) in [
         (HOST, &other_ca),
-        ("demo-broker-1.demo-brokers.ns.svc", &broker.ca),
+        ("demo-broker-9.demo-brokers.ns.svc", &broker.ca),
     ] {
         let error = api(broker.address, host, ca, "secret")
             .unwrap()

@@ -53,6 +53,9 @@ pub(crate) struct HeldStream {
     /// What is wrong with its logs. Nothing is for a memory stream.
     #[serde(default)]
     pub(crate) storage: StreamStorage,
+    /// The shards whose broker is down.
+    #[serde(default)]
+    pub(crate) waiting_shards: Vec<u32>,
 }
 
 /// What is wrong with the logs of a stream.

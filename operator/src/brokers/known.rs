@@ -44,6 +44,8 @@ pub(crate) struct SharedBroker {
     pub(crate) leaves: bool,
     /// What it may hold in memory, in bytes, where that is known.
     pub(crate) memory: Option<i64>,
+    /// How many brokers its cluster should have.
+    pub(crate) replicas: u32,
     /// What its cluster's spec says about tokens.
     pub(crate) authentication: Arc<AuthenticationSpec>,
     /// Whether both spec and status of its cluster say that it lets everybody in.
@@ -90,6 +92,8 @@ pub(crate) struct Seen {
     pub(crate) authentication: Arc<AuthenticationSpec>,
     /// See [`SharedBroker`].
     pub(crate) is_open: bool,
+    /// See [`SharedBroker`].
+    pub(crate) replicas: u32,
     /// Or why none can be asked.
     pub(crate) broker: Result<BrokerApi, String>,
     /// What the broker holds.
@@ -150,6 +154,7 @@ impl Seen {
                 looked_at: self.looked_at,
                 leaves: self.leaves,
                 memory: self.memory,
+                replicas: self.replicas,
                 authentication: self.authentication.clone(),
                 is_open: self.is_open,
                 list: self.list.clone(),

@@ -3,9 +3,11 @@
 mod document;
 mod known;
 mod silence;
+mod view;
 
 pub(crate) use self::{
     document::{HeldStream, PutStream, StreamAnswer, StreamSettings, StreamStorage, StreamsAnswer},
     known::{Broker, Brokers, Look, Seen, SharedBroker},
     silence::Silences,
+    view::{ClusterView, MemberState, SMALLEST_CLUSTER},
 };

@@ -3,12 +3,14 @@
 use std::net::{IpAddr, SocketAddr};
 
 use felix_crds::{BrokerStatus, FelixCluster};
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
 use kube::{ResourceExt, api::ListParams};
 
-use super::{dereference::secret_text, kept_streams::Held, restart::is_ready};
+use super::{dereference::secret_text, kept_streams::Held, membership::Views, restart::is_ready};
 use crate::{
     broker_api::{BrokerApi, BrokerStorage, Endpoint, Mode},
+    brokers::ClusterView,
     context::Context,
     names::{ClusterNames, selector_text},
     retry::ReconcileError,
@@ -51,15 +53,38 @@ pub(crate) async fn any_broker(
     let brokers = ListParams::default().labels(&selector_text(&names.selector()));
     let mut pods = context.api::<Pod>(names.namespace()).list(&brokers).await?.items;
     pods.sort_by_key(ResourceExt::name_any);
-    let mut serving = pods.iter().filter(|pod| is_ready(pod));
-    let endpoint = serving.find_map(|pod| endpoint(pod, context.admin_port, names, &credentials));
-    let Some(endpoint) = endpoint else {
-        return Ok(None);
-    };
-    if let Some(before) = before.filter(|before| *before.endpoint() == endpoint) {
-        return Ok(Some(before.clone()));
+    let serving = pods.iter().filter(|pod| is_ready(pod));
+    let endpoints = serving.filter_map(|pod| endpoint(pod, context.admin_port, names, &credentials));
+    let brokers = endpoints.map(
+        |endpoint| match before.filter(|before| *before.endpoint() == endpoint) {
+            Some(before) => Ok(before.clone()),
+            None => BrokerApi::new(endpoint),
+        },
+    );
+    let brokers = brokers.collect::<Result<Vec<_>, _>>()?;
+    Ok(best_of(&brokers).await.cloned())
+}
+
+/// The first broker to answer that it has a majority, else one that answers at all. A pod stays ready while it is cut off from its
+/// peers, and for a while after its node has died.
+async fn best_of(brokers: &[BrokerApi]) -> Option<&BrokerApi> {
+    if let [only] = brokers {
+        return Some(only);
     }
-    Ok(Some(BrokerApi::new(endpoint)?))
+    let mut answers = FuturesUnordered::new();
+    for (index, broker) in brokers.iter().enumerate() {
+        answers.push(async move { (index, broker.cluster::<ClusterView>().await) });
+    }
+    let mut answering = Vec::new();
+    while let Some((index, view)) = answers.next().await {
+        match view {
+            Ok(view) if view.has_majority() => return brokers.get(index),
+            Ok(_) => answering.push(index),
+            Err(_) => {}
+        }
+    }
+    // Always the same one, because the status of each stream may quote it.
+    brokers.get(answering.into_iter().min().unwrap_or_default())
 }
 
 /// What the ready brokers say of themselves.
@@ -73,7 +98,7 @@ pub(crate) struct Answers {
     pub(crate) failure: Option<String>,
     /// All streams, where they could be listed.
     pub(crate) streams: Option<Held>,
-    /// The first broker that has answered.
+    /// A broker that has answered, if possible on the side of the majority.
     pub(crate) reached: Option<Reached>,
 }
 
@@ -92,6 +117,7 @@ pub(crate) async fn ask_brokers(
     names: &ClusterNames,
     pods: &[Pod],
     cluster: &FelixCluster,
+    views: &Views,
 ) -> Result<Answers, kube::Error> {
     let Some(credentials) = credentials(context, names).await? else {
         return Ok(Answers::default());
@@ -110,10 +136,9 @@ pub(crate) async fn ask_brokers(
             Some(Ok((broker, storage, reached))) => {
                 answers.storage.extend(storage);
                 answers.brokers.push(broker);
-                if answers.streams.is_none() {
-                    answers.streams = reached.api.streams().await.ok();
+                if answers.reached.is_none() || views.of_majority().is_some_and(|(pod, _)| *pod == name) {
+                    answers.reached = Some(reached);
                 }
-                answers.reached.get_or_insert(reached);
             }
             Some(Err(error)) => {
                 answers.failure = Some(error);
@@ -121,6 +146,9 @@ pub(crate) async fn ask_brokers(
             }
             None => answers.brokers.extend(said_before(&name)),
         }
+    }
+    if let Some(reached) = &answers.reached {
+        answers.streams = reached.api.streams().await.ok();
     }
     Ok(answers)
 }
@@ -159,7 +187,12 @@ async fn ask(
 }
 
 /// By the pod's address: it needs no DNS and no proxy, and the certificate is checked against the pod's name.
-fn endpoint(pod: &Pod, port: u16, names: &ClusterNames, credentials: &Credentials) -> Option<Endpoint> {
+pub(super) fn endpoint(
+    pod: &Pod,
+    port: u16,
+    names: &ClusterNames,
+    credentials: &Credentials,
+) -> Option<Endpoint> {
     let address: IpAddr = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
     Some(Endpoint {
         address: SocketAddr::new(address, port),

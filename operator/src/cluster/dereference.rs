@@ -93,9 +93,15 @@ pub(crate) async fn workload(context: &Context, names: &ClusterNames) -> Result<
         .await?
         .items;
     found.retain(|claim| names.is_claim(&claim.name_any()));
-    let first = names.claim(0);
-    if !found.iter().any(|claim| claim.name_any() == first) {
-        found.extend(claims.get_opt(&first).await?);
+    let others = pods
+        .iter()
+        .filter_map(|pod| names.ordinal(&pod.name_any()))
+        .filter(|ordinal| *ordinal > 0);
+    let expected: Vec<String> = others.chain([0]).map(|ordinal| names.claim(ordinal)).collect();
+    for name in expected {
+        if !found.iter().any(|claim| claim.name_any() == name) {
+            found.extend(claims.get_opt(&name).await?);
+        }
     }
     found.sort_by_key(ResourceExt::name_any);
     let sets: Api<StatefulSet> = context.api(namespace);

@@ -48,7 +48,7 @@ pub(crate) async fn gather(
     if let Some(stateful_set) = workload
         .stateful_set
         .as_ref()
-        .filter(|_| workload.pods.is_empty())
+        .filter(|_| workload.pods.len() < cluster.pods().count())
     {
         let about = About {
             kind: "StatefulSet",

@@ -9,6 +9,7 @@ mod facts;
 mod growth;
 mod kept_streams;
 mod material;
+mod membership;
 mod outside;
 mod reconcile;
 mod restart;

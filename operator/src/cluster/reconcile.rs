@@ -20,7 +20,7 @@ use super::{
     build,
     deletion::{self, Farewell},
     dereference::{Observed, dereference, workload},
-    facts, growth, kept_streams, material, outside,
+    facts, growth, kept_streams, material, membership, outside,
     restart::{self, RestartStep},
     status::{self, Obstacle, Outcome},
     storage::{self, ClaimTemplate, Correction},
@@ -45,6 +45,10 @@ const BUFFERS_LATER: Duration = Duration::from_secs(60);
 const LOGS_LATER: Duration = Duration::from_secs(60);
 /// While brokers check tokens: they get the API server's new keys within this time.
 const KEYS_LATER: Duration = Duration::from_secs(60);
+/// While several brokers are connected: a broken link between them is seen within this time.
+const PEERS_LATER: Duration = Duration::from_secs(60);
+/// While they are not: the founding or the next restart may be waiting for them.
+const PEERS_SOON: Duration = Duration::from_secs(5);
 
 /// Brings one cluster to what its object says.
 pub(crate) async fn reconcile(context: &Context, cluster: &FelixCluster) -> Result<Action, ReconcileError> {
@@ -264,7 +268,10 @@ async fn look_again(
     obstacle: Option<Obstacle>,
 ) -> Result<Outcome, ReconcileError> {
     let mut workload = workload(context, &cluster.names).await?;
-    let answers = access::ask_brokers(context, &cluster.names, &workload.pods, &observed.cluster).await?;
+    let may_write = obstacle.is_none() && !observed.cluster.spec.paused;
+    let views = membership::keep(context, observed, cluster, &workload.pods, may_write).await?;
+    let answers =
+        access::ask_brokers(context, &cluster.names, &workload.pods, &observed.cluster, &views).await?;
     let limits = Limits {
         paused: observed.cluster.spec.paused,
         exposed: outside::remove_unwanted(context, observed, cluster).await?,
@@ -274,9 +281,9 @@ async fn look_again(
         Some(broker) => Some(authentication::keep(context, cluster, broker, limits).await),
         None => None,
     };
-    let restart = restart::next(&workload, cluster.replicas);
+    let restart = views.restart(cluster, &workload);
     let mut refusals = Vec::new();
-    if obstacle.is_none() && !observed.cluster.spec.paused {
+    if may_write {
         let generation = observed.cluster.metadata.generation.unwrap_or_default();
         let refused = growth::refused_before(conditions(&observed.cluster), generation);
         refusals = growth::grow(context, cluster, &mut workload, refused).await?;
@@ -290,6 +297,7 @@ async fn look_again(
         obstacle,
         restart,
         answers,
+        views,
         authentication,
         outside,
         refusals,
@@ -363,6 +371,15 @@ fn next_look(status: &FelixClusterStatus, resync: Duration) -> Duration {
         .conditions
         .iter()
         .any(|c| c.kind == status::READY && c.reason == status::STOPPED);
+    let connected = status
+        .conditions
+        .iter()
+        .find(|c| c.kind == status::BROKERS_CONNECTED);
+    let resync = match connected.map(|connected| connected.status) {
+        Some(ConditionStatus::True) => PEERS_LATER.min(resync),
+        Some(ConditionStatus::False | ConditionStatus::Unknown) => PEERS_SOON.min(resync),
+        None => resync,
+    };
     match (is(status::READY), is(status::UDP_BUFFERS_GRANTED)) {
         (_, _) if stopped => resync,
         (_, _)

@@ -23,8 +23,8 @@ pub(crate) enum RestartStep {
     Restart(Box<Pod>),
 }
 
-/// Decides the next step for the pods of a StatefulSet.
-pub(crate) fn next(workload: &Workload, replicas: i32) -> RestartStep {
+/// Decides the next step for the pods of a StatefulSet. One that serves is restarted only after each new one `has_started`.
+pub(crate) fn next(workload: &Workload, replicas: i32, has_started: impl Fn(&Pod) -> bool) -> RestartStep {
     let wait = |why: String| RestartStep::Wait(why);
     let stateful_set = workload.stateful_set.as_ref();
     let Some((set, revision)) = stateful_set.and_then(|set| Some((set, update_revision(set)?))) else {
@@ -48,7 +48,7 @@ pub(crate) fn next(workload: &Workload, replicas: i32) -> RestartStep {
     if let Some(stuck) = wrong.iter().find(|pod| !is_ready(pod)) {
         return RestartStep::Restart(Box::new((*stuck).clone()));
     }
-    if let Some(starting) = right.iter().find(|pod| !is_ready(pod)) {
+    if let Some(starting) = right.iter().find(|pod| !has_started(pod)) {
         return wait(format!("pod {} is starting", starting.name_any()));
     }
     // One that was restarted is not there for a moment.
@@ -131,7 +131,7 @@ mod tests {
             old["spec"]["nodeName"] = json!("node-1");
             old["spec"]["tolerations"] = json!([{ "key": "a" }, { "key": "node.kubernetes.io/not-ready" }]);
             workload.pods = vec![serde_json::from_value(old.clone()).unwrap()];
-            assert_eq!(next(&workload, 1), RestartStep::Settled, "{hash:?}");
+            assert_eq!(next(&workload, 1, is_ready), RestartStep::Settled, "{hash:?}");
             for (pointer, value) in [
                 ("/metadata/annotations/felix.dev~1template-hash", json!("other")),
                 ("/spec/containers/0/image", json!("felix:0")),
@@ -146,7 +146,7 @@ mod tests {
                 *place = value;
                 workload.pods = vec![serde_json::from_value(other).unwrap()];
                 assert!(
-                    matches!(next(&workload, 1), RestartStep::Restart(_)),
+                    matches!(next(&workload, 1, is_ready), RestartStep::Restart(_)),
                     "{hash:?} {pointer}"
                 );
             }
@@ -167,7 +167,7 @@ mod tests {
 
     #[track_caller]
     fn restarts(pods: Vec<Pod>, name: &str) {
-        let RestartStep::Restart(pod) = next(&workload(pods), 3) else {
+        let RestartStep::Restart(pod) = next(&workload(pods), 3, is_ready) else {
             panic!("nothing is restarted")
         };
         assert_eq!(pod.name_any(), name);
@@ -177,7 +177,7 @@ mod tests {
     fn nothing_is_restarted_before_the_controller_has_seen_the_template() {
         let mut workload = workload(vec![pod(0, "old", true)]);
         workload.stateful_set.as_mut().unwrap().metadata.generation = Some(3);
-        assert!(matches!(next(&workload, 1), RestartStep::Wait(_)));
+        assert!(matches!(next(&workload, 1, is_ready), RestartStep::Wait(_)));
     }
 
     #[test]
@@ -188,7 +188,7 @@ mod tests {
         );
         let waiting = vec![pod(0, "new", false), pod(1, "old", true), pod(2, "old", true)];
         assert_eq!(
-            next(&workload(waiting), 3),
+            next(&workload(waiting), 3, is_ready),
             RestartStep::Wait("pod demo-broker-0 is starting".to_owned())
         );
         restarts(
@@ -196,7 +196,11 @@ mod tests {
             "demo-broker-1",
         );
         assert_eq!(
-            next(&workload(vec![pod(1, "old", true), pod(2, "old", true)]), 3),
+            next(
+                &workload(vec![pod(1, "old", true), pod(2, "old", true)]),
+                3,
+                is_ready
+            ),
             RestartStep::Wait("a pod is missing".to_owned()),
             "the first one has gone and is not there again yet"
         );
@@ -204,7 +208,7 @@ mod tests {
         leaving.metadata.deletion_timestamp =
             Some(serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap());
         assert!(matches!(
-            next(&workload(vec![leaving, pod(1, "old", true)]), 2),
+            next(&workload(vec![leaving, pod(1, "old", true)]), 2, is_ready),
             RestartStep::Wait(_)
         ));
     }
@@ -221,7 +225,10 @@ mod tests {
     #[test]
     fn all_on_the_right_revision_is_settled_and_a_missing_one_is_waited_for() {
         let right = || vec![pod(0, "new", true), pod(1, "new", false), pod(2, "new", true)];
-        assert_eq!(next(&workload(right()), 3), RestartStep::Settled);
-        assert!(matches!(next(&workload(right()), 4), RestartStep::Wait(_)));
+        assert_eq!(next(&workload(right()), 3, is_ready), RestartStep::Settled);
+        assert!(matches!(
+            next(&workload(right()), 4, is_ready),
+            RestartStep::Wait(_)
+        ));
     }
 }

@@ -2,19 +2,23 @@
 
 mod authentication;
 mod logs;
+mod membership;
 mod storage;
 mod workload;
 
 use felix_crds::{BrokerStatus, FelixClusterStatus, Finding, UdpBufferSpec, merge};
 use kube::ResourceExt;
 
-pub(crate) use self::{authentication::AUTHENTICATION_APPLIED, logs::tells_of_logs};
+pub(crate) use self::{
+    authentication::AUTHENTICATION_APPLIED, logs::tells_of_logs, membership::BROKERS_CONNECTED,
+};
 use self::{storage::storage_bound, workload::diagnose};
 use super::{
     access::Answers,
     authentication::Applied,
     dereference::{Observed, Workload},
     growth::Refusal,
+    membership::Views,
     outside::Outside,
     restart::{self, RestartStep},
     template::{self, Change},
@@ -48,6 +52,8 @@ pub(crate) struct Outcome {
     pub(crate) restart: RestartStep,
     /// What the brokers said of themselves.
     pub(crate) answers: Answers,
+    /// What they said of their cluster.
+    pub(crate) views: Views,
     /// What they ask of clients, if one has answered.
     pub(crate) authentication: Option<Applied>,
     /// How they are reached from outside.
@@ -91,12 +97,15 @@ pub(crate) fn status(
     let logs = logs::findings(observed, &outcome.answers);
     let applied = authentication::finding(observed, cluster, outcome);
     let ready = readiness(cluster, outcome, &storage, held_back);
+    let connected = membership::finding(cluster, outcome);
+    let ready = membership::readiness(ready, connected.as_ref(), observed, cluster);
     let mut findings = vec![
         point_out(authentication::readiness(ready, applied.as_ref(), outcome), &logs),
         progress(observed, outcome, change),
         storage,
         udp_buffers(cluster, &outcome.answers),
     ];
+    findings.extend(connected);
     findings.extend(logs);
     findings.extend(applied);
     findings.extend(outcome.outside.finding.clone());
@@ -111,6 +120,7 @@ pub(crate) fn status(
         default_image: cluster.image.default.clone().filter(is_kept),
         replicas: count(outcome.workload.pods.len()),
         ready_replicas: ready_pods(&outcome.workload),
+        min_replicas: outcome.views.min_replicas(cluster),
         selector: Some(selector_text(&cluster.names.selector())),
         address: Some(cluster.names.client_address()),
         external_address: outcome.outside.address.clone(),
@@ -182,14 +192,18 @@ fn readiness(cluster: &ValidatedCluster, outcome: &Outcome, storage: &Finding, h
             Finding::no(
                 READY,
                 STOPPED,
-                "spec.replicas is 0: set it to 1 to start the cluster again",
+                format!(
+                    "spec.replicas is 0: set it to {} to start the cluster again",
+                    cluster.min_replicas.unwrap_or(1)
+                ),
             )
         } else {
             Finding::no(READY, "ShuttingDown", "spec.replicas is 0: a pod is stopping")
         };
     }
     // Without its pod a claim may wait for ever: the refusal of the pod is what matters then.
-    let pod_refused = outcome.workload.pods.is_empty() && outcome.said.pod_refused.is_some();
+    let pod_refused =
+        outcome.workload.pods.len() < cluster.pods().count() && outcome.said.pod_refused.is_some();
     if storage.status != felix_crds::ConditionStatus::True && !pod_refused {
         return Finding::no(READY, storage.reason, &storage.message);
     }

@@ -13,7 +13,10 @@ use k8s_openapi::api::{
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-use super::{build::pod_template, validate::ValidatedCluster};
+use super::{
+    build::{has_peers, pod_template},
+    validate::ValidatedCluster,
+};
 use crate::{
     difference::{difference, hex_digest, without_nulls},
     names::{
@@ -22,7 +25,7 @@ use crate::{
     },
 };
 
-/// Fields of the spec that decide nothing about pods.
+/// Fields of the spec that decide nothing about pods. Whether `replicas` gives them peers is read off the template.
 const NOT_ABOUT_PODS: [&str; 7] = [
     "authentication",
     "clientService",
@@ -89,7 +92,10 @@ pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> 
     match before {
         // The default image of a cluster that has never served changes with the operator's settings alone.
         Some((hash, live))
-            if same_spec && image(live) == image(&pod) && restarted_at(live) == restarted_at(&pod) =>
+            if same_spec
+                && image(live) == image(&pod)
+                && restarted_at(live) == restarted_at(&pod)
+                && has_peers(live.spec.as_ref()) == cluster.has_peers() =>
         {
             origin.insert(TEMPLATE_HASH.to_owned(), hash.clone());
             Template {

@@ -10,8 +10,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt};
 
 use super::{dereference::Observed, outside::reported_names, template};
-use crate::names::{CLUSTER_ID_LABEL, ClusterNames, RESTARTED_AT};
+use crate::{
+    brokers::SMALLEST_CLUSTER,
+    names::{CLUSTER_ID_LABEL, ClusterNames, MIN_REPLICAS, RESTARTED_AT},
+};
 
+/// The most brokers that the definition allows.
+const LARGEST_CLUSTER: i32 = 9;
 /// How long a broker stays reachable after it was asked to go, so that clients and endpoints can follow, in seconds.
 const PRE_STOP_SECONDS: i64 = 5;
 /// What is left of the grace period after sleep and drain, in seconds.
@@ -42,7 +47,10 @@ pub(crate) struct ValidatedCluster {
     pub(crate) pods_hash: String,
     /// The last request for a restart, if there was one.
     pub(crate) restarted_at: Option<String>,
+    /// More than the spec says if that would remove a member.
     pub(crate) replicas: i32,
+    /// How many pods it takes to run all members, once a cluster of several is known to be founded.
+    pub(crate) min_replicas: Option<i32>,
     pub(crate) image: Image,
     pub(crate) pull_secrets: Vec<String>,
     pub(crate) resources: Resources,
@@ -66,6 +74,18 @@ pub(crate) struct ValidatedCluster {
     /// The most bytes to which the node tuner raises a limit, where there is one.
     pub(crate) tuner_max_bytes: Option<i64>,
     pub(crate) stop: StopTimes,
+}
+
+impl ValidatedCluster {
+    /// Whether it has several brokers, or had before it was stopped.
+    pub(crate) fn has_peers(&self) -> bool {
+        self.replicas > 1 || self.min_replicas.is_some()
+    }
+
+    /// The names of the pods that it should have.
+    pub(crate) fn pods(&self) -> impl Iterator<Item = String> {
+        (0..self.replicas).map(|ordinal| self.names.pod(ordinal))
+    }
 }
 
 /// The image of the brokers.
@@ -125,13 +145,18 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
     let spec = &cluster.spec;
     let service = spec.client_service.clone().unwrap_or_default();
     let resources = spec.resources.clone().unwrap_or_default();
-    Ok(ValidatedCluster {
+    let min_replicas = min_replicas(observed);
+    let mut validated = ValidatedCluster {
         owner: owner(cluster),
         cluster_id: identify(observed),
         generation: cluster.metadata.generation.unwrap_or_default(),
         pods_hash: template::pods_hash(spec),
         restarted_at: restarted_at(observed),
-        replicas: spec.replicas,
+        replicas: match spec.replicas {
+            0 => 0,
+            asked => asked.max(min_replicas.unwrap_or_default()),
+        },
+        min_replicas,
         image: image(cluster, &defaults.broker_image),
         pull_secrets: spec
             .image_pull_secrets
@@ -159,7 +184,24 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         any_address: defaults.any_address,
         tuner_max_bytes: defaults.tuner_max_bytes,
         names: observed.names.clone(),
-    })
+    };
+    if validated.has_peers() {
+        // By this name brokers know each other from clients, and from the brokers of other clusters.
+        let name = format!("peer.{}.felix.internal", validated.cluster_id);
+        validated.certificate_names.push(name);
+    }
+    Ok(validated)
+}
+
+/// The founding is noted twice, so that either the FelixCluster or its CA may be deleted.
+fn min_replicas(observed: &Observed) -> Option<i32> {
+    let on_ca = observed
+        .ca
+        .as_ref()
+        .and_then(|ca| ca.annotations().get(MIN_REPLICAS)?.parse().ok());
+    let status = observed.cluster.status.as_ref();
+    let noted = on_ca.max(status.and_then(|status| status.min_replicas));
+    noted.map(|count| count.clamp(SMALLEST_CLUSTER, LARGEST_CLUSTER))
 }
 
 /// The identity of a cluster: that of its CA, else what was written down, else what outlived an object of that name before,

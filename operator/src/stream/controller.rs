@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::{
     deletion::{self, Claim, Progress},
     dereference::find,
+    logs,
     plan::{self, Plan, ValidatedStream},
     rules,
     status::{self, Outcome},
@@ -17,7 +18,7 @@ use super::{
 use crate::{
     api_error::is_not_found,
     broker_api::{BrokerApiError, Mode, Refusal},
-    brokers::{Broker, HeldStream, Look, SharedBroker, StreamAnswer, StreamSettings},
+    brokers::{Broker, ClusterView, HeldStream, Look, SharedBroker, StreamAnswer, StreamSettings},
     cluster::how_to_delete_streams,
     context::Context,
     controllers::Reconciler,
@@ -30,6 +31,8 @@ use crate::{
 const DRIFT_CHECK: Duration = Duration::from_secs(60);
 /// How often a broker that cannot be asked, or a name that is taken, is looked at again.
 const NOT_YET: Duration = Duration::from_secs(5);
+/// How often a stream is looked at while some of its shards wait for their broker.
+const SHARDS_WAIT: Duration = Duration::from_secs(15);
 /// How often a change is tried again at once when changes of other streams have come in between.
 const CONFLICTS: usize = 16;
 
@@ -54,6 +57,7 @@ impl Reconciler for StreamReconciler {
         };
         self.write_status(&stream, &outcome).await?;
         Ok(Action::requeue(match outcome {
+            Outcome::Ready { waiting: Some(_), .. } => self.context.resync.min(SHARDS_WAIT),
             Outcome::Ready { .. } => self.context.resync.min(DRIFT_CHECK),
             Outcome::ClusterNotReady(_) | Outcome::NameTaken { .. } => NOT_YET,
             Outcome::Invalid(_)
@@ -147,6 +151,10 @@ impl StreamReconciler {
         let checks = checks_rights(shared, found.as_ref()).await?;
         if found.is_none() && !checks && shared.authentication.kind != AuthenticationKind::None {
             let why = "its broker gets no new stream before it checks tokens; the condition Ready there says why it does not";
+            return Ok(not_ready(stream, why));
+        }
+        if found.is_none() && !all_have_joined(shared).await? {
+            let why = "new streams wait until all its brokers have joined, because shards stay where they are first placed";
             return Ok(not_ready(stream, why));
         }
         let wanted = &wanted.with_rules(stream, checks);
@@ -266,6 +274,18 @@ async fn checks_rights(broker: &SharedBroker, found: Option<&StreamAnswer>) -> R
     Ok(broker.api.broker().await?.authentication.unwrap_or_default() != Mode::None)
 }
 
+/// Whether the cluster has as many members as it should have. It does not matter whether one of them is away at present.
+async fn all_have_joined(broker: &SharedBroker) -> Result<bool, BrokerApiError> {
+    if broker.replicas <= 1 {
+        return Ok(true);
+    }
+    match broker.api.cluster::<ClusterView>().await {
+        Ok(view) => Ok(view.pods().len() >= broker.replicas as usize),
+        Err(BrokerApiError::Refused { status: 404, .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
 /// The outcome where the broker's list says of the stream what the status says, which needs no closer look.
 async fn listed_as_told(
     stream: &FelixStream,
@@ -285,11 +305,11 @@ fn not_ready(stream: &FelixStream, why: &str) -> Outcome {
     Outcome::ClusterNotReady(format!("FelixCluster {}: {why}", stream.spec.cluster_ref.name))
 }
 
-/// Whether another address, CA or token may be right by now.
+/// Whether another broker, address, CA or token may be right by now.
 fn may_have_moved(error: &BrokerApiError) -> bool {
     match error {
         BrokerApiError::Unreachable { .. } | BrokerApiError::Silent { .. } => true,
-        BrokerApiError::Refused { status, .. } => *status == 401,
+        BrokerApiError::Refused { status, .. } => matches!(status, 401 | 503),
         BrokerApiError::Unusable { .. } => false,
     }
 }
@@ -331,16 +351,18 @@ fn cannot_change(stream: &FelixStream, refusal: &Refusal, held: &StreamSettings)
 /// A stream that the broker holds as it is written, and whether it can hold as much as that allows.
 fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: HeldStream, broker: &SharedBroker) -> Outcome {
     let settings = &wanted.settings;
-    let asked = settings.shards.saturating_mul(settings.ring_bytes);
+    let brokers = i64::from(broker.replicas.max(1));
+    let shards_each = (settings.shards + brokers - 1) / brokers;
+    let asked = shards_each.saturating_mul(settings.ring_bytes);
     // A durable stream loses nothing with a smaller ring.
     let memory = broker.memory.filter(|_| wanted.class == StreamClass::Memory);
     let too_much = memory.filter(|memory| asked > *memory).map(|memory| {
         format!(
             "{} shards that keep {} bytes each are more than the {memory} bytes of memory that a broker of this cluster has for \
              everything: records go earlier. Lower spec.ringBytes to at most {}, or raise resources.limits.memory of the FelixCluster",
-            settings.shards,
+            shards_each,
             settings.ring_bytes,
-            memory / settings.shards.max(1),
+            memory / shards_each.max(1),
         )
     });
     Outcome::Ready {
@@ -349,6 +371,7 @@ fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: HeldStream, broke
         unchecked: rules::unchecked(stream, &held),
         incarnation: held.incarnation,
         storage: held.storage,
+        waiting: logs::waiting(stream, &held.waiting_shards),
         too_much,
     }
 }

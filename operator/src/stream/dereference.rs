@@ -55,6 +55,7 @@ pub(crate) async fn find(
         looked_at,
         leaves: cluster.metadata.deletion_timestamp.is_some(),
         memory: memory(&cluster),
+        replicas: cluster.spec.replicas.unsigned_abs(),
         is_open: is_open(&cluster),
         authentication: Arc::new(cluster.spec.authentication),
         broker,

@@ -27,6 +27,21 @@ pub(super) fn troubles(stream: &FelixStream, storage: &StreamStorage) -> Vec<Fin
         .collect()
 }
 
+/// Says which shards wait for a broker that is down, if any do.
+pub(super) fn waiting(stream: &FelixStream, numbers: &[u32]) -> Option<String> {
+    let until = match stream.spec.class {
+        StreamClass::Memory => "it is back, or a majority of the brokers has begun them anew elsewhere",
+        StreamClass::Durable | StreamClass::Quorum => "it is back with its volume",
+    };
+    // The list comes last, because a long message is cut.
+    Some(format!(
+        "a broker is away, and its shards wait until {until}. Condition BrokersConnected of FelixCluster {} says more. Clients \
+         cannot use {}",
+        stream.spec.cluster_ref.name,
+        shards(numbers)?
+    ))
+}
+
 fn shards(numbers: &[u32]) -> Option<String> {
     let numbers: Vec<String> = numbers.iter().map(u32::to_string).collect();
     match numbers.as_slice() {

@@ -166,6 +166,7 @@ mod tests {
             owner: owner.map(str::to_owned),
             spec: settings.clone(),
             storage: StreamStorage::default(),
+            waiting_shards: Vec::new(),
         };
         StreamAnswer {
             catalogue_version: 7,

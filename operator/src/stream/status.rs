@@ -18,6 +18,8 @@ pub(crate) enum Outcome {
         too_much: Option<String>,
         /// What is wrong with its logs.
         storage: StreamStorage,
+        /// Which shards wait for their broker, if any do.
+        waiting: Option<String>,
         /// Which rule names an issuer that the cluster lacks, if one does.
         bad_rule: Option<String>,
         /// That the broker checks no rules although the spec has some, if so.
@@ -52,6 +54,10 @@ impl Outcome {
                 bad_rule: Some(message),
                 ..
             } => Finding::no("Ready", "Invalid", message.as_str()),
+            Self::Ready {
+                waiting: Some(message),
+                ..
+            } => Finding::no("Ready", "ShardsWaiting", message.as_str()),
             Self::Ready { name, .. } => {
                 Finding::yes("Ready", "Serving", format!("clients can use stream {name}"))
             }
@@ -154,6 +160,7 @@ mod tests {
             too_much: None,
             bad_rule: None,
             unchecked: None,
+            waiting: None,
             storage: StreamStorage::default(),
         }
     }

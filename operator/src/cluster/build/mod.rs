@@ -6,6 +6,7 @@ mod config;
 mod disruption_budget;
 mod identity;
 mod metadata;
+mod peers;
 mod pod;
 mod secrets;
 mod services;
@@ -13,7 +14,10 @@ mod stateful_set;
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 
-pub(crate) use self::services::outside as outside_service;
+pub(crate) use self::{
+    peers::{PEER_FLAG, has_peers},
+    services::outside as outside_service,
+};
 use super::{material::Material, storage::ClaimTemplate, template::Template, validate::ValidatedCluster};
 use crate::apply::{ApplyError, Desired};
 

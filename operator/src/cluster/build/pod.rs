@@ -1,4 +1,4 @@
-//! The pod template of the brokers. It depends on no replica count, no list of peers and no version of the operator.
+//! The pod template of the brokers. It depends on whether they have peers, but not on how many, nor on the operator's version.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ use k8s_openapi::{
 use super::{
     config::{CONFIG_FILE, CONFIG_FOLDER, DATA_FOLDER, digest},
     metadata::with_common,
+    peers,
 };
 use crate::{
     cluster::validate::ValidatedCluster,
@@ -39,9 +40,13 @@ pub(super) fn template(cluster: &ValidatedCluster, config: &ConfigMap) -> PodTem
     if let Some(asked) = &cluster.restarted_at {
         annotations.insert(RESTARTED_AT.to_owned(), asked.clone());
     }
+    let mut pod = pod(cluster);
+    if cluster.has_peers() {
+        peers::add(&mut pod, cluster);
+    }
     PodTemplateSpec {
         metadata: Some(outside_of_meshes(labels, annotations)),
-        spec: Some(pod(cluster)),
+        spec: Some(pod),
     }
 }
 
@@ -158,7 +163,8 @@ fn config_volume(cluster: &ValidatedCluster) -> Volume {
         }),
         ..VolumeProjection::default()
     };
-    let certificate = vec![file("tls.crt", "tls/tls.crt"), file("tls.key", "tls/tls.key")];
+    let mut certificate = vec![file("tls.crt", "tls/tls.crt"), file("tls.key", "tls/tls.key")];
+    certificate.extend(cluster.has_peers().then(|| file("ca.crt", "tls/ca.crt")));
     Volume {
         name: CONFIG_VOLUME.to_owned(),
         projected: Some(ProjectedVolumeSource {

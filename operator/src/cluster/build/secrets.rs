@@ -10,13 +10,17 @@ use k8s_openapi::{
 use super::metadata::{lasting, owned};
 use crate::{
     cluster::{material::Material, validate::ValidatedCluster},
-    names::string_map,
+    names::{MIN_REPLICAS, string_map},
 };
 
 /// The CA with its key, and all CAs of the bundle. No pod of the cluster mounts it.
 pub(super) fn ca(cluster: &ValidatedCluster, material: &Material) -> Secret {
+    let mut metadata = lasting(cluster, cluster.names.ca());
+    metadata.annotations = cluster
+        .min_replicas
+        .map(|count| string_map([(MIN_REPLICAS, count.to_string().as_str())]));
     Secret {
-        metadata: lasting(cluster, cluster.names.ca()),
+        metadata,
         type_: Some("kubernetes.io/tls".to_owned()),
         data: Some(data([
             ("ca.crt", &material.bundle_pem()),

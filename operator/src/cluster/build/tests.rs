@@ -127,10 +127,11 @@ fn a_cluster_that_sets_everything() {
 }
 
 #[test]
-fn the_template_depends_on_neither_replicas_nor_labels_nor_storage() {
-    let base = validated();
+fn the_template_depends_on_neither_the_number_of_peers_nor_labels_nor_storage() {
+    let mut base = validated();
+    base.replicas = 3;
     let mut other = base.clone();
-    other.replicas = 3;
+    other.replicas = 5;
     other.service_labels.insert("a".to_owned(), "b".to_owned());
     other.certificate_names.push("more".to_owned());
     other.storage.size = "2Gi".to_owned();

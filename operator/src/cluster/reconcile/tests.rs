@@ -3,6 +3,7 @@
 mod authentication;
 mod claims;
 mod growth;
+mod membership;
 mod outside;
 mod races;
 mod restarts;
@@ -584,7 +585,7 @@ async fn a_paused_cluster_is_ready_only_for_what_was_carried_out() {
 
 #[tokio::test]
 async fn an_invalid_cluster_says_so_and_makes_nothing() {
-    let lab = lab(&json!({ "storage": { "size": "1Gi" }, "replicas": 3 }));
+    let lab = lab(&json!({ "storage": { "size": "1Gi" }, "replicas": 2 }));
     lab.reconcile().await.unwrap();
     let conditions = lab.cluster().unwrap().status.unwrap().conditions;
     assert!(
@@ -611,7 +612,7 @@ async fn a_certificate_that_is_due_is_renewed_although_the_spec_is_invalid() {
     lab.edit(
         CLUSTER,
         "/spec",
-        json!({ "storage": { "size": "1Gi" }, "replicas": 3 }),
+        json!({ "storage": { "size": "1Gi" }, "replicas": 2 }),
     );
     lab.settle().await;
     assert_eq!(lab.condition("Ready").reason, "Invalid");

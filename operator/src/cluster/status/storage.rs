@@ -1,6 +1,6 @@
 //! The condition StorageBound.
 
-use felix_crds::Finding;
+use felix_crds::{ConditionStatus, Finding};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
@@ -17,6 +17,7 @@ pub(super) fn storage_bound(cluster: &ValidatedCluster, outcome: &Outcome) -> Fi
     if let Some(obstacle) = outcome.obstacle.as_ref().filter(|o| o.reason == "ForeignClaim") {
         return Finding::unknown(STORAGE_BOUND, obstacle.reason, &obstacle.message);
     }
+    let mut remark = None;
     // A cluster that was made stopped has no claim either, and its size may still be lowered.
     for ordinal in 0..cluster.replicas.max(1) {
         let name = cluster.names.claim(ordinal);
@@ -31,11 +32,13 @@ pub(super) fn storage_bound(cluster: &ValidatedCluster, outcome: &Outcome) -> Fi
         if !is_bound(claim) {
             return unbound(&name, outcome);
         }
-        if let Some(finding) = trouble(claim, cluster, outcome) {
-            return finding;
+        match trouble(claim, cluster, outcome) {
+            Some(finding) if finding.status == ConditionStatus::False => return finding,
+            // It must not hide that a later claim has no volume.
+            finding => remark = remark.or(finding),
         }
     }
-    Finding::yes(STORAGE_BOUND, "Bound", "every broker has its volume")
+    remark.unwrap_or_else(|| Finding::yes(STORAGE_BOUND, "Bound", "every broker has its volume"))
 }
 
 /// What there is to say of a claim that has found its volume.

@@ -61,6 +61,7 @@ fn serving() -> Outcome {
         },
         obstacle: None,
         restart: RestartStep::Settled,
+        views: super::Views::default(),
         authentication: None,
         outside: Outside::default(),
         answers: Answers {

@@ -21,7 +21,7 @@ pub(super) fn diagnose(cluster: &ValidatedCluster, outcome: &Outcome, why: &str)
             .map(|e| format!(" Kubernetes says: {e}"))
             .unwrap_or_default();
         let message = format!(
-            "StatefulSet {} has not made its pod yet.{told}",
+            "StatefulSet {} has not made every pod yet.{told}",
             cluster.names.broker()
         );
         return Finding::no(READY, "NoPod", message);

@@ -14,7 +14,7 @@ fn small() -> Value {
 fn what_an_older_definition_let_through_is_refused_here() {
     for (spec, part) in [
         (
-            json!({ "storage": { "size": "1Gi" }, "replicas": 3 }),
+            json!({ "storage": { "size": "1Gi" }, "replicas": 2 }),
             "set replicas to 1",
         ),
         (json!({ "storage": { "size": "0" } }), "at least 16Mi"),

@@ -15,7 +15,7 @@ fn a_cluster_that_cannot_be_is_refused() -> Result<()> {
                 .expect_refusal(Kind::Cluster, &cluster("demo", &more), words)
                 .await
         };
-        refused(json!({ "replicas": 3 }), "replicas").await?;
+        refused(json!({ "replicas": 10 }), "3 to 9").await?;
         refused(json!({ "storage": { "size": "0" } }), "storage.size").await?;
         refused(json!({ "storage": { "size": "lots" } }), "size").await?;
         refused(json!({ "storage": null }), "storage").await?;

@@ -1,0 +1,87 @@
+//! What a pod needs in a cluster of several brokers.
+//!
+//! The settings are flags, not lines of the shared configuration file: while a cluster grows from one broker, that broker must be
+//! able to start as before. None depends on the number of brokers, so further growth restarts nothing.
+
+use std::net::SocketAddr;
+
+use k8s_openapi::{
+    api::core::v1::{
+        Container, EnvVar, EnvVarSource, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSpec,
+        WeightedPodAffinityTerm,
+    },
+    apimachinery::pkg::apis::meta::v1::LabelSelector,
+};
+
+use super::config::CONFIG_FOLDER;
+use crate::{cluster::validate::ValidatedCluster, names::PEER_PORT};
+
+/// The first of the flags, and so the one that an older broker complains about.
+pub(crate) const PEER_FLAG: &str = "--peer-ca";
+
+/// Whether a pod, or the template of one, is made for a cluster of several brokers.
+pub(crate) fn has_peers(pod: Option<&PodSpec>) -> bool {
+    let containers = pod.into_iter().flat_map(|pod| &pod.containers);
+    let mut arguments = containers.flat_map(|container| container.args.iter().flatten());
+    arguments.any(|argument| argument.starts_with(PEER_FLAG))
+}
+
+/// Turns the pod of a single broker into that of a member.
+pub(super) fn add(pod: &mut PodSpec, cluster: &ValidatedCluster) {
+    for container in &mut pod.containers {
+        add_settings(container, cluster);
+    }
+    pod.affinity.get_or_insert_default().pod_anti_affinity = Some(on_different_nodes(cluster));
+}
+
+fn add_settings(container: &mut Container, cluster: &ValidatedCluster) {
+    container.args.get_or_insert_default().extend([
+        format!("{PEER_FLAG}={CONFIG_FOLDER}/tls/ca.crt"),
+        format!("--peer-cert={CONFIG_FOLDER}/tls/tls.crt"),
+        format!("--peer-key={CONFIG_FOLDER}/tls/tls.key"),
+        format!("--peer-bind={}", SocketAddr::new(cluster.any_address, PEER_PORT)),
+        format!("--join={}", cluster.names.join_address()),
+        // After a restart, caches would give the former address for the pod's DNS name.
+        "--advertised-host=$(POD_IP)".to_owned(),
+        "--broker-name=$(POD_NAME)".to_owned(),
+    ]);
+    container.env = Some(vec![
+        from_field("POD_IP", "status.podIP"),
+        from_field("POD_NAME", "metadata.name"),
+    ]);
+    // The operator may not read logs. This is how it learns that an image does not know the flags.
+    container.termination_message_policy = Some("FallbackToLogsOnError".to_owned());
+}
+
+fn from_field(name: &str, path: &str) -> EnvVar {
+    EnvVar {
+        name: name.to_owned(),
+        value: None,
+        value_from: Some(EnvVarSource {
+            field_ref: Some(ObjectFieldSelector {
+                api_version: Some("v1".to_owned()),
+                field_path: path.to_owned(),
+            }),
+            ..EnvVarSource::default()
+        }),
+    }
+}
+
+/// Only a preference, so that a cluster also runs on fewer nodes than it has brokers.
+fn on_different_nodes(cluster: &ValidatedCluster) -> PodAntiAffinity {
+    let term = WeightedPodAffinityTerm {
+        weight: 100,
+        pod_affinity_term: PodAffinityTerm {
+            label_selector: Some(LabelSelector {
+                match_labels: Some(cluster.names.selector()),
+                ..LabelSelector::default()
+            }),
+            topology_key: "kubernetes.io/hostname".to_owned(),
+            ..PodAffinityTerm::default()
+        },
+    };
+    PodAntiAffinity {
+        preferred_during_scheduling_ignored_during_execution: Some(vec![term]),
+        ..PodAntiAffinity::default()
+    }
+}

@@ -1,0 +1,303 @@
+//! Clusters of several brokers: founding, growing, restarts, and what the status says while some are in trouble.
+
+use std::sync::{Arc, Mutex};
+
+use super::*;
+use crate::{
+    fake_broker::{FakeBroker, about_itself, cluster_view},
+    signing_keys::{DISCOVERY_PATH, KEYS_PATH},
+};
+
+const FOUNDED: &str = "0 POST /api/v1/cluster/found";
+
+struct Three {
+    lab: Lab,
+    /// What each pod says about the cluster. With null it answers every request with an error.
+    views: Arc<Mutex<[Value; 3]>>,
+    /// The requests that change something, each with the ordinal of its pod.
+    changes: Arc<Mutex<Vec<String>>>,
+}
+
+fn waiting() -> Value {
+    json!({ "state": "waiting", "leader": null, "brokers": [] })
+}
+
+fn pod(ordinal: usize) -> String {
+    POD.replace("-0", &format!("-{ordinal}"))
+}
+
+/// One broker serves, and the spec asks for three.
+async fn growing() -> Three {
+    let views = Arc::new(Mutex::new([waiting(), waiting(), waiting()]));
+    let changes = Arc::<Mutex<Vec<String>>>::default();
+    let (said, changed) = (views.clone(), changes.clone());
+    let broker = FakeBroker::start(move |asked| {
+        let view = &mut said.lock().unwrap()[asked.ordinal];
+        if asked.method != "GET" {
+            changed
+                .lock()
+                .unwrap()
+                .push(format!("{} {} {}", asked.ordinal, asked.method, asked.path));
+        }
+        match (asked.method, asked.path) {
+            _ if view.is_null() => return (500, json!({})),
+            (_, "/api/v1/broker") => return (200, about_itself(&json!("none"))),
+            (_, "/api/v1/authentication") => return (200, json!({ "spec": { "type": "none" } })),
+            ("POST", _) => *view = cluster_view(&[true]),
+            ("DELETE", _) => *view = cluster_view(&[true; 3]),
+            _ => {}
+        }
+        (200, view.clone())
+    })
+    .await;
+    let mut spec = spec();
+    spec["replicas"] = json!(1);
+    spec["paused"] = json!(false);
+    spec["authentication"] = json!({ "type": "None" });
+    let mut lab = lab(&spec);
+    lab.context.admin_port = broker.address.port();
+    lab.serve().await;
+    lab.edit(
+        "/api/v1/namespaces/ns/configmaps/demo-ca",
+        "/data/ca.crt",
+        json!(broker.ca),
+    );
+    // From here on, only the operator's own hash tells whether a pod is up to date.
+    lab.edit(STATEFUL_SET, "/status/updateRevision", json!("another"));
+    let three = Three { lab, views, changes };
+    three.scale(3).await;
+    three
+}
+
+/// Three brokers serve.
+async fn connected() -> Three {
+    let three = growing().await;
+    three.start(&[0, 1, 2], true);
+    three.all_say(&cluster_view(&[true; 3])).await;
+    assert_eq!(three.told(), "Serving Connected");
+    three
+}
+
+impl Three {
+    async fn scale(&self, replicas: i32) {
+        self.lab.edit(CLUSTER, "/spec/replicas", json!(replicas));
+        self.lab.settle().await;
+    }
+
+    fn template(&self) -> Value {
+        self.lab.api.get(STATEFUL_SET).unwrap()["spec"]["template"].clone()
+    }
+
+    /// Makes pods from the template, with their claims, as Kubernetes would.
+    fn start(&self, ordinals: &[usize], ready: bool) {
+        for ordinal in ordinals {
+            let mut made = self.template();
+            made["metadata"]["name"] = json!(format!("demo-broker-{ordinal}"));
+            made["metadata"]["namespace"] = json!("ns");
+            made["status"] = json!({
+                "podIP": "127.0.0.1",
+                "conditions": [{ "type": "Ready", "status": ConditionStatus::from_bool(ready) }],
+                "containerStatuses": [{ "started": true }],
+            });
+            self.lab.api.put(&pod(*ordinal), made);
+            let mut claim = self.lab.api.get(CLAIM).unwrap();
+            claim["metadata"]["name"] = json!(format!("data-demo-broker-{ordinal}"));
+            self.lab
+                .api
+                .put(&CLAIM.replace("-0", &format!("-{ordinal}")), claim);
+        }
+    }
+
+    async fn say(&self, views: [Value; 3]) {
+        *self.views.lock().unwrap() = views;
+        self.lab.settle().await;
+    }
+
+    async fn all_say(&self, view: &Value) {
+        self.say([(); 3].map(|()| view.clone())).await;
+    }
+
+    fn pods(&self) -> Vec<usize> {
+        (0..3)
+            .filter(|ordinal| self.lab.api.get(&pod(*ordinal)).is_some())
+            .collect()
+    }
+
+    fn changes(&self) -> Vec<String> {
+        self.changes.lock().unwrap().clone()
+    }
+
+    /// The reasons of Ready and BrokersConnected.
+    fn told(&self) -> String {
+        ["Ready", "BrokersConnected"]
+            .map(|kind| self.lab.condition(kind).reason)
+            .join(" ")
+    }
+
+    #[track_caller]
+    fn says(&self, words: &str) {
+        let message = self.lab.condition("BrokersConnected").message;
+        assert!(message.contains(words), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn the_single_broker_serves_until_the_new_ones_run_and_then_founds_the_cluster() {
+    let three = growing().await;
+    three.says("empties its memory streams");
+    three.start(&[1, 2], false);
+    three.say([waiting(), waiting(), Value::Null]).await;
+    assert_eq!(three.pods(), [0, 1, 2]);
+    three.all_say(&waiting()).await;
+    assert_eq!((three.pods(), three.changes()), (vec![1, 2], vec![]));
+    three.start(&[0], false);
+    three.lab.settle().await;
+    assert_eq!(three.changes(), [FOUNDED]);
+    assert_eq!(three.told(), "Joining Joining");
+    three.says("demo-broker-1, demo-broker-2");
+}
+
+#[tokio::test]
+async fn an_older_image_is_named_and_the_single_broker_is_left_alone() {
+    let three = growing().await;
+    three.start(&[1, 2], false);
+    let end = json!({ "exitCode": 2, "message": "error: unexpected argument '--peer-ca' found\n" });
+    three.lab.edit(
+        &pod(1),
+        "/status/containerStatuses/0",
+        json!({ "lastState": { "terminated": end } }),
+    );
+    three.lab.settle().await;
+    assert_eq!(three.told(), "BrokerTooOld BrokerTooOld");
+    three.scale(1).await;
+    assert_eq!(three.pods(), [0]);
+    assert_eq!(three.lab.condition("Ready").reason, "Serving");
+}
+
+#[tokio::test]
+async fn nothing_is_founded_while_paused_or_while_a_pod_may_be_a_member() {
+    let three = growing().await;
+    three.start(&[0, 1, 2], false);
+    three.lab.edit(CLUSTER, "/spec/paused", json!(true));
+    three.lab.settle().await;
+    three.lab.edit(CLUSTER, "/spec/paused", json!(false));
+    three.say([waiting(), waiting(), Value::Null]).await;
+    three
+        .say([waiting(), waiting(), json!({ "state": "starting" })])
+        .await;
+    assert_eq!(three.told(), "NoMajority NoMajority");
+    assert!(three.changes().is_empty());
+}
+
+#[tokio::test]
+async fn the_founding_is_remembered_when_the_volumes_and_one_of_its_notes_are_lost() {
+    let three = connected().await;
+    three.start(&[0, 1, 2], false);
+    three.lab.api.remove(CA);
+    three.all_say(&waiting()).await;
+    three.lab.edit(CLUSTER, "/status", json!({}));
+    three.lab.settle().await;
+    assert_eq!(three.told(), "VolumesEmpty VolumesEmpty");
+    assert!(three.changes().is_empty());
+}
+
+#[tokio::test]
+async fn a_founding_counts_although_the_operator_died_before_its_note_and_the_spec_was_lowered() {
+    let three = growing().await;
+    let template = three.template();
+    three.start(&[0, 1, 2], false);
+    three.lab.api.crash_at(1, Moment::Before);
+    three.lab.reconcile().await.unwrap_err();
+    three.lab.api.recover();
+    three.scale(1).await;
+    assert_eq!(three.changes(), [FOUNDED]);
+    assert_eq!(three.told(), "TooFewReplicas Joining");
+    assert_eq!((three.pods(), three.template()), (vec![0, 1, 2], template));
+}
+
+#[tokio::test]
+async fn further_growth_restarts_nothing_and_no_member_is_removed() {
+    let three = connected().await;
+    let template = three.template();
+    three.scale(9).await;
+    three.all_say(&cluster_view(&[true; 5])).await;
+    for (asked, running) in [(9, 9), (0, 0), (3, 5)] {
+        three.scale(asked).await;
+        assert_eq!(
+            three.lab.api.get(STATEFUL_SET).unwrap()["spec"]["replicas"],
+            running
+        );
+        assert_eq!(three.template(), template);
+    }
+}
+
+#[tokio::test]
+async fn a_broker_is_restarted_only_while_the_others_keep_a_majority() {
+    let three = connected().await;
+    three.lab.edit(
+        CLUSTER,
+        "/metadata/annotations",
+        json!({ "felix.dev/restarted-at": "now" }),
+    );
+    let mut two_voters = cluster_view(&[true; 3]);
+    two_voters["brokers"][2]["voter"] = json!(false);
+    for next in 0..3 {
+        for view in [&cluster_view(&[true, true, false]), &two_voters, &Value::Null] {
+            three.all_say(view).await;
+            assert_eq!(three.pods(), [0, 1, 2], "{view}");
+        }
+        three.all_say(&cluster_view(&[true; 3])).await;
+        assert!(three.pods().into_iter().eq((0..3).filter(|other| *other != next)));
+        three.start(&[next], false);
+        three.lab.settle().await;
+        assert_eq!(three.pods(), [0, 1, 2]);
+        three.start(&[next], true);
+    }
+}
+
+#[tokio::test]
+async fn rules_go_to_the_majority_while_the_first_broker_is_cut_off() {
+    let three = connected().await;
+    let majority = cluster_view(&[false, true, true]);
+    three
+        .say([cluster_view(&[true, false, false]), majority.clone(), majority])
+        .await;
+    assert_eq!(three.told(), "BrokerAway BrokerAway");
+    three.says("without demo-broker-0.");
+    three.views.lock().unwrap()[1]["streams"] = json!([]);
+    three
+        .lab
+        .api
+        .put(DISCOVERY_PATH, json!({ "issuer": "https://api.example.com" }));
+    three
+        .lab
+        .api
+        .put(KEYS_PATH, json!({ "keys": [{ "kid": "one" }] }));
+    three
+        .lab
+        .edit(CLUSTER, "/spec/authentication/type", json!("Token"));
+    three.lab.reconcile().await.unwrap();
+    assert_eq!(three.changes(), ["1 PUT /api/v1/authentication"]);
+}
+
+#[tokio::test]
+async fn a_refused_volume_is_told_and_its_broker_is_forgotten_only_without_durable_shards() {
+    let three = connected().await;
+    let majority = cluster_view(&[true, true, false]);
+    let refused = json!({ "state": "refused", "problem": "it was restored" });
+    three.say([majority.clone(), majority, refused]).await;
+    assert_eq!(three.told(), "VolumeRefused VolumeRefused");
+    three.says("demo-broker-2: it was restored");
+    three.says("delete claim data-demo-broker-2");
+
+    let mut replaced = cluster_view(&[true, true, false, true]);
+    replaced["brokers"][3]["name"] = json!("demo-broker-2");
+    replaced["brokers"][2]["durableShards"] = json!(1);
+    three.all_say(&replaced).await;
+    assert_eq!(three.told(), "VolumeLost VolumeLost");
+    assert!(three.changes().is_empty());
+    replaced["brokers"][2]["durableShards"] = json!(0);
+    three.all_say(&replaced).await;
+    assert_eq!(three.changes(), ["0 DELETE /api/v1/cluster/brokers/id-2"]);
+    assert_eq!(three.told(), "Serving Connected");
+}

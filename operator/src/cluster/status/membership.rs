@@ -1,0 +1,183 @@
+//! The condition BrokersConnected, which only clusters of several brokers have. Pure.
+
+use felix_crds::{ConditionStatus, Finding};
+use k8s_openapi::api::core::v1::Pod;
+
+use super::{Outcome, READY};
+use crate::{
+    brokers::{ClusterView, MemberState},
+    cluster::{
+        build::{PEER_FLAG, has_peers},
+        dereference::Observed,
+        validate::ValidatedCluster,
+    },
+    names::{ADMIN_PORT, PEER_PORT},
+};
+
+/// Whether all brokers are members of one cluster and reach each other.
+pub(crate) const BROKERS_CONNECTED: &str = "BrokersConnected";
+
+/// Reasons that only the brokers know of, and that need a person.
+const GRAVE: [&str; 4] = ["BrokerTooOld", "VolumeLost", "VolumeRefused", "VolumesEmpty"];
+
+/// The condition, unless there is one broker or none.
+pub(super) fn finding(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<Finding> {
+    if cluster.replicas <= 1 {
+        return None;
+    }
+    let views = &outcome.views;
+    let is_founded = views.min_replicas(cluster).is_some();
+    let finding = too_old(outcome, is_founded).or_else(|| refused_volume(cluster, outcome));
+    Some(
+        finding.unwrap_or_else(|| match (views.of_majority(), &views.failure) {
+            (Some((_, view)), _) => with_majority(cluster, view),
+            (None, Some(failure)) if views.by_pod.is_empty() || !is_founded => {
+                let message =
+                    format!("{failure}. Let the operator connect to TCP port {ADMIN_PORT} of the brokers");
+                Finding::unknown(BROKERS_CONNECTED, "NoAnswer", message)
+            }
+            (None, _) if is_founded => without_majority(cluster, outcome),
+            (None, _) => founding(cluster, outcome),
+        }),
+    )
+}
+
+/// Ready tells what is wrong between the brokers, unless a pod or a claim shows the cause.
+pub(super) fn readiness(
+    ready: Finding,
+    connected: Option<&Finding>,
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+) -> Finding {
+    if observed.cluster.spec.replicas < cluster.replicas {
+        let message = format!(
+            "spec.replicas: set it to {}, or to 0 to stop the cluster. So many brokers go on running, because shards cannot move to \
+             other brokers yet",
+            cluster.replicas
+        );
+        return Finding::no(READY, "TooFewReplicas", message);
+    }
+    let knows_no_cause = ready.status == ConditionStatus::True || ready.reason == "Starting";
+    match connected.filter(|connected| connected.status != ConditionStatus::True) {
+        Some(connected) if knows_no_cause || GRAVE.contains(&connected.reason) => {
+            Finding::no(READY, connected.reason, &connected.message)
+        }
+        Some(_) | None => ready,
+    }
+}
+
+fn too_old(outcome: &Outcome, is_founded: bool) -> Option<Finding> {
+    outcome.workload.pods.iter().any(refuses_peers).then(|| {
+        let way_back = if is_founded { "" } else { ", or spec.replicas to 1" };
+        let message = format!(
+            "the broker's image is too old for several brokers, and an upgrade of the operator does not change it. Set spec.image to \
+             a newer one{way_back}"
+        );
+        Finding::no(BROKERS_CONNECTED, "BrokerTooOld", message)
+    })
+}
+
+/// These are the words of released brokers. Their version number does not tell.
+fn refuses_peers(pod: &Pod) -> bool {
+    let containers = pod
+        .status
+        .iter()
+        .flat_map(|status| status.container_statuses.iter().flatten());
+    let states = containers.flat_map(|container| container.state.iter().chain(&container.last_state));
+    let mut last_words = states.filter_map(|state| state.terminated.as_ref()?.message.as_ref());
+    last_words.any(|words| words.contains(&format!("unexpected argument '{PEER_FLAG}'")))
+}
+
+fn refused_volume(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<Finding> {
+    let mut views = outcome.views.by_pod.iter();
+    let (pod, view) = views.find(|(_, view)| view.state == MemberState::Refused)?;
+    let message = format!(
+        "the other brokers refuse the volume of pod {pod}: {}. To give its records up and let it join as a new broker, delete claim \
+         {} and then the pod",
+        view.problem
+            .as_deref()
+            .unwrap_or("its log says why")
+            .trim_end_matches('.'),
+        cluster.names.claim(cluster.names.ordinal(pod)?),
+    );
+    Some(Finding::no(BROKERS_CONNECTED, "VolumeRefused", message))
+}
+
+fn founding(cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
+    let first = cluster.names.pod(0);
+    if let Some(error) = &outcome.views.not_founded {
+        return Finding::no(
+            BROKERS_CONNECTED,
+            "NotFounded",
+            format!("pod {first} has not founded the cluster: {error}"),
+        );
+    }
+    let message = if outcome
+        .workload
+        .pods
+        .iter()
+        .all(|pod| has_peers(pod.spec.as_ref()))
+    {
+        format!(
+            "pod {first} founds the cluster once all {} pods run",
+            cluster.replicas
+        )
+    } else {
+        format!(
+            "once the new pods run, pod {first} is restarted to found the cluster. That empties its memory streams; durable streams \
+             keep their records"
+        )
+    };
+    Finding::no(BROKERS_CONNECTED, "Founding", message)
+}
+
+fn without_majority(cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
+    let views = &outcome.views;
+    if views.by_pod.is_empty() {
+        return Finding::unknown(BROKERS_CONNECTED, "Starting", "no broker runs at present");
+    }
+    if views.all_wait(cluster) {
+        let message = format!(
+            "this cluster was founded before, but none of its volumes belongs to a member. Bring the volumes back. To begin anew, \
+             delete this FelixCluster, then the Secret {} (its CA), and apply the FelixCluster again",
+            cluster.names.ca()
+        );
+        return Finding::no(BROKERS_CONNECTED, "VolumesEmpty", message);
+    }
+    let message = format!(
+        "no majority of the brokers is connected. Those that are ready serve their own shards, but no other becomes ready, and \
+         streams and rules cannot change. Bring the missing pods back with their volumes, and let them reach each other at UDP port \
+         {PEER_PORT}. If the volumes are lost, see \"Several brokers\" in the manual"
+    );
+    Finding::no(BROKERS_CONNECTED, "NoMajority", message)
+}
+
+fn with_majority(cluster: &ValidatedCluster, view: &ClusterView) -> Finding {
+    let missing = cluster.pods().filter(|pod| !view.is_up(pod));
+    let (away, new): (Vec<_>, Vec<_>) = missing.partition(|pod| view.pods().contains(pod.as_str()));
+    let check = format!("If the pods run, let them reach each other at UDP port {PEER_PORT}");
+    if !away.is_empty() {
+        let message = format!(
+            "the cluster serves without {}. Durable shards there wait; memory shards begin anew on other brokers. {check}",
+            away.join(", ")
+        );
+        return Finding::no(BROKERS_CONNECTED, "BrokerAway", message);
+    }
+    if let Some(lost) = view.replaced().find(|member| member.durable_shards > 0) {
+        let message = format!(
+            "pod {} has a new volume, and durable shards wait for its former one. Bring that back, or give up the FelixStreams with \
+             the reason ShardsWaiting: set deletionPolicy: Delete, delete them, and apply them again",
+            lost.name
+        );
+        return Finding::no(BROKERS_CONNECTED, "VolumeLost", message);
+    }
+    if !new.is_empty() {
+        let message = format!("the cluster waits for {} to join. {check}", new.join(", "));
+        return Finding::no(BROKERS_CONNECTED, "Joining", message);
+    }
+    Finding::yes(
+        BROKERS_CONNECTED,
+        "Connected",
+        format!("all {} brokers are up", cluster.replicas),
+    )
+}

@@ -1,0 +1,66 @@
+//! Streams of a cluster of three brokers, of which some have not joined yet or are away.
+
+use super::*;
+use crate::fake_broker::cluster_view;
+
+/// Two streams and three ready pods. `view` gives what the broker of an ordinal sees; without a leader it changes nothing.
+async fn three(view: impl Fn(usize) -> Value + Send + Sync + 'static) -> Lab {
+    let lab = lab_with(2, move |asked| {
+        let view = view(asked.ordinal);
+        if asked.path == "/api/v1/cluster" {
+            return Some((if view.is_null() { 404 } else { 200 }, view));
+        }
+        (asked.method == "PUT" && view["leader"].is_null()).then(|| (503, json!({ "code": "NoMajority" })))
+    })
+    .await;
+    lab.edit(
+        CLUSTER,
+        "/spec",
+        json!({ "storage": { "size": "1Gi" }, "replicas": 3 }),
+    );
+    for name in ["demo-broker-1", "demo-broker-2"] {
+        let mut pod = lab.api.get(POD).unwrap();
+        pod["metadata"]["name"] = json!(name);
+        pod["metadata"]["uid"] = json!(name);
+        lab.api.put(&POD.replace("demo-broker-0", name), pod);
+    }
+    lab
+}
+
+#[tokio::test]
+async fn a_new_stream_waits_until_all_brokers_have_joined() {
+    for view in [Value::Null, cluster_view(&[true, true])] {
+        let lab = three(move |_| view.clone()).await;
+        lab.reconcile("stream-0").await;
+        assert!(
+            lab.message("stream-0")
+                .contains("until all its brokers have joined")
+        );
+        assert!(lab.held.0.lock().unwrap().is_empty());
+    }
+}
+
+#[tokio::test]
+async fn streams_are_made_through_a_broker_that_has_a_majority() {
+    let with_majority = Arc::new(Mutex::new(0));
+    let chosen = with_majority.clone();
+    let lab = three(move |ordinal| cluster_view(&[false, true, ordinal == *chosen.lock().unwrap()])).await;
+    for (stream, ordinal) in [("stream-0", 1), ("stream-1", 2)] {
+        *with_majority.lock().unwrap() = ordinal;
+        lab.reconcile(stream).await;
+        assert_eq!(lab.ready(stream), "Serving");
+    }
+}
+
+#[tokio::test]
+async fn shards_that_wait_for_their_broker_are_named() {
+    let lab = three(|_| cluster_view(&[true; 3])).await;
+    lab.reconcile("stream-0").await;
+    lab.held.0.lock().unwrap().get_mut("stream-0").unwrap()["waitingShards"] = json!([1, 4]);
+    lab.reconcile("stream-0").await;
+    assert_eq!(lab.ready("stream-0"), "ShardsWaiting");
+    assert!(lab.message("stream-0").ends_with("shards 1, 4"));
+    lab.edit_held("stream-0", "/waitingShards", json!([]));
+    lab.reconcile("stream-0").await;
+    assert_eq!(lab.ready("stream-0"), "Serving");
+}
