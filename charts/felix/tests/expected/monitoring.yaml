@@ -356,6 +356,23 @@ spec:
           annotations:
             summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} is not ready
             description: Its condition Ready says why and what to do.
+        # These two ask the brokers, so they also come while the operator is away.
+        - alert: FelixNoMajority
+          expr: max by (namespace, cluster) (label_replace(felix_catalogue_has_majority, "cluster", "$1", "pod", "(.+)-broker-[0-9]+")) == 0
+          for: 2m
+          labels:
+            severity: critical
+          annotations:
+            summary: The brokers of FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} have no majority
+            description: Streams and rules cannot change, and no broker becomes ready. Its condition BrokersConnected says what to do.
+        - alert: FelixShardsWaiting
+          expr: max by (namespace, cluster) (label_replace(felix_shards_waiting, "cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
+          for: 5m
+          labels:
+            severity: critical
+          annotations:
+            summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has {{ $value }} shards whose broker is away
+            description: Clients cannot use them. Its condition BrokersConnected names the pod; bring that back with its volume.
         - alert: FelixStreamsNotReady
           expr: max by (namespace, cluster) (felix_cluster_streams{ready="false"}) > 0
           for: 15m
