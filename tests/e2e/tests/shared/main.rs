@@ -15,4 +15,5 @@ mod outside;
 mod replaced;
 mod rollout;
 mod slow_subscribers;
+mod three_brokers;
 mod whole_path;
