@@ -40,9 +40,8 @@ async fn the_log_says_who_was_accepted_and_accounts_for_every_refusal() {
     assert_eq!([&line["who"], &line["agent"]], [CHECKOUT, r"two\nlines"]);
     assert!(line["address"].as_str().unwrap().starts_with("127.0.0.1:"));
 
-    let (_, reason) = hello(&broker, KEY.sign(&with(claims, "iss", "\x1b".repeat(1000))))
-        .await
-        .unwrap_err();
+    let foreign = KEY.sign(&with(claims, "iss", "\x1b".repeat(1000)));
+    let (_, reason) = peer.renew(foreign).await.unwrap_err();
     assert!(reason.len() < 400 && !reason.contains('\x1b'));
     let line = next_line(&mut broker).await;
     assert_eq!((&line["who"], &line["reason"]), (&Value::Null, &json!(reason)));

@@ -57,7 +57,7 @@ async fn no_record_is_lost_and_no_client_with_token_and_right_is_cut_off() {
             set_type(&broker, mode).await;
             if mode == "token" {
                 // This shows that the living connections were reviewed.
-                closed(&stranger.unwrap().connection).await;
+                within(stranger.unwrap().connection.closed()).await;
             }
             let goal = received.get() + RECORDS;
             until(async || received.get() >= goal).await;

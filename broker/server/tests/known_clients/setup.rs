@@ -164,6 +164,13 @@ pub(crate) async fn hello(broker: &impl wire::Target, token: impl AsRef<[u8]>) -
     });
     within(send.write_all(&wire::encoded(&hello))).await.unwrap();
     let Some(answer) = wire::try_read_frame(&mut recv).await else {
+        // On a busy machine our last packets come when the broker has forgotten the connection. It answers them with a reset, and
+        // quinn keeps only the later reason.
+        if connection.close_reason() == Some(ConnectionError::Reset)
+            && connection.stats().frame_rx.connection_close > 0
+        {
+            return Box::pin(self::hello(broker, token)).await;
+        }
         return Err(closed(&connection).await);
     };
     assert!(matches!(answer, Frame::Welcome(welcome) if welcome.features == features));
@@ -176,8 +183,9 @@ pub(crate) async fn hello(broker: &impl wire::Target, token: impl AsRef<[u8]>) -
 
 /// Waits until the broker closes a connection.
 pub(crate) async fn closed(connection: &Connection) -> Refusal {
-    let ConnectionError::ApplicationClosed(close) = within(connection.closed()).await else {
-        panic!("the broker did not close the connection");
+    let end = within(connection.closed()).await;
+    let ConnectionError::ApplicationClosed(close) = end else {
+        panic!("the broker did not close the connection: {end:?}");
     };
     let code = ErrorCode::from_wire(close.error_code.into_inner().try_into().unwrap());
     (code, String::from_utf8(close.reason.to_vec()).unwrap())

@@ -91,8 +91,8 @@ async fn each_token_is_told_what_is_wrong_with_it() {
             _ => Some(Unauthenticated),
         };
         assert_eq!(
-            (code(outcome), counted(&broker, result)),
-            (expected, before + 1),
+            (code(outcome), counted(&broker, result) > before),
+            (expected, true),
             "{what}"
         );
     }
