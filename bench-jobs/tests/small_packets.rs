@@ -32,6 +32,38 @@ fn relays_connect_with_small_packets() {
     }
 }
 
+/// A loopback takes all that it is given, so only a limited rate makes the send buffer of a socket fill up.
+#[test]
+fn everything_arrives_while_the_send_buffer_of_the_broker_is_full() {
+    let slow = "ip link set lo mtu 1500 up && tc qdisc add dev lo root tbf rate 4mbit burst 8k limit 64m";
+    for load in ["--batch 64 --fanout 2 --in-flight 200000", "--acked --fanout 100"] {
+        let output = std::process::Command::new("unshare")
+            .args([
+                "--net",
+                "sh",
+                "-c",
+                &format!(r#"{slow} && "$@" && nstat -asz UdpSndbufErrors"#),
+                "-",
+            ])
+            .args([env!("CARGO_BIN_EXE_felix-bench"), "case", "--broker", &broker()])
+            .args("--target felix --payload 1024 --seconds 3 --broker-arg=--udp-send-buffer=65536".split(' '))
+            .args(["--broker-arg=--lanes=1", "--broker-arg=--mtu-upper-bound=1452"])
+            .args(load.split(' '))
+            .output()
+            .unwrap();
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert!(
+            output.status.success() && said.contains(r#""verified":true"#),
+            "{output:?}"
+        );
+        let times_full = said
+            .split_whitespace()
+            .skip_while(|word| *word != "UdpSndbufErrors")
+            .nth(1);
+        assert_ne!(times_full.unwrap(), "0", "{load}");
+    }
+}
+
 #[cfg(feature = "nats")]
 #[test]
 fn nats_connects_with_small_packets() {

@@ -1,6 +1,7 @@
 //! A connection as its users see it.
 
 mod state;
+mod writes;
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

@@ -4,7 +4,6 @@
 
 mod deadlines;
 
-use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
@@ -13,30 +12,25 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use bytes::Bytes;
-use felix_udp::{EcnCodepoint, MAX_TRAIN_BYTES, Socket, Train};
-use quinn_proto::{ConnectionEvent, ConnectionHandle, Transmit, VarInt};
+use felix_udp::{Alarm, MAX_TRAIN_BYTES, Socket, Train};
+use quinn_proto::{ConnectionEvent, ConnectionHandle, VarInt};
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::time::{self, Sleep};
 
 use crate::connection::{Place, Shared};
 use crate::endpoint::Router;
+use crate::outlet::{Unsent, send_train, with_buffer};
 use deadlines::Deadlines;
 
 /// Bytes after which a connection lets the next one send.
-const SENT_FOR_ONE: usize = 120 << 10;
+const SENT_FOR_ONE: usize = 240 << 10;
 /// Bytes after which a turn stops sending.
 const SENT_IN_A_TURN: usize = 1 << 20;
 /// Bytes after which a turn stops receiving.
-const RECEIVED_IN_A_TURN: usize = 120 << 10;
+const RECEIVED_IN_A_TURN: usize = 240 << 10;
 /// What a train counts at least when it is sent: the system call costs about as much as these bytes.
 const LEAST_SENT: usize = 16 << 10;
 /// What a train counts at least when it is received. A turn can so receive more short trains than it can provoke.
 const LEAST_RECEIVED: usize = 512;
-
-thread_local! {
-    /// The memory in which the drivers of a thread build their trains.
-    static TRAIN: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-}
 
 /// See the module.
 pub(crate) struct Driver {
@@ -45,9 +39,9 @@ pub(crate) struct Driver {
     /// The connections that may have something to send, in the order in which they are served.
     queue: VecDeque<Arc<Shared>>,
     /// A train for which the socket had no room. No other is built until it has left.
-    held_back: Option<(Transmit, Vec<u8>)>,
+    held_back: Option<Unsent>,
     deadlines: Deadlines,
-    alarm: Pin<Box<Sleep>>,
+    alarm: Alarm,
     /// Whether the runtime has other threads. A task that lets others run first wakes one of these, which costs more than it saves.
     has_other_threads: bool,
     /// These two are empty between turns, and kept for their memory.
@@ -56,28 +50,28 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    pub(crate) fn new(socket: Socket, router: Arc<Router>) -> Self {
-        Self {
+    pub(crate) fn new(socket: Socket, router: Arc<Router>) -> io::Result<Self> {
+        Ok(Self {
             socket,
             router,
             queue: VecDeque::new(),
             held_back: None,
             deadlines: Deadlines::default(),
-            alarm: Box::pin(time::sleep_until(time::Instant::now())),
+            alarm: Alarm::new()?,
             has_other_threads: Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread,
             trains: Vec::new(),
             events: Vec::new(),
-        }
+        })
     }
 
     /// Runs one turn, and returns whether work is left.
     fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let sent = self.send();
         // A busy runtime looks at its sockets only now and then, and acknowledgements must not wait for that.
-        if sent >= SENT_FOR_ONE {
+        if sent > MAX_TRAIN_BYTES {
             self.socket.receive(&mut self.trains);
         }
-        let has_more_to_receive = self.receive(cx)?;
+        let received = self.receive(cx)?;
         self.expire();
         if self.has_other_threads && sent == 0 {
             self.send();
@@ -86,7 +80,7 @@ impl Driver {
             Some(_) => self.socket.poll_room(cx).is_ready(),
             None => !self.queue.is_empty(),
         };
-        Ok(has_more_to_receive || has_more_to_send || self.poll_alarm(cx).is_ready())
+        Ok(received >= RECEIVED_IN_A_TURN || has_more_to_send || self.poll_alarm(cx)?.is_ready())
     }
 
     /// Serves each waiting connection once at most, and returns the bytes that count for this.
@@ -94,8 +88,7 @@ impl Driver {
         let router = Arc::clone(&self.router);
         router.agenda.take_into(&mut self.queue);
         self.held_back
-            .take_if(|(transmit, bytes)| send_train(&self.socket, transmit, bytes));
-        let mut train = TRAIN.take();
+            .take_if(|(transmit, bytes)| send_train(self.socket.sender(), transmit, bytes));
         let mut sent = 0;
         for _ in 0..self.queue.len() {
             if sent >= SENT_IN_A_TURN || self.held_back.is_some() {
@@ -103,11 +96,12 @@ impl Driver {
             }
             if let Some(connection) = self.queue.pop_front() {
                 sent += router
-                    .isolated(&connection, || self.serve(&connection, &mut train))
+                    .isolated(&connection, || {
+                        with_buffer(|train| self.serve(&connection, train))
+                    })
                     .unwrap_or(0);
             }
         }
-        TRAIN.set(train);
         sent
     }
 
@@ -119,21 +113,24 @@ impl Driver {
             if state.place == Place::Gone {
                 return sent;
             }
+            state.place = Place::Sending;
             connection.wake_users(&mut state);
             if let Some(request) = state.protocol.poll_endpoint_events() {
                 drop(state);
                 self.router.serve(connection, request);
                 continue;
             }
+            state.writes.note_turn();
+            self.held_back = self.held_back.take().or_else(|| state.unsent.take());
             let may_send = sent < SENT_FOR_ONE && self.held_back.is_none();
             let fit = MAX_TRAIN_BYTES / usize::from(state.protocol.current_mtu());
-            let datagrams = fit.clamp(1, self.socket.max_datagrams());
+            let datagrams = fit.clamp(1, self.socket.sender().max_datagrams());
             train.clear();
             if may_send && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), datagrams, train)
             {
                 drop(state);
                 sent += transmit.size.max(LEAST_SENT);
-                if !send_train(&self.socket, &transmit, train) {
+                if !send_train(self.socket.sender(), &transmit, train) {
                     self.held_back = Some((transmit, train.clone()));
                 }
                 continue;
@@ -151,20 +148,18 @@ impl Driver {
         }
     }
 
-    /// Receives up to the limit of a turn, and returns whether there may be more.
-    fn receive(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+    /// Receives up to the limit of a turn, and returns the bytes that count for this.
+    fn receive(&mut self, cx: &mut Context<'_>) -> io::Result<usize> {
         let mut received = 0;
         loop {
             for train in self.trains.drain(..) {
                 received += train.bytes.len().max(LEAST_RECEIVED);
                 self.router.deliver(Instant::now(), train, &mut self.events);
             }
-            if received >= RECEIVED_IN_A_TURN {
-                return Ok(true);
-            }
             // Each call uses up some of the task's budget, so this also ends if nothing but errors is read.
-            if self.socket.poll_receive(cx, &mut self.trains)?.is_pending() {
-                return Ok(false);
+            if received >= RECEIVED_IN_A_TURN || self.socket.poll_receive(cx, &mut self.trains)?.is_pending()
+            {
+                return Ok(received);
             }
         }
     }
@@ -190,14 +185,10 @@ impl Driver {
     }
 
     /// Waits for the earliest deadline.
-    fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(at) = self.deadlines.earliest() else {
-            return Poll::Pending;
-        };
-        if self.alarm.deadline() != at.into() {
-            self.alarm.as_mut().reset(at.into());
-        }
-        self.alarm.as_mut().poll(cx)
+    fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.deadlines
+            .earliest()
+            .map_or(Poll::Pending, |at| self.alarm.poll_at(cx, at))
     }
 
     /// Sends the endpoint's own datagrams, and returns whether the endpoint is still needed.
@@ -208,7 +199,7 @@ impl Driver {
         drop(routes);
         for (transmit, bytes) in replies {
             // If the socket is full, the peer asks again.
-            send_train(&self.socket, &transmit, &bytes);
+            send_train(self.socket.sender(), &transmit, &bytes);
         }
         is_needed
     }
@@ -249,21 +240,10 @@ impl Drop for Driver {
                 && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), 1, &mut bytes)
             {
                 drop(state);
-                send_train(&self.socket, &transmit, &bytes);
+                send_train(self.socket.sender(), &transmit, &bytes);
             }
         }
         // The agenda and its connections hold each other.
         self.router.agenda.take_into(&mut self.queue);
     }
-}
-
-/// Sends a train, and returns `false` if the socket has no room for it.
-fn send_train(socket: &Socket, transmit: &Transmit, bytes: &[u8]) -> bool {
-    socket.try_send(&felix_udp::Transmit {
-        destination: transmit.destination,
-        ecn: transmit.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
-        contents: &bytes[..transmit.size],
-        segment_size: transmit.segment_size,
-        src_ip: transmit.src_ip,
-    })
 }

@@ -43,11 +43,11 @@ impl Endpoint {
         let protocol = quinn_proto::Endpoint::new(
             Arc::new(config),
             server.map(Arc::new),
-            !socket.may_fragment(),
+            !socket.sender().may_fragment(),
             None,
         );
-        let router = Arc::new(Router::new(protocol));
-        tokio::spawn(Driver::new(socket, Arc::clone(&router)));
+        let router = Arc::new(Router::new(protocol, Arc::downgrade(socket.sender())));
+        tokio::spawn(Driver::new(socket, Arc::clone(&router))?);
         Ok(Self(Arc::new(Held { router, address })))
     }
 

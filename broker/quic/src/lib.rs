@@ -3,12 +3,13 @@
 //!
 //! Each [`Endpoint`] has one task, the driver, which owns the socket and the timers of all connections. Other tasks, on any thread,
 //! read and write a stream under the lock of its connection, and put the connection on the driver's agenda if there is something to
-//! send. Locks are taken in this order: endpoint, connection, agenda. None is held during a system call on the socket.
+//! send. Only a small write that comes alone is sent by its own task. Locks are taken in this order: endpoint, connection, agenda.
 
 mod agenda;
 mod connection;
 mod driver;
 mod endpoint;
+mod outlet;
 mod recv_stream;
 mod send_stream;
 mod settings;

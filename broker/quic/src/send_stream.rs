@@ -50,7 +50,10 @@ impl SendStream {
             }
             let mut stream = state.protocol.send_stream(self.id);
             Poll::Ready(match stream.write_chunks(chunks) {
-                Ok(written) => Ok(written),
+                Ok(written) => {
+                    self.connection.shared().send_if_alone(state, written.bytes);
+                    Ok(written)
+                }
                 Err(quinn_proto::WriteError::Stopped(code)) => Err(WriteError::Stopped(code)),
                 Err(quinn_proto::WriteError::ClosedStream) => Err(WriteError::ClosedStream),
                 // While the connection's window is full, the protocol says this also of a stream that was stopped.

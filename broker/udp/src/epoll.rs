@@ -5,35 +5,29 @@
 
 use std::io;
 use std::net::UdpSocket;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-type Registration = AsyncFd<Arc<UdpSocket>>;
+pub(crate) type Registration<T> = AsyncFd<Arc<T>>;
 
 /// A socket that the runtime watches.
 #[derive(Debug)]
 pub(crate) struct Watched {
-    reading: Registration,
-    /// The same socket once more, because epoll takes a descriptor only once. It is made early, so that waiting needs no free
-    /// descriptor.
-    second: Arc<UdpSocket>,
-    writing: Option<Registration>,
+    reading: Registration<UdpSocket>,
+    /// A second descriptor of the socket, because epoll takes each only once.
+    writing: Option<Registration<UdpSocket>>,
 }
 
 impl Watched {
-    pub(crate) fn new(socket: UdpSocket) -> io::Result<Self> {
+    pub(crate) fn new(socket: &Arc<UdpSocket>) -> io::Result<Self> {
         Ok(Self {
-            second: Arc::new(socket.try_clone()?),
-            reading: register(Arc::new(socket), Interest::READABLE)?,
+            reading: register(Arc::clone(socket), Interest::READABLE)?,
             writing: None,
         })
-    }
-
-    pub(crate) fn socket(&self) -> &UdpSocket {
-        self.reading.get_ref()
     }
 
     /// Calls `read` once the socket is readable. `read` returns whether it has left the socket empty.
@@ -53,7 +47,10 @@ impl Watched {
     pub(crate) fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let writing = match &mut self.writing {
             Some(writing) => writing,
-            none => none.insert(register(Arc::clone(&self.second), Interest::WRITABLE)?),
+            none => none.insert(register(
+                Arc::new(self.reading.get_ref().try_clone()?),
+                Interest::WRITABLE,
+            )?),
         };
         let room = ready!(writing.poll_write_ready(cx)).map(drop);
         self.writing = None;
@@ -65,16 +62,18 @@ impl Watched {
     unsafe_code,
     reason = "tokio takes the caller's word that a descriptor is owned"
 )]
-fn register(socket: Arc<UdpSocket>, interest: Interest) -> io::Result<Registration> {
-    // SAFETY: a `UdpSocket` owns its descriptor, which is the same and open for as long as it lives.
-    let registered = unsafe { AsyncFd::register_with_interest(socket, interest) };
+pub(crate) fn register<T: AsRawFd + Into<OwnedFd>>(
+    file: Arc<T>,
+    interest: Interest,
+) -> io::Result<Registration<T>> {
+    // SAFETY: `T` is `UdpSocket` or `OwnedFd`. Both own a descriptor that is the same and open for as long as they live.
+    let registered = unsafe { AsyncFd::register_with_interest(file, interest) };
     registered.map_err(io::Error::from)
 }
 
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
-    use std::os::fd::AsRawFd;
     use std::task::Waker;
 
     use super::*;
@@ -96,16 +95,18 @@ mod tests {
 
     #[tokio::test]
     async fn a_socket_is_watched_for_writing_only_while_room_is_waited_for() {
-        let mut watched = Watched::new(UdpSocket::bind("127.0.0.1:0").unwrap()).unwrap();
+        let mut watched = Watched::new(&UdpSocket::bind("127.0.0.1:0").unwrap().into()).unwrap();
         for _ in 0..3 {
-            assert!(!is_watched_for_writing(watched.socket()));
-            assert!(!is_watched_for_writing(&watched.second));
+            assert!(!is_watched_for_writing(watched.reading.get_ref()));
+            assert!(watched.writing.is_none());
             assert!(
                 watched
                     .poll_room(&mut Context::from_waker(Waker::noop()))
                     .is_pending()
             );
-            assert!(is_watched_for_writing(&watched.second));
+            assert!(is_watched_for_writing(
+                watched.writing.as_ref().unwrap().get_ref()
+            ));
             poll_fn(|cx| watched.poll_room(cx)).await.unwrap();
         }
     }

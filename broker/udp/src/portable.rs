@@ -1,22 +1,21 @@
-//! Waits for a socket on other systems than Linux, by tokio's own socket. The methods are those of `epoll.rs`.
+//! Waits for a socket and for a time on other systems than Linux, by tokio's own means. `epoll.rs` and `alarm.rs` explain the methods.
 
 use std::io::{self, ErrorKind};
+use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Instant;
 
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
+use tokio::time::{Sleep, sleep_until};
 
 /// A socket that the runtime watches.
 #[derive(Debug)]
 pub(crate) struct Watched(UdpSocket);
 
 impl Watched {
-    pub(crate) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
-        UdpSocket::from_std(socket).map(Self)
-    }
-
-    pub(crate) fn socket(&self) -> &UdpSocket {
-        &self.0
+    pub(crate) fn new(socket: &std::net::UdpSocket) -> io::Result<Self> {
+        UdpSocket::from_std(socket.try_clone()?).map(Self)
     }
 
     pub(crate) fn poll_read(
@@ -47,6 +46,25 @@ impl Watched {
     }
 }
 
+/// Wakes a task at a time that may change.
+#[derive(Debug)]
+pub struct Alarm(Pin<Box<Sleep>>);
+
+impl Alarm {
+    /// Makes an alarm on the current runtime.
+    pub fn new() -> io::Result<Self> {
+        Ok(Self(Box::pin(sleep_until(Instant::now().into()))))
+    }
+
+    /// Waits until `at`.
+    pub fn poll_at(&mut self, cx: &mut Context<'_>, at: Instant) -> Poll<io::Result<()>> {
+        if self.0.deadline() != at.into() {
+            self.0.as_mut().reset(at.into());
+        }
+        self.0.as_mut().poll(cx).map(Ok)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
@@ -55,10 +73,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn an_alarm_waits_for_its_time() {
+        let mut alarm = Alarm::new().unwrap();
+        let at = Instant::now() + std::time::Duration::from_millis(5);
+        poll_fn(|cx| alarm.poll_at(cx, at)).await.unwrap();
+        assert!(Instant::now() >= at);
+    }
+
+    #[tokio::test]
     async fn an_empty_socket_is_not_read_until_a_datagram_comes() {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.set_nonblocking(true).unwrap();
-        let mut watched = Watched::new(socket.try_clone().unwrap()).unwrap();
+        let mut watched = Watched::new(&socket).unwrap();
         poll_fn(|cx| watched.poll_room(cx)).await.unwrap();
         for _ in 0..3 {
             assert!(
@@ -66,9 +92,7 @@ mod tests {
                     .poll_read(&mut Context::from_waker(Waker::noop()), || true)
                     .is_pending()
             );
-            socket
-                .send_to(b"x", watched.socket().local_addr().unwrap())
-                .unwrap();
+            socket.send_to(b"x", socket.local_addr().unwrap()).unwrap();
             poll_fn(|cx| watched.poll_read(cx, || socket.recv(&mut [0]).is_ok()))
                 .await
                 .unwrap();

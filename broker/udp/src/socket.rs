@@ -1,22 +1,21 @@
-//! Sends and receives trains.
+//! Receives trains, and waits for the socket.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::UdpSocket;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use quinn_udp::{BATCH_SIZE, RecvMeta, Transmit, UdpSocketState};
+use quinn_udp::{BATCH_SIZE, RecvMeta};
 
+use crate::Sender;
 use crate::buffers::Buffers;
 #[cfg(target_os = "linux")]
 use crate::epoll::Watched;
 #[cfg(not(target_os = "linux"))]
 use crate::portable::Watched;
-
-/// Most bytes of a train. The kernel handles it as one UDP datagram before it cuts it up.
-pub const MAX_TRAIN_BYTES: usize = 65_507;
 
 /// About so many bytes are read at once: they should still be in the processor's cache when they are decrypted.
 const READ_AT_ONCE: usize = 128 << 10;
@@ -40,7 +39,7 @@ pub struct Train {
 /// A UDP socket on a tokio runtime.
 #[derive(Debug)]
 pub struct Socket {
-    state: UdpSocketState,
+    sender: Arc<Sender>,
     watched: Watched,
     /// How many trains the next read asks for.
     asks_for: Cell<usize>,
@@ -53,27 +52,18 @@ impl Socket {
     /// # Errors
     /// What the system says.
     pub fn new(socket: UdpSocket) -> io::Result<Self> {
+        let sender = Arc::new(Sender::new(socket)?);
         Ok(Self {
-            state: UdpSocketState::new((&socket).into())?,
-            watched: Watched::new(socket)?,
+            watched: Watched::new(&sender.socket)?,
+            sender,
             asks_for: Cell::new(next_read(&[])),
             error_logged: Cell::default(),
         })
     }
 
-    /// Whether the system may split datagrams that are too large for a path, so that their size cannot be probed.
-    pub fn may_fragment(&self) -> bool {
-        self.state.may_fragment()
-    }
-
-    /// Most datagrams of a train. It falls to 1 when the network device turns out not to take trains.
-    pub fn max_datagrams(&self) -> usize {
-        self.state.max_gso_segments()
-    }
-
-    /// Sends a train, and returns `false` if the send buffer is full. Other errors are logged, and count as a loss on the path.
-    pub fn try_send(&self, train: &Transmit<'_>) -> bool {
-        self.state.send(self.watched.socket().into(), train).is_ok()
+    /// The half that sends.
+    pub const fn sender(&self) -> &Arc<Sender> {
+        &self.sender
     }
 
     /// Waits until the send buffer, which was found full, may have room.
@@ -112,9 +102,8 @@ impl Socket {
         let mut slices: [_; BATCH_SIZE] =
             std::array::from_fn(|_| IoSliceMut::new(free.next().map_or(&mut [], |buffer| &mut buffer[..])));
         let mut metas = [RecvMeta::default(); BATCH_SIZE];
-        let count = self
-            .state
-            .recv(self.watched.socket().into(), &mut slices[..asked], &mut metas)?;
+        let Sender { socket, state } = &*self.sender;
+        let count = state.recv((&**socket).into(), &mut slices[..asked], &mut metas)?;
         self.asks_for.set(next_read(&metas[..count]));
         trains.extend(metas[..count].iter().enumerate().map(|(index, &meta)| Train {
             meta,

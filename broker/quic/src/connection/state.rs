@@ -1,16 +1,19 @@
 //! What the driver and the users of a connection share: the state of the protocol, and who waits for what.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::Waker;
 use std::time::Instant;
 
 use bytes::Bytes;
+use felix_udp::Sender;
 use quinn_proto::{ConnectionError, ConnectionHandle, Event, StreamEvent, StreamId, VarInt};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
+use super::writes::Writes;
 use crate::agenda::Agenda;
 use crate::lock;
+use crate::outlet::{Unsent, send_train, with_buffer};
 
 /// One connection.
 pub(crate) struct Shared {
@@ -18,6 +21,8 @@ pub(crate) struct Shared {
     pub(crate) handle: ConnectionHandle,
     state: Mutex<State>,
     agenda: Arc<Agenda>,
+    /// A connection that outlives its driver does not keep the socket open.
+    sender: Weak<Sender>,
     /// Tells that the handshake is complete, that the peer has opened a stream, or that the connection has ended.
     pub(super) changed: Notify,
     /// Tells that the peer allows more streams, or that the connection has ended.
@@ -31,6 +36,8 @@ pub(crate) enum Place {
     Idle,
     /// It is on the agenda or in the driver's queue.
     Queued,
+    /// The driver sends for it, or has had to break off and has queued it again.
+    Sending,
     /// The driver has forgotten it. What was received can still be read.
     Gone,
 }
@@ -39,6 +46,9 @@ pub(crate) enum Place {
 pub(crate) struct State {
     pub(crate) protocol: quinn_proto::Connection,
     pub(crate) place: Place,
+    pub(crate) writes: Writes,
+    /// A packet that a writer has built, and for which the socket had no room.
+    pub(crate) unsent: Option<Unsent>,
     pub(crate) is_connected: bool,
     /// Why the connection has ended.
     pub(crate) end: Option<ConnectionError>,
@@ -54,18 +64,22 @@ impl Shared {
         handle: ConnectionHandle,
         protocol: quinn_proto::Connection,
         agenda: &Arc<Agenda>,
+        sender: Weak<Sender>,
     ) -> Arc<Self> {
         let shared = Arc::new(Self {
             handle,
             state: Mutex::new(State {
                 protocol,
                 place: Place::Idle,
+                writes: Writes::default(),
+                unsent: None,
                 is_connected: false,
                 end: None,
                 readers: FxHashMap::default(),
                 writers: FxHashMap::default(),
             }),
             agenda: Arc::clone(agenda),
+            sender,
             changed: Notify::new(),
             more_streams: Notify::new(),
         });
@@ -91,6 +105,22 @@ impl Shared {
         let result = change(&mut state);
         self.ask_for_turn(&mut state);
         result
+    }
+
+    /// Sends what was just written, if it fits into a packet and nothing else is likely to join it. That saves the wait for the
+    /// driver, which may be on another thread or behind many tasks.
+    pub(crate) fn send_if_alone(&self, state: &mut State, bytes: usize) {
+        // This packet must not overtake one that is built already.
+        let is_alone = state.writes.add() && state.place != Place::Sending && state.unsent.is_none();
+        if is_alone
+            && bytes < usize::from(state.protocol.current_mtu())
+            && let Some(sender) = self.sender.upgrade()
+        {
+            state.unsent = with_buffer(|packet| {
+                let transmit = state.protocol.poll_transmit(Instant::now(), 1, packet)?;
+                (!send_train(&sender, &transmit, packet)).then(|| (transmit, packet.clone()))
+            });
+        }
     }
 
     /// Closes the connection, unless it has ended already.

@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Instant;
 
 use bytes::Bytes;
-use felix_udp::Train;
+use felix_udp::{Sender, Train};
 use quinn_proto::{
     ConnectionError, ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint, EndpointEvent, Transmit,
     TransportErrorCode, VarInt,
@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use crate::agenda::Agenda;
 use crate::connection::{Connecting, Place, Shared};
 use crate::lock;
+use crate::outlet::Unsent;
 
 /// Most replies that wait for the driver. Further ones are dropped, and their peers ask again.
 const MAX_REPLIES: usize = 1024;
@@ -25,6 +26,7 @@ const MAX_REPLIES: usize = 1024;
 pub(crate) struct Router {
     routes: Mutex<Routes>,
     pub(crate) agenda: Arc<Agenda>,
+    sender: Weak<Sender>,
     /// Tells that a peer wants to connect, that the last connection is gone, or that the endpoint is closed.
     pub(super) changed: Notify,
 }
@@ -36,7 +38,7 @@ pub(crate) struct Routes {
     /// Peers that want to connect. `ServerConfig::max_incoming` limits their number.
     pub(super) incoming: VecDeque<quinn_proto::Incoming>,
     /// Datagrams for peers that have no connection: refusals, retries and stateless resets.
-    pub(crate) replies: Vec<(Transmit, Vec<u8>)>,
+    pub(crate) replies: Vec<Unsent>,
     pub(super) is_closed: bool,
     /// Whether an [`Endpoint`](super::Endpoint) is left, so that new connections may come.
     pub(crate) is_held: bool,
@@ -58,7 +60,7 @@ impl Routes {
 }
 
 impl Router {
-    pub(super) fn new(protocol: quinn_proto::Endpoint) -> Self {
+    pub(super) fn new(protocol: quinn_proto::Endpoint, sender: Weak<Sender>) -> Self {
         Self {
             routes: Mutex::new(Routes {
                 protocol,
@@ -69,6 +71,7 @@ impl Router {
                 is_held: true,
             }),
             agenda: Arc::default(),
+            sender,
             changed: Notify::new(),
         }
     }
@@ -89,7 +92,7 @@ impl Router {
         routes: &mut Routes,
         (handle, protocol): (ConnectionHandle, quinn_proto::Connection),
     ) -> Connecting {
-        let connection = Shared::start(handle, protocol, &self.agenda);
+        let connection = Shared::start(handle, protocol, &self.agenda, self.sender.clone());
         routes.connections.insert(handle, Arc::clone(&connection));
         Connecting::new(connection)
     }
