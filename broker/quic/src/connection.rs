@@ -1,5 +1,6 @@
 //! A connection as its users see it.
 
+mod backlog;
 mod state;
 mod writes;
 

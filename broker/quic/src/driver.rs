@@ -1,6 +1,6 @@
-//! The task of an endpoint. In each turn it sends for the connections on its agenda, receives, and looks at the deadlines. Then
-//! other tasks run, so that what they answer leaves together with QUIC's acknowledgements. Sending and receiving are both limited
-//! in bytes, so that neither keeps the other, or the other tasks, waiting.
+//! The task of an endpoint. In each turn it sends for the connections on its agenda, receives, and looks at the deadlines. On a
+//! runtime of one thread the other tasks run next, so that what they answer leaves together with QUIC's acknowledgements. Sending and
+//! receiving are both limited in bytes, so that neither keeps the other, or the other tasks, waiting.
 
 mod deadlines;
 
@@ -9,7 +9,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use felix_udp::{Alarm, MAX_TRAIN_BYTES, Socket, Train};
@@ -29,8 +29,10 @@ const SENT_IN_A_TURN: usize = 1 << 20;
 const RECEIVED_IN_A_TURN: usize = 240 << 10;
 /// What a train counts at least when it is sent: the system call costs about as much as these bytes.
 const LEAST_SENT: usize = 16 << 10;
-/// What a train counts at least when it is received. A turn can so receive more short trains than it can provoke.
+/// What a datagram counts at least when it is received. A turn can so receive more acknowledgements than it can cause.
 const LEAST_RECEIVED: usize = 512;
+/// How soon a full socket is tried again if the system refuses to watch it.
+const RETRY_AFTER: Duration = Duration::from_millis(1);
 
 /// See the module.
 pub(crate) struct Driver {
@@ -42,7 +44,8 @@ pub(crate) struct Driver {
     held_back: Option<Unsent>,
     deadlines: Deadlines,
     alarm: Alarm,
-    /// Whether the runtime has other threads. A task that lets others run first wakes one of these, which costs more than it saves.
+    /// Whether the runtime has other threads. Then a turn answers at once what it has received: a task that lets others run first
+    /// wakes one of these threads, which costs more than it saves.
     has_other_threads: bool,
     /// These two are empty between turns, and kept for their memory.
     trains: Vec<Train>,
@@ -68,19 +71,28 @@ impl Driver {
     fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let sent = self.send();
         // A busy runtime looks at its sockets only now and then, and acknowledgements must not wait for that.
-        if sent > MAX_TRAIN_BYTES {
-            self.socket.receive(&mut self.trains);
-        }
-        let received = self.receive(cx)?;
+        let received = self.receive(cx, sent > MAX_TRAIN_BYTES)?;
         self.expire();
         if self.has_other_threads && sent == 0 {
             self.send();
         }
-        let has_more_to_send = match self.held_back {
-            Some(_) => self.socket.poll_room(cx).is_ready(),
-            None => !self.queue.is_empty(),
+        let mut wake_at = self.deadlines.earliest();
+        let has_more_to_send = if self.held_back.is_none() {
+            self.socket.stop_waiting_for_room();
+            !self.queue.is_empty()
+        } else {
+            let room = self.socket.poll_room(cx);
+            if let Poll::Ready(Err(_)) = room {
+                wake_at = Some(Instant::now() + RETRY_AFTER);
+            }
+            matches!(room, Poll::Ready(Ok(())))
         };
-        Ok(received >= RECEIVED_IN_A_TURN || has_more_to_send || self.poll_alarm(cx)?.is_ready())
+        if received >= RECEIVED_IN_A_TURN || has_more_to_send {
+            return Ok(true);
+        }
+        Ok(wake_at
+            .map_or(Poll::Pending, |at| self.alarm.poll_at(cx, at))?
+            .is_ready())
     }
 
     /// Serves each waiting connection once at most, and returns the bytes that count for this.
@@ -138,7 +150,11 @@ impl Driver {
             if let Some(at) = state.protocol.poll_timeout() {
                 self.deadlines.no_later_than(connection.handle, at);
             }
-            // The attempt to send may itself have ended the connection, which the next round then hears of.
+            // `expire` leaves this out while a closed connection is queued, which a peer that goes on sending could keep up.
+            if may_send && state.protocol.is_closed() {
+                state.protocol.handle_timeout(Instant::now());
+            }
+            // A connection that has just drained needs one more round, in which the endpoint forgets it.
             if may_send && !state.protocol.is_drained() {
                 state.place = Place::Idle;
             } else {
@@ -149,19 +165,23 @@ impl Driver {
     }
 
     /// Receives up to the limit of a turn, and returns the bytes that count for this.
-    fn receive(&mut self, cx: &mut Context<'_>) -> io::Result<usize> {
+    /// If `unasked`, it reads although the runtime has seen nothing arrive.
+    fn receive(&mut self, cx: &mut Context<'_>, mut unasked: bool) -> io::Result<usize> {
         let mut received = 0;
-        loop {
+        while received < RECEIVED_IN_A_TURN {
+            if unasked {
+                unasked = !self.socket.receive(&mut self.trains) && !self.trains.is_empty();
+            } else if self.socket.poll_receive(cx, &mut self.trains)?.is_pending() {
+                // Each call uses up some of the task's budget, so this also comes if nothing but errors is read.
+                break;
+            }
             for train in self.trains.drain(..) {
-                received += train.bytes.len().max(LEAST_RECEIVED);
+                let datagrams = train.bytes.len().checked_div(train.meta.stride).unwrap_or(1);
+                received += train.bytes.len().max(datagrams.max(1) * LEAST_RECEIVED);
                 self.router.deliver(Instant::now(), train, &mut self.events);
             }
-            // Each call uses up some of the task's budget, so this also ends if nothing but errors is read.
-            if received >= RECEIVED_IN_A_TURN || self.socket.poll_receive(cx, &mut self.trains)?.is_pending()
-            {
-                return Ok(received);
-            }
         }
+        Ok(received)
     }
 
     /// Tells the time to the connections whose deadline has come.
@@ -173,22 +193,20 @@ impl Driver {
             };
             self.router.isolated(&connection, || {
                 connection.change(|state| {
+                    // The peer is yet to be told of the end. The connection's turn does that, and sets the deadline again.
+                    if state.protocol.is_closed() && state.place != Place::Idle {
+                        return;
+                    }
                     state.protocol.handle_timeout(now);
-                    // This must not wait for the connection's turn, which a full socket may hold up for good.
+                    // A full socket may hold up the connection's turn for long, and its users must still learn of a time-out.
                     connection.wake_users(state);
-                    if let Some(at) = state.protocol.poll_timeout().filter(|at| *at > now) {
-                        self.deadlines.no_later_than(handle, at);
+                    if let Some(at) = state.protocol.poll_timeout() {
+                        self.deadlines
+                            .no_later_than(handle, at.max(now + Duration::from_nanos(1)));
                     }
                 });
             });
         }
-    }
-
-    /// Waits for the earliest deadline.
-    fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.deadlines
-            .earliest()
-            .map_or(Poll::Pending, |at| self.alarm.poll_at(cx, at))
     }
 
     /// Sends the endpoint's own datagrams, and returns whether the endpoint is still needed.

@@ -29,7 +29,8 @@ pub struct RecvStream {
 }
 
 impl RecvStream {
-    pub(crate) const fn new(connection: Connection, id: StreamId) -> Self {
+    pub(crate) fn new(connection: Connection, id: StreamId) -> Self {
+        connection.shared().lock().backlog.note_empty(id);
         Self {
             connection,
             id,
@@ -69,6 +70,9 @@ impl RecvStream {
         }
         if chunks.finalize().should_transmit() {
             shared.ask_for_turn(&mut state);
+        }
+        if wanted > 0 {
+            state.backlog.note_empty(self.id);
         }
         if read > 0 || wanted == 0 {
             Poll::Ready(Ok(Some(read)))
@@ -119,6 +123,7 @@ impl RecvStream {
     pub fn stop(&mut self, code: VarInt) {
         self.connection.shared().change(|state| {
             state.readers.remove(&self.id);
+            state.backlog.forget(self.id);
             if state.end.is_none() {
                 state.protocol.recv_stream(self.id).stop(code).ok();
             }

@@ -117,7 +117,7 @@ impl SendStream {
             .change(|state| state.protocol.send_stream(self.id).reset(code).ok());
     }
 
-    /// Waits until nothing is left to send: the peer has stopped the stream or has received all of it, or the connection has ended.
+    /// Waits until the peer has stopped the stream or has received it up to its finish, or the connection has ended.
     pub async fn stopped(&mut self) {
         poll_fn(|cx| {
             let mut state = self.connection.shared().lock();

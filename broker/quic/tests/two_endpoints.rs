@@ -188,6 +188,25 @@ async fn the_end_of_a_connection_wakes_all_who_wait_and_leaves_what_has_arrived(
 }
 
 #[tokio::test]
+async fn all_peers_learn_why_an_endpoint_closes_even_if_its_thread_is_late() {
+    let server = Server::start(|config| config);
+    let mut pairs = Vec::new();
+    // These are more than one turn serves.
+    for _ in 0..150 {
+        pairs.push(server.connect(endpoint(None)).await);
+    }
+    server.endpoint.close(CODE, b"enough");
+    // The thread is busy for longer than a closed connection is kept.
+    std::thread::sleep(Duration::from_secs(1));
+    for (near, _) in pairs {
+        assert!(matches!(
+            within(near.closed()).await,
+            ConnectionError::ApplicationClosed(_)
+        ));
+    }
+}
+
+#[tokio::test]
 async fn drivers_end_with_the_last_handle() {
     let (near, far) = Server::start(|config| config).connect(endpoint(None)).await;
     drop(near);

@@ -56,6 +56,10 @@ impl Watched {
         self.writing = None;
         Poll::Ready(room)
     }
+
+    pub(crate) fn stop_waiting_for_room(&mut self) {
+        self.writing = None;
+    }
 }
 
 #[allow(
@@ -96,7 +100,7 @@ mod tests {
     #[tokio::test]
     async fn a_socket_is_watched_for_writing_only_while_room_is_waited_for() {
         let mut watched = Watched::new(&UdpSocket::bind("127.0.0.1:0").unwrap().into()).unwrap();
-        for _ in 0..3 {
+        for gives_up in [false, true, false] {
             assert!(!is_watched_for_writing(watched.reading.get_ref()));
             assert!(watched.writing.is_none());
             assert!(
@@ -107,7 +111,11 @@ mod tests {
             assert!(is_watched_for_writing(
                 watched.writing.as_ref().unwrap().get_ref()
             ));
-            poll_fn(|cx| watched.poll_room(cx)).await.unwrap();
+            if gives_up {
+                watched.stop_waiting_for_room();
+            } else {
+                poll_fn(|cx| watched.poll_room(cx)).await.unwrap();
+            }
         }
     }
 }

@@ -74,6 +74,12 @@ impl Socket {
         self.watched.poll_room(cx)
     }
 
+    /// Ends a wait for room that has not become ready.
+    pub fn stop_waiting_for_room(&mut self) {
+        #[cfg(target_os = "linux")]
+        self.watched.stop_waiting_for_room();
+    }
+
     /// Reads once, as soon as the runtime has seen something arrive. This may add no train at all.
     ///
     /// # Errors
@@ -133,7 +139,8 @@ fn next_read(read: &[RecvMeta]) -> usize {
     wanted.min(BATCH_SIZE)
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::future::poll_fn;
 

@@ -10,6 +10,7 @@ use quinn_proto::{ConnectionError, ConnectionHandle, Event, StreamEvent, StreamI
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
+use super::backlog::Backlog;
 use super::writes::Writes;
 use crate::agenda::Agenda;
 use crate::lock;
@@ -46,6 +47,7 @@ pub(crate) enum Place {
 pub(crate) struct State {
     pub(crate) protocol: quinn_proto::Connection,
     pub(crate) place: Place,
+    pub(crate) backlog: Backlog,
     pub(crate) writes: Writes,
     /// A packet that a writer has built, and for which the socket had no room.
     pub(crate) unsent: Option<Unsent>,
@@ -71,6 +73,7 @@ impl Shared {
             state: Mutex::new(State {
                 protocol,
                 place: Place::Idle,
+                backlog: Backlog::default(),
                 writes: Writes::default(),
                 unsent: None,
                 is_connected: false,
@@ -91,7 +94,12 @@ impl Shared {
         lock(&self.state)
     }
 
-    /// Has the driver look at the connection. Every change of the protocol's state needs that.
+    /// Whether a task has panicked while it held the state, which may be half changed then.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.state.is_poisoned()
+    }
+
+    /// Has the driver look at the connection, which may have something to send or a new deadline.
     pub(crate) fn ask_for_turn(self: &Arc<Self>, state: &mut State) {
         if state.place == Place::Idle {
             state.place = Place::Queued;
@@ -147,7 +155,10 @@ impl Shared {
     pub(crate) fn wake_users(&self, state: &mut State) {
         while let Some(event) = state.protocol.poll() {
             match event {
-                Event::Stream(StreamEvent::Readable { id }) => wake(&mut state.readers, id),
+                Event::Stream(StreamEvent::Readable { id }) => {
+                    state.backlog.note_data(id);
+                    wake(&mut state.readers, id);
+                }
                 Event::Stream(
                     StreamEvent::Writable { id }
                     | StreamEvent::Finished { id }

@@ -1,6 +1,6 @@
 //! When each connection has to be looked at again. Pure.
 //!
-//! Nearly every packet moves the deadline of its connection. So a deadline is only ever moved forward here, and a connection that
+//! Nearly every packet moves the deadline of its connection. So a deadline is only ever made earlier here, and a connection that
 //! is looked at too early names its real deadline then.
 
 use std::collections::BTreeSet;

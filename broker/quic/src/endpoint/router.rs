@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Instant;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use felix_udp::{Sender, Train};
 use quinn_proto::{
     ConnectionError, ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint, EndpointEvent, Transmit,
@@ -120,12 +120,26 @@ impl Router {
     ) {
         let mut routes = self.lock();
         let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
+        // Whether datagrams get memory of their own depends on their connection, which only the first of them tells.
+        let mut is_behind = None;
+        let is_single = meta.stride >= bytes.len();
         while !bytes.is_empty() {
-            let datagram = if (1..bytes.len()).contains(&meta.stride) {
+            let mut datagram = if (1..bytes.len()).contains(&meta.stride) {
                 bytes.split_to(meta.stride)
             } else {
                 std::mem::take(&mut bytes)
             };
+            if is_behind.is_none()
+                && let Some((handle, _)) = events.first()
+            {
+                is_behind = routes
+                    .connections
+                    .get(handle)
+                    .map(|connection| connection.lock().backlog.is_behind());
+            }
+            if !is_single && is_behind != Some(false) {
+                datagram = BytesMut::from(&datagram[..]);
+            }
             let mut reply = Vec::new();
             match routes
                 .protocol
@@ -163,6 +177,7 @@ impl Router {
             };
             self.isolated(&connection, || {
                 connection.change(|state| {
+                    state.backlog.note_train();
                     events.for_each(|(_, event)| state.protocol.handle_event(event));
                     connection.wake_users(state);
                 });
@@ -172,7 +187,11 @@ impl Router {
 
     /// Does work for a connection. If that panics, this connection ends and the others of the endpoint go on.
     pub(crate) fn isolated<T>(&self, connection: &Shared, work: impl FnOnce() -> T) -> Option<T> {
-        let done = catch_unwind(AssertUnwindSafe(work)).ok();
+        let done = if connection.is_broken() {
+            None
+        } else {
+            catch_unwind(AssertUnwindSafe(work)).ok()
+        };
         if done.is_none() {
             tracing::error!("a QUIC connection is given up after a panic");
             self.forget(connection);

@@ -23,6 +23,10 @@ const MOST_BY_DEFAULT: u8 = 16;
 const BUFFERS_PART: u64 = 4;
 /// Bytes that the kernel may take for each byte of a socket buffer that it grants: its own bookkeeping counts too.
 const CHARGED: u64 = 2;
+/// After how many polls a busy lane runs a task that another thread has woken, and looks at its timers. Tokio's 31 and 61 are
+/// meant for short polls, and a turn of the QUIC driver may take a millisecond.
+const OTHER_THREADS_EVERY: u32 = 3;
+const TIMERS_EVERY: u32 = 23;
 /// Length of a connection id in bytes.
 pub(crate) const ID_BYTES: usize = 8;
 /// Bytes of a connection id that are its own; the rest says that a broker with this key made them.
@@ -181,7 +185,11 @@ impl LaneThreads {
             stop: CancellationToken::new(),
         };
         for index in 0..count(settings) {
-            let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+            let runtime = runtime::Builder::new_current_thread()
+                .global_queue_interval(OTHER_THREADS_EVERY)
+                .event_interval(TIMERS_EVERY)
+                .enable_all()
+                .build()?;
             threads.handles.push(runtime.handle().clone());
             let stop = threads.stop.clone();
             thread::Builder::new()
