@@ -103,9 +103,17 @@ pub(crate) async fn ask_brokers(
             .and_then(|status| status.brokers.iter().find(|broker| broker.pod == pod))
             .cloned()
     };
+    let told = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.observed_generation);
     let mut answers = Answers::default();
     for pod in pods.iter().filter(|pod| is_ready(pod)) {
         let name = pod.name_any();
+        // A new spec may take a right away, which must not wait because of an earlier silence.
+        if told != cluster.metadata.generation {
+            context.silences.heed(&pod.uid().unwrap_or_default(), None);
+        }
         match ask(context, pod, names, &credentials).await {
             Some(Ok((broker, storage, reached))) => {
                 answers.storage.extend(storage);

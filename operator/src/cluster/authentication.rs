@@ -110,10 +110,11 @@ async fn hand_over(
             trouble: Some(Trouble::Paused),
         });
     }
-    // An open broker has no rules. If they came after the new mode, clients would be cut off in between.
-    let streams = match held.mode {
-        Mode::None => rules_of_streams(context, &cluster.names, broker).await?,
-        Mode::Audit | Mode::Token => BTreeMap::new(),
+    // If the streams' rules came after the new mode, clients would be cut off in between. An open broker has none at all.
+    let streams = if mode == held.mode || mode == Mode::None {
+        BTreeMap::new()
+    } else {
+        rules_of_streams(context, &cluster.names, broker).await?
     };
     tracing::info!(cluster = cluster.names.cluster(), ?mode, "putting keys and rules");
     let answer: Body = broker.put_authentication(&Body { spec, streams }).await?;

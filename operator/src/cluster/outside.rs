@@ -30,21 +30,23 @@ pub(crate) struct Outside {
 }
 
 /// Deletes the Service if the spec asks for none, and tells whether there still is one. A cloud holds it with a finalizer until its
-/// load balancer is gone.
+/// load balancer is gone. A failure counts as a Service that is still there, and must not hold up keys and rules.
 pub(super) async fn remove_unwanted(
     context: &Context,
     observed: &Observed,
     cluster: &ValidatedCluster,
-) -> Result<bool, kube::Error> {
+) -> bool {
     let Some(service) = &observed.outside_service else {
-        return Ok(false);
+        return false;
     };
     if cluster.external.is_some() || observed.cluster.spec.paused {
-        return Ok(true);
+        return true;
     }
-    remove(context, service).await?;
+    if let Err(error) = remove(context, service).await {
+        tracing::warn!(service = service.name_any(), %error, "the Service was not deleted; trying again");
+    }
     let api: Api<Service> = context.api(cluster.names.namespace());
-    Ok(api.get_opt(&service.name_any()).await?.is_some())
+    !matches!(api.get_opt(&service.name_any()).await, Ok(None))
 }
 
 async fn remove(context: &Context, service: &Service) -> Result<(), kube::Error> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_crds::{Condition, ConditionStatus, FelixCluster, FelixClusterStatus};
+use felix_crds::{AuthenticationKind, Condition, ConditionStatus, FelixCluster, FelixClusterStatus};
 use k8s_openapi::{
     ByteString,
     api::{
@@ -29,6 +29,7 @@ use super::{
 };
 use crate::{
     apply::{Desired, apply, apply_if_unchanged, delete_same, delete_unchanged},
+    broker_api::Mode,
     context::Context,
     finalizer,
     lasting::{self, Owner},
@@ -267,14 +268,25 @@ async fn look_again(
     let answers = access::ask_brokers(context, &cluster.names, &workload.pods, &observed.cluster).await?;
     let limits = Limits {
         paused: observed.cluster.spec.paused,
-        exposed: outside::remove_unwanted(context, observed, cluster).await?,
+        exposed: outside::remove_unwanted(context, observed, cluster).await,
     };
-    // This comes before a restart, which may bring an older image that reads only the catalogue of an open broker.
     let authentication = match &answers.reached {
         Some(broker) => Some(authentication::keep(context, cluster, broker, limits).await),
         None => None,
     };
-    let restart = restart::next(&workload, cluster.replicas);
+    let mut restart = restart::next(&workload, cluster.replicas);
+    // The restart may bring an older image, which reads only the catalogue of an open broker.
+    let is_closed = authentication
+        .as_ref()
+        .is_some_and(|applied| applied.mode != Mode::None);
+    if is_closed
+        && cluster.authentication.kind == AuthenticationKind::None
+        && matches!(restart, RestartStep::Restart(_))
+    {
+        restart = RestartStep::Wait(
+            "the broker is restarted once it is open; see condition AuthenticationApplied".to_owned(),
+        );
+    }
     let mut refusals = Vec::new();
     if obstacle.is_none() && !observed.cluster.spec.paused {
         let generation = observed.cluster.metadata.generation.unwrap_or_default();

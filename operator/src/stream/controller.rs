@@ -170,17 +170,15 @@ impl StreamReconciler {
                     (Err(BrokerApiError::Refused { refusal, .. }), Some(found))
                         if refusal.code == "Immutable" =>
                     {
-                        // Of an object of this name before. Let go of, it can be deleted with one command.
-                        if let Some(owner) = &found.stream.owner {
+                        Ok(let_go(stream, shared, &found, &refusal).await?)
+                    }
+                    (Err(error @ BrokerApiError::Refused { status: 422, .. }), Some(found)) => {
+                        if let Some(request) = plan::rules_alone(wanted, &found) {
                             broker
-                                .release_stream(&wanted.name, owner, found.catalogue_version)
+                                .put_stream::<_, StreamAnswer>(&wanted.name, &request)
                                 .await?;
                         }
-                        Ok(Outcome::Refused(cannot_change(
-                            stream,
-                            &refusal,
-                            &found.stream.spec,
-                        )))
+                        Err(error.into())
                     }
                     (Err(error), _) => Err(error.into()),
                 }
@@ -254,6 +252,26 @@ impl StreamReconciler {
             .await;
         Ok(())
     }
+}
+
+/// Releases the stream of a former object of this name that cannot become this one. It can then be deleted with one command.
+async fn let_go(
+    stream: &FelixStream,
+    broker: &SharedBroker,
+    found: &StreamAnswer,
+    refusal: &Refusal,
+) -> Result<Outcome, BrokerApiError> {
+    if let Some(owner) = &found.stream.owner {
+        broker
+            .api
+            .release_stream(&stream_name(stream), owner, found.catalogue_version)
+            .await?;
+    }
+    Ok(Outcome::Refused(cannot_change(
+        stream,
+        refusal,
+        &found.stream.spec,
+    )))
 }
 
 /// Whether the broker takes rules. Its own word decides, because it may be ahead of what is known of its cluster, or behind:

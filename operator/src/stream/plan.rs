@@ -116,6 +116,20 @@ pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamAnswer>) -> Pl
     })
 }
 
+/// The change of the rules alone, if there is one, so that another field that the broker refuses holds up no revocation.
+pub(crate) fn rules_alone(stream: &ValidatedStream, found: &StreamAnswer) -> Option<PutStream> {
+    let held = &found.stream;
+    let spec = StreamSettings {
+        access: stream.settings.access.clone(),
+        ..held.spec.clone()
+    };
+    (held.owner.as_ref() == Some(&stream.owner) && spec != held.spec).then(|| PutStream {
+        owner: stream.owner.clone(),
+        catalogue_version: Some(found.catalogue_version),
+        spec,
+    })
+}
+
 /// Whether what the broker holds is this owner's and as it should be.
 pub(crate) fn is_kept(stream: &ValidatedStream, held: &HeldStream) -> bool {
     held.owner.as_ref() == Some(&stream.owner) && held.spec == stream.settings

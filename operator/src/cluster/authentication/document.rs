@@ -97,7 +97,7 @@ fn issuer(spec: &IssuerSpec, sources: &Sources, held: &Document) -> Option<Issue
     let held_ca = || {
         held.issuers
             .iter()
-            .find(|held| held.url == spec.url)?
+            .find(|held| held.name == spec.name && held.url == spec.url)?
             .ca_pem
             .as_ref()
     };

@@ -109,7 +109,7 @@ fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
         Trouble::StillExposed => (
             "StillExposed",
             format!(
-                "the broker asks for tokens until Service {} is gone; the events of that Service say what it waits for",
+                "the broker asks for tokens until Service {} is gone; its events or the operator's log say why it stays",
                 names.outside_service()
             ),
         ),

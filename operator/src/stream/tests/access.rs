@@ -96,3 +96,19 @@ async fn a_change_that_others_overtake_is_tried_again_at_once() {
     lab.reconcile(NAME).await;
     assert_eq!(lab.ready(NAME), "Serving");
 }
+
+#[tokio::test]
+async fn a_field_that_the_broker_refuses_holds_up_no_revocation() {
+    let lab = lab_with(1, |asked| match asked.path {
+        "/api/v1/broker" => Some((200, about_itself(&json!("token")))),
+        _ => (asked.body["spec"]["overload"] == "shed").then(|| (422, json!({ "code": "Invalid" }))),
+    })
+    .await;
+    set_type(&lab, "Token");
+    lab.reconcile(NAME).await;
+    let spec = json!({ "clusterRef": { "name": "demo" }, "overload": "shed", "access": [] });
+    lab.edit(&path(NAME), "/spec", spec);
+    lab.reconcile(NAME).await;
+    assert_eq!(lab.ready(NAME), "Refused");
+    assert_eq!(lab.held.0.lock().unwrap()[NAME]["spec"]["access"], json!([]));
+}

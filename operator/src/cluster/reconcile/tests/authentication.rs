@@ -87,7 +87,7 @@ fn rules(account: &str) -> Value {
 }
 
 #[tokio::test]
-async fn types_change_without_a_restart_and_the_owners_rules_come_with_the_first() {
+async fn types_change_without_a_restart_and_the_owners_rules_come_with_them() {
     let served = served().await;
     let api = &served.lab.api;
     for name in ["first", "second"] {
@@ -113,6 +113,7 @@ async fn types_change_without_a_restart_and_the_owners_rules_come_with_the_first
     assert_eq!(served.told(), "Audit Serving");
     served.set(json!({ "type": "Token" })).await;
     assert_eq!(served.told(), "Token Serving");
+    assert_eq!(served.put.lock().unwrap()["streams"], expected["streams"]);
     assert_eq!(template(), before);
     served
         .set(json!({ "type": "None", "access": rules("ops/*") }))

@@ -95,3 +95,25 @@ async fn a_service_of_somebody_else_is_left_alone() {
     expose(&served, external).await;
     assert_eq!(address(lab).unwrap(), "192.0.2.1:30500");
 }
+
+#[tokio::test]
+async fn a_service_that_cannot_be_deleted_holds_up_a_restart_but_no_rule() {
+    let served = served().await;
+    let lab = &served.lab;
+    expose(&served, json!({ "type": "LoadBalancer" })).await;
+    lab.api
+        .refuse(&format!("DELETE {SERVICE}"), 403, "a webhook says no");
+    let access = json!([{ "serviceAccount": "ops/*", "may": ["publish"] }]);
+    let mut open = spec();
+    open["authentication"] = json!({ "access": access });
+    open["image"] = json!({ "repository": "localhost/felix-broker", "tag": "older" });
+    lab.edit(CLUSTER, "/spec", open);
+    lab.edit(STATEFUL_SET, "/status/updateRevision", json!("two"));
+    lab.reconcile().await.unwrap();
+    assert_eq!(served.document()["access"], access);
+    assert!(lab.api.get(POD).is_some());
+    lab.api.refuse_no_more();
+    lab.reconcile().await.unwrap();
+    assert_eq!(served.document(), json!({ "type": "none" }));
+    assert_eq!(lab.api.get(POD), None);
+}

@@ -23,4 +23,8 @@ async fn a_broker_that_cannot_be_reached_takes_time_less_and_less_often_and_is_t
         assert_eq!(told.reason, "NoAnswer");
         assert!(told.message.contains("no answer within 5s"), "{}", told.message);
     }
+    lab.edit(CLUSTER, "/spec", spec());
+    let begun = Instant::now();
+    lab.reconcile().await.unwrap();
+    assert_eq!(begun.elapsed().as_secs(), 5, "a new spec is tried at once");
 }
