@@ -1,6 +1,8 @@
 //! A connection as its users see it.
 
+mod backlog;
 mod state;
+mod writes;
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

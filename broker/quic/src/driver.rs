@@ -1,42 +1,38 @@
-//! The task of an endpoint. In each turn it sends for the connections on its agenda, receives, and looks at the deadlines. Then
-//! other tasks run, so that what they answer leaves together with QUIC's acknowledgements. Sending and receiving are both limited
-//! in bytes, so that neither keeps the other, or the other tasks, waiting.
+//! The task of an endpoint. In each turn it sends for the connections on its agenda, receives, and looks at the deadlines. On a
+//! runtime of one thread the other tasks run next, so that what they answer leaves together with QUIC's acknowledgements. Sending and
+//! receiving are both limited in bytes, so that neither keeps the other, or the other tasks, waiting.
 
 mod deadlines;
 
-use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use felix_udp::{EcnCodepoint, MAX_TRAIN_BYTES, Socket, Train};
-use quinn_proto::{ConnectionEvent, ConnectionHandle, Transmit, VarInt};
+use felix_udp::{Alarm, MAX_TRAIN_BYTES, Socket, Train};
+use quinn_proto::{ConnectionEvent, ConnectionHandle, VarInt};
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::time::{self, Sleep};
 
 use crate::connection::{Place, Shared};
 use crate::endpoint::Router;
+use crate::outlet::{Unsent, send_train, with_buffer};
 use deadlines::Deadlines;
 
 /// Bytes after which a connection lets the next one send.
-const SENT_FOR_ONE: usize = 120 << 10;
+const SENT_FOR_ONE: usize = 240 << 10;
 /// Bytes after which a turn stops sending.
 const SENT_IN_A_TURN: usize = 1 << 20;
 /// Bytes after which a turn stops receiving.
-const RECEIVED_IN_A_TURN: usize = 120 << 10;
+const RECEIVED_IN_A_TURN: usize = 240 << 10;
 /// What a train counts at least when it is sent: the system call costs about as much as these bytes.
 const LEAST_SENT: usize = 16 << 10;
-/// What a train counts at least when it is received. A turn can so receive more short trains than it can provoke.
+/// What a datagram counts at least when it is received. A turn can so receive more acknowledgements than it can cause.
 const LEAST_RECEIVED: usize = 512;
-
-thread_local! {
-    /// The memory in which the drivers of a thread build their trains.
-    static TRAIN: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-}
+/// How soon a full socket is tried again if the system refuses to watch it.
+const RETRY_AFTER: Duration = Duration::from_millis(1);
 
 /// See the module.
 pub(crate) struct Driver {
@@ -45,10 +41,11 @@ pub(crate) struct Driver {
     /// The connections that may have something to send, in the order in which they are served.
     queue: VecDeque<Arc<Shared>>,
     /// A train for which the socket had no room. No other is built until it has left.
-    held_back: Option<(Transmit, Vec<u8>)>,
+    held_back: Option<Unsent>,
     deadlines: Deadlines,
-    alarm: Pin<Box<Sleep>>,
-    /// Whether the runtime has other threads. A task that lets others run first wakes one of these, which costs more than it saves.
+    alarm: Alarm,
+    /// Whether the runtime has other threads. Then a turn answers at once what it has received: a task that lets others run first
+    /// wakes one of these threads, which costs more than it saves.
     has_other_threads: bool,
     /// These two are empty between turns, and kept for their memory.
     trains: Vec<Train>,
@@ -56,37 +53,46 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    pub(crate) fn new(socket: Socket, router: Arc<Router>) -> Self {
-        Self {
+    pub(crate) fn new(socket: Socket, router: Arc<Router>) -> io::Result<Self> {
+        Ok(Self {
             socket,
             router,
             queue: VecDeque::new(),
             held_back: None,
             deadlines: Deadlines::default(),
-            alarm: Box::pin(time::sleep_until(time::Instant::now())),
+            alarm: Alarm::new()?,
             has_other_threads: Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread,
             trains: Vec::new(),
             events: Vec::new(),
-        }
+        })
     }
 
     /// Runs one turn, and returns whether work is left.
     fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let sent = self.send();
         // A busy runtime looks at its sockets only now and then, and acknowledgements must not wait for that.
-        if sent >= SENT_FOR_ONE {
-            self.socket.receive(&mut self.trains);
-        }
-        let has_more_to_receive = self.receive(cx)?;
+        let received = self.receive(cx, sent > MAX_TRAIN_BYTES)?;
         self.expire();
         if self.has_other_threads && sent == 0 {
             self.send();
         }
-        let has_more_to_send = match self.held_back {
-            Some(_) => self.socket.poll_room(cx).is_ready(),
-            None => !self.queue.is_empty(),
+        let mut wake_at = self.deadlines.earliest();
+        let has_more_to_send = if self.held_back.is_none() {
+            self.socket.stop_waiting_for_room();
+            !self.queue.is_empty()
+        } else {
+            let room = self.socket.poll_room(cx);
+            if let Poll::Ready(Err(_)) = room {
+                wake_at = Some(Instant::now() + RETRY_AFTER);
+            }
+            matches!(room, Poll::Ready(Ok(())))
         };
-        Ok(has_more_to_receive || has_more_to_send || self.poll_alarm(cx).is_ready())
+        if received >= RECEIVED_IN_A_TURN || has_more_to_send {
+            return Ok(true);
+        }
+        Ok(wake_at
+            .map_or(Poll::Pending, |at| self.alarm.poll_at(cx, at))?
+            .is_ready())
     }
 
     /// Serves each waiting connection once at most, and returns the bytes that count for this.
@@ -94,8 +100,7 @@ impl Driver {
         let router = Arc::clone(&self.router);
         router.agenda.take_into(&mut self.queue);
         self.held_back
-            .take_if(|(transmit, bytes)| send_train(&self.socket, transmit, bytes));
-        let mut train = TRAIN.take();
+            .take_if(|(transmit, bytes)| send_train(self.socket.sender(), transmit, bytes));
         let mut sent = 0;
         for _ in 0..self.queue.len() {
             if sent >= SENT_IN_A_TURN || self.held_back.is_some() {
@@ -103,11 +108,12 @@ impl Driver {
             }
             if let Some(connection) = self.queue.pop_front() {
                 sent += router
-                    .isolated(&connection, || self.serve(&connection, &mut train))
+                    .isolated(&connection, || {
+                        with_buffer(|train| self.serve(&connection, train))
+                    })
                     .unwrap_or(0);
             }
         }
-        TRAIN.set(train);
         sent
     }
 
@@ -119,21 +125,24 @@ impl Driver {
             if state.place == Place::Gone {
                 return sent;
             }
+            state.place = Place::Sending;
             connection.wake_users(&mut state);
             if let Some(request) = state.protocol.poll_endpoint_events() {
                 drop(state);
                 self.router.serve(connection, request);
                 continue;
             }
+            state.writes.note_turn();
+            self.held_back = self.held_back.take().or_else(|| state.unsent.take());
             let may_send = sent < SENT_FOR_ONE && self.held_back.is_none();
             let fit = MAX_TRAIN_BYTES / usize::from(state.protocol.current_mtu());
-            let datagrams = fit.clamp(1, self.socket.max_datagrams());
+            let datagrams = fit.clamp(1, self.socket.sender().max_datagrams());
             train.clear();
             if may_send && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), datagrams, train)
             {
                 drop(state);
                 sent += transmit.size.max(LEAST_SENT);
-                if !send_train(&self.socket, &transmit, train) {
+                if !send_train(self.socket.sender(), &transmit, train) {
                     self.held_back = Some((transmit, train.clone()));
                 }
                 continue;
@@ -141,7 +150,11 @@ impl Driver {
             if let Some(at) = state.protocol.poll_timeout() {
                 self.deadlines.no_later_than(connection.handle, at);
             }
-            // The attempt to send may itself have ended the connection, which the next round then hears of.
+            // `expire` leaves this out while a closed connection is queued, which a peer that goes on sending could keep up.
+            if may_send && state.protocol.is_closed() {
+                state.protocol.handle_timeout(Instant::now());
+            }
+            // A connection that has just drained needs one more round, in which the endpoint forgets it.
             if may_send && !state.protocol.is_drained() {
                 state.place = Place::Idle;
             } else {
@@ -151,22 +164,24 @@ impl Driver {
         }
     }
 
-    /// Receives up to the limit of a turn, and returns whether there may be more.
-    fn receive(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+    /// Receives up to the limit of a turn, and returns the bytes that count for this.
+    /// If `unasked`, it reads although the runtime has seen nothing arrive.
+    fn receive(&mut self, cx: &mut Context<'_>, mut unasked: bool) -> io::Result<usize> {
         let mut received = 0;
-        loop {
+        while received < RECEIVED_IN_A_TURN {
+            if unasked {
+                unasked = !self.socket.receive(&mut self.trains) && !self.trains.is_empty();
+            } else if self.socket.poll_receive(cx, &mut self.trains)?.is_pending() {
+                // Each call uses up some of the task's budget, so this also comes if nothing but errors is read.
+                break;
+            }
             for train in self.trains.drain(..) {
-                received += train.bytes.len().max(LEAST_RECEIVED);
+                let datagrams = train.bytes.len().checked_div(train.meta.stride).unwrap_or(1);
+                received += train.bytes.len().max(datagrams.max(1) * LEAST_RECEIVED);
                 self.router.deliver(Instant::now(), train, &mut self.events);
             }
-            if received >= RECEIVED_IN_A_TURN {
-                return Ok(true);
-            }
-            // Each call uses up some of the task's budget, so this also ends if nothing but errors is read.
-            if self.socket.poll_receive(cx, &mut self.trains)?.is_pending() {
-                return Ok(false);
-            }
         }
+        Ok(received)
     }
 
     /// Tells the time to the connections whose deadline has come.
@@ -178,26 +193,20 @@ impl Driver {
             };
             self.router.isolated(&connection, || {
                 connection.change(|state| {
+                    // The peer is yet to be told of the end. The connection's turn does that, and sets the deadline again.
+                    if state.protocol.is_closed() && state.place != Place::Idle {
+                        return;
+                    }
                     state.protocol.handle_timeout(now);
-                    // This must not wait for the connection's turn, which a full socket may hold up for good.
+                    // A full socket may hold up the connection's turn for long, and its users must still learn of a time-out.
                     connection.wake_users(state);
-                    if let Some(at) = state.protocol.poll_timeout().filter(|at| *at > now) {
-                        self.deadlines.no_later_than(handle, at);
+                    if let Some(at) = state.protocol.poll_timeout() {
+                        self.deadlines
+                            .no_later_than(handle, at.max(now + Duration::from_nanos(1)));
                     }
                 });
             });
         }
-    }
-
-    /// Waits for the earliest deadline.
-    fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(at) = self.deadlines.earliest() else {
-            return Poll::Pending;
-        };
-        if self.alarm.deadline() != at.into() {
-            self.alarm.as_mut().reset(at.into());
-        }
-        self.alarm.as_mut().poll(cx)
     }
 
     /// Sends the endpoint's own datagrams, and returns whether the endpoint is still needed.
@@ -208,7 +217,7 @@ impl Driver {
         drop(routes);
         for (transmit, bytes) in replies {
             // If the socket is full, the peer asks again.
-            send_train(&self.socket, &transmit, &bytes);
+            send_train(self.socket.sender(), &transmit, &bytes);
         }
         is_needed
     }
@@ -249,21 +258,10 @@ impl Drop for Driver {
                 && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), 1, &mut bytes)
             {
                 drop(state);
-                send_train(&self.socket, &transmit, &bytes);
+                send_train(self.socket.sender(), &transmit, &bytes);
             }
         }
         // The agenda and its connections hold each other.
         self.router.agenda.take_into(&mut self.queue);
     }
-}
-
-/// Sends a train, and returns `false` if the socket has no room for it.
-fn send_train(socket: &Socket, transmit: &Transmit, bytes: &[u8]) -> bool {
-    socket.try_send(&felix_udp::Transmit {
-        destination: transmit.destination,
-        ecn: transmit.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
-        contents: &bytes[..transmit.size],
-        segment_size: transmit.segment_size,
-        src_ip: transmit.src_ip,
-    })
 }

@@ -50,7 +50,10 @@ impl SendStream {
             }
             let mut stream = state.protocol.send_stream(self.id);
             Poll::Ready(match stream.write_chunks(chunks) {
-                Ok(written) => Ok(written),
+                Ok(written) => {
+                    self.connection.shared().send_if_alone(state, written.bytes);
+                    Ok(written)
+                }
                 Err(quinn_proto::WriteError::Stopped(code)) => Err(WriteError::Stopped(code)),
                 Err(quinn_proto::WriteError::ClosedStream) => Err(WriteError::ClosedStream),
                 // While the connection's window is full, the protocol says this also of a stream that was stopped.
@@ -114,7 +117,7 @@ impl SendStream {
             .change(|state| state.protocol.send_stream(self.id).reset(code).ok());
     }
 
-    /// Waits until nothing is left to send: the peer has stopped the stream or has received all of it, or the connection has ended.
+    /// Waits until the peer has stopped the stream or has received it up to its finish, or the connection has ended.
     pub async fn stopped(&mut self) {
         poll_fn(|cx| {
             let mut state = self.connection.shared().lock();

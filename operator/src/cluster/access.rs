@@ -111,6 +111,19 @@ pub(crate) struct Reached {
     pub(crate) mode: Option<Mode>,
 }
 
+/// A new spec may take a right away, which must not wait because of an earlier silence.
+pub(crate) fn end_silences_for_new_spec(context: &Context, cluster: &FelixCluster, pods: &[Pod]) {
+    let told = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.observed_generation);
+    if told != cluster.metadata.generation {
+        for pod in pods {
+            context.silences.heed(&pod.uid().unwrap_or_default(), None);
+        }
+    }
+}
+
 /// Asks the ready brokers about themselves.
 pub(crate) async fn ask_brokers(
     context: &Context,

@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Instant;
 
-use bytes::Bytes;
-use felix_udp::Train;
+use bytes::{Bytes, BytesMut};
+use felix_udp::{Sender, Train};
 use quinn_proto::{
     ConnectionError, ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint, EndpointEvent, Transmit,
     TransportErrorCode, VarInt,
@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use crate::agenda::Agenda;
 use crate::connection::{Connecting, Place, Shared};
 use crate::lock;
+use crate::outlet::Unsent;
 
 /// Most replies that wait for the driver. Further ones are dropped, and their peers ask again.
 const MAX_REPLIES: usize = 1024;
@@ -25,6 +26,7 @@ const MAX_REPLIES: usize = 1024;
 pub(crate) struct Router {
     routes: Mutex<Routes>,
     pub(crate) agenda: Arc<Agenda>,
+    sender: Weak<Sender>,
     /// Tells that a peer wants to connect, that the last connection is gone, or that the endpoint is closed.
     pub(super) changed: Notify,
 }
@@ -36,7 +38,7 @@ pub(crate) struct Routes {
     /// Peers that want to connect. `ServerConfig::max_incoming` limits their number.
     pub(super) incoming: VecDeque<quinn_proto::Incoming>,
     /// Datagrams for peers that have no connection: refusals, retries and stateless resets.
-    pub(crate) replies: Vec<(Transmit, Vec<u8>)>,
+    pub(crate) replies: Vec<Unsent>,
     pub(super) is_closed: bool,
     /// Whether an [`Endpoint`](super::Endpoint) is left, so that new connections may come.
     pub(crate) is_held: bool,
@@ -58,7 +60,7 @@ impl Routes {
 }
 
 impl Router {
-    pub(super) fn new(protocol: quinn_proto::Endpoint) -> Self {
+    pub(super) fn new(protocol: quinn_proto::Endpoint, sender: Weak<Sender>) -> Self {
         Self {
             routes: Mutex::new(Routes {
                 protocol,
@@ -69,6 +71,7 @@ impl Router {
                 is_held: true,
             }),
             agenda: Arc::default(),
+            sender,
             changed: Notify::new(),
         }
     }
@@ -89,7 +92,7 @@ impl Router {
         routes: &mut Routes,
         (handle, protocol): (ConnectionHandle, quinn_proto::Connection),
     ) -> Connecting {
-        let connection = Shared::start(handle, protocol, &self.agenda);
+        let connection = Shared::start(handle, protocol, &self.agenda, self.sender.clone());
         routes.connections.insert(handle, Arc::clone(&connection));
         Connecting::new(connection)
     }
@@ -117,12 +120,26 @@ impl Router {
     ) {
         let mut routes = self.lock();
         let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
+        // Whether datagrams get memory of their own depends on their connection, which only the first of them tells.
+        let mut is_behind = None;
+        let is_single = meta.stride >= bytes.len();
         while !bytes.is_empty() {
-            let datagram = if (1..bytes.len()).contains(&meta.stride) {
+            let mut datagram = if (1..bytes.len()).contains(&meta.stride) {
                 bytes.split_to(meta.stride)
             } else {
                 std::mem::take(&mut bytes)
             };
+            if is_behind.is_none()
+                && let Some((handle, _)) = events.first()
+            {
+                is_behind = routes
+                    .connections
+                    .get(handle)
+                    .map(|connection| connection.lock().backlog.is_behind());
+            }
+            if !is_single && is_behind != Some(false) {
+                datagram = BytesMut::from(&datagram[..]);
+            }
             let mut reply = Vec::new();
             match routes
                 .protocol
@@ -160,6 +177,7 @@ impl Router {
             };
             self.isolated(&connection, || {
                 connection.change(|state| {
+                    state.backlog.note_train();
                     events.for_each(|(_, event)| state.protocol.handle_event(event));
                     connection.wake_users(state);
                 });
@@ -169,7 +187,11 @@ impl Router {
 
     /// Does work for a connection. If that panics, this connection ends and the others of the endpoint go on.
     pub(crate) fn isolated<T>(&self, connection: &Shared, work: impl FnOnce() -> T) -> Option<T> {
-        let done = catch_unwind(AssertUnwindSafe(work)).ok();
+        let done = if connection.is_broken() {
+            None
+        } else {
+            catch_unwind(AssertUnwindSafe(work)).ok()
+        };
         if done.is_none() {
             tracing::error!("a QUIC connection is given up after a panic");
             self.forget(connection);
