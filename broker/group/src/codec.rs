@@ -13,7 +13,9 @@ const FORMAT: u64 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
     /// It does not hold what was written.
-    #[error("it is damaged; empty the data directory, so that the broker joins as a new one")]
+    #[error(
+        "it is damaged; move the data directory aside, so that the broker joins as a new one, and keep it: it has the only copy of its durable shards"
+    )]
     Damaged,
     /// It is whole, but not understood.
     #[error("a later version has written it; use that version")]

@@ -35,7 +35,7 @@ pub struct Output {
 pub enum Halt {
     /// The leader counts on entries that it does not have.
     #[error(
-        "the data directory is an older copy: it lacks changes that this broker has confirmed; put the newest one back, or empty it, so that the broker joins as a new one"
+        "the data directory is an older copy: it lacks changes that this broker has confirmed; put the newest one back, or move this one aside, so that the broker joins as a new one"
     )]
     Forgot,
     /// It does not understand a change or a document.
@@ -91,10 +91,10 @@ impl<D: Document> Group<D> {
     }
 
     /// Makes this member the only voter, with this document. If it was a member before, the others will follow it and lose what
-    /// only they knew.
-    pub fn found(&mut self, document: D) {
+    /// only they knew. If two do this, the one with the higher `rank` prevails.
+    pub fn found(&mut self, document: D, rank: u16) {
         let id = self.node.raft.id;
-        *self = Self::open(id, self.log().founded(id, document), self.chance.next_u64());
+        *self = Self::open(id, self.log().founded(id, document, rank), self.chance.next_u64());
     }
 
     /// What it keeps.

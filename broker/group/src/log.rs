@@ -121,8 +121,12 @@ impl<D: Document> Log<D> {
     }
 
     /// The state of the only voter of a group, which outranks all that this member's former group has decided.
-    pub(crate) fn founded(&self, id: u64, document: D) -> Self {
-        let leap = if self.document.is_some() { LEAP } else { 1 };
+    pub(crate) fn founded(&self, id: u64, document: D, rank: u16) -> Self {
+        let leap = if self.document.is_some() {
+            LEAP * (1 + u64::from(rank))
+        } else {
+            1
+        };
         let (applied, term) = (self.last() + leap, self.term + leap);
         let members = ConfState::from(([id], []));
         Self {

@@ -23,7 +23,7 @@ pub struct Mark {
 pub enum Distrust {
     /// Its disk has gone back in time.
     #[error(
-        "the data directory is an older copy: it stands at sync {found}, and a peer has seen it at {known}; put the newest one back, or empty it, so that the broker joins as a new one"
+        "the data directory is an older copy: it stands at sync {found}, and a peer has seen it at {known}; put the newest one back, or move this one aside, so that the broker joins as a new one"
     )]
     Restored {
         /// The number with which it has started.
@@ -33,7 +33,7 @@ pub enum Distrust {
     },
     /// Another process has its id.
     #[error(
-        "another broker with the same id is running; if this data directory is a copy, empty it, so that the broker joins as a new one"
+        "another broker with the same id is running; if this data directory is a copy, move it aside, so that the broker joins as a new one"
     )]
     Twin,
 }

@@ -15,7 +15,7 @@ mod tls;
 
 use std::{
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -186,13 +186,12 @@ impl Cluster {
     }
 
     fn with_hindrance(&self, wait: &str) -> String {
-        let hindrance = self.hindrance.lock().unwrap_or_else(PoisonError::into_inner);
-        hindrance
+        self.hindrance()
             .as_ref()
             .map_or_else(|| wait.to_owned(), |hindrance| format!("{wait} ({hindrance})"))
     }
 
-    pub(crate) fn is_up(&self, broker: u64) -> bool {
+    fn is_reached(&self, broker: u64) -> bool {
         broker == self.key || self.peers.link(broker).is_some()
     }
 
@@ -253,7 +252,11 @@ impl Cluster {
 
     fn note_hindrance(&self, reason: String) {
         tracing::debug!(reason, "a peer cannot be used");
-        *self.hindrance.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason);
+        *self.hindrance() = Some(reason);
+    }
+
+    fn hindrance(&self) -> MutexGuard<'_, Option<String>> {
+        self.hindrance.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -67,7 +67,7 @@ impl World {
         (0..3 + seed % 4).for_each(|_| world.add_broker());
         world.start(1);
         world.drive(1, |group| {
-            group.found(Ledger::default().next(0, [(1, Presence::Present)].into()))
+            group.found(Ledger::default().next(0, [(1, Presence::Present)].into()), 0)
         });
         for _ in 0..STORMS {
             world.is_stormy = true;

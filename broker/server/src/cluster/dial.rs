@@ -14,7 +14,7 @@ use tokio::{net, sync::mpsc, task::JoinSet, time};
 
 use super::{
     Cluster,
-    peers::Link,
+    peers::{ITSELF, Link},
     port::LINK_WINDOW,
     protocol::{self, Greeting, MAX_REQUEST_BYTES, Opening, PATIENTLY, Pulse, Rebuff},
 };
@@ -70,7 +70,7 @@ fn wanted(cluster: &Cluster) -> BTreeSet<String> {
         .map(|(key, member)| (*key, member.contact.peer_address.clone()));
     let missing = members
         .chain(cluster.peers.addresses())
-        .filter(|(key, _)| !cluster.is_up(*key));
+        .filter(|(key, _)| !cluster.is_reached(*key));
     let mut names: BTreeSet<String> = missing.map(|(_, address)| address).collect();
     // A broker that knows only itself may have a disk from before the others came.
     if !names.is_empty() || catalogue.members().len() <= 1 {
@@ -98,7 +98,13 @@ async fn keep_link(cluster: Arc<Cluster>, address: SocketAddr) -> SocketAddr {
     match greet(&cluster, address).await {
         Ok((other, connection, send)) => carry(&cluster, &other, connection, send).await,
         Err(error) => {
-            cluster.note_hindrance(format!("{address}: {error:#}"));
+            // The own address may be in the list, so it is only worth a word if there is nothing else.
+            let is_itself = error
+                .downcast_ref::<Rebuff>()
+                .is_some_and(|rebuff| rebuff.reason == ITSELF);
+            if !is_itself || (cluster.hindrance().is_none() && cluster.peers.addresses().is_empty()) {
+                cluster.note_hindrance(format!("{address}: {error:#}"));
+            }
             if error.is::<Rebuff>() {
                 time::sleep(PAUSE_AFTER_REBUFF).await;
             }
@@ -151,6 +157,7 @@ async fn carry(cluster: &Cluster, other: &Greeting, connection: Connection, mut 
         first.connection.closed().await;
         return;
     }
+    *cluster.hindrance() = None;
     let peer = &other.contact.name;
     tracing::info!(peer, address = %connection.remote_address(), "a peer is reached");
     let pulses = async {

@@ -4,6 +4,7 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::UNIX_EPOCH,
 };
 
 use felix_group::{FileError, Log, Witness};
@@ -40,12 +41,7 @@ impl Disk {
     pub(crate) fn open(&self, cluster_id: &str) -> Result<Kept, StartError> {
         files::create_directory(&self.data_dir.join(CLUSTER))?;
         fs::File::open(&self.data_dir)?.sync_all()?;
-        // The end of catalogue.json is the moment of the takeover. A group's file beside it is the remains of a crash.
-        let (alone, log) = match FileStore::read(&self.data_dir) {
-            Ok(Some(alone)) => (Some(alone), None),
-            Ok(None) | Err(OpenError::HandedOver { .. }) => (None, self.read(GROUP, Log::<Replica>::decode)?),
-            Err(error) => return Err(error.into()),
-        };
+        let (alone, log) = self.read_catalogues()?;
         let log = log.unwrap_or_else(Log::empty);
         let catalogue = match log.document() {
             Some(replica) => Arc::clone(&replica.0),
@@ -63,9 +59,49 @@ impl Disk {
         Ok(Kept {
             log,
             prepared: self.read_prepared()?,
-            witness: self.read(MARKS, Witness::decode)?.unwrap_or_default(),
+            witness: self.read_marks()?,
             catalogue,
         })
+    }
+
+    /// Reads the catalogue of the time without peers, or that of the group.
+    fn read_catalogues(&self) -> Result<(Option<Catalogue>, Option<Log<Replica>>), StartError> {
+        let refuse = |reason| {
+            Err(StartError::Cluster(format!(
+                "data directory {}: {reason}",
+                self.data_dir.display()
+            )))
+        };
+        match (
+            FileStore::read(&self.data_dir),
+            self.read(GROUP, Log::<Replica>::decode)?,
+        ) {
+            (Ok(Some(_)), Some(log)) if log.syncs() > 1 => {
+                refuse("catalogue.json does not belong to this member of a cluster; move that file aside")
+            }
+            // The end of catalogue.json is the moment of the takeover, so the group's first file may be the remains of a crash.
+            (Ok(Some(alone)), _) => Ok((Some(alone), None)),
+            (Err(OpenError::HandedOver { .. }), None) => refuse(
+                "cluster/group is missing; put it back, or move the directory aside, so that the broker joins as a new one",
+            ),
+            (Ok(None) | Err(OpenError::HandedOver { .. }), log) => Ok((None, log)),
+            (Err(error), _) => Err(error.into()),
+        }
+    }
+
+    /// Damage here must not cost the only copy of healthy logs.
+    fn read_marks(&self) -> Result<Witness, StartError> {
+        let marks = self.read(MARKS, |bytes| match Witness::decode(bytes) {
+            Err(FileError::Damaged) => {
+                tracing::warn!("{CLUSTER}/{MARKS} is damaged, and is begun anew");
+                let mut marks = Witness::default();
+                // No disk has synced more than once a microsecond, so peers have heard no higher number.
+                marks.own_syncs = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+                Ok(marks)
+            }
+            decoded => decoded,
+        });
+        Ok(marks?.unwrap_or_default())
     }
 
     /// Reads the newest catalogue and the version of [`Self::read_prepared`], and changes nothing.
@@ -88,14 +124,22 @@ impl Disk {
         Ok(())
     }
 
+    /// The reserve is left for the change of the catalogue that frees a full disk.
     pub(super) fn write_marks(&self, witness: &Witness) -> io::Result<()> {
-        self.write(MARKS, &witness.encode())
+        files::write_atomic(
+            &self.data_dir.join(CLUSTER).join(MARKS),
+            &witness.encode(),
+            files::PRIVATE,
+        )
     }
 
     /// The version of the catalogue up to which this broker's durable shards have got their folders.
     fn read_prepared(&self) -> Result<u64, StartError> {
         let version = self.read(PREPARED, |bytes| {
-            serde_json::from_slice(bytes).map_err(|_| FileError::Damaged)
+            let version = serde_json::from_slice(bytes);
+            Ok(version
+                .inspect_err(|_| tracing::warn!("{CLUSTER}/{PREPARED} is damaged, and is begun anew"))
+                .unwrap_or(0))
         })?;
         Ok(version.unwrap_or(0))
     }

@@ -18,6 +18,8 @@ const ROUND: Duration = Duration::from_millis(500);
 const SILENT_ROUNDS: u32 = 20;
 /// Without a leader the silence may be this broker's own. So it counts only so far, and the others have time to be heard again.
 const DOUBTFUL_ROUNDS: u32 = 12;
+/// For so long the only voter waits after its start until it has met a peer.
+const WAIT_FOR_PEERS: Duration = Duration::from_secs(10);
 /// The log says at this interval what a broker waits for.
 const REMINDER: Duration = Duration::from_secs(10);
 
@@ -81,7 +83,13 @@ async fn note_running(cluster: &Cluster, broker: &Broker, has_served: bool) {
     let (key, run) = (cluster.key, cluster.started.run);
     // The only voter needs nobody's consent. Its peers still get the time to tell it that its disk is an old one.
     if cluster.started.syncs > 0 && cluster.keeper.status.borrow().voters == [key] {
-        time::sleep_until(cluster.started_at + super::LOOK_AROUND).await;
+        while !cluster.join.is_empty()
+            && cluster.peers.addresses().is_empty()
+            && cluster.started_at.elapsed() < WAIT_FOR_PEERS
+        {
+            time::sleep(ROUND).await;
+        }
+        time::sleep(super::LOOK_AROUND).await;
     }
     let noted = broker.catalogue.change(|next| {
         if !has_served

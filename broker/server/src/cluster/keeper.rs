@@ -237,7 +237,7 @@ impl Thread {
                         streams = catalogue.streams().len(),
                         "this broker founds the cluster"
                     );
-                    self.group.found(Replica(Arc::new(catalogue)));
+                    self.group.found(Replica(Arc::new(catalogue)), 0);
                 }
                 return Some(caller);
             }
@@ -247,8 +247,9 @@ impl Thread {
                     version = replica.0.version(),
                     "the cluster is recovered from this broker's catalogue"
                 );
-                Arc::make_mut(&mut replica.0).recover();
-                self.group.found(replica);
+                let rank = rand::random();
+                Arc::make_mut(&mut replica.0).recover(rank);
+                self.group.found(replica, rank);
                 return Some(caller);
             }
         }

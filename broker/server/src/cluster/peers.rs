@@ -25,8 +25,9 @@ use crate::clients::refusal::Refused;
 
 /// A broker that is no member is forgotten after so many rounds of silence.
 const STRANGER_ROUNDS: u32 = 60;
+pub(super) const ITSELF: &str = "this is the broker itself, and join has led to no other";
 pub(super) const REMOVED: &str =
-    "the broker was removed from the cluster; empty the data directory, so that it joins as a new one";
+    "the broker was removed from the cluster; move the data directory aside, so that it joins as a new one";
 
 /// A connection that this broker has dialled. It carries all that it has to say to one peer, apart from the streams of clients.
 #[derive(Clone)]
@@ -51,6 +52,8 @@ struct State {
     greetings: HashMap<u64, Greeting>,
     /// The rounds since each was heard. They are counted and not read from the clock, so that a pause of this broker counts as one.
     silences: HashMap<u64, u32>,
+    /// The runs that the catalogue named in the last round.
+    noted: HashMap<u64, u64>,
 }
 
 impl Peers {
@@ -119,7 +122,7 @@ impl Peers {
                 .close(VarInt::default(), b"another process has this id now");
         }
         state.greetings.insert(key, other.clone());
-        state.silences.insert(key, 0);
+        state.end_silence(key, other.run);
         self.changed.notify_waiters();
         Ok(key)
     }
@@ -129,7 +132,7 @@ impl Peers {
         let mut state = self.lock();
         let counts = state.witness.hear(key, mark);
         if counts {
-            state.silences.insert(key, 0);
+            state.end_silence(key, mark.run);
         }
         counts
     }
@@ -141,9 +144,13 @@ impl Peers {
             links,
             greetings,
             silences,
+            noted,
         } = &mut *self.lock();
-        for key in catalogue.members().keys() {
-            silences.entry(*key).or_default();
+        noted.retain(|key, _| catalogue.members().contains_key(key));
+        for (key, member) in catalogue.members() {
+            if noted.insert(*key, member.run) != Some(member.run) {
+                silences.insert(*key, 0);
+            }
         }
         silences.retain(|key, rounds| {
             let is_member = catalogue.members().contains_key(key);
@@ -267,6 +274,13 @@ impl Peers {
 }
 
 impl State {
+    /// A process whose start is never noted, for example because its disk is full, serves nothing and counts as silent.
+    fn end_silence(&mut self, key: u64, run: u64) {
+        if self.noted.get(&key).is_none_or(|noted| *noted == run) {
+            self.silences.insert(key, 0);
+        }
+    }
+
     fn link(&self, key: u64) -> Option<Link> {
         self.links
             .get(&key)
@@ -278,20 +292,20 @@ impl State {
 /// What speaks against another broker apart from its marks, and whether that is final.
 fn objection(own: &Greeting, other: &Greeting, was_removed: bool) -> Option<(&'static str, bool)> {
     if other.run == own.run {
-        Some(("this is the broker itself; name other brokers in join", false))
+        Some((ITSELF, false))
     } else if other.contact.id == own.contact.id {
         Some((
-            "both brokers have the same id; empty the data directory that is a copy",
+            "both brokers have the same id; stop the one whose data directory is a copy",
             false,
         ))
     } else if own.founding == 0 {
         None
     } else if other.founding == 0 && other.has_catalogue {
-        let reason = "the data directory has the catalogue of a broker without peers, and the cluster has its own; put the newest directory back, or empty it, so that the broker joins as a new one";
+        let reason = "the data directory has the catalogue of a broker without peers, and the cluster has its own; put the newest directory back, or move this one aside, so that the broker joins as a new one";
         Some((reason, true))
     } else if ![0, own.founding].contains(&other.founding) {
         Some((
-            "the brokers belong to two clusters that were founded with the same cluster_id; correct join, or empty the data directories of one of them",
+            "the brokers belong to two clusters that were founded with the same cluster_id; correct join, or move the data directories of one of them aside",
             false,
         ))
     } else {

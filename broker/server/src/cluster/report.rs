@@ -38,7 +38,7 @@ impl ClusterReport {
             address: member.contact.address.clone(),
             peer_address: member.contact.peer_address.clone(),
             voter: status.voters.contains(key),
-            up: !member.silent && cluster.run_of(*key) == Some(member.run),
+            up: cluster.serves(*key),
             shards: classes_on(&catalogue, *key).count(),
             durable_shards: classes_on(&catalogue, *key)
                 .filter(|class| *class == StreamClass::Durable)
@@ -61,6 +61,14 @@ impl ClusterReport {
 }
 
 impl Cluster {
+    /// Whether a member is reached and may serve its shards.
+    pub(crate) fn serves(&self, broker: u64) -> bool {
+        self.catalogue()
+            .members()
+            .get(&broker)
+            .is_some_and(|member| !member.silent && self.run_of(broker) == Some(member.run))
+    }
+
     /// The process that is reached under a key. It serves once the catalogue names it.
     fn run_of(&self, broker: u64) -> Option<u64> {
         if broker == self.key {

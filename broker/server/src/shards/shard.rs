@@ -422,7 +422,7 @@ pub(crate) mod tests {
     }
 
     /// The first frame of a producer.
-    pub(super) fn of(producer: u128) -> OpenPublish {
+    pub(crate) fn of(producer: u128) -> OpenPublish {
         OpenPublish {
             stream: StreamName::new("s").unwrap(),
             shard: ShardId(0),

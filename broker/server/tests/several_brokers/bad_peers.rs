@@ -136,7 +136,23 @@ async fn bad_settings_and_files_end_the_start() {
         ends_with(&site, arguments, words).await;
     }
     ends_with(&site, Vec::new(), "cannot run alone").await;
+    for name in ["cluster/marks", "cluster/prepared"] {
+        fs::write(site.volume(0).join(name), "damaged").unwrap();
+    }
+    site.start(0).await;
+    site.until_whole().await;
+    site.stop(0).await;
+    let stub = site.volume(0).join("catalogue.json");
+    fs::write(
+        &stub,
+        r#"{"format":1,"clusterId":"test","version":1,"streams":{}}"#,
+    )
+    .unwrap();
+    ends_with(&site, site.arguments(0), "does not belong").await;
+    fs::write(&stub, r#"{"format":4}"#).unwrap();
     let file = site.volume(0).join("cluster/group");
     fs::write(&file, &fs::read(&file).unwrap()[..100]).unwrap();
     ends_with(&site, site.arguments(0), "is damaged").await;
+    fs::remove_file(file).unwrap();
+    ends_with(&site, site.arguments(0), "is missing").await;
 }

@@ -93,8 +93,9 @@ impl Catalogue {
     }
 
     /// Makes this document later than any that other brokers have. All brokers then have to note their start again.
-    pub fn recover(&mut self) {
-        self.version += VERSION_LEAP;
+    /// Of two recoveries, that with the higher `rank` is the later one.
+    pub fn recover(&mut self, rank: u16) {
+        self.version += VERSION_LEAP * (1 + u64::from(rank));
         for (_, shard) in self
             .shards_mut()
             .filter(|(class, _)| *class == StreamClass::Durable)
@@ -121,7 +122,7 @@ impl Catalogue {
             return Ok(());
         }
         let objection = if known.is_some() || cluster.removed.contains(&broker) {
-            "this id was used before; empty the data directory, so that the broker joins as a new one"
+            "this id was used before; move the data directory aside, so that the broker joins as a new one"
                 .to_owned()
         } else if cluster.members.values().filter(|member| !member.silent).count() >= MAX_BROKERS {
             format!("the cluster has {MAX_BROKERS} brokers, its limit; stop this one")

@@ -137,7 +137,7 @@ impl StreamView {
             broker
                 .cluster
                 .as_ref()
-                .is_some_and(|cluster| !cluster.is_up(owner))
+                .is_some_and(|cluster| !cluster.serves(owner))
         };
         let millis = i64::try_from(entry.created_at_ms).unwrap_or(i64::MAX);
         Self {
