@@ -174,7 +174,7 @@ mod tests {
                 (catalogue.format, catalogue.has_logs()),
                 (3, class == StreamClass::Durable)
             );
-            catalogue.forget_deleted(&[].into());
+            catalogue.forget_deleted(0, &[].into());
             assert_eq!(catalogue.format, 3);
             set(&mut catalogue, Mode::None);
             assert_eq!(catalogue.format, without_tokens);
