@@ -343,7 +343,7 @@ impl Publisher {
         from.iter()
             .chain(before)
             .find(|shard| !shard.is_away())
-            .or(from.first())
+            .or_else(|| from.first())
     }
 }
 

@@ -170,7 +170,7 @@ impl SubscribeBuilder {
             let cursor = match &self.position {
                 None => Cursor::new(self.start.into()),
                 // A shard that there was not has nothing that was read.
-                Some(position) => Cursor::at(position.of(shard as usize).unwrap_or(wish.beginning())),
+                Some(position) => Cursor::at(position.of(shard as usize).unwrap_or_else(|| wish.beginning())),
             };
             ShardReader::new(wish.clone(), ShardId(shard), cursor)
         };
@@ -257,7 +257,7 @@ impl Subscription {
     /// it is done with what was yielded misses nothing after its own restart; see [`Position::save`] and
     /// [`SubscribeBuilder::resume`].
     pub fn position(&self) -> Position {
-        let place = |reader: &ShardReader| reader.place().unwrap_or(self.wish.beginning());
+        let place = |reader: &ShardReader| reader.place().unwrap_or_else(|| self.wish.beginning());
         Position::new(self.shards.iter().map(place))
     }
 

@@ -22,7 +22,7 @@ async fn open(client: &Client) -> (Publisher, Subscription) {
 
 async fn send(publisher: &Publisher, numbers: Range<usize>) {
     for number in numbers {
-        drop(publisher.send(Record::new(&number.to_string())).await.unwrap());
+        drop(publisher.send(Record::new(number.to_string())).await.unwrap());
     }
 }
 
@@ -222,7 +222,7 @@ async fn a_shard_whose_owner_is_away_does_not_hold_up_the_others() {
         .await
         .unwrap();
     let waiting = publisher
-        .send(Record::new("20").key(&key_of_shard_0()))
+        .send(Record::new("20").key(key_of_shard_0()))
         .await
         .unwrap();
     tokio::join!(send(&publisher, 0..20), read(&mut subscription, 0..20));
@@ -250,7 +250,7 @@ async fn errors_say_that_the_owner_is_away() {
         .await
         .unwrap();
     let ack = publisher
-        .send(Record::new("late").key(&key_of_shard_0()))
+        .send(Record::new("late").key(key_of_shard_0()))
         .await
         .unwrap();
     let (sent, next, latest) = tokio::join!(ack, subscription.next(), client.subscribe(STREAM).open());

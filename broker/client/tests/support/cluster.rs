@@ -130,7 +130,7 @@ pub(super) async fn serve_shard(
     let refusal = {
         let cluster = &world.lock().unwrap().cluster;
         let away = (cluster.away == Some(shard)).then_some(ErrorCode::NotLeader);
-        away.or((cluster.refusing == Some(at)).then_some(ErrorCode::Forbidden))
+        away.or_else(|| (cluster.refusing == Some(at)).then_some(ErrorCode::Forbidden))
     };
     if let Some(code) = refusal {
         change(&|cluster| cluster.refusals += 1);
