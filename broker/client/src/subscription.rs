@@ -178,7 +178,7 @@ impl SubscribeBuilder {
         // Shard 0 comes first for a named subscription, which gets its generation there.
         let (first, others) = shards.split_at_mut(usize::from(wish.named.is_some()));
         open_together(first, false, away).await?;
-        // These starts mean the same later.
+        // With these starts, a later opening can tell what was missed.
         let may_be_late = self.position.is_some() || self.start == Start::Earliest;
         open_together(others, may_be_late, away).await?;
         Ok(shards)

@@ -233,6 +233,25 @@ async fn a_shard_whose_owner_is_away_does_not_hold_up_the_others() {
 }
 
 #[tokio::test]
+async fn a_shard_that_is_opened_late_tells_of_a_life_that_it_has_missed() {
+    let broker = Broker::start(1).await;
+    broker.away(Some(0));
+    let client = broker.client().await;
+    let mut subscription = client
+        .subscribe(STREAM)
+        .start(Start::Earliest)
+        .open()
+        .await
+        .unwrap();
+    broker.away(None);
+    broker.new_life();
+    send(&client.publisher(STREAM).open().await.unwrap(), 0..1).await;
+    let told = subscription.next().await.unwrap();
+    assert!(matches!(told, Some(Delivery::Gap(_))), "{told:?}");
+    read(&mut subscription, 0..1).await;
+}
+
+#[tokio::test]
 async fn errors_say_that_the_owner_is_away() {
     let broker = Broker::start(2).await;
     broker.away(Some(0));

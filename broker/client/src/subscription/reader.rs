@@ -74,6 +74,7 @@ impl ShardReader {
         };
         let opened = opening.await.inspect_err(|_| {
             if may_be_late {
+                self.cursor = self.late_cursor();
                 self.resume();
             } else {
                 self.state = State::Opening(Box::pin(open_once(self.wish.clone(), self.shard, self.cursor)));
@@ -81,6 +82,17 @@ impl ShardReader {
         })?;
         self.opened(opened);
         Ok(())
+    }
+
+    /// Where a shard begins that is opened late. Its earliest record by then would hide what was lost since the subscription was opened.
+    fn late_cursor(&self) -> Cursor {
+        let place = self.cursor.place().unwrap_or_else(|| self.wish.beginning());
+        // The position of a name goes before its start, and only the broker knows it.
+        if self.wish.named.is_some() {
+            Cursor::new(felix_wire::Start::Offset(place.next))
+        } else {
+            Cursor::at(place)
+        }
     }
 
     /// The first that was not yielded yet. Always known once the shard was open.
