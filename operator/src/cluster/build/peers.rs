@@ -43,6 +43,7 @@ fn add_settings(container: &mut Container, cluster: &ValidatedCluster) {
         format!("--join={}", cluster.names.join_address()),
         // After a restart, caches would give the former address for the pod's DNS name.
         "--advertised-host=$(POD_IP)".to_owned(),
+        format!("--advertised-tls-name={}", cluster.names.pod_host("$(POD_NAME)")),
         "--broker-name=$(POD_NAME)".to_owned(),
     ]);
     container.env = Some(vec![

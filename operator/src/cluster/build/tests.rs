@@ -140,6 +140,16 @@ fn the_template_depends_on_neither_the_number_of_peers_nor_labels_nor_storage() 
 }
 
 #[test]
+fn clients_are_sent_to_a_name_that_the_certificate_has() {
+    let mut cluster = validated();
+    cluster.replicas = 3;
+    let arguments = template(&cluster)["spec"]["containers"][0]["args"].to_string();
+    let (_, rest) = arguments.split_once("--advertised-tls-name=$(POD_NAME)").unwrap();
+    let (domain, _) = rest.split_once('"').unwrap();
+    assert!(cluster.certificate_names.contains(&format!("*{domain}")));
+}
+
+#[test]
 fn equal_spellings_of_quantities_give_equal_templates() {
     let spelled = |cpu: &str, memory: &str| {
         template(&checked(&json!({
