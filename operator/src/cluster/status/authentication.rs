@@ -29,7 +29,7 @@ pub(super) fn column(
             .as_ref()
             .and_then(|status| status.authentication);
         let open = cluster.authentication.kind == AuthenticationKind::None;
-        return known.or(open.then_some(AuthenticationStatus::Open));
+        return known.or_else(|| open.then_some(AuthenticationStatus::Open));
     };
     Some(match applied.mode {
         Mode::None => AuthenticationStatus::Open,
