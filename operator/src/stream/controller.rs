@@ -388,7 +388,7 @@ fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: HeldStream, broke
         bad_rule: rules::unknown_issuer(stream, &broker.authentication),
         unchecked: rules::unchecked(stream, &held),
         incarnation: held.incarnation,
-        storage: held.storage,
+        storage: Box::new(held.storage),
         waiting: logs::waiting(stream, &held.waiting_shards),
         too_much,
     }

@@ -17,7 +17,7 @@ pub(crate) enum Outcome {
         /// Why the broker cannot keep as many records as the spec allows, if so.
         too_much: Option<String>,
         /// What is wrong with its logs.
-        storage: StreamStorage,
+        storage: Box<StreamStorage>,
         /// Which shards wait for their broker, if any do.
         waiting: Option<String>,
         /// Which rule names an issuer that the cluster lacks, if one does.
@@ -161,7 +161,7 @@ mod tests {
             bad_rule: None,
             unchecked: None,
             waiting: None,
-            storage: StreamStorage::default(),
+            storage: Box::default(),
         }
     }
 
