@@ -17,6 +17,10 @@ use tokio::io::Interest;
 
 use crate::epoll::{Registration, register};
 
+/// The alarm rings so much later than asked, about as late as tokio's timers do. On a busy connection a packet comes first, and saves
+/// a wake-up. It must not be zero, which would switch the timer off.
+const SLACK: Duration = Duration::from_micros(900);
+
 /// Wakes a task at a time that may change.
 #[derive(Debug)]
 pub struct Alarm {
@@ -43,8 +47,7 @@ impl Alarm {
     /// The runtime ends.
     pub fn poll_at(&mut self, cx: &mut Context<'_>, at: Instant) -> Poll<io::Result<()>> {
         if self.set_to.replace(at) != Some(at) {
-            // A wait of zero would switch the timer off.
-            let wait = at.saturating_duration_since(Instant::now()) + Duration::from_nanos(1);
+            let wait = at.saturating_duration_since(Instant::now()) + SLACK;
             let once = Itimerspec {
                 it_interval: Timespec::default(),
                 it_value: wait.try_into().map_err(io::Error::other)?,

@@ -1,6 +1,12 @@
 //! The answers to one publisher: which batch each is for, what the metrics say of it, and how they go out.
 
-use std::{collections::VecDeque, future::Future, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    collections::VecDeque,
+    future::{Future, poll_fn},
+    sync::atomic::Ordering::Relaxed,
+    task::Poll,
+    time::Duration,
+};
 
 use felix_quic::SendStream;
 use felix_wire::{AckEntry, Acks, ErrorCode, Frame, MAX_ACKS_PER_FRAME, MAX_UNACKED_BATCHES};
@@ -95,12 +101,15 @@ impl Answers {
     /// Lets the subscriptions that were woken for these batches have their turn before the acks: more people wait for a delivery. Not
     /// where there is much to deliver: meanwhile publishers that wait for their answers would send nothing.
     pub(super) fn let_deliver(&self) -> impl Future<Output = ()> + use<> {
-        let gives_way = self.stored < DELIVERED_FIRST;
-        async move {
-            if gives_way {
-                tokio::task::yield_now().await;
+        let mut gives_way = self.stored < DELIVERED_FIRST;
+        // Tokio's `yield_now` would also wait for a look at the sockets, which is a system call.
+        poll_fn(move |cx| {
+            if std::mem::take(&mut gives_way) {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
             }
-        }
+            Poll::Ready(())
+        })
     }
 }
 
