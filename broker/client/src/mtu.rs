@@ -11,7 +11,7 @@ use crate::connect::any;
 /// Every path of QUIC carries this.
 const SAFE: u16 = 1200;
 
-/// The largest size, for brokers too. QUIC hands up to ten datagrams to the kernel at once, and where these do not fit into the largest
+/// The largest size, for brokers too. Brokers of 0.1.0 send trains of ten datagrams, and where these do not fit into the largest
 /// datagram that UDP has, delivery stalls for good.
 pub(crate) const LARGEST: u16 = 6500;
 const _: () = assert!(10 * LARGEST as u32 <= 65_507);

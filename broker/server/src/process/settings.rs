@@ -159,7 +159,7 @@ pub const MAX_LANES: u8 = 64;
 const UDP_BUFFER_RANGE: std::ops::RangeInclusive<u64> = (64 << 10)..=(1 << 30);
 /// Size of datagrams, in bytes of UDP payload, that every path of QUIC carries.
 pub const SAFE_MTU: u16 = 1200;
-/// Ten segments of GSO must fit the 65,507 bytes of a UDP datagram: above this size, delivery stalls for good.
+/// Clients of 0.1.0 send trains of ten datagrams, which must fit into 65,507 bytes: above this size, their delivery stalls for good.
 pub const LARGEST_MTU: u16 = 6500;
 /// Packets without an acknowledgement may be in this range: far above, a lost packet is noticed late.
 const ACK_THRESHOLD_RANGE: std::ops::RangeInclusive<u32> = 0..=1000;
