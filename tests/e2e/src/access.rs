@@ -48,7 +48,13 @@ impl Space {
     pub async fn access_column(&self) -> Result<String> {
         let table = run(
             "kubectl",
-            &["get", "felixcluster", "demo", "--namespace", &self.name],
+            &[
+                "get",
+                "felixclusters.felix.dev",
+                "demo",
+                "--namespace",
+                &self.name,
+            ],
         )
         .await?;
         let cell = || {
