@@ -178,11 +178,7 @@ async fn bad_requests_name_the_field() {
             json!({"owner": "a", "spec": {"slowSubscriber": {"policy": "block"}}}),
             "spec.slowSubscriber.policy",
         ),
-        (
-            "orders",
-            json!({"owner": "a", "spec": {"class": "quorum"}}),
-            "body",
-        ),
+        ("orders", json!({"owner": "a", "spec": {"class": "tape"}}), "body"),
         ("orders", json!({"owner": "a", "specs": {}}), "body"),
         ("orders", json!([]), "body"),
     ] {

@@ -3,7 +3,12 @@
 mod access;
 mod change;
 mod cluster;
+mod copies;
+mod moves;
 mod placement;
+mod planner;
+mod removal;
+mod shard;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +18,10 @@ use serde::{Deserialize, Serialize};
 use crate::spec::{SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
 pub use change::Change;
-pub use cluster::{Contact, MAX_BROKERS, Member};
+pub use cluster::{Contact, LEVEL, MAX_BROKERS, Member};
+pub use copies::{COPIES, Copies, CopyEntry};
+pub use moves::Move;
+pub use shard::{ShardEntry, ShardRef};
 
 /// Most streams that one catalogue holds: the document is rewritten as a whole on each change.
 const MAX_STREAMS: usize = 10_000;
@@ -63,34 +71,9 @@ pub struct StreamEntry {
     pub shards: Vec<ShardEntry>,
 }
 
-/// One shard as the catalogue knows it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct ShardEntry {
-    /// Leadership generation, raised each time a log is opened within one incarnation.
-    pub term: u32,
-    /// The key of the broker that leads it and has its only copy.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub broker: u64,
-    /// The version of the catalogue that has placed it there; 0 if it was there before the cluster.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub placed: u64,
-    /// The version with which its present life began; 0 for the first. Its incarnation is that of the stream XOR this number.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub life: u64,
-}
-
-impl ShardEntry {
-    const NEW: Self = Self {
-        term: 1,
-        broker: 0,
-        placed: 0,
-        life: 0,
-    };
-}
-
-const fn is_zero(number: &u64) -> bool {
-    *number == 0
+/// Such a field is left out, so that brokers which do not know it can read the document.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// A request to create or change a stream.
@@ -188,11 +171,11 @@ impl Catalogue {
         &self.streams
     }
 
-    /// The durable streams with their names.
+    /// The durable and quorum streams with their names.
     pub fn durable_streams(&self) -> impl Iterator<Item = (&String, &StreamEntry)> {
         self.streams
             .iter()
-            .filter(|(_, entry)| entry.spec.class == StreamClass::Durable)
+            .filter(|(_, entry)| entry.spec.class.has_logs())
     }
 
     /// The incarnations of deleted streams whose logs a broker has yet to remove.
@@ -236,7 +219,11 @@ impl Catalogue {
             if full {
                 return Err(ChangeError::Full);
             }
-            self.streams.insert(put.name.to_owned(), StreamEntry::new(&put));
+            let mut entry = StreamEntry::new(&put);
+            if put.spec.class == StreamClass::Quorum {
+                self.place_copies(&mut entry.shards, self.version + 1)?;
+            }
+            self.streams.insert(put.name.to_owned(), entry);
             if put.spec.class == StreamClass::Durable {
                 self.format = self.format.max(LOGS_FORMAT);
             }
@@ -275,10 +262,10 @@ impl Catalogue {
         let durable = self
             .streams
             .remove(name)
-            .filter(|entry| entry.spec.class == StreamClass::Durable);
+            .filter(|entry| entry.spec.class.has_logs());
         if let Some(entry) = durable {
-            for shard in &entry.shards {
-                self.deleted_mut(shard.broker).insert(entry.incarnation.clone());
+            for broker in entry.shards.iter().flat_map(ShardEntry::holders) {
+                self.deleted_mut(broker).insert(entry.incarnation.clone());
             }
         }
         self.version += 1;
@@ -325,6 +312,7 @@ impl Catalogue {
         for entry in self.streams.values_mut() {
             match entry.spec.class {
                 StreamClass::Durable => entry.shards.iter_mut().for_each(|shard| shard.term += 1),
+                StreamClass::Quorum => {}
                 StreamClass::Memory => {
                     entry.incarnation = incarnation();
                     entry.shards.fill(ShardEntry::NEW);

@@ -5,15 +5,17 @@
 //! of a single broker.
 
 mod catalogue;
+mod census;
 mod file;
 mod reserve;
 mod spec;
 mod store;
 
 pub use catalogue::{
-    Catalogue, Change, ChangeError, Contact, MAX_BROKERS, Member, PutAuthentication, PutOutcome, PutStream,
-    ShardEntry, StreamEntry,
+    COPIES, Catalogue, Change, ChangeError, Contact, Copies, CopyEntry, LEVEL, MAX_BROKERS, Member, Move,
+    PutAuthentication, PutOutcome, PutStream, ShardEntry, ShardRef, StreamEntry,
 };
+pub use census::{CopyReport, Lead};
 pub use file::{FileStore, OpenError};
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};
 pub use spec::{

@@ -33,6 +33,15 @@ pub enum StreamClass {
     Memory,
     /// The record is synced to the broker's disk.
     Durable,
+    /// The record is synced to the disks of two of the three brokers that have its shard.
+    Quorum,
+}
+
+impl StreamClass {
+    /// Whether its records are kept on disks.
+    pub const fn has_logs(self) -> bool {
+        !matches!(self, Self::Memory)
+    }
 }
 
 /// What a durable stream keeps. Old records are removed when either limit is reached.
@@ -185,13 +194,12 @@ impl StreamSpec {
         }
         match self.class {
             StreamClass::Memory => self.check_memory(),
-            StreamClass::Durable => self.check_durable(),
+            StreamClass::Durable | StreamClass::Quorum => self.check_durable(),
         }
     }
 
     fn check_durable(&self) -> Result<(), SpecError> {
-        let no_policy =
-            "has no meaning for a durable stream, whose slow subscribers read from the disk; leave it out";
+        let no_policy = "has no meaning for a durable or quorum stream, whose slow subscribers read from the disk; leave it out";
         if self.slow_subscriber.policy != SlowSubscriberPolicy::default() {
             return out("spec.slowSubscriber.policy", no_policy.to_owned());
         }
@@ -213,7 +221,8 @@ impl StreamSpec {
 
     fn check_memory(&self) -> Result<(), SpecError> {
         if self.retention.is_some() {
-            let message = "is only for durable streams; a memory stream keeps what fits into ringBytes";
+            let message =
+                "is only for durable and quorum streams; a memory stream keeps what fits into ringBytes";
             return out("spec.retention", message.to_owned());
         }
         let slow = &self.slow_subscriber;

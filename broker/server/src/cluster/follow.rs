@@ -73,9 +73,11 @@ async fn prepare(
         if entry
             .shards
             .iter()
-            .any(|shard| shard.broker == cluster.key && shard.placed > prepared)
+            .any(|shard| shard.placed_on(cluster.key) > Some(prepared))
         {
-            storage.create(entry, cluster.key).await?;
+            storage
+                .create(entry, |shard| shard.placed_on(cluster.key) > Some(prepared))
+                .await?;
             version = catalogue.version();
         }
     }

@@ -30,7 +30,7 @@ pub fn check(data_dir: &Path, out: &mut impl Write) -> anyhow::Result<bool> {
         let incarnation = parse(&entry.incarnation)?;
         let own = (0..)
             .zip(&entry.shards)
-            .filter(|(_, shard)| shard.broker == broker && shard.placed <= prepared);
+            .filter(|(_, shard)| shard.placed_on(broker).is_some_and(|placed| placed <= prepared));
         let keys = own.map(|(shard, _)| ShardKey {
             incarnation,
             shard: ShardId(shard),

@@ -232,7 +232,7 @@ async fn swap(
     let Some(new) = new.map(|(_, entry)| entry.clone()) else {
         return Ok(store.compare_and_swap(seen.version(), next).await?);
     };
-    let refused = match storage.create(&new, 0).await {
+    let refused = match storage.create(&new, |_| true).await {
         Ok(()) => match store.compare_and_swap(seen.version(), next).await {
             Err(error @ (SwapError::Conflict { .. } | SwapError::Failed(_))) => error.into(),
             may_exist => return Ok(may_exist?),

@@ -8,7 +8,7 @@ use std::{
 };
 
 use felix_log::{Machine, Sizes, Space, ThisMachine, Volume, VolumeConfig};
-use felix_store::{Catalogue, StreamEntry};
+use felix_store::{Catalogue, ShardEntry, StreamEntry};
 use felix_wire::Incarnation;
 use tokio::{sync::oneshot, task::spawn_blocking};
 
@@ -86,12 +86,14 @@ impl Storage {
         .await?
     }
 
-    /// Makes the folders for a broker's shards of a new stream.
-    pub(crate) async fn create(self: &Arc<Self>, entry: &StreamEntry, broker: u64) -> io::Result<()> {
+    /// Makes the folders for those shards of a stream that are new on this broker.
+    pub(crate) async fn create(
+        self: &Arc<Self>,
+        entry: &StreamEntry,
+        is_new: impl Fn(&ShardEntry) -> bool,
+    ) -> io::Result<()> {
         let (this, incarnation) = (Arc::clone(self), parse(&entry.incarnation)?);
-        let own = (0..)
-            .zip(&entry.shards)
-            .filter(|(_, shard)| shard.broker == broker);
+        let own = (0..).zip(&entry.shards).filter(|(_, shard)| is_new(shard));
         let shards: Vec<u32> = own.map(|(number, _)| number).collect();
         spawn_blocking(move || this.open()?.create(incarnation, shards)).await?
     }

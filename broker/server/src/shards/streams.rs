@@ -121,6 +121,7 @@ impl Stream {
         match self.spec.load().class {
             felix_store::StreamClass::Memory => StreamClass::Memory,
             felix_store::StreamClass::Durable => StreamClass::Durable,
+            felix_store::StreamClass::Quorum => StreamClass::Quorum,
         }
     }
 
@@ -379,6 +380,7 @@ impl LiveStreams {
                 .or_insert_with_key(|name| Arc::new(Stream::new(name, entry)));
             let logs = |shard: &ShardEntry| match entry.spec.class {
                 _ if shard.broker != self.broker => None,
+                felix_store::StreamClass::Quorum => None,
                 felix_store::StreamClass::Memory => Some(Logs::InMemory(&log)),
                 felix_store::StreamClass::Durable => self
                     .storage

@@ -74,7 +74,7 @@ async fn a_wiped_volume_is_a_new_broker_and_the_old_one_can_be_given_up() {
         remove(&site).await["message"]
             .as_str()
             .unwrap()
-            .contains("only copy of shards of orders")
+            .contains("has shards of orders")
     );
     site.change(2, Method::DELETE, "streams/orders?owner=test", None)
         .await;

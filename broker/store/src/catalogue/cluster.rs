@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{CLUSTER_FORMAT, Catalogue, ChangeError, ShardEntry};
+use super::{CLUSTER_FORMAT, Catalogue, ChangeError, ShardEntry, is_default};
 use crate::{SpecError, StreamClass};
 
+/// What this version can do in a cluster. Level 1 knows neither quorum streams nor moves.
+pub const LEVEL: u32 = 2;
 /// Most brokers that are not silent.
 pub const MAX_BROKERS: usize = 9;
 /// Most brokers, with those whose volumes were lost and that nobody has removed.
@@ -15,7 +17,6 @@ const MAX_MEMBERS: usize = 32;
 const VERSION_LEAP: u64 = 1_000_000_000;
 /// It skips terms too, since the logs of other brokers may have seen later ones.
 const TERM_LEAP: u32 = 100_000;
-const STREAMS_NAMED: usize = 10;
 
 /// The brokers of a cluster, each under its key: a number that stands for its id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +25,8 @@ pub(super) struct Cluster {
     founding: u64,
     pub(super) members: BTreeMap<u64, Member>,
     removed: BTreeSet<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    level: Option<u32>,
 }
 
 /// Who a broker is and where it is reached. All but the id may change with each start.
@@ -54,12 +57,38 @@ pub struct Member {
     pub silent: bool,
     /// The incarnations of deleted streams whose logs it has yet to remove.
     pub deleted: BTreeSet<String>,
+    /// The shards that have left it and whose folders it has yet to remove: the incarnation of the stream, and the number.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub dropped: BTreeSet<(String, u32)>,
+    /// Whether its shards and its vote are being moved to others.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub draining: bool,
 }
 
 impl Catalogue {
     /// The random number that was drawn when the cluster was founded; 0 for a broker without peers.
     pub fn founding(&self) -> u64 {
         self.cluster.as_ref().map_or(0, |cluster| cluster.founding)
+    }
+
+    /// The [`LEVEL`] that all brokers have.
+    pub fn level(&self) -> u32 {
+        self.cluster
+            .as_ref()
+            .and_then(|cluster| cluster.level)
+            .unwrap_or(1)
+    }
+
+    /// Notes that all brokers have this version's [`LEVEL`]. Older ones cannot read the document from now on.
+    pub fn raise_level(&mut self) {
+        if let Some(cluster) = self
+            .cluster
+            .as_mut()
+            .filter(|cluster| cluster.level < Some(LEVEL))
+        {
+            cluster.level = Some(LEVEL);
+            self.version += 1;
+        }
     }
 
     /// The brokers by their keys. A broker without peers is not listed, and has the key 0.
@@ -86,6 +115,7 @@ impl Catalogue {
             founding,
             members: [(broker, founder)].into(),
             removed: BTreeSet::new(),
+            level: None,
         });
         self.shards_mut().for_each(|(_, shard)| shard.broker = broker);
         self.format = CLUSTER_FORMAT;
@@ -96,11 +126,15 @@ impl Catalogue {
     /// Of two recoveries, that with the higher `rank` is the later one.
     pub fn recover(&mut self, rank: u16) {
         self.version += VERSION_LEAP * (1 + u64::from(rank));
-        for (_, shard) in self
-            .shards_mut()
-            .filter(|(class, _)| *class == StreamClass::Durable)
-        {
-            shard.term = shard.term.saturating_add(TERM_LEAP);
+        let version = self.version;
+        for (_, shard) in self.shards_mut().filter(|(class, _)| class.has_logs()) {
+            // The move may have been finished, so the folder of its target stays.
+            shard.moving = None;
+            match &mut shard.copies {
+                // The group may have followed a change that is lost, and has to be steered back.
+                Some(copies) => copies.changed = version,
+                None => shard.term = shard.term.saturating_add(TERM_LEAP),
+            }
         }
         for member in self
             .cluster
@@ -156,6 +190,7 @@ impl Catalogue {
         };
         let has_restarted = member.run != run;
         (member.run, member.silent, member.contact) = (run, false, contact.clone());
+        self.cancel_moves_of(broker);
         self.version += 1;
         let version = self.version;
         for (class, shard) in self
@@ -165,6 +200,7 @@ impl Catalogue {
             match class {
                 StreamClass::Durable => shard.term += 1,
                 StreamClass::Memory => shard.life = version,
+                StreamClass::Quorum => {}
             }
         }
     }
@@ -178,6 +214,7 @@ impl Catalogue {
                 .filter(|member| member.run == *run && !member.silent)
             {
                 (member.silent, is_news) = (true, true);
+                self.cancel_moves_of(*broker);
             }
         }
         if is_news {
@@ -186,43 +223,12 @@ impl Catalogue {
         }
     }
 
-    /// Forgets a broker for good.
-    ///
-    /// # Errors
-    /// There is no such broker, it is not silent, or it has shards.
-    pub fn remove_broker(&mut self, id: &str) -> Result<(), ChangeError> {
-        let refuse = |message| {
-            ChangeError::from(SpecError {
-                field: "broker",
-                message,
-            })
-        };
-        let found = self.members().iter().find(|(_, member)| member.contact.id == id);
-        let (&broker, member) = found
-            .ok_or_else(|| refuse("no broker has this id; GET /api/v1/cluster lists them".to_owned()))?;
-        let name = &member.contact.name;
-        if !member.silent {
-            return Err(refuse(format!(
-                "broker {name} is not known to be down; stop it and wait for 10 s"
-            )));
-        }
-        let held = self
-            .streams
-            .iter()
-            .filter(|(_, entry)| entry.shards.iter().any(|shard| shard.broker == broker));
-        let held: Vec<_> = held.map(|(name, _)| name.as_str()).take(STREAMS_NAMED).collect();
-        if !held.is_empty() {
-            let held = held.join(", ");
-            return Err(refuse(format!(
-                "broker {name} has the only copy of shards of {held}; bring its volume back, or delete these streams first"
-            )));
-        }
+    pub(super) fn forget_member(&mut self, broker: u64) {
         if let Some(cluster) = &mut self.cluster {
             cluster.members.remove(&broker);
             cluster.removed.insert(broker);
         }
         self.version += 1;
-        Ok(())
     }
 
     pub(super) fn member_mut(&mut self, broker: u64) -> Option<&mut Member> {

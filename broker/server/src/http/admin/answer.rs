@@ -6,7 +6,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use felix_access::Mode;
-use felix_store::{Catalogue, ChangeError, StreamClass, StreamEntry, StreamSpec, SwapError};
+use felix_store::{Catalogue, ChangeError, StreamEntry, StreamSpec, SwapError};
 use felix_wire::ErrorKind;
 use serde::Serialize;
 
@@ -145,7 +145,7 @@ impl StreamView {
             incarnation: entry.incarnation.clone(),
             owner: entry.owner.clone(),
             spec: entry.spec.clone(),
-            storage: (entry.spec.class == StreamClass::Durable).then(|| troubles.take(name)),
+            storage: entry.spec.class.has_logs().then(|| troubles.take(name)),
             waiting_shards: (0..entry.shards.len())
                 .filter(|number| is_down(entry.shards[*number].broker))
                 .collect(),

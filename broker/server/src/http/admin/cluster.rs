@@ -60,7 +60,7 @@ pub(super) async fn remove_broker(
     api.cluster()?;
     api.broker
         .catalogue
-        .change(|next| next.remove_broker(&id))
+        .change(|next| next.remove_broker(crate::cluster::protocol::key_of(&id), true))
         .await?;
     show(api).await
 }

@@ -2,10 +2,15 @@
 
 use prometheus_client::metrics::counter::Counter;
 
+use super::LatencyHistogram;
+
 #[derive(Debug, Default)]
 pub(crate) struct ClusterMetrics {
     pub(crate) forwarded_streams: Counter,
     pub(crate) forwarded_bytes: Counter,
     pub(crate) peers_refused: Counter,
     pub(crate) abandoned_records: Counter,
+    pub(crate) failovers: Counter,
+    pub(crate) handovers: Counter,
+    pub(crate) failover_seconds: LatencyHistogram,
 }

@@ -66,6 +66,9 @@ metrics! {
     PEERS_REFUSED = "counter" "felix_peers_refused_total" [""] "Connections to the peer port that were not let in";
     ABANDONED = "counter" "felix_abandoned_records_total" [""]
         "Upper limit of the records that memory shards took here after they had begun a new life elsewhere";
+    FAILOVERS = "counter" "felix_failovers_total" [""] "Quorum shards that this broker took over from a leader that was gone";
+    FAILOVER_TIME = "histogram" "felix_failover_seconds" [""] "Time from the last sign of a leader until its successor served";
+    HANDOVERS = "counter" "felix_handovers_total" [""] "Quorum shards that a leader handed over to this broker";
     RING_BYTES = "gauge" "felix_ring_bytes" [""] "Bytes of batches kept in the rings of all shards";
     SYNC_TIME = "histogram" "felix_log_sync_seconds" [""] "Time of a sync that acknowledgements wait for";
     SYNCS = "counter" "felix_log_syncs_total" ["file"] "Syncs that acknowledgements waited for: of the journal or of a segment";

@@ -99,7 +99,7 @@ fn a_tenth_broker_and_a_removed_one_are_refused() {
     let mut catalogue = cluster(9);
     assert!(catalogue.admit(10, &contact(10)).is_err());
     catalogue.note_silent(&[(9, 1)]);
-    catalogue.remove_broker("9").unwrap();
+    catalogue.remove_broker(9, false).unwrap();
     assert!(catalogue.admit(9, &contact(9)).is_err());
     catalogue.admit(10, &contact(10)).unwrap();
 }

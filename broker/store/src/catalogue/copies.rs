@@ -1,0 +1,124 @@
+//! Where the copies of a quorum shard should be. The shard's leader steers its group there, and says when it has arrived.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Catalogue, ShardEntry, ShardRef, is_default};
+
+/// How many copies a quorum shard has.
+pub const COPIES: usize = 3;
+/// How many of them are a majority.
+pub(super) const MAJORITY: usize = COPIES / 2 + 1;
+
+/// One copy of a quorum shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CopyEntry {
+    /// Its id in the shard's group: 1 to 3 for the founders, and for a later copy the version of the catalogue that has added it.
+    pub id: u64,
+    /// The key of its broker.
+    pub broker: u64,
+}
+
+impl CopyEntry {
+    /// Whether it votes from the beginning. Any other copy waits for a leader to take it in.
+    pub const fn is_founder(self) -> bool {
+        self.id <= COPIES as u64
+    }
+}
+
+/// The copies of a quorum shard, each on another broker. A copy that has lost something is no longer listed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Copies {
+    /// The copies that should vote.
+    pub wanted: [CopyEntry; COPIES],
+    /// The copies that go on working until the group is known to do without them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub leaving: Vec<CopyEntry>,
+    /// The version that has last changed `wanted`. A group with a higher id has seen a later catalogue.
+    pub changed: u64,
+    /// The latest value of `changed` that the group is known to have reached.
+    pub settled: u64,
+    /// The id of the copy that founds the group anew from its log, after the majority was lost; otherwise 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub seed: u64,
+}
+
+impl Copies {
+    pub(super) fn founded(brokers: [u64; COPIES], version: u64) -> Self {
+        Self {
+            wanted: std::array::from_fn(|index| CopyEntry {
+                id: index as u64 + 1,
+                broker: brokers[index],
+            }),
+            leaving: Vec::new(),
+            changed: version,
+            settled: version,
+            seed: 0,
+        }
+    }
+
+    /// The wanted copies, and then the leaving ones.
+    pub fn all(&self) -> impl Iterator<Item = CopyEntry> {
+        self.wanted.iter().chain(&self.leaving).copied()
+    }
+
+    /// The copy that a broker has.
+    pub fn on(&self, broker: u64) -> Option<CopyEntry> {
+        self.all().find(|copy| copy.broker == broker)
+    }
+
+    /// The broker that has a copy.
+    pub fn broker_of(&self, id: u64) -> Option<u64> {
+        self.all().find(|copy| copy.id == id).map(|copy| copy.broker)
+    }
+
+    /// Whether the group is known to consist of the wanted copies.
+    pub const fn is_settled(&self) -> bool {
+        self.settled == self.changed
+    }
+
+    /// Whether a copy voted when the group was last settled.
+    pub(super) const fn has_voted(&self, copy: CopyEntry) -> bool {
+        copy.id <= self.settled
+    }
+}
+
+impl ShardEntry {
+    /// Wants `new` in the place of the copy on the broker `from`, and returns that one.
+    pub(super) fn replace_copy(&mut self, from: u64, new: CopyEntry, version: u64) -> Option<CopyEntry> {
+        let copies = self.copies.as_mut()?;
+        let former = std::mem::replace(copies.wanted.iter_mut().find(|copy| copy.broker == from)?, new);
+        copies.leaving.retain(|copy| copy.broker != new.broker);
+        copies.changed = version;
+        if self.broker == from {
+            self.broker = new.broker;
+        }
+        Some(former)
+    }
+}
+
+impl Catalogue {
+    /// Notes that a shard's group consists of the copies that were wanted at the version `changed`, and strikes out the others.
+    pub fn settle_copies(&mut self, at: &ShardRef, changed: u64) {
+        self.change_shard(at, |shard, _| {
+            let copies = shard
+                .copies
+                .as_mut()
+                .filter(|copies| copies.changed == changed && !copies.is_settled())?;
+            (copies.settled, copies.seed) = (changed, 0);
+            copies.leaving.clear();
+            Some(())
+        });
+    }
+
+    /// Gives a new id to a wanted copy that has lost something, so that nobody counts on what it has answered.
+    pub fn replace_lost_copy(&mut self, at: &ShardRef, id: u64) {
+        self.change_shard(at, |shard, version| {
+            let broker = shard.copies.as_ref()?.broker_of(id)?;
+            shard
+                .replace_copy(broker, CopyEntry { id: version, broker }, version)
+                .map(drop)
+        });
+    }
+}

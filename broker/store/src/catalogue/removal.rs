@@ -1,0 +1,254 @@
+//! How a broker leaves: it is drained and then removed, or it is removed because its volume is lost.
+
+use std::collections::BTreeMap;
+
+use super::{
+    COPIES, Catalogue, ChangeError, CopyEntry, LEVEL, Member, ShardEntry, ShardRef, copies::MAJORITY,
+    placement::Tally,
+};
+use crate::{SpecError, StreamClass};
+
+const STREAMS_NAMED: usize = 10;
+
+fn refusal(message: impl Into<String>) -> ChangeError {
+    SpecError {
+        field: "broker",
+        message: message.into(),
+    }
+    .into()
+}
+
+impl Catalogue {
+    /// Begins to empty a broker, or takes that back.
+    ///
+    /// # Errors
+    /// There is no such broker, too few would stay, or some are too old.
+    pub fn set_draining(&mut self, broker: u64, draining: bool) -> Result<(), ChangeError> {
+        let member = self.member(broker)?;
+        if member.draining == draining {
+            return Ok(());
+        }
+        self.check_level()?;
+        let staying = self
+            .members()
+            .iter()
+            .filter(|(key, other)| **key != broker && other.takes_shards())
+            .count();
+        if draining && staying < COPIES {
+            let name = &member.contact.name;
+            return Err(refusal(format!(
+                "without broker {name} the cluster would have {staying} running brokers, and the catalogue and quorum streams need {COPIES}; add a broker, or start those that are down"
+            )));
+        }
+        if let Some(member) = self.member_mut(broker) {
+            member.draining = draining;
+        }
+        self.version += 1;
+        Ok(())
+    }
+
+    /// Whether a broker has nothing on its volume that the cluster needs or that it is about to remove.
+    pub fn is_emptied(&self, broker: u64) -> bool {
+        let is_tidy =
+            |member: &Member| member.silent || (member.dropped.is_empty() && member.deleted.is_empty());
+        self.streams_on(broker).next().is_none() && self.members().get(&broker).is_none_or(is_tidy)
+    }
+
+    /// Forgets a broker for good. Its memory shards begin a new life on others.
+    ///
+    /// # Errors
+    /// There is no such broker, it runs and is not drained, or it has logs.
+    pub fn remove_broker(&mut self, broker: u64, votes: bool) -> Result<(), ChangeError> {
+        if self.has_removed(broker) {
+            return Ok(());
+        }
+        let member = self.member(broker)?;
+        let name = &member.contact.name;
+        if !member.silent && !member.draining {
+            return Err(refusal(format!(
+                "broker {name} is not known to be down; drain it first, or stop it and wait for 10 s"
+            )));
+        }
+        if !member.silent && (votes || !self.is_emptied(broker)) {
+            return Err(refusal(format!(
+                "broker {name} is still being drained; wait until GET /api/v1/cluster calls it empty"
+            )));
+        }
+        let held: Vec<_> = self.streams_on(broker).take(STREAMS_NAMED).collect();
+        if !held.is_empty() {
+            let held = held.join(", ");
+            return Err(refusal(format!(
+                "broker {name} has shards of {held}; bring its volume back, or give it up with volumeLost=true"
+            )));
+        }
+        self.forget_member(broker);
+        self.place_shards();
+        Ok(())
+    }
+
+    /// Forgets a silent broker with all that it had. Its copies are replaced, and its durable shards begin a new life.
+    ///
+    /// # Errors
+    /// It is unknown or not silent, a quorum shard would have no majority, or no broker can take a copy. Nothing is changed then.
+    pub fn remove_lost_broker(&mut self, broker: u64) -> Result<(), ChangeError> {
+        if self.has_removed(broker) {
+            return Ok(());
+        }
+        self.check_silent(broker)?;
+        let is_there = |copy: &CopyEntry| {
+            self.members()
+                .get(&copy.broker)
+                .is_some_and(|member| !member.silent)
+        };
+        let needs_it = |shard: &ShardEntry| {
+            let copies = shard.copies.as_ref().filter(|_| shard.is_held_by(broker));
+            copies.is_some_and(|copies| {
+                copies
+                    .all()
+                    .filter(|copy| copies.has_voted(*copy) && is_there(copy))
+                    .count()
+                    < MAJORITY
+            })
+        };
+        if let Some((at, _)) = self.stored_shards().find(|(_, shard)| needs_it(shard)) {
+            return Err(refusal(format!(
+                "{at} would be left without a majority of its copies; bring a volume back, or go on from the copies that are left with POST /api/v1/cluster/recover-shards"
+            )));
+        }
+        self.recover_shards(&[broker], &BTreeMap::new())
+    }
+
+    /// Does the same as [`Self::remove_lost_broker`] without regard for majorities. Each shard in `seeds` goes on with the
+    /// log that the given broker has, or with none.
+    ///
+    /// # Errors
+    /// A broker is unknown or not silent, or no broker can take a copy. Nothing is changed then.
+    pub fn recover_shards(
+        &mut self,
+        lost: &[u64],
+        seeds: &BTreeMap<ShardRef, Option<u64>>,
+    ) -> Result<(), ChangeError> {
+        let mut next = self.clone();
+        for broker in lost {
+            if !next.has_removed(*broker) {
+                next.check_silent(*broker)?;
+                next.replace_broker(*broker)?;
+            }
+        }
+        next.place_shards();
+        for (at, seed) in seeds {
+            next.reseed(at, *seed);
+        }
+        *self = next;
+        Ok(())
+    }
+
+    fn replace_broker(&mut self, lost: u64) -> Result<(), ChangeError> {
+        let takers: Vec<_> = self
+            .members()
+            .iter()
+            .filter(|(_, member)| member.takes_shards())
+            .map(|(key, _)| *key)
+            .collect();
+        let [mut copies, mut durable] =
+            [StreamClass::Quorum, StreamClass::Durable].map(|class| Tally::copies(self.shards_of(class)));
+        let held = self.stored_shards().filter(|(_, shard)| shard.is_held_by(lost));
+        for (at, shard) in held.map(|(at, shard)| (at, shard.clone())).collect::<Vec<_>>() {
+            self.check_level()?;
+            let replaced = if shard.copies.is_some() {
+                self.replace_copy_on(&at, lost, &takers, &mut copies)
+            } else {
+                self.begin_anew(&at, &takers, &mut durable)
+            };
+            replaced.ok_or_else(|| refusal(format!("no running broker can take its copy of {at}; start a new broker in its place, and try again")))?;
+        }
+        self.forget_member(lost);
+        Ok(())
+    }
+
+    fn replace_copy_on(&mut self, at: &ShardRef, lost: u64, takers: &[u64], tally: &mut Tally) -> Option<()> {
+        let copies = self.shard(at)?.copies.as_ref()?;
+        if copies.leaving.iter().any(|copy| copy.broker == lost) {
+            return self.change_shard(at, |shard, _| {
+                shard.copies.as_mut()?.leaving.retain(|copy| copy.broker != lost);
+                Some(())
+            });
+        }
+        // A copy that was about to leave has the records already.
+        let staying = copies
+            .leaving
+            .iter()
+            .copied()
+            .find(|copy| !self.members()[&copy.broker].silent);
+        let new = staying.or_else(|| {
+            Some(CopyEntry {
+                id: self.version + 1,
+                broker: self.choose_taker(at, takers, tally)?,
+            })
+        })?;
+        self.change_shard(at, |shard, version| {
+            shard.replace_copy(lost, new, version).map(drop)
+        })
+    }
+
+    fn begin_anew(&mut self, at: &ShardRef, takers: &[u64], tally: &mut Tally) -> Option<()> {
+        let heir = self.choose_taker(at, takers, tally)?;
+        self.change_shard(at, |shard, version| {
+            (shard.broker, shard.placed) = (heir, version);
+            shard.term += 1;
+            shard.losses += 1;
+            Some(())
+        })
+    }
+
+    /// All copies get new ids, so that nothing of the former group counts any more.
+    fn reseed(&mut self, at: &ShardRef, seed: Option<u64>) {
+        self.version += COPIES as u64;
+        self.change_shard(at, |shard, version| {
+            let copies = shard.copies.as_mut()?;
+            shard.broker = seed
+                .filter(|seed| copies.on(*seed).is_some())
+                .unwrap_or(shard.broker);
+            if copies.wanted.iter().all(|copy| copy.broker != shard.broker) {
+                copies.wanted[0].broker = shard.broker;
+            }
+            copies.leaving.clear();
+            for (back, copy) in (0..).zip(&mut copies.wanted) {
+                copy.id = version - back;
+            }
+            (copies.seed, copies.changed) = (copies.on(shard.broker)?.id, version);
+            shard.losses += 1;
+            Some(())
+        });
+    }
+
+    fn streams_on(&self, broker: u64) -> impl Iterator<Item = &str> {
+        let held = self
+            .durable_streams()
+            .filter(move |(_, entry)| entry.shards.iter().any(|shard| shard.is_held_by(broker)));
+        held.map(|(name, _)| name.as_str())
+    }
+
+    fn member(&self, broker: u64) -> Result<&Member, ChangeError> {
+        self.members()
+            .get(&broker)
+            .ok_or_else(|| refusal("no broker has this id; GET /api/v1/cluster lists them"))
+    }
+
+    fn check_silent(&self, broker: u64) -> Result<(), ChangeError> {
+        let member = self.member(broker)?;
+        let name = &member.contact.name;
+        member.silent.then_some(()).ok_or_else(|| {
+            refusal(format!(
+                "broker {name} is not known to be down; stop it and wait for 10 s"
+            ))
+        })
+    }
+
+    fn check_level(&self) -> Result<(), ChangeError> {
+        let message = "not all brokers are known to be able to move shards; upgrade the older ones, and start those that are down";
+        (self.level() >= LEVEL)
+            .then_some(())
+            .ok_or_else(|| refusal(message))
+    }
+}

@@ -1,0 +1,153 @@
+//! One shard as the catalogue knows it, and how a change names it.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Catalogue, Copies, Move, StreamEntry, is_default};
+
+/// One shard as the catalogue knows it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ShardEntry {
+    /// Leadership generation, raised each time a log is opened within one incarnation. A quorum shard counts its terms itself.
+    pub term: u32,
+    /// The key of the broker that leads it and has its only copy. For a quorum shard it is that of the preferred leader.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub broker: u64,
+    /// The version of the catalogue that has asked for its first, empty folders; 0 if none is to be made.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub placed: u64,
+    /// The version with which its present life began; 0 for the first. Its incarnation is that of the stream XOR this number.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub life: u64,
+    /// How often it has gone on without records that were lost with volumes. Its offsets leap each time.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub losses: u32,
+    /// The copies of a quorum shard.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<Copies>,
+    /// Where a durable shard is going.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving: Option<Move>,
+}
+
+impl ShardEntry {
+    pub(super) const NEW: Self = Self {
+        term: 1,
+        broker: 0,
+        placed: 0,
+        life: 0,
+        losses: 0,
+        copies: None,
+        moving: None,
+    };
+
+    /// If a broker has a copy, the version of the catalogue that has asked for its folder.
+    pub fn placed_on(&self, broker: u64) -> Option<u64> {
+        match &self.copies {
+            Some(copies) => copies.on(broker).map(|copy| copy.id.max(self.placed)),
+            None => (self.broker == broker).then_some(self.placed),
+        }
+    }
+
+    /// The brokers that have a copy or are getting one.
+    pub fn holders(&self) -> impl Iterator<Item = u64> {
+        let only = self.copies.is_none().then_some(self.broker);
+        let copies = self.copies.iter().flat_map(Copies::all).map(|copy| copy.broker);
+        copies.chain(only).chain(self.moving.map(|moving| moving.to))
+    }
+
+    /// Whether a broker is one of the [`Self::holders`].
+    pub fn is_held_by(&self, broker: u64) -> bool {
+        self.holders().any(|holder| holder == broker)
+    }
+
+    /// Whether a copy is being moved or replaced.
+    pub fn is_moving(&self) -> bool {
+        self.moving.is_some() || self.copies.as_ref().is_some_and(|copies| !copies.is_settled())
+    }
+}
+
+/// Names a shard, and never one of a later stream with the same name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ShardRef {
+    /// The name of the stream.
+    pub stream: String,
+    /// The incarnation of the stream.
+    pub incarnation: String,
+    /// The number of the shard.
+    pub shard: u32,
+}
+
+impl ShardRef {
+    /// Names a shard of a stream.
+    pub fn new(stream: &str, entry: &StreamEntry, shard: u32) -> Self {
+        Self {
+            stream: stream.to_owned(),
+            incarnation: entry.incarnation.clone(),
+            shard,
+        }
+    }
+}
+
+impl std::fmt::Display for ShardRef {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "shard {} of {}", self.shard, self.stream)
+    }
+}
+
+impl Catalogue {
+    /// A shard, unless its stream was deleted.
+    pub fn shard(&self, at: &ShardRef) -> Option<&ShardEntry> {
+        let entry = self
+            .streams
+            .get(&at.stream)
+            .filter(|entry| entry.incarnation == at.incarnation)?;
+        entry.shards.get(at.shard as usize)
+    }
+
+    /// The shards of all durable and quorum streams.
+    pub fn stored_shards(&self) -> impl Iterator<Item = (ShardRef, &ShardEntry)> {
+        self.durable_streams().flat_map(|(name, entry)| {
+            (0..)
+                .zip(&entry.shards)
+                .map(|(number, shard)| (ShardRef::new(name, entry, number), shard))
+        })
+    }
+
+    /// Makes a new version of a shard, unless `change` returns `None`. It is given the number of that version. Brokers that no longer
+    /// hold the shard afterwards are told to remove its folder.
+    pub(super) fn change_shard(
+        &mut self,
+        at: &ShardRef,
+        change: impl FnOnce(&mut ShardEntry, u64) -> Option<()>,
+    ) -> Option<()> {
+        let before = self.shard(at)?.clone();
+        let mut after = before.clone();
+        change(&mut after, self.version + 1)?;
+        for broker in before.holders().filter(|broker| !after.is_held_by(*broker)) {
+            if let Some(member) = self.member_mut(broker) {
+                member.dropped.insert((at.incarnation.clone(), at.shard));
+            }
+        }
+        self.streams.get_mut(&at.stream)?.shards[at.shard as usize] = after;
+        self.version += 1;
+        Some(())
+    }
+
+    /// Notes that a broker has removed one of its [`super::Member::dropped`] folders.
+    pub fn forget_dropped(&mut self, broker: u64, folder: &(String, u32)) {
+        let was_listed = self
+            .member_mut(broker)
+            .is_some_and(|member| member.dropped.remove(folder));
+        self.version += u64::from(was_listed);
+    }
+
+    /// Whether a broker has no folder of a shard, not even one that it has yet to remove.
+    pub(super) fn is_free_of(&self, broker: u64, entry: &StreamEntry, number: u32) -> bool {
+        let has_dropped = |member: &super::Member| {
+            !member.dropped.is_empty() && member.dropped.contains(&(entry.incarnation.clone(), number))
+        };
+        !entry.shards[number as usize].is_held_by(broker)
+            && !self.members().get(&broker).is_some_and(has_dropped)
+    }
+}
