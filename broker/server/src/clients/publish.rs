@@ -216,8 +216,8 @@ impl Publisher {
                 Ok(None) => return Ok(Ok(())),
                 Err(refused) => return Ok(Err(refused)),
             }
-            if self.shard.has_ended() {
-                return Ok(Err(Ended.into()));
+            if let Err(ended) = self.shard.check_served() {
+                return Ok(Err(ended.into()));
             }
             tokio::task::consume_budget().await;
         }
@@ -226,9 +226,11 @@ impl Publisher {
     /// Why the client has to open the stream again, if it has to. There it learns what has changed, and sends again what was not
     /// answered.
     fn what_has_changed(&self) -> Option<Refused> {
-        // A batch that has begun to come is told so itself.
-        if self.shard.has_ended() && !self.begun.load(Relaxed) {
-            return Some(Ended.into());
+        // A batch that has begun to come is told itself that the life is over.
+        if let Err(ended) = self.shard.check_served()
+            && (ended == Ended::Lead || !self.begun.load(Relaxed))
+        {
+            return Some(ended.into());
         }
         let is_other = max_batch_bytes(&self.broker, &self.stream) != self.max_batch_bytes;
         is_other.then(|| Refused::new(ErrorCode::StreamEnded, "the largest batch has changed"))

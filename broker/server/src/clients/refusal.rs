@@ -70,11 +70,17 @@ impl From<AttachError> for Refused {
 }
 
 impl From<Ended> for Refused {
-    fn from(Ended: Ended) -> Self {
-        Self::new(
-            ErrorCode::StreamEnded,
-            "the stream was deleted, or the shard has begun a new life",
-        )
+    fn from(ended: Ended) -> Self {
+        match ended {
+            Ended::Life => Self::new(
+                ErrorCode::StreamEnded,
+                "the stream was deleted, or the shard has begun a new life",
+            ),
+            Ended::Lead => Self::new(
+                ErrorCode::NotLeader,
+                "the shard is getting another leader; open it again",
+            ),
+        }
     }
 }
 

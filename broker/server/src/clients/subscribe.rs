@@ -169,12 +169,24 @@ impl Subscription {
             in_use,
             grant,
         } = open_shard(broker, &caller, asked, Use::Subscribe).await?;
+        // A shard that has stepped down meanwhile may refuse what its next leader grants.
+        let unless_moved = |refused: Refused| {
+            if shard.has_stepped_down() {
+                Ended::Lead.into()
+            } else {
+                refused
+            }
+        };
         let (from, policy, window, cursor) = if let Some(named) = named {
             // Boxed, so that the tasks of other subscriptions stay small.
-            let cursor = Box::pin(named.begin(broker, &stream, &shard, request)).await?;
+            let cursor = Box::pin(named.begin(broker, &stream, &shard, request))
+                .await
+                .map_err(unless_moved)?;
             (cursor.next(), None, 0, Cursor::Log(Box::new(cursor)))
         } else if let Some(log) = shard.disk_log() {
-            let cursor = LogCursor::begin(broker, &shard, log, request).await?;
+            let cursor = LogCursor::begin(broker, &shard, log, request)
+                .await
+                .map_err(unless_moved)?;
             (cursor.next(), None, 0, Cursor::Log(Box::new(cursor)))
         } else {
             let (policy, window) = terms(request, &stream.spec())?;
@@ -289,11 +301,8 @@ impl Subscription {
     async fn deliver(&mut self, send: &mut SendStream) -> Result<Option<()>, Refused> {
         let credit = self.credit_left();
         if credit == 0 {
-            return if self.shard.has_ended() {
-                Err(Ended.into())
-            } else {
-                Ok(None)
-            };
+            self.shard.check_served()?;
+            return Ok(None);
         }
         let most = if self.broker.memory.is_full() {
             MAX_SHORT_WRITE_BYTES

@@ -31,6 +31,7 @@ use crate::{
     shards::disk_reads::DiskReads,
     shards::memory_account::MemoryAccount,
     shards::names,
+    shards::pace::Pace,
     shards::storage_report::StorageReport,
 };
 
@@ -58,6 +59,7 @@ pub(crate) struct Broker {
     pub(crate) budget: Budget,
     pub(crate) memory: MemoryAccount,
     pub(crate) disk_reads: DiskReads,
+    pub(crate) pace: Arc<Pace>,
     pub(crate) in_flight: InFlight,
     pub(crate) handshakes: Gauge,
     /// QUIC streams that are open beyond those that each connection may have anyway, control streams apart.

@@ -50,6 +50,7 @@ use crate::{
     shards::disk_reads::DiskReads,
     shards::memory_account::MemoryAccount,
     shards::names,
+    shards::pace::Pace,
     shards::storage::Storage,
     shards::streams::LiveStreams,
 };
@@ -450,6 +451,7 @@ async fn assemble(
         certificate: Arc::clone(&prepared.certificate),
         budget,
         disk_reads: DiskReads::new(background.clone(), memory.clone()),
+        pace: Arc::new(Pace::new(settings.catch_up_bytes_per_second.0)),
         memory,
         in_flight,
         handshakes: Gauge::new(budget.max_handshakes()),

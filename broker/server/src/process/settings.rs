@@ -111,6 +111,9 @@ settings! {
     advertised_tls_name: Option<String> = None;
     /// Name of this broker in the lists and messages of its cluster. Unset: the host name.
     broker_name: Option<String> = None;
+    /// Bytes a second that this broker sends to copies that catch up and to shards that move, beyond what is newly
+    /// published.
+    catch_up_bytes_per_second: Bytes = Some("64MiB");
     /// Number of threads that serve clients, each with its own socket. Unset: one for each core that the process may
     /// use, at most 16, and fewer if their sockets could use more than a quarter of the memory limit. 1 where the kernel
     /// cannot spread packets over sockets.
@@ -155,6 +158,8 @@ pub const MIN_MEMORY_BUDGET: u64 = 32 << 20;
 pub const MAX_RECORD_BYTES: u64 = 16 << 20;
 /// Most lanes: more threads than this gain nothing that a second broker would not, and each has buffers of its own.
 pub const MAX_LANES: u8 = 64;
+/// Copies catch up in pieces of about this many bytes, and one piece should not wait for long.
+const MIN_CATCH_UP_RATE: u64 = 1 << 20;
 /// UDP buffers may be asked for in this range.
 const UDP_BUFFER_RANGE: std::ops::RangeInclusive<u64> = (64 << 10)..=(1 << 30);
 /// Size of datagrams, in bytes of UDP payload, that every path of QUIC carries.
@@ -204,6 +209,9 @@ impl Settings {
         }
         if !(1..=MAX_RECORD_BYTES).contains(&self.max_record_bytes.0) {
             return Err(("max_record_bytes", "1 to 16MiB".to_owned()));
+        }
+        if self.catch_up_bytes_per_second.0 < MIN_CATCH_UP_RATE {
+            return Err(("catch_up_bytes_per_second", "1MiB or more".to_owned()));
         }
         if !CONNECTION_RANGE.contains(&self.max_connections) {
             return Err(("max_connections", "1 to 1000000".to_owned()));

@@ -121,6 +121,8 @@ pub(crate) async fn delete(
     for (number, shard) in stream.shards() {
         shard.check_log()?;
         let (claim, tail) = shard.with_names(|names, tail| (names.claim(name), tail));
+        // It may have stepped down meanwhile.
+        shard.check_log()?;
         if number == 0 {
             up_to = claim.map_or(tail.0, |claim| claim.generation.0);
         }

@@ -8,8 +8,8 @@ mod names;
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -25,10 +25,19 @@ use crate::shards::{
     log::Log,
     memory_account::{Holder, MemoryAccount},
 };
-pub(crate) use attached::{Attached, Ended};
+pub(crate) use attached::Attached;
 pub(crate) use mailbox::Mailbox;
 use mailbox::wake;
 pub(crate) use names::NamesError;
+
+/// Why a shard is served here no longer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ended {
+    /// Its life is over.
+    Life,
+    /// It goes on under another leader.
+    Lead,
+}
 
 /// One shard, shared by its publishers and subscriptions. Nobody waits while it is locked.
 #[derive(Debug)]
@@ -38,7 +47,7 @@ pub(crate) struct ShardHandle {
     pub(crate) incarnation: felix_wire::Incarnation,
     /// Woken when there is more to read.
     pub(crate) readers: Notify,
-    /// Woken when the stream's life is over.
+    /// Woken when it has ended.
     pub(crate) over: Notify,
     /// Woken when publishers who were told to wait may go on.
     pub(crate) publishers: Notify,
@@ -49,7 +58,7 @@ pub(crate) struct ShardHandle {
     /// When the last batch was taken, in nanoseconds since 1970.
     last_published: AtomicU64,
     /// Set under the lock, and seen without it too.
-    ended: AtomicBool,
+    ended: OnceLock<Ended>,
     log: Log,
     memory: MemoryAccount,
 }
@@ -97,7 +106,7 @@ impl ShardHandle {
             held_up: Notify::new(),
             holders: Notify::new(),
             last_published: AtomicU64::new(0),
-            ended: AtomicBool::new(false),
+            ended: OnceLock::new(),
             log,
             memory,
         }
@@ -217,6 +226,10 @@ impl ShardHandle {
         refusal: Refusal,
         out: &mut Vec<AckEntry>,
     ) {
+        // An earlier try may have stored the batch, which only the next leader can tell.
+        if self.has_stepped_down() {
+            return;
+        }
         let State { core, effects, .. } = &mut *state;
         core.refuse(own.publisher, refusal, effects);
         self.act(state, Some((own, out)));
@@ -247,8 +260,17 @@ impl ShardHandle {
 
     /// The stream's life is over: memory is given back, and whoever waits for the shard is woken to see it.
     pub(crate) fn end(&self) {
+        self.end_with(Ended::Life);
+    }
+
+    /// Takes no more batches or commits. Clients open the shard again, and send again what was not answered.
+    pub(crate) fn step_down(&self) {
+        self.end_with(Ended::Lead);
+    }
+
+    fn end_with(&self, reason: Ended) {
         let mut state = self.lock();
-        self.ended.store(true, Relaxed);
+        self.ended.get_or_init(|| reason);
         state.core.set_ring_bytes(0);
         self.count(&mut state);
         let publishers = state.all_mailboxes();
@@ -256,12 +278,21 @@ impl ShardHandle {
         wake(&publishers);
         self.readers.notify_waiters();
         self.over.notify_waiters();
+        self.holders.notify_waiters();
         self.publishers.notify_waiters();
     }
 
-    /// Whether the stream's life is over.
+    /// Fails once the shard has ended here.
+    pub(crate) fn check_served(&self) -> Result<(), Ended> {
+        self.ended.get().copied().map_or(Ok(()), Err)
+    }
+
     pub(crate) fn has_ended(&self) -> bool {
-        self.ended.load(Relaxed)
+        self.check_served().is_err()
+    }
+
+    pub(crate) fn has_stepped_down(&self) -> bool {
+        self.check_served() == Err(Ended::Lead)
     }
 
     /// Records dropped under each policy so far, those not yet told included.

@@ -22,6 +22,7 @@ use crate::{
     clients::turns::Line,
     process::broker::Phase,
     process::metrics::Metrics,
+    shards::shard::Ended,
 };
 
 /// Bytes below which a delivery leaves before its acks, about a packet.
@@ -162,12 +163,17 @@ impl Publisher {
         let too_late = time::sleep(LOG_TIMEOUT);
         tokio::pin!(too_late);
         loop {
+            // This is read first, so that the last answers of a former leader are in the mailbox.
+            let has_stepped_down = self.shard.has_stepped_down();
             self.empty_mailbox(answers);
             if answers.are_gathered() {
                 self.write(send, answers).await?;
             }
             if answers.expected.is_empty() {
                 return Ok(());
+            }
+            if has_stepped_down {
+                return Err(Ended::Lead.into());
             }
             tokio::select! {
                 () = self.mailbox.woken.notified() => {}

@@ -9,7 +9,7 @@ use felix_wire::{ErrorCode, Gap, Offset, Subscribe};
 use crate::{
     clients::refusal::Refused,
     process::broker::{Broker, Phase},
-    shards::shard::{Ended, ShardHandle},
+    shards::shard::ShardHandle,
 };
 
 pub(super) struct LogCursor {
@@ -38,9 +38,12 @@ impl LogCursor {
             LogStart::Time(time) => {
                 let mut reader = reader.clone();
                 let found = broker.disk_reads.search(move || reader.find_time(time)).await;
-                (found.map_err(unreadable)?, None)
+                // The log of a copy may have more than is committed.
+                (found.map_err(unreadable)?.min(shard.tail()), None)
             }
         };
+        // Only a shard that is still served has named the right start.
+        shard.check_served()?;
         Ok(Self {
             shard: Arc::clone(shard),
             reader,
@@ -87,9 +90,7 @@ impl LogCursor {
             () = broker.stopping.reached(Phase::Draining) => return Err(Refused::stopping()),
             read = broker.disk_reads.read(&mut self.reader, self.next, credit) => read,
         };
-        if self.shard.has_ended() {
-            return Err(Ended.into());
-        }
+        self.shard.check_served()?;
         let read = read.map_err(unreadable)?;
         broker.metrics.log.observe_read(&read);
         match read {

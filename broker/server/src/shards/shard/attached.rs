@@ -4,11 +4,7 @@ use std::sync::Arc;
 
 use felix_core::{CursorId, Delivery};
 
-use super::{ShardHandle, State};
-
-/// The stream's life is over.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Ended;
+use super::{Ended, ShardHandle, State};
 
 /// A subscription's place in a shard, given up when this is dropped.
 #[derive(Debug)]
@@ -22,9 +18,7 @@ impl Attached {
     /// [`ShardHandle::readers`].
     pub(crate) fn poll(&self, credit: u64, out: &mut Vec<Delivery>) -> Result<(), Ended> {
         let mut state = self.shard.lock();
-        if self.shard.has_ended() {
-            return Err(Ended);
-        }
+        self.shard.check_served()?;
         let State { core, effects, .. } = &mut *state;
         core.poll(self.cursor, credit, out, effects);
         self.shard.count(&mut state);

@@ -84,6 +84,7 @@ impl ShardHandle {
             let woken = self.publishers.notified();
             let status = log.status();
             match status.state {
+                ShardState::Opening | ShardState::Unreadable if self.has_stepped_down() => return Ok(()),
                 ShardState::Opening => woken.await,
                 ShardState::Unreadable => return Err(status.failure.unwrap_or_default()),
                 ShardState::Open | ShardState::Full | ShardState::Failed => return Ok(()),
@@ -104,9 +105,7 @@ impl ShardHandle {
     /// See [`Shard::read`].
     pub(crate) fn read(&self, from: Offset, credit: u64, out: &mut Vec<Delivery>) -> Result<Source, Ended> {
         let state = self.lock();
-        if self.has_ended() {
-            return Err(Ended);
-        }
+        self.check_served()?;
         Ok(state.core.read(from, credit, out))
     }
 

@@ -1,10 +1,12 @@
 //! The names of one shard: their changes go through its log, and whoever asked for one waits until it is safe.
 
+use std::sync::MutexGuard;
+
 use felix_core::{Claim, NAME_BYTES, NameRefusal, Names, Shard};
 use felix_log::{Need, NoRoom, ShardState};
 use felix_wire::{ErrorCode, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
-use super::{ShardHandle, State};
+use super::{Ended, ShardHandle, State};
 
 /// Why something was not done under a name.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -19,6 +21,8 @@ pub(crate) enum NamesError {
     NoMemory,
     #[error("the log is still being opened; try again")]
     Opening,
+    #[error("the shard is getting another leader; try again")]
+    NotLeader,
     #[error("the disk is full; free some space, or shorten the retention of a stream")]
     Full,
     #[error("the log has failed and stores no positions; check the disk and restart the broker")]
@@ -31,7 +35,7 @@ impl NamesError {
             Self::Refused(refusal) => refusal.code(),
             Self::NotDurable => ErrorCode::NameNotAllowed,
             Self::NoMemory => ErrorCode::TooManyNames,
-            Self::Opening => ErrorCode::NotLeader,
+            Self::Opening | Self::NotLeader => ErrorCode::NotLeader,
             Self::Full => ErrorCode::StorageFull,
             Self::Failed => ErrorCode::LogFailed,
         }
@@ -53,12 +57,12 @@ impl ShardHandle {
         &self,
         name: &SubscriptionName,
         generation: Generation,
-    ) -> Result<Claim, NameRefusal> {
-        self.lock().core.names().held_by(name, generation)
+    ) -> Result<Claim, NamesError> {
+        Ok(self.lock_as_leader()?.core.names().held_by(name, generation)?)
     }
 
     /// Waits until `generation` no longer holds a name, and says why.
-    pub(crate) async fn name_lost(&self, name: &SubscriptionName, generation: Generation) -> NameRefusal {
+    pub(crate) async fn name_lost(&self, name: &SubscriptionName, generation: Generation) -> NamesError {
         loop {
             let changed = self.holders.notified();
             match self.held_by(name, generation) {
@@ -110,8 +114,8 @@ impl ShardHandle {
         name: &SubscriptionName,
         generation: Generation,
         offset: Offset,
-    ) -> Result<(), NameRefusal> {
-        self.lock().core.commit(name, generation, offset)
+    ) -> Result<(), NamesError> {
+        Ok(self.lock_as_leader()?.core.commit(name, generation, offset)?)
     }
 
     /// Gives the log the positions that it needs. Returns false if it has to make room first.
@@ -127,7 +131,8 @@ impl ShardHandle {
     /// Fails unless the shard has a log that is open and works.
     pub(crate) fn check_log(&self) -> Result<(), NamesError> {
         match self.disk_log().ok_or(NamesError::NotDurable)?.state() {
-            _ if self.has_ended() => Err(NameRefusal::Unknown.into()),
+            _ if self.check_served() == Err(Ended::Life) => Err(NameRefusal::Unknown.into()),
+            _ if self.has_ended() => Err(NamesError::NotLeader),
             ShardState::Opening => Err(NamesError::Opening),
             ShardState::Open | ShardState::Full => Ok(()),
             ShardState::Failed | ShardState::Unreadable => Err(NamesError::Failed),
@@ -139,6 +144,16 @@ impl ShardHandle {
         let bytes = state.core.names().bytes();
         self.memory
             .change_names(std::mem::replace(&mut state.counted_names, bytes), bytes);
+    }
+
+    /// What a former leader knows of names is out of date, and a client would take its refusal as final.
+    fn lock_as_leader(&self) -> Result<MutexGuard<'_, State>, NamesError> {
+        let state = self.lock();
+        if self.has_stepped_down() {
+            Err(NamesError::NotLeader)
+        } else {
+            Ok(state)
+        }
     }
 
     /// Makes a change and waits until it is safe, also where an earlier request has made it.
@@ -159,7 +174,7 @@ impl ShardHandle {
     fn try_append(&self, prepare: impl FnOnce(&Shard) -> Prepared, now: Nanos) -> Result<bool, NamesError> {
         self.check_log()?;
         let log = self.disk_log().ok_or(NamesError::NotDurable)?;
-        let mut state = self.lock();
+        let mut state = self.lock_as_leader()?;
         let Some(batch) = prepare(&state.core)? else {
             return Ok(true);
         };
