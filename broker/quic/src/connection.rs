@@ -12,6 +12,7 @@ use bytes::Bytes;
 use quinn_proto::{ConnectionError, ConnectionStats, Dir, StreamId, VarInt};
 use tokio::sync::Notify;
 
+use crate::agenda::Line;
 use crate::{RecvStream, SendStream};
 pub(crate) use state::{Place, Shared, State};
 
@@ -120,6 +121,11 @@ impl Connection {
     /// A number that no other connection of the process has while this one is held.
     pub fn stable_id(&self) -> usize {
         Arc::as_ptr(self.shared()).addr()
+    }
+
+    /// Lets this connection send before the others of its endpoint, however many of them wait.
+    pub fn prefer(&self) {
+        self.shared().lock().line = Line::Preferred;
     }
 
     /// Sets how many streams the peer may have open.

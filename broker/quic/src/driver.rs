@@ -4,7 +4,6 @@
 
 mod deadlines;
 
-use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,6 +15,7 @@ use felix_udp::{Alarm, MAX_TRAIN_BYTES, Socket, Train};
 use quinn_proto::{ConnectionEvent, ConnectionHandle, VarInt};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use crate::agenda::{Line, Lines};
 use crate::connection::{Place, Shared};
 use crate::endpoint::Router;
 use crate::outlet::{Unsent, send_train, with_buffer};
@@ -39,7 +39,7 @@ pub(crate) struct Driver {
     socket: Socket,
     router: Arc<Router>,
     /// The connections that may have something to send, in the order in which they are served.
-    queue: VecDeque<Arc<Shared>>,
+    queue: Lines,
     /// A train for which the socket had no room. No other is built until it has left.
     held_back: Option<Unsent>,
     deadlines: Deadlines,
@@ -57,7 +57,7 @@ impl Driver {
         Ok(Self {
             socket,
             router,
-            queue: VecDeque::new(),
+            queue: Lines::default(),
             held_back: None,
             deadlines: Deadlines::default(),
             alarm: Alarm::new()?,
@@ -101,12 +101,16 @@ impl Driver {
         router.agenda.take_into(&mut self.queue);
         self.held_back
             .take_if(|(transmit, bytes)| send_train(self.socket.sender(), transmit, bytes));
+        self.send_line(&router, Line::Preferred) + self.send_line(&router, Line::Usual)
+    }
+
+    fn send_line(&mut self, router: &Arc<Router>, line: Line) -> usize {
         let mut sent = 0;
-        for _ in 0..self.queue.len() {
+        for _ in 0..self.queue.of(line).len() {
             if sent >= SENT_IN_A_TURN || self.held_back.is_some() {
                 break;
             }
-            if let Some(connection) = self.queue.pop_front() {
+            if let Some(connection) = self.queue.of(line).pop_front() {
                 sent += router
                     .isolated(&connection, || {
                         with_buffer(|train| self.serve(&connection, train))
@@ -158,7 +162,7 @@ impl Driver {
             if may_send && !state.protocol.is_drained() {
                 state.place = Place::Idle;
             } else {
-                self.queue.push_back(Arc::clone(connection));
+                self.queue.of(state.line).push_back(Arc::clone(connection));
             }
             return sent;
         }

@@ -96,6 +96,12 @@ impl SendStream {
         self.write_all_chunks(&mut [chunk]).await
     }
 
+    /// Streams with a higher priority are sent first. It is 0 at first.
+    pub fn set_priority(&mut self, priority: i32) {
+        let mut state = self.connection.shared().lock();
+        state.protocol.send_stream(self.id).set_priority(priority).ok();
+    }
+
     /// Ends the stream behind what was written, unless it has ended already.
     pub fn finish(&mut self) {
         self.connection.shared().change(|state| {

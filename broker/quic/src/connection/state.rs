@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::backlog::Backlog;
 use super::writes::Writes;
-use crate::agenda::Agenda;
+use crate::agenda::{Agenda, Line};
 use crate::lock;
 use crate::outlet::{Unsent, send_train, with_buffer};
 
@@ -47,6 +47,7 @@ pub(crate) enum Place {
 pub(crate) struct State {
     pub(crate) protocol: quinn_proto::Connection,
     pub(crate) place: Place,
+    pub(crate) line: Line,
     pub(crate) backlog: Backlog,
     pub(crate) writes: Writes,
     /// A packet that a writer has built, and for which the socket had no room.
@@ -73,6 +74,7 @@ impl Shared {
             state: Mutex::new(State {
                 protocol,
                 place: Place::Idle,
+                line: Line::Usual,
                 backlog: Backlog::default(),
                 writes: Writes::default(),
                 unsent: None,
@@ -103,7 +105,7 @@ impl Shared {
     pub(crate) fn ask_for_turn(self: &Arc<Self>, state: &mut State) {
         if state.place == Place::Idle {
             state.place = Place::Queued;
-            self.agenda.add(Arc::clone(self));
+            self.agenda.add(Arc::clone(self), state.line);
         }
     }
 
