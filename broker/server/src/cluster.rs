@@ -1,10 +1,12 @@
 //! What a broker with peers has beyond one without: its place in the cluster, and the parts that keep it there.
 
+pub(crate) mod bulk;
 mod dial;
 pub(crate) mod disk;
 mod duties;
 mod follow;
 mod keeper;
+pub(crate) mod leaders;
 mod listen;
 mod peers;
 pub(crate) mod port;
@@ -12,6 +14,7 @@ pub(crate) mod protocol;
 pub(crate) mod report;
 mod store;
 mod tls;
+pub(crate) mod traffic;
 
 use std::{
     sync::{
@@ -40,6 +43,7 @@ use keeper::Keeper;
 use peers::Peers;
 use port::PeerPort;
 use protocol::Greeting;
+use traffic::Traffic;
 
 /// For so long after its start a broker looks for an existing cluster before it founds one.
 const LOOK_AROUND: Duration = Duration::from_secs(1);
@@ -50,6 +54,7 @@ pub(crate) struct Cluster {
     pub(crate) contact: Contact,
     pub(crate) peers: Arc<Peers>,
     pub(crate) port: PeerPort,
+    pub(crate) traffic: Arc<Traffic>,
     /// The bytes that connections and streams take which are passed on.
     pub(crate) forward_memory: Gauge,
     pub(crate) forwarded_streams: Gauge,
@@ -99,15 +104,17 @@ impl Cluster {
         };
         let peers = Arc::new(Peers::new(kept.witness.clone(), started.syncs));
         let disk = Disk::new(&settings.data_dir);
+        // The last eighth is for handshakes and for what is on its way over links.
+        let eighth = usize::try_from(memory).unwrap_or(usize::MAX) / 8;
         Ok(Self {
+            traffic: Arc::new(Traffic::new(key, Arc::clone(&peers), 3 * eighth)),
             prepared_at_start: kept.prepared,
             keeper: Keeper::start(key, kept, disk.clone(), Arc::clone(&peers), logs)?,
             key,
             contact,
             peers,
             port,
-            // The rest is for handshakes and for the links between brokers.
-            forward_memory: Gauge::new(usize::try_from(memory / 4 * 3).unwrap_or(usize::MAX)),
+            forward_memory: Gauge::new(4 * eighth),
             forwarded_streams: Gauge::new(usize::MAX),
             started,
             started_at: time::Instant::now(),
@@ -127,6 +134,7 @@ impl Cluster {
             tokio::join!(
                 listen::run(&self, &broker),
                 dial::run(&self),
+                self.port.run(Arc::clone(&self.traffic).keep_time()),
                 follow::run(&self, &broker),
                 duties::keep_own_entry(&self, &broker),
                 duties::watch_others(&self, &broker),
@@ -165,6 +173,12 @@ impl Cluster {
         } else {
             Standing::Starting
         }
+    }
+
+    /// Waits until a majority has accepted this broker's disk.
+    async fn until_serving(&self) {
+        let mut followed = self.followed.subscribe();
+        while self.standing() != Standing::Serving && followed.changed().await.is_ok() {}
     }
 
     /// Why this broker does not serve, and what helps.
@@ -237,6 +251,7 @@ impl Cluster {
             syncs_at_start: self.started.syncs,
             founding: catalogue.founding(),
             has_catalogue: catalogue.version() > 1,
+            level: protocol::LEVEL,
         }
     }
 

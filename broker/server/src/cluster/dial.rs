@@ -10,6 +10,7 @@ use std::{
 use anyhow::Context;
 use felix_quic::{Connection, SendStream};
 use felix_store::Store as _;
+use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::{net, sync::mpsc, task::JoinSet, time};
 
 use super::{
@@ -25,6 +26,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_AFTER_REBUFF: Duration = Duration::from_secs(3);
 /// A link that has nothing else to carry gets a pulse at this interval.
 const PULSE: Duration = Duration::from_secs(1);
+/// While nobody answers, a further handshake is begun at this interval, because each repeats its first packet ever more seldom.
+const KNOCK: Duration = Duration::from_millis(400);
 const MAX_ADDRESSES: usize = 64;
 /// Further messages for one peer are dropped. The group repeats what matters.
 const MAX_OUTBOX: usize = 32;
@@ -113,8 +116,19 @@ async fn keep_link(cluster: Arc<Cluster>, address: SocketAddr) -> SocketAddr {
     address
 }
 
+/// Gives the outcome of the first handshake that ends.
+async fn connect(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<Connection> {
+    let mut handshakes = FuturesUnordered::new();
+    loop {
+        handshakes.push(cluster.port.connect(address, LINK_WINDOW));
+        if let Ok(Some(outcome)) = time::timeout(KNOCK, handshakes.next()).await {
+            return outcome.inspect(Connection::prefer);
+        }
+    }
+}
+
 async fn greet(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<(Greeting, Connection, SendStream)> {
-    let connection = cluster.port.connect(address, LINK_WINDOW).await?;
+    let connection = connect(cluster, address).await?;
     let own = cluster.greeting();
     let exchange = async {
         let (mut send, mut recv) = connection.open_bi().await?;
@@ -150,9 +164,11 @@ async fn carry(cluster: &Cluster, other: &Greeting, connection: Connection, mut 
     let link = Link {
         connection: connection.clone(),
         run: other.run,
+        level: other.level,
         outbox,
     };
-    if let Err(first) = cluster.peers.add_link(protocol::key_of(&other.contact.id), link) {
+    let key = protocol::key_of(&other.contact.id);
+    if let Err(first) = cluster.peers.add_link(key, link) {
         drop((connection, send));
         first.connection.closed().await;
         return;
@@ -175,10 +191,20 @@ async fn carry(cluster: &Cluster, other: &Greeting, connection: Connection, mut 
         }
         anyhow::Ok(())
     };
-    tokio::select! {
-        _ = connection.closed() => {}
-        _ = pulses => connection.close(felix_quic::VarInt::default(), b""),
-    }
-    let reason = connection.closed().await;
+    let replication = async {
+        cluster.until_serving().await;
+        let sending = Arc::clone(&cluster.traffic).send_over(key, connection.clone());
+        cluster
+            .port
+            .run(sending)
+            .await
+            .context("replication has failed")?
+    };
+    let reason = tokio::select! {
+        reason = connection.closed() => reason.into(),
+        Err(error) = pulses => error,
+        Err(error) = replication, if other.level >= protocol::REPLICATION_LEVEL => error,
+    };
+    connection.close(felix_quic::VarInt::default(), b"");
     tracing::warn!(peer, %reason, "the link to a peer is lost");
 }

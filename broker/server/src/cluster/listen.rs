@@ -11,8 +11,10 @@ use tokio::{task::JoinSet, time};
 
 use super::{
     Cluster, Standing,
+    bulk::MAX_TRANSFERS,
     port::LINK_WINDOW,
     protocol::{self, Answer, BRIEFLY, Greeting, MAX_REQUEST_BYTES, Opening, Pulse, Rebuff, Request},
+    traffic::Inlet,
 };
 use crate::{
     clients::{connection, refusal::Refused, subscribe},
@@ -36,6 +38,7 @@ const MAX_REQUESTS: usize = 64;
 
 pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
     let (handshakes, links) = (Gauge::new(MAX_HANDSHAKES), Gauge::new(MAX_LINKS));
+    let transfers = Gauge::new(MAX_TRANSFERS);
     let mut tasks = JoinSet::new();
     while let Some(incoming) = cluster.port.endpoint.accept().await {
         while tasks.try_join_next().is_some() {}
@@ -46,6 +49,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
                 cluster: Arc::clone(cluster),
                 broker: Arc::clone(broker),
                 links: links.clone(),
+                transfers: transfers.clone(),
             };
             tasks.spawn(async move {
                 let peer = incoming.remote_address();
@@ -65,6 +69,7 @@ struct Host {
     cluster: Arc<Cluster>,
     broker: Arc<Broker>,
     links: Gauge,
+    transfers: Gauge,
 }
 
 impl Host {
@@ -83,6 +88,19 @@ impl Host {
         drop(handshake);
         let other = match opening {
             Opening::Link(other) => other,
+            Opening::Bulk(opening) => {
+                let Some(_place) = self.transfers.enter() else {
+                    connection.close(
+                        VarInt::default(),
+                        b"the broker serves as many transfers as it may",
+                    );
+                    return Ok(());
+                };
+                return self
+                    .cluster
+                    .serve_bulk(&self.broker, &connection, opening, (send, recv))
+                    .await;
+            }
             Opening::Client { address, owner } => {
                 if let Err(refused) = self.serve_client(&connection, address, owner) {
                     refused.close(&connection);
@@ -151,6 +169,7 @@ impl Host {
     }
 
     async fn serve_link(&self, connection: &Connection, key: u64, other: &Greeting, recv: RecvStream) {
+        connection.prefer();
         connection.set_receive_window(LINK_WINDOW.into());
         connection.set_send_window(LINK_WINDOW.into());
         let requests = async {
@@ -160,7 +179,10 @@ impl Host {
                 if tasks.len() >= MAX_REQUESTS {
                     tasks.join_next().await;
                 }
-                tasks.spawn(self.clone().serve_request(key, other.clone(), stream));
+                tasks.spawn(
+                    self.clone()
+                        .serve_request(connection.clone(), key, other.clone(), stream),
+                );
             }
         };
         tokio::select! {
@@ -207,6 +229,7 @@ impl Host {
 
     async fn serve_request(
         self,
+        connection: Connection,
         key: u64,
         other: Greeting,
         (mut send, mut recv): (SendStream, RecvStream),
@@ -219,6 +242,24 @@ impl Host {
                 syncs
             }
         ));
+        if let Request::Replicate(kind) = request {
+            let cluster = &self.cluster;
+            cluster.until_serving().await;
+            let inlet = Inlet {
+                traffic: Arc::clone(&cluster.traffic),
+                peer: key,
+                run: other.run,
+                connection,
+                kind,
+            };
+            // It outlives this task, so that the last messages of a link are read too.
+            let reading = cluster
+                .refused
+                .clone()
+                .run_until_cancelled_owned(inlet.serve(send, recv));
+            cluster.port.runtime().spawn(reading);
+            return Ok(());
+        }
         let answer: Answer<Value> = tokio::select! {
             answer = self.answer(key, &other, request) => answer.map_err(|refused| (refused.refusal.code.to_wire(), refused.message)),
             () = send.stopped() => return Ok(()),
@@ -228,7 +269,7 @@ impl Host {
 
     async fn answer(&self, key: u64, other: &Greeting, request: Request) -> Result<Value, Refused> {
         match request {
-            Request::Ping => {}
+            Request::Ping | Request::Replicate(_) => {}
             _ if self.cluster.standing() != Standing::Serving => return Err(not_serving()),
             Request::Follow { version } => self
                 .cluster

@@ -34,6 +34,7 @@ pub(super) const REMOVED: &str =
 pub(crate) struct Link {
     pub(crate) connection: Connection,
     pub(super) run: u64,
+    pub(crate) level: u32,
     pub(super) outbox: mpsc::Sender<Vec<u8>>,
 }
 
@@ -172,6 +173,16 @@ impl Peers {
             .iter()
             .map(|(key, greeting)| (*key, greeting.contact.peer_address.clone()))
             .collect()
+    }
+
+    /// The level in a peer's latest greeting.
+    pub(crate) fn level(&self, key: u64) -> Option<u32> {
+        self.lock().greetings.get(&key).map(|greeting| greeting.level)
+    }
+
+    /// The run in a peer's latest greeting.
+    pub(super) fn run(&self, key: u64) -> Option<u64> {
+        self.lock().greetings.get(&key).map(|greeting| greeting.run)
     }
 
     /// Notes that a peer has become a member since its greeting.

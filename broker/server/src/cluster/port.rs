@@ -14,14 +14,14 @@ use felix_quic::{
     first_round_trip,
 };
 use felix_wire::ErrorCode;
-use tokio::time;
+use tokio::{runtime::Handle, task::JoinSet, time};
 
 use super::protocol::{BRIEFLY, PATIENTLY};
 pub(crate) use super::tls::PeerTls;
 use crate::{
-    clients::refusal::close_code,
+    clients::{connections::STREAM_WINDOW, refusal::close_code},
     port::{
-        lanes::Lane,
+        lanes::{Lane, LaneThreads},
         mtu::DatagramSizes,
         transport::{self, ConfigError},
         udp::{self, BufferHandle},
@@ -29,8 +29,11 @@ use crate::{
     process::{data_dir::QuicKeys, server::StartError, settings::Settings},
 };
 
-/// The bytes that may be on their way over a link.
-pub(super) const LINK_WINDOW: u32 = 128 << 10;
+/// The bytes that may be on their way over a link. That is more than its streams for data and for the catalogue can take, so
+/// urgent messages always find room.
+pub(super) const LINK_WINDOW: u32 = 4 * STREAM_WINDOW;
+/// Larger datagrams are tried again after this time. A cut link or a full socket buffer looks like a path that carries none.
+const BLACK_HOLE_COOLDOWN: Duration = Duration::from_secs(5);
 /// A peer that is silent for so long counts as down.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
@@ -43,10 +46,11 @@ pub(crate) struct PeerPort {
     pub(crate) tls: Arc<PeerTls>,
     sizes: DatagramSizes,
     ack_threshold: u32,
+    thread: LaneThreads,
 }
 
 impl PeerPort {
-    /// Opens the port on the current runtime.
+    /// Opens the port on a thread of its own, so that neither busy lanes nor the admin API make the broker seem dead.
     pub(crate) fn open(
         settings: &Settings,
         tls: Arc<PeerTls>,
@@ -69,12 +73,31 @@ impl PeerPort {
             .max_incoming(MAX_INCOMING)
             .incoming_buffer_size_total(INCOMING_BYTES);
         let own = transport::endpoint_config(&keys.for_peers(), Lane { index: 0, of: 1 });
+        let thread = LaneThreads::start_named(["felix-peers".to_owned()])?;
+        let runtime = thread.handles()[0].clone();
+        let _on_that_thread = runtime.enter();
         Ok(Self {
+            thread,
             endpoint: Endpoint::new(own, Some(config), socket)?,
             tls,
             sizes,
             ack_threshold,
         })
+    }
+
+    /// The runtime of the port's thread.
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.thread.handles()[0]
+    }
+
+    /// Runs `work` on the port's thread for as long as this future lives. `None` if it has panicked.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let mut task = JoinSet::new();
+        task.spawn_on(work, self.runtime());
+        task.join_next().await?.ok()
     }
 
     /// An address in the family of the socket, if it can be reached from there.
@@ -88,7 +111,11 @@ impl PeerPort {
 
     /// Makes a connection on which `window` bytes may be on their way in each direction.
     pub(crate) async fn connect(&self, address: SocketAddr, window: u32) -> anyhow::Result<Connection> {
-        let mut transport = between_peers(self.sizes, self.ack_threshold);
+        let mut sizes = self.sizes;
+        if address.ip().to_canonical().is_loopback() {
+            sizes.largest = sizes.loopback;
+        }
+        let mut transport = between_peers(sizes, self.ack_threshold);
         transport
             .keep_alive_interval(Some(KEEP_ALIVE))
             .max_concurrent_bidi_streams(0_u32.into())
@@ -117,7 +144,9 @@ impl PeerPort {
 
 fn between_peers(sizes: DatagramSizes, ack_threshold: u32) -> TransportConfig {
     let mut discovery = MtuDiscoveryConfig::default();
-    discovery.upper_bound(sizes.largest);
+    discovery
+        .upper_bound(sizes.largest)
+        .black_hole_cooldown(BLACK_HOLE_COOLDOWN);
     let mut transport = transport::transport(ack_threshold);
     transport
         .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())

@@ -13,8 +13,13 @@ use felix_wire::ErrorCode;
 use ring::digest;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use super::{bulk::BulkOpening, traffic::Kind};
 use crate::{clients::refusal::Refused, http::admin::Question};
 
+/// What this version can say and store. A peer is sent nothing above its own level.
+pub(crate) const LEVEL: u32 = 2;
+/// From this level on, brokers replicate shards and copy files.
+pub(super) const REPLICATION_LEVEL: u32 = 2;
 /// The wait for an answer that one can do without.
 pub(crate) const BRIEFLY: Duration = Duration::from_secs(1);
 /// The wait for an answer that is needed.
@@ -39,6 +44,8 @@ pub(crate) enum Opening {
     Link(Greeting),
     /// The further streams are those of the client at `address`, from its hello on, and are meant for the broker `owner`.
     Client { address: SocketAddr, owner: u64 },
+    /// The rest of the stream belongs to a transfer of files.
+    Bulk(BulkOpening),
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -49,6 +56,12 @@ pub(crate) struct Greeting {
     /// It is 0 for a broker that is no member yet.
     pub(super) founding: u64,
     pub(super) has_catalogue: bool,
+    #[serde(default = "first_level")]
+    pub(super) level: u32,
+}
+
+const fn first_level() -> u32 {
+    1
 }
 
 /// Why a broker is not let in.
@@ -64,6 +77,8 @@ pub(super) struct Rebuff {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
     Ping,
+    /// It is answered with `null` once the receiver serves. The stream then carries the frames of [`super::traffic`].
+    Replicate(Kind),
     /// The sender wants to be a member.
     Join,
     /// It is answered when this version of the catalogue is in force.
@@ -120,16 +135,16 @@ pub(crate) async fn write(send: &mut SendStream, value: &impl Serialize) -> anyh
     write_frame(send, serde_json::to_vec(value)?).await
 }
 
-pub(super) async fn read<T: DeserializeOwned>(recv: &mut RecvStream, limit: usize) -> anyhow::Result<T> {
+pub(crate) async fn read<T: DeserializeOwned>(recv: &mut RecvStream, limit: usize) -> anyhow::Result<T> {
     Ok(serde_json::from_slice(&read_frame(recv, limit).await?)?)
 }
 
-async fn write_frame(send: &mut SendStream, body: Vec<u8>) -> anyhow::Result<()> {
+pub(crate) async fn write_frame(send: &mut SendStream, body: Vec<u8>) -> anyhow::Result<()> {
     let length = Bytes::copy_from_slice(&u32::try_from(body.len())?.to_le_bytes());
     Ok(send.write_all_chunks(&mut [length, body.into()]).await?)
 }
 
-async fn read_frame(recv: &mut RecvStream, limit: usize) -> anyhow::Result<Vec<u8>> {
+pub(crate) async fn read_frame(recv: &mut RecvStream, limit: usize) -> anyhow::Result<Vec<u8>> {
     let length = u32::from_le_bytes(read_exactly(recv, size_of::<u32>()).await?[..].try_into()?) as usize;
     ensure!(
         length <= limit,

@@ -180,11 +180,16 @@ impl LaneThreads {
     /// # Errors
     /// What the system says when it refuses a thread or a runtime.
     pub fn start_for(settings: &Settings) -> io::Result<Self> {
+        Self::start_named((0..count(settings)).map(|index| format!("felix-lane-{index}")))
+    }
+
+    /// Starts one thread for each name.
+    pub(crate) fn start_named(names: impl IntoIterator<Item = String>) -> io::Result<Self> {
         let mut threads = Self {
             handles: Vec::new(),
             stop: CancellationToken::new(),
         };
-        for index in 0..count(settings) {
+        for name in names {
             let runtime = runtime::Builder::new_current_thread()
                 .global_queue_interval(OTHER_THREADS_EVERY)
                 .event_interval(TIMERS_EVERY)
@@ -193,7 +198,7 @@ impl LaneThreads {
             threads.handles.push(runtime.handle().clone());
             let stop = threads.stop.clone();
             thread::Builder::new()
-                .name(format!("felix-lane-{index}"))
+                .name(name)
                 .spawn(move || runtime.block_on(stop.cancelled()))?;
         }
         Ok(threads)

@@ -195,10 +195,13 @@ impl Broker {
         let handshakes = Budget::handshakes_used(self.handshakes.count());
         let budget = &self.budget;
         let share = |name, budget, used| MemoryShare { name, budget, used };
-        let peers = self
-            .cluster
-            .as_ref()
-            .map(|cluster| share("peers", budget.peers, cluster.forward_memory.count() as u64));
+        let peers = self.cluster.as_ref().map(|cluster| {
+            share(
+                "peers",
+                budget.peers,
+                (cluster.forward_memory.count() + cluster.traffic.waiting_bytes()) as u64,
+            )
+        });
         let shares = [
             share("rings", budget.rings, rings),
             share("in_flight", budget.in_flight, self.in_flight.used()),

@@ -182,7 +182,7 @@ impl Server {
             metrics: metrics_port.address(),
             admin: admin_port.address(),
         };
-        let basis = Basis::new(&settings, &prepared, found, addresses.quic.port(), background)?;
+        let basis = Basis::new(&settings, &prepared, found, addresses.quic.port())?;
         let lanes = &lanes[..port.lanes()];
         let broker = Arc::new(assemble(&settings, &prepared, basis, buffers, lanes, background).await?);
         let stop_serving = CancellationToken::new();
@@ -286,7 +286,6 @@ impl Basis {
         prepared: &Prepared,
         found: Found,
         client_port: u16,
-        background: &Handle,
     ) -> Result<Self, StartError> {
         let memory = settings
             .memory_budget
@@ -303,8 +302,6 @@ impl Basis {
             }
             Found::WithPeers(kept, tls) => (*kept, tls),
         };
-        // A busy lane must not make its broker seem dead.
-        let _beside_the_lanes = background.enter();
         let port = PeerPort::open(settings, tls, &prepared.keys, prepared.sizes)?;
         let contact = cluster::contact(
             settings,

@@ -1,0 +1,110 @@
+//! Connections over which brokers copy files. Each transfer has its own, so that it holds up neither replication nor another one.
+
+use std::sync::Arc;
+
+use anyhow::{Context, ensure};
+use felix_group::Mark;
+use felix_quic::{Connection, RecvStream, SendStream};
+use serde::{Deserialize, Serialize};
+use tokio::time;
+
+use super::{
+    Cluster, Standing,
+    protocol::{self, Opening, PATIENTLY},
+};
+use crate::{clients::connections::STREAM_WINDOW, process::broker::Broker};
+
+/// A broker serves so many transfers at once.
+pub(super) const MAX_TRANSFERS: usize = 8;
+
+/// What a transfer is for.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Transfer {}
+
+async fn dispatch(
+    broker: &Arc<Broker>,
+    from: u64,
+    transfer: Transfer,
+    send: SendStream,
+    recv: RecvStream,
+) -> anyhow::Result<()> {
+    match transfer {}
+}
+
+/// The first frame of a transfer.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct BulkOpening {
+    from: u64,
+    to: u64,
+    run: u64,
+    syncs: u64,
+    transfer: Transfer,
+}
+
+impl Cluster {
+    /// Begins a transfer. It is broken off when both halves are dropped, so it should end with an answer of the peer.
+    pub(crate) async fn open_bulk(
+        &self,
+        peer: u64,
+        transfer: Transfer,
+    ) -> anyhow::Result<(SendStream, RecvStream)> {
+        ensure!(self.standing() == Standing::Serving, "this broker does not serve");
+        let link = self
+            .peers
+            .wait_for_link(peer)
+            .await
+            .context("the peer does not answer")?;
+        ensure!(
+            link.level >= protocol::REPLICATION_LEVEL,
+            "the peer runs an older version; upgrade it"
+        );
+        // A stream gets a quarter of its connection's window.
+        let connection = self
+            .port
+            .connect(link.connection.remote_address(), 4 * STREAM_WINDOW)
+            .await?;
+        let (mut send, recv) = connection.open_bi().await?;
+        let opening = BulkOpening {
+            from: self.key,
+            to: peer,
+            run: self.started.run,
+            syncs: self.peers.own_syncs(),
+            transfer,
+        };
+        protocol::write(&mut send, &Opening::Bulk(opening)).await?;
+        Ok((send, recv))
+    }
+
+    /// Serves a transfer if it comes from the process whose greeting was accepted.
+    pub(super) async fn serve_bulk(
+        &self,
+        broker: &Arc<Broker>,
+        connection: &Connection,
+        opening: BulkOpening,
+        (send, recv): (SendStream, RecvStream),
+    ) -> anyhow::Result<()> {
+        let BulkOpening {
+            from,
+            to,
+            run,
+            syncs,
+            transfer,
+        } = opening;
+        ensure!(
+            to == self.key && self.standing() == Standing::Serving,
+            "this broker does not serve the transfer"
+        );
+        ensure!(
+            !self.catalogue().has_removed(from) && self.peers.hear(from, Mark { run, syncs }),
+            "the sender is not known"
+        );
+        connection.set_receive_window(STREAM_WINDOW.into());
+        connection.set_send_window(STREAM_WINDOW.into());
+        match dispatch(broker, from, transfer, send, recv).await {
+            // The last bytes are still on their way.
+            Ok(()) => drop(time::timeout(PATIENTLY, connection.closed()).await),
+            Err(error) => connection.close(felix_quic::VarInt::default(), format!("{error:#}").as_bytes()),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,207 @@
+//! What brokers say to each other about quorum shards: the messages of their copies, pulses, and claims to lead.
+//!
+//! A link has two streams for this, and the urgent one overtakes the one for data. A message that was accepted arrives in the order of
+//! its stream, or else [`Listener::linked`] is called later. No method waits or calls the listener, so all may be used under a lock.
+
+mod frames;
+mod lives;
+mod outbox;
+mod receiving;
+mod sending;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use felix_log::ShardKey;
+use felix_wire::Term;
+use serde::{Deserialize, Serialize};
+use tokio::time;
+
+use super::{leaders::Leaders, peers::Peers};
+use frames::Frame;
+pub(crate) use lives::SILENT_TICKS;
+use lives::{Life, Lives};
+pub(super) use receiving::Inlet;
+use sending::Outlet;
+
+/// The time between two pulses.
+pub(crate) const TICK: Duration = Duration::from_millis(100);
+/// After so many ticks the leaders of shards that are gone are forgotten.
+const TIDY_TICKS: u64 = 100;
+
+/// Which of the two streams.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Kind {
+    Urgent,
+    Data,
+}
+
+/// The copies of this broker. They are called on the thread that sends the pulses, so they must never wait for a disk.
+pub(crate) trait Listener: Send + Sync {
+    /// Takes the messages that have come together. An error closes the link.
+    fn receive(&self, from: u64, messages: &mut dyn Iterator<Item = Bytes>) -> anyhow::Result<()>;
+    /// A [`TICK`] or more has passed.
+    fn tick(&self);
+    /// A link to or from the peer is new, or the peer is heard again. Messages may have been lost.
+    fn linked(&self, peer: u64);
+    /// The peer has fallen silent, has restarted, or has said goodbye.
+    fn lost(&self, peer: u64);
+    /// Data for the peer was refused, and is taken again.
+    fn room(&self, peer: u64);
+    /// The peer no longer claims the shard.
+    fn released(&self, peer: u64, shard: ShardKey);
+    /// Whether data has to wait at its senders.
+    fn is_full(&self) -> bool {
+        false
+    }
+}
+
+pub(crate) struct Traffic {
+    pub(crate) leaders: Leaders,
+    key: u64,
+    peers: Arc<Peers>,
+    /// The bytes of data that may wait for all peers together. Each has an equal part, so a slow one takes nothing from the others.
+    memory: usize,
+    outlets: RwLock<BTreeMap<u64, Arc<Outlet>>>,
+    lives: Mutex<Lives>,
+    listener: OnceLock<Weak<dyn Listener>>,
+}
+
+impl Traffic {
+    pub(super) fn new(key: u64, peers: Arc<Peers>, memory: usize) -> Self {
+        Self {
+            leaders: Leaders::default(),
+            key,
+            peers,
+            memory,
+            outlets: RwLock::default(),
+            lives: Mutex::default(),
+            listener: OnceLock::new(),
+        }
+    }
+
+    /// Sets the listener. Only the first call counts.
+    pub(crate) fn listen(&self, listener: Weak<dyn Listener>) {
+        self.listener.set(listener).ok();
+    }
+
+    /// Sends the message that `encode` appends, ahead of all data. Returns false if there is no link.
+    pub(crate) fn send_urgent(&self, to: u64, encode: impl FnOnce(&mut Vec<u8>)) -> bool {
+        self.outlets().get(&to).is_some_and(|outlet| {
+            outlet.add_urgent(|outbox| {
+                outbox.push_message(|out| {
+                    encode(out);
+                    None
+                });
+            })
+        })
+    }
+
+    /// Sends the head that `encode` appends, with the batches that it returns. Returns false if there is no link or no room.
+    pub(crate) fn send_data<B: IntoIterator<Item = Bytes>>(
+        &self,
+        to: u64,
+        encode: impl FnOnce(&mut Vec<u8>) -> B,
+    ) -> bool {
+        let limit = self.data_limit();
+        self.outlets()
+            .get(&to)
+            .is_some_and(|outlet| outlet.data.add(limit, |outbox| outbox.push_message(encode)))
+    }
+
+    /// Whether data would be taken now. If not, the listener is told when that changes.
+    pub(crate) fn has_room(&self, to: u64) -> bool {
+        let limit = self.data_limit();
+        self.outlets()
+            .get(&to)
+            .is_some_and(|outlet| outlet.data.outbox().ask_for_room(limit))
+    }
+
+    /// The bytes that wait in all outboxes.
+    pub(crate) fn waiting_bytes(&self) -> usize {
+        let queues = self.outlets();
+        queues
+            .values()
+            .flat_map(|outlet| [&outlet.urgent, &outlet.data])
+            .map(|queue| queue.outbox().bytes())
+            .sum()
+    }
+
+    /// Tells all brokers that this one leads a shard.
+    pub(crate) fn claim(&self, shard: ShardKey, term: Term) {
+        self.set_claim(shard, Some(term));
+    }
+
+    /// Takes a claim back.
+    pub(crate) fn release(&self, shard: ShardKey) {
+        self.set_claim(shard, None);
+    }
+
+    fn set_claim(&self, shard: ShardKey, term: Option<Term>) {
+        // The lock makes sure that a new link gets the claim either in its first list or behind it.
+        let outlets = self.outlets();
+        if self.leaders.set(self.key, shard, term) {
+            for outlet in outlets.values() {
+                outlet.add_urgent(|outbox| outbox.push(&Frame::Claim(shard, term)));
+            }
+        }
+    }
+
+    /// The ticks since a broker was heard; `u32::MAX` if its process has ended or was never heard.
+    pub(crate) fn silence(&self, broker: u64) -> u32 {
+        if broker == self.key {
+            return 0;
+        }
+        self.lives().get(broker).map_or(lives::ENDED, |life| life.silence)
+    }
+
+    pub(crate) fn is_alive(&self, broker: u64) -> bool {
+        self.silence(broker) < SILENT_TICKS
+    }
+
+    /// The run of a peer that is alive. It changes when the peer restarts.
+    pub(crate) fn process(&self, peer: u64) -> Option<u64> {
+        self.lives().get(peer).filter(Life::is_alive).map(|life| life.run)
+    }
+
+    /// Sends the pulses and counts the silence of others.
+    pub(super) async fn keep_time(self: Arc<Self>) {
+        let mut ticks = time::interval(TICK);
+        ticks.set_missed_tick_behavior(time::MissedTickBehavior::Delay);
+        for count in 1_u64.. {
+            ticks.tick().await;
+            self.outlets().values().for_each(|outlet| outlet.urgent.wake());
+            let lost = self.lives().tick(|peer| self.peers.run(peer));
+            lost.into_iter().for_each(|peer| self.lose(peer));
+            self.tell(|listener| listener.tick());
+            if count.is_multiple_of(TIDY_TICKS) {
+                self.leaders.tidy(|peer| self.lives().get(peer).is_some());
+            }
+        }
+    }
+
+    fn lose(&self, peer: u64) {
+        self.leaders.set_lost(peer, true);
+        self.tell(|listener| listener.lost(peer));
+    }
+
+    fn tell<T>(&self, call: impl FnOnce(&dyn Listener) -> T) -> Option<T> {
+        Some(call(&*self.listener.get()?.upgrade()?))
+    }
+
+    fn data_limit(&self) -> usize {
+        self.memory / self.outlets().len().max(2)
+    }
+
+    fn outlets(&self) -> RwLockReadGuard<'_, BTreeMap<u64, Arc<Outlet>>> {
+        self.outlets.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lives(&self) -> MutexGuard<'_, Lives> {
+        self.lives.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

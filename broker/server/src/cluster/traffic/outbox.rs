@@ -1,0 +1,136 @@
+//! What waits to be written to one stream of a link. Pure.
+
+use bytes::{BufMut, Bytes};
+
+use super::frames::{self, Frame, HEAD_BYTES, MESSAGE};
+
+/// A smaller batch is copied, because that costs less than a chunk of its own.
+const COPIED_BELOW: usize = 4 << 10;
+
+#[derive(Default)]
+pub(super) struct Outbox {
+    /// The small things that came in a row, and the large batch behind them.
+    closed: Vec<(Vec<u8>, Bytes)>,
+    /// The small things since the last large batch.
+    open: Vec<u8>,
+    /// This includes what was taken and is not written yet.
+    bytes: usize,
+    has_refused: bool,
+}
+
+impl Outbox {
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Whether nothing waits to be taken.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.closed.is_empty() && self.open.is_empty()
+    }
+
+    /// Whether one more message may be added, of any size. A refusal is remembered for [`Self::note_written`].
+    pub(super) const fn ask_for_room(&mut self, limit: usize) -> bool {
+        self.has_refused |= self.bytes >= limit;
+        self.bytes < limit
+    }
+
+    pub(super) fn push(&mut self, frame: &Frame) {
+        let start = self.open.len();
+        frame.encode(&mut self.open);
+        self.bytes += self.open.len() - start;
+    }
+
+    /// Adds a message. `encode` appends its head and returns its batches.
+    pub(super) fn push_message<B: IntoIterator<Item = Bytes>>(
+        &mut self,
+        encode: impl FnOnce(&mut Vec<u8>) -> B,
+    ) {
+        let (index, start) = (self.closed.len(), self.open.len());
+        self.open.put_bytes(0, HEAD_BYTES);
+        let batches = encode(&mut self.open);
+        let mut length = self.open.len() - start - HEAD_BYTES;
+        for batch in batches {
+            length += batch.len();
+            if batch.len() < COPIED_BELOW {
+                self.open.extend_from_slice(&batch);
+            } else {
+                self.closed.push((std::mem::take(&mut self.open), batch));
+            }
+        }
+        let first = self
+            .closed
+            .get_mut(index)
+            .map_or(&mut self.open, |(small, _)| small);
+        first[start..start + HEAD_BYTES].copy_from_slice(&frames::head(MESSAGE, length));
+        self.bytes += HEAD_BYTES + length;
+    }
+
+    /// Takes all that waits, with `first` before it.
+    pub(super) fn take(&mut self, first: &Frame) -> Vec<Bytes> {
+        let mut start = Vec::new();
+        first.encode(&mut start);
+        self.bytes += start.len();
+        let mut chunks = Vec::with_capacity(2 * self.closed.len() + 2);
+        chunks.push(Bytes::from(start));
+        chunks.extend(
+            self.closed
+                .drain(..)
+                .flat_map(|(small, batch)| [small.into(), batch]),
+        );
+        chunks.push(std::mem::take(&mut self.open).into());
+        chunks.retain(|chunk| !chunk.is_empty());
+        chunks
+    }
+
+    /// Returns whether those who were refused are to try again. They wait for half of the room, so that they are seldom woken.
+    pub(super) fn note_written(&mut self, bytes: usize, limit: usize) -> bool {
+        self.bytes -= bytes;
+        self.bytes <= limit / 2 && std::mem::take(&mut self.has_refused)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{frames::Splitter, *};
+
+    const PULSE: Frame = Frame::Pulse { syncs: 1 };
+
+    #[test]
+    fn small_messages_share_a_chunk_and_large_batches_are_not_copied() {
+        let (small, large) = (Bytes::from("small"), Bytes::from(vec![7; COPIED_BELOW]));
+        let (mut outbox, mut sent) = (Outbox::default(), vec![PULSE]);
+        for batches in [
+            vec![small.clone()],
+            vec![large.clone(), large.clone(), small],
+            vec![],
+        ] {
+            sent.push(Frame::Message([&b"head"[..], &batches.concat()].concat().into()));
+            outbox.push_message(|out| {
+                out.put_slice(b"head");
+                batches
+            });
+        }
+        let (chunks, mut read) = (outbox.take(&PULSE), Vec::new());
+        let shared: Vec<_> = chunks
+            .iter()
+            .map(|chunk| chunk.as_ptr() == large.as_ptr())
+            .collect();
+        assert_eq!(shared, [false, false, true, true, false]);
+        Splitter::default().take(&chunks.concat(), &mut read).unwrap();
+        assert_eq!(read, sent);
+        assert_eq!(outbox.bytes(), chunks.concat().len());
+    }
+
+    #[test]
+    fn room_is_told_once_after_a_refusal() {
+        let mut outbox = Outbox::default();
+        assert!(outbox.ask_for_room(1000));
+        outbox.push_message(|_| [vec![0; 1000].into()]);
+        outbox.take(&PULSE);
+        assert!(!outbox.ask_for_room(1000));
+        assert_eq!(
+            [300; 3].map(|bytes| outbox.note_written(bytes, 1000)),
+            [false, true, false]
+        );
+    }
+}
