@@ -2,6 +2,7 @@
 
 pub(crate) mod connection;
 pub(crate) mod connections;
+mod control;
 pub(crate) mod door;
 mod forward;
 pub(crate) mod frames;
