@@ -182,31 +182,40 @@ impl StreamTask {
         Ok(true)
     }
 
-    /// Reads the first frame of a stream and serves what it asks for.
+    /// Reads the first frame of a stream. `None` if nothing is left to do, because the client is gone or was passed on.
+    async fn first_frame(
+        &self,
+        send: &mut SendStream,
+        reader: &mut FrameReader,
+    ) -> Result<Option<Frame>, Refused> {
+        let read = time::timeout(FIRST_FRAME_TIMEOUT, reader.control_with_bytes(MAX_REQUEST_BYTES)).await;
+        // It may be the connection that has no room for it.
+        let (first, bytes) =
+            match read.map_err(|_| Refused::new(ErrorCode::Overloaded, "no first frame in time"))? {
+                Ok(first) => first,
+                Err(FrameError::End | FrameError::Read(_)) => return Ok(None),
+                Err(error @ (FrameError::Cut | FrameError::Decode(_))) => return Err(error.into()),
+            };
+        let was_passed_on = self.forward(&first, bytes, (send, reader.stream())).await?;
+        Ok((!was_passed_on).then_some(first))
+    }
+
+    /// Serves what the first frame of a stream asks for.
     async fn serve(self, mut send: SendStream, recv: RecvStream) {
         let mut reader = FrameReader::new(Arc::clone(&self.caller.connection), recv);
-        let first = match time::timeout(FIRST_FRAME_TIMEOUT, reader.control_with_bytes(MAX_REQUEST_BYTES))
-            .await
-        {
-            Ok(Ok((first, bytes))) => match self.forward(&first, bytes, (&mut send, reader.stream())).await {
-                Ok(true) => return,
-                Ok(false) => Ok(Ok(first)),
-                Err(refused) => return refuse(&self.broker, &mut send, reader.stream(), refused).await,
-            },
-            Ok(Err(error)) => Ok(Err(error)),
-            Err(late) => Err(late),
-        };
-        let refused = match first {
-            Ok(Ok(Frame::OpenPublish(open))) => {
-                let tasks = self.broker.stopping.publisher_tasks.token();
+        let refused = match self.first_frame(&mut send, &mut reader).await {
+            Ok(None) => return,
+            Ok(Some(Frame::OpenPublish(open))) => {
+                let _task = self.broker.stopping.publisher_tasks.token();
                 let span = debug_span!("publisher", stream = %open.stream, shard = open.shard.0);
-                publish::serve(self.broker, self.caller, open, (send, reader))
+                return publish::serve(self.broker, self.caller, open, (send, reader))
                     .instrument(span)
                     .await;
-                return drop(tasks);
             }
-            Ok(Ok(Frame::Subscribe(request))) => return self.subscribe(request, None, (send, reader)).await,
-            Ok(Ok(Frame::SubscribeNamed(request))) => {
+            Ok(Some(Frame::Subscribe(request))) => {
+                return self.subscribe(request, None, (send, reader)).await;
+            }
+            Ok(Some(Frame::SubscribeNamed(request))) => {
                 let named = Named {
                     name: request.name,
                     generation: request.generation,
@@ -216,15 +225,8 @@ impl StreamTask {
                     .subscribe(request.subscribe, Some(named), (send, reader))
                     .await;
             }
-            Ok(Ok(other)) => out_of_place(other.kind()),
-            // The client has changed its mind, or is gone.
-            Ok(Err(FrameError::End | FrameError::Read(_))) => return,
-            Ok(Err(error @ (FrameError::Cut | FrameError::Decode(_)))) => error.into(),
-            Err(_) => {
-                // It may be the connection that has no room for it.
-                let refused = Refused::new(ErrorCode::Overloaded, "no first frame in time");
-                return refuse(&self.broker, &mut send, reader.stream(), refused).await;
-            }
+            Ok(Some(other)) => out_of_place(other.kind()),
+            Err(refused) => refused,
         };
         // Whoever breaks the protocol is not listened to any longer.
         let violation = refused.refusal.code == ErrorCode::ProtocolViolation;
