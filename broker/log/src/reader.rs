@@ -6,6 +6,7 @@ use felix_wire::{Batch, Gap, GapReason, Lost, Nanos, Offset};
 
 use crate::{
     frame::{Framed, Place},
+    life::lost_between,
     machine::{Access, if_found},
     scanner::Scanner,
     segments::{Segments, Stretch},
@@ -62,6 +63,9 @@ impl Reader {
         }
         // This is asked after the read, because retention may have removed the segment meanwhile.
         let first = self.log.segments(Segments::first_offset);
+        if let Some(gap) = lost_between(from, first) {
+            return Ok(Read::Gap(gap));
+        }
         let (to, reason) = if from < first {
             (first, GapReason::NotKept)
         } else if from < missing_to {

@@ -71,6 +71,13 @@ impl Segments {
         self.list.back()
     }
 
+    /// The segments that begin at `base` or later.
+    pub(crate) fn starting_at(&self, base: Offset) -> impl Iterator<Item = Segment> {
+        self.list
+            .range(self.list.partition_point(|segment| segment.base < base)..)
+            .copied()
+    }
+
     pub(crate) fn bases(&self) -> Vec<Offset> {
         self.list.iter().map(|segment| segment.base).collect()
     }

@@ -1,6 +1,7 @@
 //! The log of one shard, as its owner uses it. No method here touches the disk or waits for it.
 
 mod inbox;
+mod seal;
 mod turn;
 mod unwritten;
 mod upkeep;
@@ -55,6 +56,7 @@ struct Shared {
     segments: Segments,
     unwritten: Unwritten,
     retention: Retention,
+    is_sealed: bool,
     waits_for_turn: bool,
     waits_for_upkeep: bool,
     /// For how many ticks nothing has changed. `None` if the state file has it all.
@@ -144,6 +146,7 @@ impl ShardLog {
             segments: Segments::default(),
             unwritten: Unwritten::new(Arc::clone(&disk.unwritten_bytes)),
             retention,
+            is_sealed: false,
             waits_for_turn: false,
             waits_for_upkeep: false,
             unsaved_for: None,
@@ -164,6 +167,7 @@ impl ShardLog {
     pub fn reserve(self: &Arc<Self>, length: usize, need: Need) -> Result<Slot<'_>, NoRoom> {
         let mut shared = self.shared();
         match shared.state {
+            ShardState::Open if shared.is_sealed => return Err(NoRoom::Coming),
             ShardState::Open | ShardState::Full => {}
             ShardState::Opening => return Err(NoRoom::Coming),
             ShardState::Failed | ShardState::Unreadable => return Err(NoRoom::Failed),

@@ -117,7 +117,7 @@ impl Broker {
         }
     }
 
-    fn serve(&mut self, key: ShardKey, clients: Arc<Mutex<Clients>>) {
+    pub(crate) fn serve(&mut self, key: ShardKey, clients: Arc<Mutex<Clients>>) {
         self.catalogue.insert(key, clients.clone());
         self.shards
             .push(Served::open(self.volume(), self.machine.clone(), key, clients));

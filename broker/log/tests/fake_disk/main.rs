@@ -7,6 +7,7 @@ mod dice;
 mod file_system;
 mod machine;
 mod model;
+mod moves;
 mod scenarios;
 mod seeds;
 mod shard;

@@ -14,7 +14,7 @@ use crate::{
     machine::{FakeMachine, Fault, FaultKind},
 };
 
-const SIZES: Sizes = Sizes {
+pub(crate) const SIZES: Sizes = Sizes {
     smallest_segment: 8000,
     largest_segment: 8000,
     smallest_reservation: 2000,
@@ -25,14 +25,14 @@ const SIZES: Sizes = Sizes {
     open_segments: 4,
 };
 /// The length of a value that goes through the journal, and of one that does not.
-const SMALL: usize = 10;
-const LARGE: usize = 2000;
-const HOUR: Duration = Duration::from_secs(3600);
+pub(crate) const SMALL: usize = 10;
+pub(crate) const LARGE: usize = 2000;
+pub(crate) const HOUR: Duration = Duration::from_secs(3600);
 const YEAR_SECONDS: i64 = 365 * 24 * 3600;
-const POWER_LOSS: Ending = Ending::PowerLoss(Loss::All);
+pub(crate) const POWER_LOSS: Ending = Ending::PowerLoss(Loss::All);
 
 /// A broker with a stream that keeps records for eight hours, and so closes a segment after one.
-fn broker(shards: u32, sizes: Sizes) -> Broker {
+pub(crate) fn broker(shards: u32, sizes: Sizes) -> Broker {
     let mut broker = Broker::new(FakeMachine::new(0), sizes);
     broker.create(
         shards,
@@ -46,7 +46,7 @@ fn broker(shards: u32, sizes: Sizes) -> Broker {
 }
 
 /// Publishes a record to each of some shards, and says whether all is acknowledged.
-fn publish(broker: &Broker, shards: std::ops::Range<usize>, length: usize) -> bool {
+pub(crate) fn publish(broker: &Broker, shards: std::ops::Range<usize>, length: usize) -> bool {
     broker.shards[shards]
         .iter()
         .for_each(|shard| shard.produce(0, vec![length]));
@@ -71,7 +71,7 @@ fn fail(broker: &Broker, operation: &'static str, path: &'static str, kind: Faul
     });
 }
 
-fn read_all(broker: &Broker) {
+pub(crate) fn read_all(broker: &Broker) {
     broker
         .shards
         .iter()
@@ -79,14 +79,14 @@ fn read_all(broker: &Broker) {
 }
 
 /// Lets time pass, and says whether the first record is still there.
-fn is_kept_after(broker: &Broker, hours: u32) -> bool {
+pub(crate) fn is_kept_after(broker: &Broker, hours: u32) -> bool {
     broker.tick_after(hours * HOUR);
     broker.settle();
     broker.shards[0].log.status().offsets.start.0 == 0
 }
 
 /// A broker that has just closed a segment with one record.
-fn with_closed_segment(length: usize) -> Broker {
+pub(crate) fn with_closed_segment(length: usize) -> Broker {
     let broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, length) && is_kept_after(&broker, 1));
     broker

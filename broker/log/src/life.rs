@@ -1,0 +1,43 @@
+//! The lives of a log whose only copy was lost. Nobody knows where the lost log ended, so the next one begins far behind any offset
+//! that it can have reached. Every position that a client or a name has kept then lies before the log, and is answered with a gap.
+
+use std::io;
+
+use felix_wire::{Gap, GapReason, Lost, Offset};
+
+use crate::{machine::Access, paths::ShardKey, recovery::survey::Folder, volume::Volume};
+
+/// The offsets of one life. They last for thirty years at a million records a second, and those of the first nine lives are exact
+/// in programs that read JSON numbers as floats.
+const OFFSETS_OF_A_LIFE: u64 = 1_000_000_000_000_000;
+
+/// The first offset of the life that `offset` belongs to. It is 0 unless the log was lost before.
+pub const fn start_of_life(offset: Offset) -> Offset {
+    Offset(offset.0 - offset.0 % OFFSETS_OF_A_LIFE)
+}
+
+/// The gap for a reader at `from` in a log that begins at `first`, if a loss lies between the two.
+pub(crate) fn lost_between(from: Offset, first: Offset) -> Option<Gap> {
+    let start = start_of_life(first);
+    (from < start).then_some(Gap {
+        from,
+        to: Some(start),
+        reason: GapReason::Damaged,
+        lost: Lost::Unknown,
+    })
+}
+
+impl Volume {
+    /// Lets the log in a new folder begin behind so many lost lives, unless it has begun. Blocks.
+    pub fn begin_life(&self, key: ShardKey, losses: u32) -> io::Result<()> {
+        let disk = self.disk();
+        let start = OFFSETS_OF_A_LIFE.checked_mul(losses.into()).map(Offset);
+        let start =
+            start.ok_or_else(|| io::Error::other("the shard has no offsets left; create its stream anew"))?;
+        let folder = Folder::list(&*disk.machine, &disk.root, key)?;
+        if folder.segments.last().is_none_or(|(base, _)| *base < start) {
+            disk.open_segment(key, start, Access::Create)?;
+        }
+        disk.sync_folder(key)
+    }
+}

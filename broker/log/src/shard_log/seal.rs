@@ -1,0 +1,59 @@
+//! Holds a log still while its end goes to another volume. It stays open, so that it can go on at once if the move is called off.
+
+use std::{io, sync::Arc};
+
+use felix_wire::Offset;
+
+use super::{ShardLog, ShardState};
+use crate::state_file::StateFile;
+
+impl ShardLog {
+    /// Takes no more batches: whoever has one is told that room is coming. Those that were taken become safe as usual.
+    pub fn seal(&self) {
+        self.shared().is_sealed = true;
+    }
+
+    /// Takes batches again.
+    pub fn unseal(&self) {
+        self.shared().is_sealed = false;
+        self.tell(|owner| owner.room_changed());
+    }
+
+    /// Whether the log is between [`Self::seal`] and [`Self::unseal`].
+    pub fn is_sealed(&self) -> bool {
+        self.shared().is_sealed
+    }
+
+    /// Fails unless the log is open and works.
+    pub(crate) fn check_open(&self) -> io::Result<()> {
+        let shared = self.shared();
+        match (shared.state, &shared.failure) {
+            (ShardState::Open, _) => Ok(()),
+            (_, Some(failure)) => Err(io::Error::other(format!(
+                "the log has failed ({failure}); restart its broker"
+            ))),
+            (_, None) => Err(io::Error::other("the log is not open")),
+        }
+    }
+
+    /// Writes all that a sealed log has taken to its segment. Gives its first offset, and the state file for its end. Blocks.
+    pub(crate) fn final_state(self: &Arc<Self>) -> io::Result<(Offset, StateFile)> {
+        let owner = self
+            .owner
+            .upgrade()
+            .ok_or_else(|| io::Error::other("the shard has ended"))?;
+        let mut turn = self.turn();
+        self.check_open()?;
+        turn.commit_to_segment().inspect_err(|error| turn.fail(error))?;
+        let summary = owner.summary();
+        Ok(self.segments(|segments| {
+            let state = StateFile {
+                end: segments.end(),
+                place: segments.end_place(),
+                damaged: segments.damaged().to_vec(),
+                summary,
+            };
+            (segments.first_offset(), state)
+        }))
+    }
+}

@@ -1,0 +1,66 @@
+//! Copies a log to another volume while it is written. An [`Export`] gives pieces, and an [`Import`] takes them in the same order.
+//!
+//! Segments are copied byte for byte, so each batch keeps its place and damage stays what it is. That also makes it harmless if a log
+//! returns to a volume whose journal still has entries of it: they say what the segments say.
+
+mod export;
+mod import;
+
+use std::time::Duration;
+
+use bytes::{Buf, BufMut};
+use felix_wire::Offset;
+
+use crate::frame::Place;
+pub use export::Export;
+pub use import::Import;
+
+/// What stands before the bytes of a piece.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Head {
+    /// Retention has removed the segments below this offset.
+    first: Offset,
+    /// Where the bytes belong, or where the log ends.
+    place: Place,
+    content: Content,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Content {
+    /// Bytes of a segment that may go on.
+    Part,
+    /// The last bytes of a segment that has been closed for so long. The clocks of the two machines need not agree.
+    LastPart(Duration),
+    /// The state file, which completes the log.
+    State,
+}
+
+impl Head {
+    fn before(self, bytes: &[u8]) -> Vec<u8> {
+        let (kind, age) = match self.content {
+            Content::Part => (0, Duration::ZERO),
+            Content::LastPart(age) => (1, age),
+            Content::State => (2, Duration::ZERO),
+        };
+        let mut piece = Vec::new();
+        piece.put_u64_le(self.first.0);
+        self.place.encode(&mut piece);
+        piece.put_u8(kind);
+        piece.put_u64_le(age.as_nanos().try_into().unwrap_or(u64::MAX));
+        piece.put_slice(bytes);
+        piece
+    }
+
+    fn decode(piece: &mut &[u8]) -> Option<Self> {
+        Some(Self {
+            first: Offset(piece.try_get_u64_le().ok()?),
+            place: Place::decode(piece)?,
+            content: match (piece.try_get_u8().ok()?, piece.try_get_u64_le().ok()?) {
+                (0, _) => Content::Part,
+                (1, age) => Content::LastPart(Duration::from_nanos(age)),
+                (2, _) => Content::State,
+                _ => return None,
+            },
+        })
+    }
+}

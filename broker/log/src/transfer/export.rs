@@ -1,0 +1,171 @@
+//! Reads a log in pieces for another volume. Everything that gives a piece blocks.
+
+use std::{io, sync::Arc};
+
+use super::{Content, Head};
+use crate::{
+    frame::{Framed, Place},
+    journal::{file::read_entries, replay::FILES},
+    machine::{Access, if_found},
+    paths::ShardKey,
+    scanner::Scanner,
+    segments::Segments,
+    shard_log::ShardLog,
+};
+
+/// How far a log has been handed out.
+#[derive(Debug)]
+pub struct Export {
+    log: Arc<ShardLog>,
+    piece_bytes: u64,
+    /// Where the next piece begins, unless retention is faster.
+    next: Place,
+    /// Whether a piece of that segment was given. An empty segment needs one too.
+    has_begun: bool,
+    is_complete: bool,
+}
+
+impl Export {
+    /// Begins with the oldest segment. A piece has up to one batch more than `piece_bytes`.
+    pub fn new(log: Arc<ShardLog>, piece_bytes: u64) -> Self {
+        Self {
+            log,
+            piece_bytes,
+            next: Place::default(),
+            has_begun: false,
+            is_complete: false,
+        }
+    }
+
+    /// The bytes that are safe and not handed out yet.
+    pub fn bytes_left(&self) -> u64 {
+        self.log.segments(|segments| {
+            let given = |base| {
+                if base == self.next.segment {
+                    self.next.position
+                } else {
+                    0
+                }
+            };
+            segments
+                .starting_at(self.next.segment)
+                .map(|segment| segment.bytes - given(segment.base))
+                .sum()
+        })
+    }
+
+    /// The next piece, or `None` if the files have no more now. A log that is [sealed](ShardLog::seal) gives all that it has taken,
+    /// and then a last piece that completes the copy.
+    pub fn next_piece(&mut self) -> io::Result<Option<Vec<u8>>> {
+        while !self.is_complete {
+            if let Some(piece) = self.next_part()? {
+                return Ok(Some(piece));
+            }
+            if !self.log.is_sealed() {
+                break;
+            }
+            let (first, state) = self.log.final_state()?;
+            // Otherwise the last batches were only written now, or a segment was closed meanwhile.
+            if state.place == self.next && (self.has_begun || state.place == Place::default()) {
+                self.is_complete = true;
+                let head = Head {
+                    first,
+                    place: state.place,
+                    content: Content::State,
+                };
+                return Ok(Some(head.before(&state.encode(self.log.key))));
+            }
+        }
+        Ok(None)
+    }
+
+    fn next_part(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let (found, later, unwritten) = self.log.contents(|segments, unwritten| {
+            let mut rest = segments.starting_at(self.next.segment);
+            (
+                rest.next(),
+                rest.next(),
+                unwritten.first().map(|first| first.place.position),
+            )
+        });
+        let Some(segment) = found else {
+            return self.log.check_open().map(|()| None);
+        };
+        let place = self.next.max(Place::start_of(segment.base));
+        let end = unwritten.filter(|_| later.is_none()).unwrap_or(segment.bytes);
+        let bytes = self.read(place, end)?;
+        // These are asked after the read, so that a file that was removed meanwhile does not arrive as damage.
+        let first = self.log.segments(Segments::first_offset);
+        self.log.check_open()?;
+        let behind = place.plus(bytes.len());
+        let content = if let Some(later) = later.filter(|_| behind.position == end) {
+            (self.next, self.has_begun) = (Place::start_of(later.base), false);
+            Content::LastPart(segment.age.at(self.log.disk.machine.steady_time()))
+        } else if behind == self.next && self.has_begun {
+            return Ok(None);
+        } else {
+            (self.next, self.has_begun) = (behind, true);
+            Content::Part
+        };
+        Ok(Some(
+            Head {
+                first,
+                place,
+                content,
+            }
+            .before(&bytes),
+        ))
+    }
+
+    /// Reads good batches in a row, or else what lies before the next good one.
+    fn read(&self, from: Place, mut end: u64) -> io::Result<Vec<u8>> {
+        let (disk, key) = (&self.log.disk, self.log.key);
+        let mut bytes = Vec::new();
+        let file = if_found(disk.open_segment(key, from.segment, Access::Read))?;
+        if let Some(file) = &file {
+            let mut scanner = Scanner::new(Arc::clone(file), key, from, end);
+            while (bytes.len() as u64) < self.piece_bytes
+                && let Some(framed) = scanner.next()?
+            {
+                if framed.place != from.plus(bytes.len()) {
+                    end = framed.place.position;
+                    break;
+                }
+                append(&mut bytes, &framed);
+            }
+        }
+        if !bytes.is_empty() || from.position == end {
+            return Ok(bytes);
+        }
+        // The kernel may have dropped pages that only the journal has made safe. It is read first: what it forgets, the segment has.
+        end = end.min(from.position + self.piece_bytes);
+        for name in FILES {
+            let entries = if_found(read_entries(&*disk.machine, &disk.root.join(name)))?.unwrap_or_default();
+            for entry in entries.iter().filter(|entry| ShardKey::of(&entry.batch) == key) {
+                if entry.place.segment != from.segment
+                    || !(from.position..end).contains(&entry.place.position)
+                {
+                    continue;
+                }
+                if entry.place == from.plus(bytes.len()) {
+                    append(&mut bytes, entry);
+                } else {
+                    end = entry.place.position;
+                }
+            }
+        }
+        if bytes.is_empty() {
+            let length = (end - from.position) as usize;
+            if let Some(file) = file {
+                bytes = file.read_at(from.position, length)?.into();
+            }
+            bytes.resize(length, 0);
+        }
+        Ok(bytes)
+    }
+}
+
+fn append(bytes: &mut Vec<u8>, framed: &Framed) {
+    bytes.extend_from_slice(&framed.frame());
+    bytes.extend_from_slice(framed.batch.bytes());
+}

@@ -1,0 +1,147 @@
+//! Writes the pieces of another volume's log into a folder. Everything here blocks. After an error the folder is only good for removal.
+
+use std::{
+    collections::VecDeque,
+    io::{self, IoSlice},
+    sync::Arc,
+};
+
+use felix_wire::{Nanos, Offset};
+
+use super::{Content, Head};
+use crate::{
+    disk::Disk,
+    frame::Place,
+    machine::{Access, File, if_found},
+    paths::ShardKey,
+    volume::Volume,
+};
+
+/// A sync follows so many bytes, so that the commits of other shards never wait for many more.
+const UNSYNCED_BYTES: usize = 8 << 20;
+
+/// A log that arrives.
+pub struct Import {
+    disk: Arc<Disk>,
+    key: ShardKey,
+    segments: VecDeque<Offset>,
+    /// The segment that is not closed yet, and where it ends.
+    open: Option<(Arc<dyn File>, Place)>,
+    unsynced_bytes: usize,
+    is_complete: bool,
+}
+
+impl Import {
+    /// Makes an empty folder for a log of about `bytes`, in place of any that it had. The volume must not have that log open.
+    pub fn begin(volume: &Volume, key: ShardKey, bytes: u64) -> io::Result<Self> {
+        let disk = Arc::clone(volume.disk());
+        check_space(&disk, bytes)?;
+        if_found(disk.machine.remove_folder(&key.folder(&disk.root)))?;
+        volume.create(key.incarnation, [key.shard.0])?;
+        Ok(Self {
+            disk,
+            key,
+            segments: VecDeque::new(),
+            open: None,
+            unsynced_bytes: 0,
+            is_complete: false,
+        })
+    }
+
+    /// Whether the whole log is here and safe, so that it can be opened.
+    pub const fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Takes the next piece of an [`Export`](super::Export).
+    pub fn take(&mut self, mut piece: &[u8]) -> io::Result<()> {
+        let head = Head::decode(&mut piece)
+            .filter(|_| !self.is_complete)
+            .ok_or_else(out_of_place)?;
+        self.open.take_if(|(_, end)| end.segment < head.first);
+        while let Some(base) = self.segments.pop_front_if(|base| *base < head.first) {
+            self.disk
+                .machine
+                .remove(&self.key.segment(&self.disk.root, base))?;
+        }
+        match head.content {
+            Content::State => self.complete(head.place, piece),
+            Content::Part | Content::LastPart(_) if head.place.segment < head.first => Ok(()),
+            Content::Part => self.write(head.place, piece).map(drop),
+            Content::LastPart(age) => {
+                let closed_at = self
+                    .disk
+                    .machine
+                    .wall_time()
+                    .0
+                    .saturating_sub(age.as_nanos() as u64);
+                self.write(head.place, piece)?.set_modified(Nanos(closed_at))?;
+                self.sync()?;
+                self.open = None;
+                Ok(())
+            }
+        }
+    }
+
+    /// Syncs what has arrived, so that little is left to sync at the end.
+    pub fn sync(&mut self) -> io::Result<()> {
+        self.unsynced_bytes = 0;
+        self.open.as_ref().map_or(Ok(()), |(file, _)| file.sync())
+    }
+
+    fn write(&mut self, place: Place, bytes: &[u8]) -> io::Result<Arc<dyn File>> {
+        check_space(&self.disk, bytes.len() as u64)?;
+        let file = match self.open.take() {
+            Some((file, end)) if end == place => file,
+            None if place.position == 0 && self.segments.back() < Some(&place.segment) => {
+                self.segments.push_back(place.segment);
+                self.disk.open_segment(self.key, place.segment, Access::Create)?
+            }
+            Some(_) | None => return Err(out_of_place()),
+        };
+        if !bytes.is_empty() {
+            file.write_at(place.position, &mut [IoSlice::new(bytes)])?;
+        }
+        self.open = Some((Arc::clone(&file), place.plus(bytes.len())));
+        self.unsynced_bytes += bytes.len();
+        if self.unsynced_bytes >= UNSYNCED_BYTES {
+            self.sync()?;
+        }
+        Ok(file)
+    }
+
+    fn complete(&mut self, end: Place, state: &[u8]) -> io::Result<()> {
+        if self.open.as_ref().map_or_else(Place::default, |(_, end)| *end) != end {
+            return Err(out_of_place());
+        }
+        self.sync()?;
+        // This syncs the folder too, and so the names of the segments.
+        let path = self.key.state_file(&self.disk.root);
+        self.disk
+            .replace(&path, |file| file.write_at(0, &mut [IoSlice::new(state)]))?;
+        self.is_complete = true;
+        Ok(())
+    }
+}
+
+/// A second margin stays free, so that the volume's own logs refuse no record because of this one.
+fn check_space(disk: &Disk, bytes: u64) -> io::Result<()> {
+    if disk
+        .machine
+        .space(&disk.root)?
+        .free
+        .saturating_sub(2 * disk.sizes.margin)
+        < bytes
+    {
+        let message = "the volume has no space for the log; enlarge it, or shorten the retention of a stream";
+        return Err(io::Error::new(io::ErrorKind::StorageFull, message));
+    }
+    Ok(())
+}
+
+fn out_of_place() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        "a piece of the log does not follow the one before",
+    )
+}

@@ -1,0 +1,155 @@
+//! A log goes back and forth between two machines while it is written, and either may fail at any step.
+
+use std::{io, time::Duration};
+
+use felix_log::{Export, Import, Need, Retention, Sizes, Worker};
+
+use crate::{
+    broker::{Broker, Ending},
+    dice::Dice,
+    file_system::Loss,
+    machine::{FakeMachine, Fault, FaultKind, VOLUME},
+    scenarios::{
+        HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, is_kept_after, publish, read_all, with_closed_segment,
+    },
+    shard::PRODUCERS,
+};
+
+fn empty_broker(seed: u64, sizes: Sizes) -> Broker {
+    let broker = Broker::new(FakeMachine::new(seed), sizes);
+    broker.settle();
+    broker
+}
+
+/// Copies the only log of `source`, and leaves it sealed.
+fn copy(source: &Broker, target: &Broker, mut meanwhile: impl FnMut()) -> io::Result<()> {
+    let shard = &source.shards[0];
+    let mut export = Export::new(shard.log.clone(), 3000);
+    let mut import = Import::begin(target.volume(), shard.key, export.bytes_left())?;
+    while !import.is_complete() {
+        let piece = export.next_piece()?;
+        meanwhile();
+        match piece {
+            Some(piece) => import.take(&piece)?,
+            None => shard.log.seal(),
+        }
+    }
+    assert_eq!(export.bytes_left(), 0);
+    Ok(())
+}
+
+/// Does what follows the change of the catalogue. The source's journal keeps its entries.
+fn switch(source: &mut Broker, target: &mut Broker) {
+    let (key, clients) = source.catalogue.first_key_value().unwrap();
+    let (key, clients) = (*key, clients.clone());
+    source.delete(key.incarnation);
+    source.settle();
+    target.serve(key, clients);
+}
+
+fn moved(mut source: Broker) -> Broker {
+    let mut target = empty_broker(1, SIZES);
+    target.machine.state().pass(source.machine.state().steady_time);
+    copy(&source, &target, || {}).unwrap();
+    switch(&mut source, &mut target);
+    target.restart(POWER_LOSS);
+    target
+}
+
+fn work(broker: &Broker, dice: &mut Dice) {
+    for _ in 0..dice.below(12) {
+        let producer = dice.index(PRODUCERS);
+        match dice.below(8) {
+            0 => broker.shards[0].produce(producer, vec![dice.pick(&[SMALL, SMALL, LARGE])]),
+            1 | 2 => broker.shards[0].send(producer, Need::Records, dice.one_in(2)),
+            3 => broker.tick_after(Duration::ZERO),
+            _ => drop(broker.volume().step(dice.pick(&Worker::ALL))),
+        }
+    }
+}
+
+#[test]
+fn a_log_that_moves_under_load_keeps_each_record_once() {
+    let (mut done, mut called_off) = (0, 0);
+    for seed in 0..50 {
+        let dice = &mut Dice::new(seed);
+        let (mut source, mut target) = (empty_broker(seed, SIZES), empty_broker(!seed, SIZES));
+        source.create(
+            1,
+            Retention {
+                age: HOUR,
+                bytes: dice.pick(&[None, Some(9000)]),
+            },
+        );
+        source.settle();
+        for _ in 0..12 {
+            (0..dice.below(20)).for_each(|_| work(&source, dice));
+            dice.pick(&[&source, &target]).machine.state().fault = Some(Fault {
+                operation: "",
+                path: "",
+                after: dice.below(150),
+                kind: dice.pick(&[FaultKind::Once, FaultKind::NoSpace, FaultKind::Crash]),
+                loss: dice.pick(&Loss::EACH),
+            });
+            let copied = copy(&source, &target, || work(&source, dice));
+            for broker in [&source, &target] {
+                broker.machine.state().fault = None;
+            }
+            if copied.is_ok() {
+                work(&source, dice);
+                switch(&mut source, &mut target);
+                (source, target, done) = (target, source, done + 1);
+            } else {
+                source.shards[0].log.unseal();
+                called_off += 1;
+            }
+            for broker in [&mut source, &mut target] {
+                if broker.machine.state().failures > 0 || dice.one_in(3) {
+                    broker.restart(dice.pick(&[Ending::Kill, POWER_LOSS, Ending::PowerLoss(Loss::Half)]));
+                }
+            }
+            assert!(source.flush(), "seed {seed}");
+            read_all(&source);
+        }
+    }
+    assert!(done > 150 && called_off > 50, "{done} and {called_off}");
+}
+
+#[test]
+fn a_segment_keeps_its_age_over_a_move() {
+    let source = with_closed_segment(SMALL);
+    assert!(is_kept_after(&source, 5));
+    let target = moved(source);
+    assert!(is_kept_after(&target, 2) && !is_kept_after(&target, 1));
+}
+
+#[test]
+fn damage_moves_along_unless_the_journal_has_the_batch() {
+    for (length, damaged) in [(LARGE, 1), (SMALL, 0)] {
+        let source = with_closed_segment(length);
+        assert!(publish(&source, 0..1, length));
+        source.shards[0].clients().model.entries[0].is_flipped = true;
+        let mut state = source.machine.state();
+        let inode = state.files.names[&format!("logs/{}/{:020}.log", source.shards[0].key, 0)];
+        state.files.inodes[inode].cached[165] ^= 1;
+        drop(state);
+        let target = moved(source);
+        read_all(&target);
+        assert_eq!(target.shards[0].log.status().damaged.len(), damaged);
+        assert_eq!(moved(target).shards[0].log.status().damaged.len(), damaged);
+    }
+}
+
+#[test]
+fn a_volume_without_space_refuses_a_log_before_it_is_full() {
+    let (source, target) = (broker(1, SIZES), empty_broker(1, SIZES));
+    assert!(publish(&source, 0..1, LARGE));
+    let used = target.machine.state().files.used();
+    target.machine.state().capacity = used + 2 * LARGE as u64;
+    assert_eq!(
+        copy(&source, &target, || {}).unwrap_err().kind(),
+        io::ErrorKind::StorageFull
+    );
+    target.machine.state().capacity = VOLUME;
+    copy(&source, &target, || {}).unwrap();
+}
