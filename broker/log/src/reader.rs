@@ -186,7 +186,7 @@ impl Reader {
 }
 
 /// The part of a stretch that its file has.
-fn before_unwritten(stretch: Stretch, unwritten: &[Framed]) -> Stretch {
+pub(crate) fn before_unwritten(stretch: Stretch, unwritten: &[Framed]) -> Stretch {
     let first = unwritten
         .first()
         .filter(|first| first.place.segment == stretch.from.segment);

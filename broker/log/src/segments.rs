@@ -39,6 +39,8 @@ pub(crate) struct Segments {
     end: End,
     hints: VecDeque<(Offset, Place)>,
     damaged: Vec<Range<Offset>>,
+    /// Offsets for which a repair has done all that it can.
+    given_up: Vec<Range<Offset>>,
 }
 
 impl Segments {
@@ -147,6 +149,7 @@ impl Segments {
         self.bytes -= self.list.pop_front().map_or(0, |oldest| oldest.bytes);
         let first = self.first_offset();
         self.damaged.retain(|range| range.end > first);
+        self.given_up.retain(|range| range.end > first);
     }
 
     /// Whether all these offsets are known to be damaged.
@@ -157,24 +160,78 @@ impl Segments {
     }
 
     /// Notes that offsets cannot be read, and says whether that is news.
-    pub(crate) fn note_damage(&mut self, mut range: Range<Offset>) -> bool {
+    pub(crate) fn note_damage(&mut self, range: Range<Offset>) -> bool {
         if self.is_damaged(&range) || range.end <= self.first_offset() {
             return false;
         }
-        self.damaged.retain(|known| {
-            let is_apart = known.end < range.start || range.end < known.start;
-            if !is_apart {
-                range = range.start.min(known.start)..range.end.max(known.end);
-            }
-            is_apart
-        });
-        let at = self.damaged.partition_point(|known| known.start < range.start);
-        self.damaged.insert(at, range);
-        if self.damaged.len() > MAX_DAMAGED {
-            self.damaged[MAX_DAMAGED - 1].end = self.damaged[MAX_DAMAGED].end;
-            self.damaged.truncate(MAX_DAMAGED);
-        }
+        add_range(&mut self.damaged, range);
         true
+    }
+
+    /// These offsets can be read again.
+    pub(crate) fn clear_damage(&mut self, good: Range<Offset>) {
+        if good.is_empty() {
+            return;
+        }
+        let beside = |known: &Range<Offset>| {
+            [
+                known.start..known.end.min(good.start),
+                known.start.max(good.end)..known.end,
+            ]
+        };
+        let left: Vec<_> = self
+            .damaged
+            .iter()
+            .flat_map(beside)
+            .filter(|range| !range.is_empty())
+            .collect();
+        if left.len() > MAX_DAMAGED {
+            return self.give_up(good);
+        }
+        self.damaged = left;
+    }
+
+    pub(crate) fn give_up(&mut self, range: Range<Offset>) {
+        add_range(&mut self.given_up, range);
+    }
+
+    pub(crate) fn lost_until(&self, offset: Offset) -> Option<Offset> {
+        self.given_up
+            .iter()
+            .find(|range| range.contains(&offset))
+            .map(|range| range.end)
+    }
+
+    pub(crate) fn awaits_repair_from(&self, from: Offset) -> Option<Offset> {
+        self.damaged.iter().find_map(|range| {
+            let start = range.start.max(from).max(self.first_offset());
+            Some(self.lost_until(start).unwrap_or(start)).filter(|start| *start < range.end)
+        })
+    }
+
+    /// A repair has written a segment up to `place`, which may lie behind its former end.
+    pub(crate) fn lengthen(&mut self, place: Place) {
+        if let Some(segment) = self.list.iter_mut().find(|segment| segment.base == place.segment) {
+            self.bytes += place.position.saturating_sub(segment.bytes);
+            segment.bytes = segment.bytes.max(place.position);
+        }
+    }
+}
+
+/// Adds to an ordered list of at most [`MAX_DAMAGED`] ranges that do not touch.
+fn add_range(list: &mut Vec<Range<Offset>>, mut range: Range<Offset>) {
+    list.retain(|known| {
+        let is_apart = known.end < range.start || range.end < known.start;
+        if !is_apart {
+            range = range.start.min(known.start)..range.end.max(known.end);
+        }
+        is_apart
+    });
+    let at = list.partition_point(|known| known.start < range.start);
+    list.insert(at, range);
+    if list.len() > MAX_DAMAGED {
+        list[MAX_DAMAGED - 1].end = list[MAX_DAMAGED].end;
+        list.truncate(MAX_DAMAGED);
     }
 }
 

@@ -1,5 +1,6 @@
 //! The log of one shard, as its owner uses it. No method here touches the disk or waits for it.
 
+mod damage;
 mod inbox;
 mod seal;
 mod turn;

@@ -8,6 +8,7 @@ mod file_system;
 mod machine;
 mod model;
 mod moves;
+mod repairs;
 mod scenarios;
 mod seeds;
 mod shard;

@@ -1,0 +1,83 @@
+//! Repairs a replicated log with the batches of another copy. A [`Hole`] says what it lacks, and a [`Donor`] reads that elsewhere.
+//!
+//! Copies have the same committed batches under the same numbers, but not the same segments. So a batch goes back to the very place
+//! that it had, with a frame made for that place. A repair that a crash tears leaves no more damage than there was.
+
+mod donor;
+mod hole;
+
+use bytes::{Buf, BufMut, Bytes};
+use felix_wire::{Batch, Offset};
+
+pub use donor::Donor;
+pub use hole::Hole;
+
+/// What a copy has at an offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Offer {
+    /// Committed batches in a row, each with its number.
+    Batches(Vec<(u64, Batch)>),
+    /// It has nothing from there up to this offset.
+    NothingBefore(Offset),
+    /// It may have the batch, but cannot give it now.
+    Later,
+}
+
+impl Offer {
+    /// What no copy at all offers.
+    pub const NOTHING: Self = Self::NothingBefore(Offset(u64::MAX));
+
+    /// What two copies offer together.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        match (self, other) {
+            (batches @ Self::Batches(_), _) | (_, batches @ Self::Batches(_)) => batches,
+            (Self::Later, _) | (_, Self::Later) => Self::Later,
+            (Self::NothingBefore(one), Self::NothingBefore(other)) => Self::NothingBefore(one.min(other)),
+        }
+    }
+
+    /// The bytes in which it travels.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        match self {
+            Self::Later => out.put_u8(0),
+            Self::NothingBefore(offset) => {
+                out.put_u8(1);
+                out.put_u64_le(offset.0);
+            }
+            Self::Batches(batches) => {
+                out.put_u8(2);
+                for (number, batch) in batches {
+                    out.put_u64_le(*number);
+                    out.put_u32_le(batch.len() as u32);
+                    out.put_slice(batch.bytes());
+                }
+            }
+        }
+        out
+    }
+
+    /// Reads what [`Self::encode`] has written, and checks each batch.
+    pub fn decode(mut bytes: Bytes) -> Option<Self> {
+        match bytes.try_get_u8().ok()? {
+            0 => Some(Self::Later),
+            1 => Some(Self::NothingBefore(Offset(bytes.try_get_u64_le().ok()?))),
+            2 => {
+                let mut batches = Vec::new();
+                while !bytes.is_empty() {
+                    let (number, length) = (
+                        bytes.try_get_u64_le().ok()?,
+                        bytes.try_get_u32_le().ok()? as usize,
+                    );
+                    batches.push((
+                        number,
+                        Batch::check(bytes.split_to(length.min(bytes.len()))).ok()?,
+                    ));
+                }
+                Some(Self::Batches(batches))
+            }
+            _ => None,
+        }
+    }
+}

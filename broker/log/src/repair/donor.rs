@@ -1,0 +1,81 @@
+//! Reads batches for a copy that has lost them.
+
+use std::{io, sync::Arc};
+
+use felix_wire::Offset;
+
+use super::Offer;
+use crate::{
+    frame::{Framed, Place},
+    machine::{Access, if_found},
+    reader::before_unwritten,
+    scanner::Scanner,
+    segments::Segments,
+    shard_log::ShardLog,
+};
+
+/// Answers the questions of one repair.
+#[derive(Debug)]
+pub struct Donor {
+    log: Arc<ShardLog>,
+    /// Where the last offer has ended.
+    known: Option<(Offset, Place)>,
+}
+
+impl Donor {
+    /// One that reads this log.
+    pub const fn new(log: Arc<ShardLog>) -> Self {
+        Self { log, known: None }
+    }
+
+    /// The batches from `from` on that end at `committed` or before: up to one more than fit into `bytes`. Blocks.
+    pub fn offer(&mut self, from: Offset, committed: Offset, bytes: usize) -> io::Result<Offer> {
+        // A log that is being opened, or has failed, may have more than it shows.
+        let was_open = self.log.check_open().is_ok();
+        let offer = self.look(from, committed, bytes)?;
+        Ok(if was_open && self.log.check_open().is_ok() {
+            offer
+        } else {
+            offer.or(Offer::Later)
+        })
+    }
+
+    fn look(&mut self, from: Offset, committed: Offset, bytes: usize) -> io::Result<Offer> {
+        let log = &self.log;
+        let (first, end) = log.segments(|segments| (segments.first_offset(), segments.end().offset));
+        if from < first {
+            return Ok(Offer::NothingBefore(first));
+        } else if from >= end {
+            return Ok(Offer::NOTHING);
+        }
+        let (stretch, unwritten) =
+            log.contents(|segments, unwritten| (segments.find(from, self.known), unwritten.to_vec()));
+        let Some(stretch) = stretch.filter(|_| from < committed) else {
+            return Ok(Offer::Later);
+        };
+        let file = if_found(log.disk.open_segment(log.key, stretch.from.segment, Access::Read))?;
+        let written = before_unwritten(stretch, &unwritten).end_position;
+        let mut scanner = file.map(|file| Scanner::new(file, log.key, stretch.from, written));
+        let in_file = std::iter::from_fn(|| scanner.as_mut()?.next().transpose());
+        let (mut batches, mut next, mut taken, mut next_good) = (Vec::new(), from, 0, stretch.end_offset);
+        for framed in in_file.chain(unwritten.into_iter().map(Ok)) {
+            let framed: Framed = framed?;
+            let base = framed.batch.base_offset();
+            if base > next || base >= committed.min(stretch.end_offset) || taken > bytes {
+                next_good = next_good.min(base);
+                break;
+            } else if base == next {
+                (next, taken) = (framed.batch.next_offset(), taken + framed.batch.len());
+                self.known = Some((next, framed.behind()));
+                batches.push((framed.number, framed.batch));
+            }
+        }
+        if !batches.is_empty() {
+            return Ok(Offer::Batches(batches));
+        }
+        if from >= log.segments(Segments::first_offset) {
+            log.note_damage(from..next_good)?;
+        }
+        Ok(Offer::NothingBefore(next_good))
+    }
+}

@@ -1,0 +1,235 @@
+//! One stretch of a segment without good batches, and how it is filled. Everything here blocks.
+
+use std::{io, ops::Range, sync::Arc};
+
+use felix_wire::{Batch, Offset, Term};
+
+use super::Offer;
+use crate::{
+    disk::write_in_place,
+    frame::{FRAME_LEN, Framed, Place},
+    machine::{Access, if_found, is_out_of_space},
+    paths::ShardKey,
+    reader::before_unwritten,
+    scanner::Scanner,
+    segments::Segments,
+    shard_log::ShardLog,
+};
+
+/// The point between two batches: the number of the later one, and the term of the earlier one.
+type Seam = (u64, Term);
+
+/// What is left of a hole.
+#[derive(Debug)]
+pub struct Hole {
+    log: Arc<ShardLog>,
+    offsets: Range<Offset>,
+    place: Place,
+    end_position: u64,
+    /// A closed segment may have lost its end, or the segment behind it.
+    may_grow: bool,
+    before: Option<Seam>,
+    behind: Option<Seam>,
+    /// Nobody knows the length of a batch that no copy has. The batches behind it are measured first, and then placed by the end of
+    /// the hole. These are the offset and the bytes that the measuring has reached.
+    measured: Option<(Offset, u64)>,
+}
+
+impl Hole {
+    /// The first hole from `from` on that awaits repair, if it ends at `committed` or before. Damage that turns out to be none is
+    /// struck from the list.
+    pub fn find(log: &Arc<ShardLog>, from: Offset, committed: Offset) -> io::Result<Option<Self>> {
+        let _files = log.hold_files()?;
+        while let Some(suspect) = log
+            .awaits_repair_from(from)
+            .filter(|suspect| *suspect < committed)
+        {
+            let hole = Self::survey(log, suspect)?;
+            log.change_damage(|segments| segments.clear_damage(suspect..hole.offsets.start));
+            if hole.offsets.contains(&suspect) {
+                log.note_damage(hole.offsets.clone())?;
+                return Ok(Some(hole).filter(|hole| hole.offsets.end <= committed));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first hole that ends behind `suspect` in its segment, or else an empty one at the end of that.
+    fn survey(log: &Arc<ShardLog>, suspect: Offset) -> io::Result<Self> {
+        let found = log.contents(|segments, unwritten| {
+            let whole = segments
+                .find(suspect, None)
+                .filter(|whole| suspect < whole.end_offset)?;
+            Some((
+                before_unwritten(whole, unwritten),
+                whole.end_offset,
+                segments.end_place().segment,
+            ))
+        });
+        let (written, end, last) = found.ok_or_else(|| io::Error::other("the log has been cut"))?;
+        let base = written.from.segment;
+        let mut hole = Self {
+            log: Arc::clone(log),
+            offsets: base..written.end_offset,
+            place: Place::start_of(base),
+            end_position: written.end_position,
+            may_grow: base != last,
+            before: None,
+            behind: None,
+            measured: None,
+        };
+        if suspect >= written.end_offset {
+            hole.offsets = end..end;
+        } else if let Some(file) = if_found(log.disk.open_segment(log.key, base, Access::Read))? {
+            let mut scanner = Scanner::new(file, log.key, hole.place, hole.end_position);
+            while let Some(good) = scanner.next()?
+                && good.batch.next_offset() <= written.end_offset
+            {
+                if good.batch.base_offset() > suspect.max(hole.offsets.start) {
+                    (hole.offsets.end, hole.end_position) = (good.batch.base_offset(), good.place.position);
+                    (hole.behind, hole.may_grow) = (Some(seam_before(&good)), false);
+                    break;
+                }
+                hole.pass(&good);
+            }
+        }
+        Ok(hole)
+    }
+
+    /// The offsets to ask the other copies for. The hole is dealt with when there are none.
+    pub fn wanted(&self) -> Range<Offset> {
+        self.measured.map_or(self.offsets.start, |(offset, _)| offset)..self.offsets.end
+    }
+
+    /// Takes what all other copies together offer for [`Self::wanted`], and says how many batches that has repaired. After an
+    /// error the hole has to be found again.
+    pub fn take(&mut self, offer: Offer) -> io::Result<u64> {
+        let (log, wanted) = (Arc::clone(&self.log), self.wanted());
+        let _files = log.hold_files()?;
+        if !log.segments(|segments| self.is_in(segments)) {
+            return Err(io::Error::other("the damaged segment has been removed"));
+        }
+        match offer {
+            Offer::Later => Err(io::Error::other(
+                "a copy that may have the records cannot give them now; bring its broker back",
+            )),
+            Offer::NothingBefore(offset) if offset > wanted.start => {
+                let lost = self.offsets.start..offset.min(wanted.end);
+                tracing::error!(shard = %log.key, from = lost.start.0, to = lost.end.0, "no copy has the damaged records");
+                (self.offsets.start, self.before, self.measured) = (lost.end, None, Some((lost.end, 0)));
+                log.change_damage(|segments| segments.give_up(lost));
+                Ok(0)
+            }
+            Offer::Batches(mut batches)
+                if batches
+                    .first()
+                    .is_some_and(|(_, first)| first.base_offset() == wanted.start) =>
+            {
+                batches.retain(|(_, batch)| batch.base_offset() < wanted.end);
+                if self.measured.is_none() {
+                    return self.fill(batches);
+                }
+                self.measure(&batches);
+                Ok(0)
+            }
+            Offer::Batches(_) | Offer::NothingBefore(_) => Err(misfit()),
+        }
+    }
+
+    fn is_in(&self, segments: &Segments) -> bool {
+        segments.first_offset() <= self.place.segment && segments.is_damaged(&self.offsets)
+    }
+
+    fn measure(&mut self, batches: &[(u64, Batch)]) {
+        for (_, batch) in batches {
+            self.measured = self
+                .measured
+                .map(|(_, bytes)| (batch.next_offset(), bytes + (FRAME_LEN + batch.len()) as u64));
+        }
+        if let Some((_, bytes)) = self.measured.take_if(|(offset, _)| *offset >= self.offsets.end) {
+            self.place.position = self.place.position.max(self.end_position.saturating_sub(bytes));
+        }
+    }
+
+    fn fill(&mut self, batches: Vec<(u64, Batch)>) -> io::Result<u64> {
+        let (from, mut row) = (self.offsets.start, Vec::new());
+        for (number, batch) in batches {
+            let framed = Framed {
+                place: self.place,
+                number,
+                batch,
+            };
+            if !self.fits(&framed) {
+                return Err(misfit());
+            }
+            self.pass(&framed);
+            row.push(framed);
+        }
+        self.write(&row).inspect_err(|error| {
+            if !is_out_of_space(error) {
+                self.log.fail(error);
+            }
+        })?;
+        self.log.change_damage(|segments| {
+            segments.lengthen(self.place);
+            segments.clear_damage(from..self.offsets.start);
+        });
+        Ok(row.len() as u64)
+    }
+
+    fn fits(&self, framed: &Framed) -> bool {
+        let (batch, end) = (&framed.batch, self.offsets.end);
+        let closes = batch.next_offset() == end && self.behind.is_none_or(|seam| seam == seam_behind(framed));
+        ShardKey::of(batch) == self.log.key
+            && batch.base_offset() == self.offsets.start
+            && self.before.is_none_or(|seam| seam == seam_before(framed))
+            && (batch.next_offset() < end || closes)
+            && (self.may_grow || framed.behind().position <= self.end_position)
+    }
+
+    fn pass(&mut self, good: &Framed) {
+        (self.offsets.start, self.place, self.before) =
+            (good.batch.next_offset(), good.behind(), Some(seam_behind(good)));
+    }
+
+    fn write(&self, row: &[Framed]) -> io::Result<()> {
+        let (disk, key, base) = (&self.log.disk, self.log.key, self.place.segment);
+        let before = if_found(disk.machine.info(&key.segment(&disk.root, base)))?;
+        // A missing last segment is not made again: the log would go on writing to the file that was removed.
+        let access = if before.is_none() && self.may_grow {
+            Access::Create
+        } else {
+            Access::Write
+        };
+        let file = disk.open_segment(key, base, access)?;
+        write_in_place(&*file, row)?;
+        if base != self.log.segments(Segments::end_place).segment {
+            // A closed segment ages from this time after a restart. If this fails, it is only kept for longer.
+            let times = row.iter().map(|framed| framed.batch.append_time());
+            file.set_modified(
+                times
+                    .chain(before.map(|info| info.modified))
+                    .max()
+                    .unwrap_or_default(),
+            )
+            .ok();
+        }
+        file.sync().map_err(io::Error::other)?;
+        before.map_or_else(|| disk.sync_folder(key), |_| Ok(()))
+    }
+}
+
+fn seam_before(framed: &Framed) -> Seam {
+    (framed.number, framed.batch.stamp().previous_term)
+}
+
+fn seam_behind(framed: &Framed) -> Seam {
+    (framed.number.wrapping_add(1), framed.batch.stamp().term)
+}
+
+fn misfit() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        "the batches of another copy do not fit between their neighbours",
+    )
+}

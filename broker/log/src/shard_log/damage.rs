@@ -1,0 +1,32 @@
+//! What a replicated log knows of its damage: which records await repair, and which no copy has.
+
+use std::{io, sync::MutexGuard};
+
+use felix_wire::Offset;
+
+use super::ShardLog;
+use crate::{lock, segments::Segments};
+
+impl ShardLog {
+    /// The first offset from `from` on that was found damaged, and that another copy may have.
+    pub fn awaits_repair_from(&self, from: Offset) -> Option<Offset> {
+        self.segments(|segments| segments.awaits_repair_from(from))
+    }
+
+    /// If no copy has the record at `offset`, the end of the records that are lost with it. A restart forgets this.
+    pub fn lost_until(&self, offset: Offset) -> Option<Offset> {
+        self.segments(|segments| segments.lost_until(offset))
+    }
+
+    /// Until this is dropped, no segment of an open log is removed. Commits go on.
+    pub(crate) fn hold_files(&self) -> io::Result<MutexGuard<'_, ()>> {
+        let held = lock(&self.upkeep);
+        self.check_open().map(|()| held)
+    }
+
+    pub(crate) fn change_damage(&self, change: impl FnOnce(&mut Segments)) {
+        let mut shared = self.shared();
+        change(&mut shared.segments);
+        shared.unsaved_for.get_or_insert(0);
+    }
+}
