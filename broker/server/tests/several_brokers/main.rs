@@ -8,6 +8,7 @@ mod known;
 mod support;
 
 mod bad_peers;
+mod checked_load;
 mod failures;
 mod growing;
 mod moving;

@@ -2,13 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
+    env, fs,
     net::{Ipv4Addr, SocketAddr},
     ops::Index,
     path::{Path, PathBuf},
     time::Duration,
 };
 
+use felix_load::{Load, Pace};
 use hyper::Method;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,9 +17,11 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
+pub(crate) use crate::support::syncs::Syncs;
 use crate::support::{
     PATIENCE, metric,
     process::{self, Process},
+    syncs,
 };
 
 pub(crate) const PEER_NAME: &str = "peer.test.felix.internal";
@@ -32,6 +35,9 @@ pub(crate) struct Site {
     network: [u8; 2],
     /// The flags of the brokers that start from now on.
     pub(crate) flags: BTreeMap<&'static str, String>,
+    /// Their program. The variable `BROKER` can name an optimised one.
+    pub(crate) program: PathBuf,
+    faulty_disks: Option<PathBuf>,
 }
 
 impl Index<u8> for Site {
@@ -53,6 +59,9 @@ impl Site {
             ca: CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap(),
             network: [rand::random_range(1..255), rand::random()],
             flags: BTreeMap::new(),
+            program: env::var_os("BROKER")
+                .map_or_else(|| env!("CARGO_BIN_EXE_felix-broker").into(), PathBuf::from),
+            faulty_disks: None,
         };
         let (certificate, key) = site.certificate(PEER_NAME);
         for (flag, pem) in [
@@ -81,6 +90,21 @@ impl Site {
         self.flags
             .insert("advertised-tls-name", "elsewhere.test".to_owned());
         self
+    }
+
+    /// Brokers that start from now on obey [`Self::set_syncs`].
+    pub(crate) fn with_faulty_disks(mut self) -> Self {
+        syncs::build_library(self.faulty_disks.insert(self.directory.path().join("syncs.so")));
+        self
+    }
+
+    pub(crate) fn set_syncs(&self, number: u8, syncs: Syncs) {
+        assert!(self.faulty_disks.is_some(), "call with_faulty_disks first");
+        syncs.write_to(&self.syncs_file(number));
+    }
+
+    fn syncs_file(&self, number: u8) -> PathBuf {
+        self.volume(number).with_extension("syncs")
     }
 
     pub(crate) async fn with_three_brokers(mut self) -> Self {
@@ -148,7 +172,13 @@ impl Site {
         fs::write(tls.join("ca.crt"), self.ca.pem()).unwrap();
         fs::write(tls.join("ca.key"), self.ca.key().serialize_pem()).unwrap();
         let addresses = [CLIENT_PORT, 0, 0].map(|port| self.address(number, port));
-        let mut broker = process::start_with(&self.volume(number), addresses, arguments).await;
+        let mut command = process::command_of(&self.program);
+        if let Some(library) = &self.faulty_disks {
+            command
+                .env("LD_PRELOAD", library)
+                .env("SYNCS_FILE", self.syncs_file(number));
+        }
+        let mut broker = process::start_by(command, &self.volume(number), addresses, arguments).await;
         broker.print_log(format!("b{number}"));
         self.brokers.insert(number, broker);
     }
@@ -217,6 +247,43 @@ impl Site {
             .iter()
             .map(|shard| shard["leaderName"].as_str().unwrap()[1..].parse().unwrap())
             .collect()
+    }
+
+    /// The number of each shard's leader, once all have one.
+    pub(crate) async fn leaders(&self, number: u8, stream: &str) -> Vec<u8> {
+        let leaders = |view: &Value| -> Option<Vec<u8>> {
+            let shards = view["shards"].as_array()?.iter();
+            shards
+                .map(|shard| shard["leaderName"].as_str()?.strip_prefix('b')?.parse().ok())
+                .collect()
+        };
+        let path = format!("streams/{stream}/shards");
+        leaders(
+            &until(
+                async || self.get(number, &path).await,
+                |view| leaders(view).is_some(),
+            )
+            .await,
+        )
+        .unwrap()
+    }
+
+    /// Makes a stream, and puts a load on it with clients of the brokers 0 and 1.
+    pub(crate) async fn load(&self, stream: &str, spec: Value) -> Load {
+        self.put_stream(0, stream, spec).await;
+        let clients = [self[0].client().await, self[1].client().await];
+        Load::start(&clients, &[stream], Pace::default()).await.unwrap()
+    }
+
+    /// Waits until all running brokers serve, and each quorum shard has a leader and all its copies.
+    pub(crate) async fn until_all_copies(&self) {
+        let lacks = ["shardsShortOfCopies", "shardsWithoutLeader", "shardsMoving"];
+        for number in self.brokers.keys() {
+            self.until_view(*number, |view| {
+                view["state"] == "serving" && lacks.iter().all(|lack| view[lack] == 0)
+            })
+            .await;
+        }
     }
 
     pub(crate) async fn metric(&self, number: u8, series: &str) -> u64 {

@@ -10,6 +10,7 @@
 pub(crate) mod http;
 pub(crate) mod process;
 pub(crate) mod raw;
+pub(crate) mod syncs;
 pub(crate) mod wire;
 
 use std::{future::Future, time::Duration};

@@ -35,12 +35,15 @@ pub(crate) struct Process {
 
 /// A command without any variable of the caller's.
 pub(crate) fn command(arguments: &[&OsStr]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_felix-broker"));
+    let mut command = command_of(env!("CARGO_BIN_EXE_felix-broker").as_ref());
+    command.args(arguments);
     command
-        .args(arguments)
-        .env_clear()
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
+}
+
+/// The same for any build of the broker.
+pub(crate) fn command_of(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    command.env_clear().stdin(Stdio::null()).kill_on_drop(true);
     command
 }
 
@@ -118,7 +121,7 @@ fn set_addresses(command: &mut Command, data_dir: &Path, addresses: [SocketAddr;
     }
 }
 
-async fn start_by(
+pub(crate) async fn start_by(
     mut command: Command,
     data_dir: &Path,
     addresses: [SocketAddr; 3],

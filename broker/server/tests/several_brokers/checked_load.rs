@@ -1,0 +1,25 @@
+//! The load and the faulty disks that other tests rely on, tried on streams with one copy, where the outcome is known.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::site::{Site, Syncs};
+
+#[tokio::test]
+async fn the_load_notices_slow_syncs_and_lost_records() {
+    let mut site = Site::new().with_faulty_disks().with_three_brokers().await;
+    let load = site.load("slow", json!({"class": "durable", "shards": 3})).await;
+    let delay = Duration::from_millis(300);
+    site.set_syncs(2, Syncs::Slow(delay));
+    load.until_acks().await.unwrap();
+    assert!(load.take_latencies().percentile(100) >= delay);
+    site.set_syncs(2, Syncs::Normal);
+    assert!(load.finish().await.unwrap() >= 12);
+
+    let load = site.load("lost", json!({"class": "memory", "shards": 3})).await;
+    site.kill(2).await;
+    site.start(2).await;
+    let fault = load.finish().await.unwrap_err().to_string();
+    assert!(fault.contains("a gap") || fault.contains("has failed"), "{fault}");
+}

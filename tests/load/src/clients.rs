@@ -1,0 +1,168 @@
+//! The publishers and readers of a load, which write down all that they are told.
+
+use std::{
+    collections::VecDeque,
+    future::pending,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, bail};
+use felix_client::{Ack, Client, Delivery, PublishError, Publisher, Receipt, Record, Start};
+use tokio::time::{MissedTickBehavior, interval_at};
+
+use crate::{
+    history::History,
+    record::{Id, ShardName},
+    times::{Progress, Times},
+};
+
+/// A client leaves out its turns while so many of its records wait in one shard.
+const MOST_UNANSWERED: usize = 256;
+
+/// What each client sends to each shard. It does not wait for acks.
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    /// The time between two records.
+    pub interval: Duration,
+    /// The size of a value, which is at least 16 bytes.
+    pub bytes: usize,
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self {
+            interval: Duration::from_millis(20),
+            bytes: 32,
+        }
+    }
+}
+
+pub(crate) struct Shard {
+    pub(crate) name: ShardName,
+    key: [u8; 4],
+    pace: Pace,
+    stops: AtomicBool,
+    notes: Mutex<Notes>,
+}
+
+pub(crate) struct Notes {
+    pub(crate) history: History,
+    /// One for each client.
+    pub(crate) progress: Vec<Progress>,
+    pub(crate) latencies: Times,
+    /// The clients that still send or wait for acks.
+    pub(crate) publishers: usize,
+}
+
+impl Shard {
+    /// Each client has a reader, and one more reads all again at the end.
+    pub(crate) fn new(name: ShardName, key: [u8; 4], pace: Pace, clients: usize) -> Self {
+        let notes = Notes {
+            history: History::new(clients, clients + 1),
+            progress: vec![Progress::new(Instant::now()); clients],
+            latencies: Times::default(),
+            publishers: clients,
+        };
+        Self {
+            name,
+            key,
+            pace,
+            stops: AtomicBool::new(false),
+            notes: Mutex::new(notes),
+        }
+    }
+
+    pub(crate) fn notes(&self) -> MutexGuard<'_, Notes> {
+        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn stop_sending(&self) {
+        self.stops.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) async fn publish(
+        self: Arc<Self>,
+        client: usize,
+        publisher: Publisher,
+        first: Instant,
+    ) -> Result<()> {
+        let mut turns = interval_at(first.into(), self.pace.interval);
+        turns.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut unanswered = VecDeque::new();
+        let mut id = Id {
+            client: client.try_into()?,
+            number: 0,
+        };
+        let failed = || format!("a record of client {client} for {:?} has failed", self.name);
+        loop {
+            let stops = self.stops.load(Ordering::Relaxed);
+            if stops && unanswered.is_empty() {
+                self.notes().publishers -= 1;
+                return Ok(());
+            }
+            let may_send = !stops && unanswered.len() < MOST_UNANSWERED;
+            tokio::select! {
+                biased;
+                (sent, answer) = next_answer(&mut unanswered) => {
+                    let (mut notes, now) = (self.notes(), Instant::now());
+                    notes.history.ack(client, answer.with_context(failed)?.offset);
+                    notes.progress[client].ack(sent, now);
+                    notes.latencies.extend([now - sent]);
+                }
+                _ = turns.tick(), if may_send => {
+                    let record = Record::new(id.value(&self.name, self.pace.bytes)).key(&self.key);
+                    unanswered.push_back((Instant::now(), publisher.send(record).await.with_context(failed)?));
+                    id.number += 1;
+                }
+            }
+        }
+    }
+}
+
+async fn next_answer(unanswered: &mut VecDeque<(Instant, Ack)>) -> (Instant, Result<Receipt, PublishError>) {
+    let Some((sent, ack)) = unanswered.front_mut() else {
+        return pending().await;
+    };
+    let answer = (*sent, ack.await);
+    unanswered.pop_front();
+    answer
+}
+
+/// Reads the shards of one stream from the start, until something is wrong.
+pub(crate) async fn read(reader: usize, client: Client, shards: Vec<Arc<Shard>>) -> Result<()> {
+    let stream = &shards[0].name.0;
+    let failed = || format!("reader {reader} of {stream} has failed");
+    let mut subscription = client
+        .subscribe(stream)
+        .start(Start::Earliest)
+        .open()
+        .await
+        .with_context(failed)?;
+    loop {
+        let record = match subscription
+            .next()
+            .await
+            .with_context(failed)?
+            .with_context(failed)?
+        {
+            Delivery::Record(record) => record,
+            Delivery::Gap(gap) => bail!("reader {reader} of {stream} got a gap: {gap}"),
+        };
+        let (shard, offset) = (&shards[record.shard as usize], record.offset);
+        let id = Id::of(&record.value, &shard.name, shard.pace.bytes).with_context(|| {
+            format!(
+                "offset {offset} of {:?} has bytes that the load did not send",
+                shard.name
+            )
+        })?;
+        shard
+            .notes()
+            .history
+            .read(reader, offset, id)
+            .with_context(|| format!("reader {reader} of {:?}", shard.name))?;
+    }
+}

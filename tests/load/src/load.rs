@@ -1,0 +1,191 @@
+//! A running load as a test sees it: start, wait, measure, check.
+
+use std::{
+    collections::BTreeMap,
+    mem,
+    ops::Range,
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use felix_client::Client;
+use tokio::{task::JoinSet, time::sleep};
+
+use crate::{
+    clients::{Notes, Pace, Shard, read},
+    record::key_of,
+    times::Times,
+};
+
+/// The longest wait for what is expected to happen.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// The time between two looks at what is waited for. No measured time depends on it.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// Each client publishes to each shard and reads each shard, until this is finished or dropped.
+///
+/// Every wait fails as soon as a record has failed, or a reader has got a gap or a wrong record.
+pub struct Load {
+    clients: Vec<Client>,
+    streams: Vec<Vec<Arc<Shard>>>,
+    tasks: JoinSet<()>,
+    first_fault: Arc<OnceLock<anyhow::Error>>,
+}
+
+impl Load {
+    /// Starts on empty streams, and returns when records go through each shard.
+    ///
+    /// It takes two clients to find a record that was shown too early: a single one sends it again to the same offset.
+    pub async fn start(clients: &[Client], streams: &[&str], pace: Pace) -> Result<Self> {
+        ensure!(
+            !clients.is_empty() && !streams.is_empty(),
+            "a load needs a client and a stream"
+        );
+        let mut load = Self {
+            clients: clients.to_vec(),
+            streams: Vec::new(),
+            tasks: JoinSet::new(),
+            first_fault: Arc::default(),
+        };
+        let began = Instant::now();
+        for (place, &stream) in (0..).zip(streams) {
+            let count = clients[0].metadata(stream).await?.shards;
+            let shard = |number| {
+                Shard::new(
+                    (stream.to_owned(), number),
+                    key_of(number, count),
+                    pace,
+                    clients.len(),
+                )
+            };
+            let shards: Vec<_> = (0..count).map(shard).map(Arc::new).collect();
+            // The streams take turns, so that the load is even.
+            let first = began + pace.interval * place / u32::try_from(streams.len())?;
+            for (number, client) in clients.iter().enumerate() {
+                let publisher = client.publisher(stream).open().await?;
+                load.spawn(read(number, client.clone(), shards.clone()));
+                for shard in &shards {
+                    load.spawn(Arc::clone(shard).publish(number, publisher.clone(), first));
+                }
+            }
+            load.streams.push(shards);
+        }
+        load.until_acks().await?;
+        load.until_read().await?;
+        load.take_pauses();
+        load.take_latencies();
+        Ok(load)
+    }
+
+    /// Waits until each shard has given each client an ack for a record that was sent after this call.
+    pub async fn until_acks(&self) -> Result<()> {
+        let now = Instant::now();
+        self.until("acks", |_, notes| {
+            notes.progress.iter().all(|client| client.sent > now)
+        })
+        .await
+    }
+
+    /// Waits until each client has read all that was acknowledged before this call.
+    pub async fn until_read(&self) -> Result<()> {
+        self.until_read_by(0..self.clients.len()).await
+    }
+
+    /// By stream and shard, the longest time between two acks for one client since the last call.
+    ///
+    /// Without any fault, that is the interval of the [`Pace`].
+    pub fn take_pauses(&self) -> BTreeMap<(String, u32), Duration> {
+        let now = Instant::now();
+        let longest = |shard: &Shard| {
+            shard
+                .notes()
+                .progress
+                .iter_mut()
+                .map(|client| client.take_pause(now))
+                .max()
+        };
+        self.shards()
+            .map(|shard| (shard.name.clone(), longest(shard).unwrap_or_default()))
+            .collect()
+    }
+
+    /// The time from sending to ack of each record that was acknowledged since the last call.
+    pub fn take_latencies(&self) -> Times {
+        let mut all = Times::default();
+        for shard in self.shards() {
+            all.append(mem::take(&mut shard.notes().latencies));
+        }
+        all
+    }
+
+    /// Stops sending, reads all streams again, and checks the whole history. Returns the number of records.
+    pub async fn finish(mut self) -> Result<usize> {
+        // What a retry has stored a second time then lies before the last ack, where it is read.
+        self.until_acks().await?;
+        self.shards().for_each(Shard::stop_sending);
+        self.until("the last acks", |_, notes| notes.publishers == 0)
+            .await?;
+        let last_reader = self.clients.len();
+        for shards in self.streams.clone() {
+            self.spawn(read(last_reader, self.clients[0].clone(), shards));
+        }
+        self.until_read_by(0..last_reader + 1).await?;
+        self.shards()
+            .map(|shard| {
+                shard
+                    .notes()
+                    .history
+                    .check(last_reader)
+                    .with_context(|| format!("in {:?}", shard.name))
+            })
+            .sum()
+    }
+
+    fn shards(&self) -> impl Iterator<Item = &Shard> {
+        self.streams.iter().flatten().map(Arc::as_ref)
+    }
+
+    fn spawn(&mut self, work: impl Future<Output = Result<()>> + Send + 'static) {
+        let first_fault = Arc::clone(&self.first_fault);
+        self.tasks.spawn(async move {
+            if let Err(fault) = work.await {
+                first_fault.get_or_init(|| fault);
+            }
+        });
+    }
+
+    async fn until_read_by(&self, readers: Range<usize>) -> Result<()> {
+        let ends: Vec<_> = self
+            .shards()
+            .map(|shard| shard.notes().history.acked_end())
+            .collect();
+        self.until("the delivery of acknowledged records", |place, notes| {
+            readers
+                .clone()
+                .all(|reader| notes.history.position(reader) >= ends[place])
+        })
+        .await
+    }
+
+    async fn until(&self, what: &str, holds: impl Fn(usize, &Notes) -> bool) -> Result<()> {
+        let began = Instant::now();
+        let mut late: Vec<_> = self.shards().enumerate().collect();
+        loop {
+            late.retain(|(place, shard)| !holds(*place, &shard.notes()));
+            if let Some(fault) = self.first_fault.get() {
+                bail!("{fault:#}");
+            }
+            let Some((_, first)) = late.first() else {
+                return Ok(());
+            };
+            ensure!(
+                began.elapsed() < PATIENCE,
+                "{} shards, such as {:?}, have waited {PATIENCE:?} for {what}",
+                late.len(),
+                first.name
+            );
+            sleep(LOOK).await;
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Measured times: the pauses between acks, and percentiles. It reads no clock.
+
+use std::{
+    fmt, mem,
+    time::{Duration, Instant},
+};
+
+/// Times, which are shown as p50, p99 and maximum.
+#[derive(Clone, Debug, Default)]
+pub struct Times(Vec<Duration>);
+
+impl Times {
+    /// The shortest time that so many percent of all do not exceed, or zero if there are none.
+    pub fn percentile(&self, percent: usize) -> Duration {
+        match (self.0.len() * percent.min(100)).div_ceil(100) {
+            0 => Duration::ZERO,
+            rank => *self.0.clone().select_nth_unstable(rank - 1).1,
+        }
+    }
+
+    /// Adds all times of another.
+    pub fn append(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+}
+
+impl Extend<Duration> for Times {
+    fn extend<T: IntoIterator<Item = Duration>>(&mut self, times: T) {
+        self.0.extend(times);
+    }
+}
+
+impl fmt::Display for Times {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [p50, p99, max] = [50, 99, 100].map(|percent| self.percentile(percent));
+        write!(
+            out,
+            "p50 {p50:.2?}, p99 {p99:.2?}, max {max:.2?} of {}",
+            self.0.len()
+        )
+    }
+}
+
+/// When one client had acks of one shard.
+#[derive(Clone, Debug)]
+pub(crate) struct Progress {
+    /// When the latest record that is acknowledged was sent.
+    pub(crate) sent: Instant,
+    acked: Instant,
+    longest_pause: Duration,
+}
+
+impl Progress {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            sent: now,
+            acked: now,
+            longest_pause: Duration::ZERO,
+        }
+    }
+
+    pub(crate) fn ack(&mut self, sent: Instant, now: Instant) {
+        *self = Self {
+            sent,
+            acked: now,
+            longest_pause: self.longest_pause.max(now - self.acked),
+        };
+    }
+
+    /// The longest pause since the last call. One that has not ended counts too.
+    pub(crate) fn take_pause(&mut self, now: Instant) -> Duration {
+        mem::take(&mut self.longest_pause).max(now - self.acked)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentiles_round_up() {
+        let mut times = Times::default();
+        times.extend((1..=150).rev().map(Duration::from_secs));
+        assert_eq!(times.to_string(), "p50 75.00s, p99 149.00s, max 150.00s of 150");
+    }
+
+    #[test]
+    fn a_pause_lasts_from_ack_to_ack_or_until_now() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut progress = Progress::new(start);
+        progress.ack(at(1), at(5));
+        progress.ack(at(2), at(6));
+        assert_eq!(progress.take_pause(at(7)).as_secs(), 5);
+        assert_eq!(progress.take_pause(at(9)).as_secs(), 3);
+    }
+}
