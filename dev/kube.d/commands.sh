@@ -39,6 +39,7 @@ kube_up() { # number of nodes
   load_modules
   refuse_clash
   mkdir -p "$state"/{pki,log} "$run"
+  [ -z "${QUICK_RESTARTS:-}" ] || touch "$state/quick-restarts"
   ln -sfn "$FELIX_KUBE_BIN" "$bin"
   for ((n = 1; n <= count; n++)); do mkdir -p "$(node_dir "$n")"; done
   make_fabric
@@ -103,15 +104,31 @@ kube_kill_node() { # node
 kube_start_node() { # node
   local name
   ip -n "felix-node-$1" link set eth0 up
-  make_routes
+  kube_join_node "$1"
   for name in "${node_components[@]}"; do launch_if_dead "$name-$1"; done
   for name in "${node_components[@]}"; do await_component "$name-$1"; done
 }
 
+# The node's link stays up, so nothing on the node is told.
+kube_cut_node() { # node
+  ip -n felix-fabric link set "node-$1" nomaster
+  make_routes
+}
+
+kube_join_node() { # node
+  ip -n felix-fabric link set "node-$1" master br0
+  make_routes
+}
+
+kube_signal() { # signal component
+  alive "$2" || fail "$2 does not run; start it with: dev/kube restart $2"
+  kill -s "$1" "$(process_in "$run/$2.pid")"
+}
+
 kube_restart() { # component
   local n=${1##*-}
-  if is_node "$n" && [ -z "$(ip -n "felix-node-$n" link show eth0 up)" ]; then
-    fail "node $n was killed; bring it back with: dev/kube start-node $n"
+  if is_node "$n" && ! node_is_linked "$n"; then
+    fail "node $n was killed or cut off; bring it back with: dev/kube start-node $n"
   fi
   stop "$1"
   launch "$1"

@@ -64,6 +64,10 @@ evictionHard: {memory.available: 100Mi, nodefs.available: 1%, imagefs.available:
 # Images are loaded by hand and cannot be pulled again: never collect them.
 imageGCHighThresholdPercent: 100
 Y
+  [ ! -f "$state/quick-restarts" ] || cat >>"$dir/kubelet.yaml" <<Y
+featureGates: {KubeletCrashLoopBackOffMax: true}
+crashLoopBackOff: {maxContainerRestartPeriod: 1s}
+Y
   start "kubelet-$n" "$bin/kubelet" --config "$dir/kubelet.yaml" --kubeconfig "$state/node-$n.kubeconfig" \
     --root-dir "$dir/kubelet" --hostname-override "node-$n" --node-ip "$(node_ip "$n")" \
     --node-labels "topology.kubernetes.io/zone=zone-$n"
