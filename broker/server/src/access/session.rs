@@ -171,6 +171,15 @@ impl Session {
         self.judge_request(&mut state, &policy, stream, action).map(drop)
     }
 
+    /// Refuses early what would be refused later. What is only tolerated is left to the later decision, so that it is counted once.
+    pub(crate) fn screen(&self, stream: &StreamName, action: Action) -> Result<(), Refused> {
+        let (mut state, policy) = self.lock_with_policy();
+        match policy.mode() {
+            Mode::Token => self.judge_request(&mut state, &policy, stream, action).map(drop),
+            Mode::None | Mode::Audit => Ok(()),
+        }
+    }
+
     /// Decides about a publisher or a subscription.
     pub(crate) fn open(self: &Arc<Self>, stream: &StreamName, action: Action) -> Result<Grant, Refused> {
         let (mut state, policy) = self.lock_with_policy();

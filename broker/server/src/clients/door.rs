@@ -67,6 +67,15 @@ impl<'a> Wish<'a> {
     }
 }
 
+impl From<Use> for Action {
+    fn from(what: Use) -> Self {
+        match what {
+            Use::Publish => Self::Publish,
+            Use::Subscribe => Self::Subscribe,
+        }
+    }
+}
+
 /// The other broker that owns a shard. `None` if the request is answered here, be it with a refusal.
 pub(crate) async fn find_owner(
     broker: &Broker,
@@ -75,10 +84,7 @@ pub(crate) async fn find_owner(
     may_pass_on: bool,
 ) -> Result<Option<u64>, Refused> {
     let streams = broker.catalogue.streams();
-    let action = match wish.what {
-        Use::Publish => Action::Publish,
-        Use::Subscribe => Action::Subscribe,
-    };
+    let action = wish.what.into();
     let is_plain = |stream: &Stream| {
         stream.place(wish.shard).is_some_and(|place| {
             // Lives are numbered upwards, so a lower one is known to be over.
@@ -98,7 +104,7 @@ pub(crate) async fn find_owner(
     let other = owner.filter(|owner| may_pass_on && *owner != streams.broker());
     if other.is_some() {
         // The owner decides again. This keeps a client without a right from using up the peers' memory.
-        who.check(wish.stream, action)?;
+        who.screen(wish.stream, action)?;
     }
     Ok(other)
 }
@@ -119,7 +125,7 @@ pub(crate) async fn settle_doubt(
             .is_some_and(|stream| is_plain(&stream))
     {
         // Otherwise the delay would tell anybody whether the stream exists.
-        who.check(name, action)?;
+        who.screen(name, action)?;
         cluster.catch_up().await.map_err(|error| {
             Refused::new(
                 ErrorCode::NotLeader,
@@ -138,14 +144,14 @@ pub(crate) async fn open_shard(
     what: Use,
 ) -> Result<Opened, Refused> {
     // What is stored is delivered for some time after the last batch was taken.
-    let (action, last_phase) = match what {
-        Use::Publish => (Action::Publish, Phase::Leaving),
-        Use::Subscribe => (Action::Subscribe, Phase::Draining),
+    let last_phase = match what {
+        Use::Publish => Phase::Leaving,
+        Use::Subscribe => Phase::Draining,
     };
     if broker.stopping.has_reached(last_phase) {
         return Err(Refused::stopping());
     }
-    let (stream, mut grant) = find_allowed(broker, name, || who.session.open(name, action))?;
+    let (stream, mut grant) = find_allowed(broker, name, || who.session.open(name, what.into()))?;
     let shard = find_shard(&stream, shard)?;
     tokio::select! {
         biased;
