@@ -8,7 +8,7 @@ use crate::error::ErrorCode;
 use crate::name::NameError;
 use crate::named::{Commit, SubscribeNamed, SubscribedNamed};
 use crate::publish::{Acks, OpenPublish, PublishOpened};
-use crate::route::Routes;
+use crate::route::{Brokers, Leaders, Routes};
 use crate::session::{ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, Welcome};
 use crate::subscribe::{Credit, Deliver, Gap, Subscribe, Subscribed};
 use crate::token::RenewToken;
@@ -66,6 +66,10 @@ frame_kinds! {
     TokenRenewed = 0x06,
     /// [`Routes`], broker to client.
     Routes = 0x07,
+    /// [`Leaders`], broker to client.
+    Leaders = 0x08,
+    /// [`Brokers`], broker to client.
+    Brokers = 0x09,
     /// [`OpenPublish`], client to broker.
     OpenPublish = 0x10,
     /// [`PublishOpened`], broker to client.
@@ -168,6 +172,10 @@ pub enum Frame {
     TokenRenewed,
     /// Shards have another owner.
     Routes(Routes),
+    /// A broker leads quorum shards.
+    Leaders(Leaders),
+    /// These brokers are alive.
+    Brokers(Brokers),
     /// The first frame of a publisher's stream.
     OpenPublish(OpenPublish),
     /// The broker's answer to it.
@@ -218,6 +226,8 @@ impl Frame {
             FrameKind::RenewToken => Self::RenewToken(RenewToken::decode(body)?),
             FrameKind::TokenRenewed => Self::TokenRenewed,
             FrameKind::Routes => Self::Routes(Routes::decode(body)?),
+            FrameKind::Leaders => Self::Leaders(Leaders::decode(body)?),
+            FrameKind::Brokers => Self::Brokers(Brokers::decode(body)?),
             FrameKind::OpenPublish => Self::OpenPublish(OpenPublish::decode(body)?),
             FrameKind::PublishOpened => Self::PublishOpened(PublishOpened::decode(body)?),
             FrameKind::Publish => Self::Publish(body),
@@ -247,6 +257,8 @@ impl Frame {
             Self::RenewToken(_) => FrameKind::RenewToken,
             Self::TokenRenewed => FrameKind::TokenRenewed,
             Self::Routes(_) => FrameKind::Routes,
+            Self::Leaders(_) => FrameKind::Leaders,
+            Self::Brokers(_) => FrameKind::Brokers,
             Self::OpenPublish(_) => FrameKind::OpenPublish,
             Self::PublishOpened(_) => FrameKind::PublishOpened,
             Self::Publish(_) => FrameKind::Publish,
@@ -277,6 +289,8 @@ impl Frame {
             Self::Metadata(frame) => frame.encode(out),
             Self::RenewToken(frame) => frame.encode(out),
             Self::Routes(frame) => frame.encode(out),
+            Self::Leaders(frame) => frame.encode(out),
+            Self::Brokers(frame) => frame.encode(out),
             Self::OpenPublish(frame) => frame.encode(out),
             Self::PublishOpened(frame) => frame.encode(out),
             Self::Publish(batch) => out.put_slice(batch),

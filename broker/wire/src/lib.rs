@@ -61,7 +61,7 @@ pub use named::{
 };
 pub use publish::{Ack, AckEntry, Acks, OpenPublish, PublishOpened, Reached, Refusal};
 pub use record::{Header, Headers, Record, RecordCursor, RecordError, Records};
-pub use route::{FEATURE_ROUTES, Owner, Routes};
+pub use route::{Brokers, FEATURE_LEADERS, FEATURE_ROUTES, Leaders, Owner, Routes};
 pub use session::{
     ALPN, AuthMethod, ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, StreamClass, VERSION, Welcome,
 };

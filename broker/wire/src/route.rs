@@ -1,4 +1,4 @@
-//! Where the shards of a cluster are: the owner that the answer to an opening names, and the frame that tells of a change.
+//! Where the shards of a cluster are: the owner that the answer to an opening names, and the frames that tell of changes.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -7,12 +7,15 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::codec::{Fields, put_text};
 use crate::frame::DecodeError;
-use crate::ids::ShardId;
+use crate::ids::{Incarnation, ShardId, Term};
 use crate::limits::MAX_SHARDS;
 use crate::name::StreamName;
 
 /// The feature bit of [`Routes`].
 pub const FEATURE_ROUTES: u64 = 1 << 2;
+
+/// The feature bit of [`Leaders`] and [`Brokers`].
+pub const FEATURE_LEADERS: u64 = 1 << 3;
 
 /// The broker that leads a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -65,10 +68,7 @@ impl Routes {
         let mut fields = Fields::new(body);
         let stream = fields.stream_name()?;
         let owner = Owner::decode(&mut fields)?;
-        let count = fields.u16("shards")?;
-        if u32::from(count) > MAX_SHARDS {
-            return Err(DecodeError::Value { field: "shards" });
-        }
+        let count = shard_count(&mut fields)?;
         let shards = (0..count).map(|_| fields.u32("shard").map(ShardId));
         Ok(Self {
             stream,
@@ -85,5 +85,75 @@ impl Routes {
         for shard in shards {
             out.put_u32_le(shard.0);
         }
+    }
+}
+
+fn shard_count(fields: &mut Fields) -> Result<u16, DecodeError> {
+    let count = fields.u16("shards")?;
+    if u32::from(count) > MAX_SHARDS {
+        return Err(DecodeError::Value { field: "shards" });
+    }
+    Ok(count)
+}
+
+/// A broker leads shards of a quorum stream. Any broker sends this on the first stream without being asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Leaders {
+    /// The stream.
+    pub stream: StreamName,
+    /// Its life. Terms of different lives cannot be compared.
+    pub incarnation: Incarnation,
+    /// The leader.
+    pub owner: Owner,
+    /// At most [`MAX_SHARDS`] shards, each with the term in which the leader was elected.
+    pub shards: Vec<(ShardId, Term)>,
+}
+
+impl Leaders {
+    pub(crate) fn decode(body: Bytes) -> Result<Self, DecodeError> {
+        let mut fields = Fields::new(body);
+        Ok(Self {
+            stream: fields.stream_name()?,
+            incarnation: Incarnation(fields.u128("incarnation")?),
+            owner: Owner::decode(&mut fields)?,
+            shards: (0..shard_count(&mut fields)?)
+                .map(|_| Ok((ShardId(fields.u32("shard")?), Term(fields.u64("term")?))))
+                .collect::<Result<_, DecodeError>>()?,
+        })
+    }
+
+    pub(crate) fn encode(&self, out: &mut BytesMut) {
+        put_text(out, self.stream.as_str());
+        out.put_u128_le(self.incarnation.0);
+        self.owner.encode(out);
+        let shards = self.shards.iter().take(MAX_SHARDS as usize);
+        out.put_u16_le(shards.len() as u16);
+        for (shard, term) in shards {
+            out.put_u32_le(shard.0);
+            out.put_u64_le(term.0);
+        }
+    }
+}
+
+/// Which brokers are alive. A broker sends this on the first stream without being asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Brokers {
+    /// The sender and the brokers that it hears, at most 255. The list is empty if they are no majority.
+    pub living: Vec<Owner>,
+}
+
+impl Brokers {
+    pub(crate) fn decode(body: Bytes) -> Result<Self, DecodeError> {
+        let mut fields = Fields::new(body);
+        let living = (0..fields.u8("brokers")?).map(|_| Owner::decode(&mut fields));
+        Ok(Self {
+            living: living.collect::<Result<_, _>>()?,
+        })
+    }
+
+    pub(crate) fn encode(&self, out: &mut BytesMut) {
+        let living = self.living.iter().take(u8::MAX.into());
+        out.put_u8(living.len() as u8);
+        living.for_each(|broker| broker.encode(out));
     }
 }

@@ -3,12 +3,12 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Ack, Acks, AuthMethod, Commit, Credit, DecodeError, Deliver, ErrorCode, ErrorFrame, FRAME_HEAD_LEN,
-    Frame, FrameHead, FrameKind, Gap, GapReason, Generation, GoAway, Hello, Incarnation, Lost,
-    MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES, MAX_SHARDS, Metadata,
-    MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch, ProducerId, PublishOpened, Reached,
-    Refusal, RenewToken, Routes, Selection, ShardId, SlowPolicy, Start, StreamClass, StreamName, Subscribe,
-    SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Welcome, take_frame,
+    Ack, Acks, AuthMethod, Brokers, Commit, Credit, DecodeError, Deliver, ErrorCode, ErrorFrame,
+    FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, Gap, GapReason, Generation, GoAway, Hello, Incarnation,
+    Leaders, Lost, MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES, MAX_SHARDS,
+    Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch, ProducerId, PublishOpened,
+    Reached, Refusal, RenewToken, Routes, Selection, ShardId, SlowPolicy, Start, StreamClass, StreamName,
+    Subscribe, SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Term, Welcome, take_frame,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -137,6 +137,21 @@ fn publishing() -> impl Strategy<Value = Frame> {
                 shards,
             })
         }),
+        (name(), any::<u128>(), owner(), vec(any::<(u32, u64)>(), 0..20)).prop_map(
+            |(stream, life, owner, shards)| {
+                let shards = shards
+                    .into_iter()
+                    .map(|(shard, term)| (ShardId(shard), Term(term)))
+                    .collect();
+                Frame::Leaders(Leaders {
+                    stream,
+                    incarnation: Incarnation(life),
+                    owner,
+                    shards,
+                })
+            }
+        ),
+        vec(owner(), 0..10).prop_map(|living| Frame::Brokers(Brokers { living })),
         vec(entry, 0..64).prop_map(|mut entries| Frame::Acks(Acks::take_from(&mut entries))),
     ]
 }

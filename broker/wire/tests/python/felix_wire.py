@@ -376,6 +376,18 @@ def _routes(body: Fields) -> Values:
     }
 
 
+def _leaders(body: Fields) -> Values:
+    return _metadata_request(body) | {
+        "incarnation": body.id(),
+        "owner": _owner(body),
+        "shards": [[body.u32(), body.u64()] for _ in range(_bounded(body.u16(), 0, 1024, "the number of shards"))],
+    }
+
+
+def _brokers(body: Fields) -> Values:
+    return {"living": [_owner(body) for _ in range(body.u8())]}
+
+
 def _publish_opened(body: Fields) -> Values:
     return {
         "incarnation": body.id(),
@@ -509,6 +521,8 @@ _FRAMES = {
     0x05: ("renew token", _token),
     0x06: ("token renewed", _no_fields),
     0x07: ("routes", _routes),
+    0x08: ("leaders", _leaders),
+    0x09: ("brokers", _brokers),
     0x10: ("open publish", _open_publish),
     0x11: ("publish opened", _publish_opened),
     0x12: ("publish", _publish),

@@ -2,11 +2,11 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Ack, Acks, AuthMethod, Batch, BatchBuilder, Commit, Credit, Deliver, ErrorCode, ErrorFrame,
+    Ack, Acks, AuthMethod, Batch, BatchBuilder, Brokers, Commit, Credit, Deliver, ErrorCode, ErrorFrame,
     FRAME_HEAD_LEN, Frame, Gap, GapReason, Generation, GoAway, HEADER_LEN, Header, Hello, Incarnation,
-    IncomingBatch, Lost, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Origin, Owner, ProducerEpoch,
-    ProducerId, PublishOpened, Reached, Refusal, RenewToken, Routes, Selection, Sequence, ShardId,
-    SlowPolicy, Stamp, Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed,
+    IncomingBatch, Leaders, Lost, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Origin, Owner,
+    ProducerEpoch, ProducerId, PublishOpened, Reached, Refusal, RenewToken, Routes, Selection, Sequence,
+    ShardId, SlowPolicy, Stamp, Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed,
     SubscribedNamed, SubscriptionName, Term, Welcome,
 };
 
@@ -326,6 +326,20 @@ fn routes() -> Vec<(&'static str, Frame)> {
         window: 1 << 20,
         owner: Some(owner.clone()),
     };
+    let leaders = Leaders {
+        stream: StreamName::new("orders").unwrap(),
+        incarnation: LIFE,
+        owner: owner.clone(),
+        shards: vec![(ShardId(2), Term(7)), (ShardId(63), Term(1 << 40))],
+    };
+    let living = vec![
+        owner.clone(),
+        Owner {
+            broker_id: "b3".into(),
+            address: "[::1]:5000".into(),
+            server_name: String::new(),
+        },
+    ];
     let routes = Routes {
         stream: StreamName::new("orders").unwrap(),
         owner,
@@ -335,6 +349,8 @@ fn routes() -> Vec<(&'static str, Frame)> {
         ("publish-opened-owner", Frame::PublishOpened(opened)),
         ("subscribed-owner", Frame::Subscribed(subscribed)),
         ("routes", Frame::Routes(routes)),
+        ("leaders", Frame::Leaders(leaders)),
+        ("brokers", Frame::Brokers(Brokers { living })),
     ]
 }
 

@@ -24,6 +24,16 @@ pub(crate) fn of(frame: &Frame) -> Value {
                 json!({ "frame": "routes", "stream name": routes.stream.as_str(), "shards": shards });
             with_owner(values, Some(&routes.owner))
         }
+        Frame::Leaders(leaders) => json!({
+            "frame": "leaders",
+            "stream name": leaders.stream.as_str(),
+            "incarnation": id(leaders.incarnation.0),
+            "owner": of_owner(&leaders.owner),
+            "shards": Vec::from_iter(leaders.shards.iter().map(|(shard, term)| json!([shard.0, term.0]))),
+        }),
+        Frame::Brokers(brokers) => {
+            json!({ "frame": "brokers", "living": Vec::from_iter(brokers.living.iter().map(of_owner)) })
+        }
         Frame::PublishOpened(opened) => with_owner(publishing(frame), opened.owner.as_ref()),
         Frame::Subscribed(subscribed) => with_owner(subscribing(frame), subscribed.owner.as_ref()),
         Frame::OpenPublish(_) | Frame::Publish(_) | Frame::Acks(_) => publishing(frame),
@@ -34,13 +44,17 @@ pub(crate) fn of(frame: &Frame) -> Value {
     }
 }
 
+fn of_owner(owner: &Owner) -> Value {
+    json!({
+        "broker id": owner.broker_id,
+        "address": owner.address,
+        "certificate name": owner.server_name,
+    })
+}
+
 fn with_owner(mut values: Value, owner: Option<&Owner>) -> Value {
     if let Some(owner) = owner {
-        values["owner"] = json!({
-            "broker id": owner.broker_id,
-            "address": owner.address,
-            "certificate name": owner.server_name,
-        });
+        values["owner"] = of_owner(owner);
     }
     values
 }
