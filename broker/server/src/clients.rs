@@ -6,6 +6,7 @@ mod control;
 pub(crate) mod door;
 mod forward;
 pub(crate) mod frames;
+mod leader;
 pub(crate) mod patience;
 pub(crate) mod publish;
 pub(crate) mod refusal;

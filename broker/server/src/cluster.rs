@@ -251,7 +251,7 @@ impl Cluster {
             syncs_at_start: self.started.syncs,
             founding: catalogue.founding(),
             has_catalogue: catalogue.version() > 1,
-            level: protocol::LEVEL,
+            level: felix_store::LEVEL,
         }
     }
 

@@ -13,7 +13,7 @@ use crate::{
     clients::connections::Entered,
     clients::control::{displaced, greet, out_of_place},
     clients::door::{Caller, Wish, find_owner},
-    clients::forward::{Relays, pass_on},
+    clients::forward::{Passed, Relays, pass_on},
     clients::frames::{FrameError, FrameReader},
     clients::publish,
     clients::refusal::{Refused, close_code, refuse},
@@ -157,29 +157,33 @@ impl StreamTask {
             .await;
     }
 
-    /// Passes the stream on until it ends if another broker owns its shard, and says whether it did.
+    /// Passes the stream on until it ends if another broker owns its shard, and says whether the stream is done with.
     async fn forward(
         &self,
         first: &Frame,
         bytes: Bytes,
-        stream: (&mut SendStream, &mut RecvStream),
+        (send, recv): (&mut SendStream, &mut RecvStream),
     ) -> Result<bool, Refused> {
         let Some(wish) = Wish::of(first).filter(|_| self.broker.cluster.is_some()) else {
             return Ok(false);
         };
-        let owner = find_owner(&self.broker, &self.caller.session, &wish, self.relays.is_some()).await?;
-        let Some((owner, relays)) = owner.zip(self.relays.as_deref()) else {
-            return Ok(false);
-        };
-        pass_on(
-            &self.broker,
-            (&self.caller.connection, relays),
-            (owner, &wish),
-            bytes,
-            stream,
-        )
-        .await?;
-        Ok(true)
+        // Each further round needs another election.
+        loop {
+            let owner = tokio::select! {
+                biased;
+                // A request that the client has given up must not take a name from the one that it has made since.
+                () = send.stopped() => return Ok(true),
+                owner = find_owner(&self.broker, &self.caller.session, &wish, self.relays.is_some()) => owner?,
+            };
+            let Some((owner, relays)) = owner.zip(self.relays.as_deref()) else {
+                return Ok(false);
+            };
+            let client = (&self.caller.connection, relays);
+            match pass_on(&self.broker, client, (owner, &wish), bytes.clone(), (send, recv)).await? {
+                Passed::ToItsEnd => return Ok(true),
+                Passed::ToFormerLeader => {}
+            }
+        }
     }
 
     /// Reads the first frame of a stream. `None` if nothing is left to do, because the client is gone or was passed on.

@@ -3,10 +3,9 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use felix_quic::{Connection, SendStream};
-use felix_store::Store as _;
 use felix_wire::{
-    ErrorCode, FEATURE_NAMES, FEATURE_RENEWAL, FEATURE_ROUTES, Frame, FrameKind, GoAway, Hello,
-    MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, RenewToken, VERSION, Welcome,
+    ErrorCode, FEATURE_LEADERS, FEATURE_NAMES, FEATURE_RENEWAL, FEATURE_ROUTES, Frame, FrameKind, GoAway,
+    Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, RenewToken, VERSION, Welcome,
 };
 use tokio::time;
 
@@ -21,6 +20,7 @@ use crate::{
     clients::subscribe,
     process::broker::{Broker, Phase},
     process::metrics::Limit,
+    shards::streams::Stream,
 };
 
 /// Least time between two renewals on a connection, since each costs the check of a signature.
@@ -50,7 +50,8 @@ pub(super) async fn greet(
     }
     // A stream is passed on once at most.
     let cluster = broker.cluster.as_ref().filter(|_| forwarded_for.is_none());
-    let features = hello.features & (FEATURE_NAMES | FEATURE_RENEWAL | cluster.map_or(0, |_| FEATURE_ROUTES));
+    let features = hello.features
+        & (FEATURE_NAMES | FEATURE_RENEWAL | cluster.map_or(0, |_| FEATURE_ROUTES | FEATURE_LEADERS));
     let welcome = Frame::Welcome(Welcome {
         version,
         features,
@@ -61,12 +62,11 @@ pub(super) async fn greet(
     written.map_err(|error| Refused::new(ErrorCode::ProtocolViolation, error.to_string()))?;
     Ok(Control {
         relays: cluster.map(|cluster| Arc::new(Relays::new(cluster, connection, &session, features))),
-        routes: RouteNews::new(
-            cluster
-                .filter(|_| features & FEATURE_ROUTES != 0)
-                .map(|cluster| cluster.watch()),
-        ),
-        send,
+        writer: Writer {
+            send,
+            routes: RouteNews::new(cluster, features),
+            has_said_go_away: false,
+        },
         reader,
         session,
     })
@@ -98,47 +98,69 @@ pub(super) fn out_of_place(kind: FrameKind) -> Refused {
 
 /// The control stream after the hello.
 pub(super) struct Control {
-    send: SendStream,
+    writer: Writer,
     reader: FrameReader,
     pub(super) session: Arc<Session>,
     pub(super) relays: Option<Arc<Relays>>,
+}
+
+/// The broker's half of the control stream.
+struct Writer {
+    send: SendStream,
     routes: RouteNews,
+    has_said_go_away: bool,
+}
+
+impl Writer {
+    /// Tells the client what it has to know until `work` is done. A request that waits for a dead broker must not hold up that news.
+    async fn tell_during<T>(&mut self, broker: &Broker, work: impl Future<Output = T>) -> T {
+        tokio::pin!(work);
+        loop {
+            let news = tokio::select! {
+                done = &mut work => return done,
+                Some(news) = self.routes.next() => news,
+                () = broker.stopping.reached(Phase::Leaving), if !self.has_said_go_away => {
+                    self.has_said_go_away = true;
+                    let message = "the broker stops".to_owned();
+                    vec![Frame::GoAway(GoAway { code: ErrorCode::ShuttingDown, message })]
+                }
+            };
+            let mut chunks: Vec<_> = news.into_iter().map(|frame| encode(&frame)).collect();
+            // A client that is gone needs no news.
+            self.send.write_all_chunks(&mut chunks).await.ok();
+        }
+    }
+
+    fn metadata(&mut self, stream: &Arc<Stream>) -> Frame {
+        self.routes.add(stream);
+        Frame::Metadata(Metadata {
+            stream: stream.name().clone(),
+            incarnation: stream.incarnation(),
+            class: stream.class(),
+            shards: stream.shard_count(),
+        })
+    }
 }
 
 impl Control {
-    /// Answers requests until the client ends the stream; says when the broker stops.
+    /// Answers requests until the client ends the stream.
     pub(super) async fn serve(mut self, broker: &Broker) -> Result<(), Refused> {
-        let mut told = false;
         let mut next_renewal = time::Instant::now();
-        let leaving = broker.stopping.reached(Phase::Leaving);
-        tokio::pin!(leaving);
+        let (who, relays, writer) = (&*self.session, self.relays.as_deref(), &mut self.writer);
         loop {
-            let request = read_request(&mut self.reader, &self.session, &mut next_renewal);
-            tokio::pin!(request);
-            let frame = loop {
-                tokio::select! {
-                    frame = &mut request => break frame,
-                    Some(news) = self.routes.next() => for frame in news {
-                        self.send.write_chunk(encode(&frame)).await.ok();
-                    },
-                    () = &mut leaving, if !told => {
-                        told = true;
-                        let message = "the broker stops".to_owned();
-                        let go_away = Frame::GoAway(GoAway { code: ErrorCode::ShuttingDown, message });
-                        // A client that is gone needs no farewell.
-                        self.send.write_chunk(encode(&go_away)).await.ok();
-                    }
-                }
-            };
-            let (who, relays) = (&*self.session, self.relays.as_deref());
-            let answer = match frame {
-                Ok(Ok(Frame::MetadataRequest(request))) => metadata(broker, who, request, &mut self.routes)
+            let request = read_request(&mut self.reader, who, &mut next_renewal);
+            // The work is boxed, so that the task of an idle connection stays small.
+            let answer = match writer.tell_during(broker, request).await {
+                Ok(Ok(Frame::MetadataRequest(request))) => writer
+                    .tell_during(broker, Box::pin(look_up(broker, who, request)))
                     .await
-                    .map_or_else(Refused::frame, Frame::Metadata),
-                Ok(Ok(Frame::Commit(commit))) => subscribe::commit(broker, who, relays, &commit)
+                    .map_or_else(Refused::frame, |stream| writer.metadata(&stream)),
+                Ok(Ok(Frame::Commit(commit))) => writer
+                    .tell_during(broker, Box::pin(subscribe::commit(broker, who, relays, &commit)))
                     .await
                     .map_or_else(Refused::frame, |()| Frame::Committed),
-                Ok(Ok(Frame::RenewToken(renewal))) => renew(who, relays, renewal)
+                Ok(Ok(Frame::RenewToken(renewal))) => writer
+                    .tell_during(broker, Box::pin(renew(who, relays, renewal)))
                     .await
                     .map_or_else(Refused::frame, |()| Frame::TokenRenewed),
                 Ok(Err(refused)) => refused.frame(),
@@ -146,7 +168,7 @@ impl Control {
                 Err(FrameError::End | FrameError::Read(_)) => return Ok(()),
                 Err(error @ (FrameError::Cut | FrameError::Decode(_))) => return Err(error.into()),
             };
-            if self.send.write_chunk(encode(&answer)).await.is_err() {
+            if writer.send.write_chunk(encode(&answer)).await.is_err() {
                 return Ok(());
             }
         }
@@ -180,19 +202,7 @@ async fn renew(who: &Session, relays: Option<&Relays>, renewal: RenewToken) -> R
     Ok(())
 }
 
-async fn metadata(
-    broker: &Broker,
-    who: &Session,
-    request: MetadataRequest,
-    routes: &mut RouteNews,
-) -> Result<Metadata, Refused> {
+async fn look_up(broker: &Broker, who: &Session, request: MetadataRequest) -> Result<Arc<Stream>, Refused> {
     settle_doubt(broker, who, (&request.stream, Action::Metadata), |_| true).await?;
-    let stream = find_stream(broker, who, &request.stream, Action::Metadata)?;
-    routes.add(&request.stream);
-    Ok(Metadata {
-        stream: request.stream,
-        incarnation: stream.incarnation(),
-        class: stream.class(),
-        shards: stream.shard_count(),
-    })
+    find_stream(broker, who, &request.stream, Action::Metadata)
 }

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use felix_store::Store as _;
-use felix_wire::{ErrorCode, Frame, Incarnation, ShardId, StreamName, SubscribeNamed};
+use felix_wire::{ErrorCode, Frame, Incarnation, ShardId, StreamClass, StreamName, SubscribeNamed};
+use tokio::time::Instant;
 
 use crate::{
     access::{
@@ -12,6 +13,7 @@ use crate::{
         session::{Grant, Session},
     },
     clients::connections::{Entered, InUse, Use},
+    clients::leader::{ELECTION_TIME, Serving},
     clients::refusal::Refused,
     process::broker::{Broker, Phase},
     shards::shard::ShardHandle,
@@ -82,14 +84,14 @@ pub(crate) async fn find_owner(
     who: &Session,
     wish: &Wish<'_>,
     may_pass_on: bool,
-) -> Result<Option<u64>, Refused> {
+) -> Result<Option<Serving>, Refused> {
     let streams = broker.catalogue.streams();
     let action = wish.what.into();
     let is_plain = |stream: &Stream| {
         stream.place(wish.shard).is_some_and(|place| {
             // Lives are numbered upwards, so a lower one is known to be over.
             let knows_life = wish.life.0 == 0 || wish.life.0 ^ stream.incarnation().0 <= place.life.into();
-            if place.broker == streams.broker() {
+            if place.broker == streams.broker() || stream.class() == StreamClass::Quorum {
                 knows_life
             } else {
                 may_pass_on
@@ -97,16 +99,13 @@ pub(crate) async fn find_owner(
         })
     };
     settle_doubt(broker, who, (wish.stream, action), is_plain).await?;
-    let owner = streams
-        .get(wish.stream.as_str())
-        .and_then(|stream| stream.place(wish.shard))
-        .map(|place| place.broker);
-    let other = owner.filter(|owner| may_pass_on && *owner != streams.broker());
-    if other.is_some() {
-        // The owner decides again. This keeps a client without a right from using up the peers' memory.
-        who.screen(wish.stream, action)?;
-    }
-    Ok(other)
+    let Some(stream) = streams.get(wish.stream.as_str()).filter(|_| may_pass_on) else {
+        return Ok(None);
+    };
+    // The owner decides again. This keeps a client without a right from learning of the stream, or using up the peers' memory.
+    who.screen(wish.stream, action)?;
+    let owner = Serving::find(broker, &stream, wish.shard, Instant::now() + ELECTION_TIME).await?;
+    Ok((owner.broker != streams.broker()).then_some(owner))
 }
 
 /// Asks the cluster for the newest catalogue, unless the stream is known and the request `is_plain`: the client may know more than this

@@ -6,18 +6,21 @@ use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use felix_quic::{ReadError, RecvStream, SendStream, VarInt, WriteError};
-use felix_wire::ErrorCode;
+use felix_wire::{ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, MAX_REQUEST_BYTES};
 use tokio::time;
 
+use relay::Relay;
 pub(crate) use relay::Relays;
 
 use crate::{
     clients::{
         connections::{Entered, Use},
         door::Wish,
+        leader::{ELECTION_TIME, Serving},
         refusal::{Refused, close_code},
         turns::Line,
     },
+    cluster::protocol::read_exactly,
     process::{
         broker::Broker,
         gauge::{Counted, Gauge},
@@ -33,17 +36,28 @@ const PARKED_AFTER: Duration = Duration::from_millis(250);
 /// How long the last answers may take to arrive before the client is told to stop.
 const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
+/// How far a stream was passed on.
+pub(crate) enum Passed {
+    ToItsEnd,
+    /// Another broker was elected before the answer came. The client has noticed nothing, so that one can be asked.
+    ToFormerLeader,
+}
+
 /// Copies both directions until they have ended. `first` is the frame that was read already. After an error nothing has been written
 /// to the client.
 pub(crate) async fn pass_on(
     broker: &Broker,
     (client, relays): (&Arc<Entered>, &Relays),
-    (owner, wish): (u64, &Wish<'_>),
+    (mut owner, wish): (Serving, &Wish<'_>),
     first: Bytes,
     (to_client, from_client): (&mut SendStream, &mut RecvStream),
-) -> Result<(), Refused> {
+) -> Result<Passed, Refused> {
     let what = format!("shard {} of stream {}", wish.shard, wish.stream);
-    let (_relay, mut to_owner, mut from_owner) = relays.open(owner, &what, first).await?;
+    let Some(((_relay, mut to_owner, mut from_owner), answer)) =
+        Box::pin(open(relays, &mut owner, &what, first)).await?
+    else {
+        return Ok(Passed::ToFormerLeader);
+    };
     let _counted = (client.begin(wish.what), relays.cluster.forwarded_streams.enter());
     broker.metrics.cluster.forwarded_streams.inc();
     let pump = Pump {
@@ -52,14 +66,86 @@ pub(crate) async fn pass_on(
         memory: &relays.cluster.forward_memory,
         what: wish.what,
     };
-    let (code, ()) = tokio::join!(pump.run(from_client, &mut to_owner, Towards::Owner), async {
-        let code = pump.run(&mut from_owner, to_client, Towards::Client).await;
-        from_owner.stop(code);
-    });
-    // A client that is told to stop looks for no further answers.
-    time::timeout(LAST_ANSWERS, to_client.stopped()).await.ok();
+    let copying = async {
+        let (code, ()) = tokio::join!(pump.run(from_client, &mut to_owner, Towards::Owner), async {
+            if let Some(answer) = answer {
+                // The pump finds out if the client is gone.
+                to_client.write_chunk(answer).await.ok();
+            }
+            let code = pump.run(&mut from_owner, to_client, Towards::Client).await;
+            from_owner.stop(code);
+        });
+        // A client that is told to stop looks for no further answers.
+        time::timeout(LAST_ANSWERS, to_client.stopped()).await.ok();
+        code
+    };
+    let code = tokio::select! {
+        biased;
+        code = copying => code,
+        // The former leader may never say another word.
+        () = owner.deposed() => {
+            let code = close_code(ErrorCode::NotLeader);
+            to_owner.reset(code);
+            to_client.reset(code);
+            code
+        }
+    };
     from_client.stop(code);
-    Ok(())
+    Ok(Passed::ToItsEnd)
+}
+
+type Upstream = (Arc<Relay>, SendStream, RecvStream);
+
+/// Opens the stream at the owner. From an elected one it also reads the answer, and gives `None` if a successor is known first.
+async fn open(
+    relays: &Relays,
+    owner: &mut Serving,
+    what: &str,
+    first: Bytes,
+) -> Result<Option<(Upstream, Option<Bytes>)>, Refused> {
+    let (key, deadline) = (owner.broker, time::Instant::now() + ELECTION_TIME);
+    if !owner.is_elected() {
+        return Ok(Some((relays.open(key, what, first).await?, None)));
+    }
+    let attempt = async {
+        let (relay, send, mut recv) = relays.open(key, what, first).await?;
+        let answer = read_answer(&mut recv)
+            .await
+            .map_err(|error| match error.downcast_ref() {
+                Some(ReadError::Reset(code)) if *code == close_code(ErrorCode::Overloaded) => {
+                    relay::takes_no_stream(what)
+                }
+                Some(_) | None => relays.cluster.away(key, what),
+            })??;
+        Ok(Some(((relay, send, recv), Some(answer))))
+    };
+    let outcome: Result<_, Refused> = tokio::select! {
+        outcome = attempt => outcome,
+        () = owner.deposed() => return Ok(None),
+    };
+    match outcome {
+        Err(refused) if refused.refusal.code == ErrorCode::NotLeader => {
+            time::timeout_at(deadline, owner.deposed())
+                .await
+                .map(|()| None)
+                .map_err(|_| refused)
+        }
+        other => other,
+    }
+}
+
+/// The bytes of a leader's first frame, unless it says that it leads no more.
+async fn read_answer(recv: &mut RecvStream) -> anyhow::Result<Result<Bytes, Refused>> {
+    let mut bytes = read_exactly(recv, FRAME_HEAD_LEN).await?;
+    let head = FrameHead::decode(bytes[..].try_into()?, MAX_REQUEST_BYTES)?;
+    bytes.extend(read_exactly(recv, head.length as usize).await?);
+    let bytes = Bytes::from(bytes);
+    if let Ok(Frame::Error(error)) = Frame::decode(head.kind, bytes.slice(FRAME_HEAD_LEN..))
+        && error.code == ErrorCode::NotLeader
+    {
+        return Ok(Err(Refused::new(error.code, error.message)));
+    }
+    Ok(Ok(bytes))
 }
 
 #[derive(Clone, Copy)]

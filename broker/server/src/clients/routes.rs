@@ -1,72 +1,45 @@
-//! Tells a client when shards of the streams that it has asked about get another owner.
+//! What a client is told unasked about where the shards of its streams are.
 
-use std::{collections::VecDeque, sync::Arc};
+mod placed;
+mod quorum;
 
-use felix_store::Catalogue;
-use felix_wire::{Frame, Routes, ShardId, StreamName};
-use tokio::sync::watch;
+use std::sync::Arc;
 
-use crate::cluster::as_owner;
+use felix_store::Store as _;
+use felix_wire::{FEATURE_LEADERS, FEATURE_ROUTES, Frame, StreamClass};
 
-/// A client hears of so many streams, the latest ones. For others it finds the new owner by opening the shard again.
-const MAX_STREAMS: usize = 32;
+use crate::{cluster::Cluster, shards::streams::Stream};
+use placed::PlaceNews;
+use quorum::LeaderNews;
 
 pub(super) struct RouteNews {
-    /// `None` for a client that is told nothing.
-    catalogue: Option<watch::Receiver<Arc<Catalogue>>>,
-    /// Each stream, with the version of the catalogue up to which the client needs no news of it.
-    streams: VecDeque<(StreamName, u64)>,
+    places: PlaceNews,
+    leaders: Option<LeaderNews>,
 }
 
 impl RouteNews {
-    pub(super) const fn new(catalogue: Option<watch::Receiver<Arc<Catalogue>>>) -> Self {
+    pub(super) fn new(cluster: Option<&Arc<Cluster>>, features: u64) -> Self {
+        let with = |feature: u64| cluster.filter(|_| features & feature != 0);
         Self {
-            catalogue,
-            streams: VecDeque::new(),
+            places: PlaceNews::new(with(FEATURE_ROUTES).map(|cluster| cluster.watch())),
+            leaders: with(FEATURE_LEADERS).map(LeaderNews::new),
         }
     }
 
-    pub(super) fn add(&mut self, stream: &StreamName) {
-        if let Some(catalogue) = &self.catalogue
-            && self.streams.iter().all(|(known, _)| known != stream)
-        {
-            self.streams.truncate(MAX_STREAMS - 1);
-            self.streams
-                .push_front((stream.clone(), catalogue.borrow().version()));
+    pub(super) fn add(&mut self, stream: &Arc<Stream>) {
+        if stream.class() != StreamClass::Quorum {
+            self.places.add(stream.name());
+        } else if let Some(leaders) = &mut self.leaders {
+            leaders.add(stream);
         }
     }
 
-    /// Waits for the next change of the catalogue, and returns what is to be told of it. `None` if there will be no more.
+    /// Waits for news. `None` if there will be none about the streams that were added so far. The future may be dropped.
     pub(super) async fn next(&mut self) -> Option<Vec<Frame>> {
-        let newest = self.catalogue.as_mut().filter(|_| !self.streams.is_empty())?;
-        newest.changed().await.ok()?;
-        let catalogue = Arc::clone(&newest.borrow_and_update());
-        let mut frames = Vec::new();
-        self.streams.retain_mut(|(stream, told)| {
-            let Some(entry) = catalogue.streams().get(stream.as_str()) else {
-                return false;
-            };
-            let moved: Vec<_> = (0..)
-                .zip(&entry.shards)
-                .filter(|(_, shard)| shard.life > 0 && shard.placed > *told)
-                .collect();
-            for (key, member) in catalogue.members() {
-                let shards: Vec<_> = moved
-                    .iter()
-                    .filter(|(_, shard)| shard.broker == *key)
-                    .map(|(number, _)| ShardId(*number))
-                    .collect();
-                if !shards.is_empty() {
-                    frames.push(Frame::Routes(Routes {
-                        stream: stream.clone(),
-                        owner: as_owner(&member.contact),
-                        shards,
-                    }));
-                }
-            }
-            *told = catalogue.version();
-            true
-        });
-        Some(frames)
+        tokio::select! {
+            Some(news) = self.places.next() => Some(news),
+            Some(news) = async { self.leaders.as_mut()?.next().await } => Some(news),
+            else => None,
+        }
     }
 }

@@ -27,7 +27,6 @@ pub(crate) struct Leaders(Mutex<State>);
 struct State {
     claimants: BTreeMap<u64, Claimant>,
     shards: BTreeMap<ShardKey, Entry>,
-    /// It counts the changes of leaders.
     version: watch::Sender<u64>,
 }
 
@@ -70,7 +69,7 @@ impl Leaders {
         self.lock().shards.entry(shard).or_default().leader.subscribe()
     }
 
-    /// Gives a version that rises with each change of any leader.
+    /// Gives a version that rises with each change of any leader, and when a broker is lost or heard again.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.lock().version.subscribe()
     }
@@ -130,6 +129,7 @@ impl Leaders {
         claimant.is_lost = is_lost;
         let shards: Vec<_> = claimant.claims.keys().copied().collect();
         state.decide(shards);
+        state.version.send_modify(|version| *version += 1);
     }
 
     /// Forgets lost brokers that are no longer `known`, and shards that nobody leads or waits for.

@@ -33,7 +33,7 @@ pub(super) const REMOVED: &str =
 #[derive(Clone)]
 pub(crate) struct Link {
     pub(crate) connection: Connection,
-    pub(super) run: u64,
+    pub(crate) run: u64,
     pub(crate) level: u32,
     pub(super) outbox: mpsc::Sender<Vec<u8>>,
 }
@@ -333,7 +333,7 @@ impl super::Cluster {
             .get(&broker)
             .map_or("", |member| &member.contact.name);
         let message = format!(
-            "{what} is on broker {name}, which does not answer; durable shards wait for it and its volume, and memory shards begin again elsewhere after 10 s"
+            "{what} is on broker {name}, which does not answer; quorum shards elect another leader, durable shards wait for it and its volume, and memory shards begin again elsewhere after 10 s"
         );
         Refused::new(ErrorCode::NotLeader, message)
     }

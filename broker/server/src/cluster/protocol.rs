@@ -16,8 +16,6 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{bulk::BulkOpening, traffic::Kind};
 use crate::{clients::refusal::Refused, http::admin::Question};
 
-/// What this version can say and store. A peer is sent nothing above its own level.
-pub(crate) const LEVEL: u32 = 2;
 /// From this level on, brokers replicate shards and copy files.
 pub(super) const REPLICATION_LEVEL: u32 = 2;
 /// The wait for an answer that one can do without.

@@ -1,7 +1,7 @@
 //! What brokers say to each other about quorum shards: the messages of their copies, pulses, and claims to lead.
 //!
 //! A link has two streams for this, and the urgent one overtakes the one for data. A message that was accepted arrives in the order of
-//! its stream, or else [`Listener::linked`] is called later. No method waits or calls the listener, so all may be used under a lock.
+//! its stream, or else [`Listener::linked`] is called later. No method blocks or calls the listener, so they may be used under a lock.
 
 mod frames;
 mod lives;
@@ -161,6 +161,12 @@ impl Traffic {
 
     pub(crate) fn is_alive(&self, broker: u64) -> bool {
         self.silence(broker) < SILENT_TICKS
+    }
+
+    /// Ends when a peer is not alive.
+    pub(crate) async fn until_lost(&self, peer: u64) {
+        let mut changes = self.leaders.changes();
+        while self.is_alive(peer) && changes.changed().await.is_ok() {}
     }
 
     /// The run of a peer that is alive. It changes when the peer restarts.

@@ -50,6 +50,8 @@ pub(crate) struct Relays {
 
 pub(super) struct Relay {
     connection: Connection,
+    /// The process of the owner that it leads to.
+    run: u64,
     control: Mutex<(SendStream, RecvStream)>,
     was_used: AtomicBool,
     _memory: Counted,
@@ -80,23 +82,41 @@ impl Relays {
     ) -> Result<(Arc<Relay>, SendStream, RecvStream), Refused> {
         let relay = self.to(owner, what).await?;
         let opened = time::timeout(PATIENTLY, relay.connection.open_bi()).await;
-        let opened = opened.map_err(|_| {
-            Refused::new(
-                ErrorCode::Overloaded,
-                format!("the broker of {what} takes no further stream now"),
-            )
-        })?;
+        let opened = opened.map_err(|_| takes_no_stream(what))?;
         let (mut send, recv) = opened.map_err(|_| self.cluster.away(owner, what))?;
-        send.write_chunk(first)
+        // The frame is written to its end even if the caller gives up, since half of one would make the owner close the relay.
+        let writing = tokio::spawn(async move { send.write_chunk(first).await.ok().map(|()| send) });
+        let send = writing
             .await
-            .map_err(|_| self.cluster.away(owner, what))?;
+            .ok()
+            .flatten()
+            .ok_or_else(|| self.cluster.away(owner, what))?;
         Ok((relay, send, recv))
     }
 
-    /// Passes on a request of the control stream whose answer is only yes or an error.
-    pub(crate) async fn ask(&self, owner: u64, what: &str, request: &Frame) -> Result<(), Refused> {
-        let answer = self.to(owner, what).await?.ask(request).await;
-        answer.ok_or_else(|| self.cluster.away(owner, what))?
+    /// Passes on a request of the control stream whose answer is only yes or an error. An owner that `is_elected` is not waited for
+    /// once it is silent.
+    pub(crate) async fn ask(
+        &self,
+        (owner, is_elected): (u64, bool),
+        what: &str,
+        request: &Frame,
+    ) -> Result<(), Refused> {
+        let (lost, away) = (
+            || self.cluster.traffic.until_lost(owner),
+            || self.cluster.away(owner, what),
+        );
+        let relay = tokio::select! {
+            relay = self.to(owner, what) => relay?,
+            () = lost(), if is_elected => return Err(away()),
+        };
+        tokio::select! {
+            answer = relay.ask(request) => answer.ok_or_else(away)?,
+            () = lost(), if is_elected => {
+                relay.close();
+                Err(away())
+            }
+        }
     }
 
     /// Gives all owners the client's new token. One that does not take it must not go on with the old one.
@@ -138,13 +158,13 @@ impl Relays {
             let mut slot = slot.lock().await;
             if let Some(relay) = slot
                 .upgrade()
-                .filter(|relay| relay.connection.close_reason().is_none())
+                .filter(|relay| relay.run == link.run && relay.connection.close_reason().is_none())
             {
                 relay.was_used.store(true, Relaxed);
                 return Some(Ok(relay));
             }
             // Boxed, so that the tasks of streams stay small.
-            let made = Box::pin(self.connect(owner, &link.connection))
+            let made = Box::pin(self.connect(owner, link.run, &link.connection))
                 .await?
                 .map(Arc::new);
             if let Ok(relay) = &made {
@@ -163,7 +183,7 @@ impl Relays {
     }
 
     /// `None` if the owner does not answer.
-    async fn connect(&self, owner: u64, link: &Connection) -> Option<Result<Relay, Refused>> {
+    async fn connect(&self, owner: u64, run: u64, link: &Connection) -> Option<Result<Relay, Refused>> {
         let Some((memory, window)) = reserve(&self.cluster.forward_memory).await else {
             let message = "the broker has no memory to pass on another client; let clients reach all brokers, or raise memory_budget";
             return Some(Err(Refused::new(ErrorCode::Overloaded, message)));
@@ -187,6 +207,7 @@ impl Relays {
         let control = Mutex::new(connection.open_bi().await.ok()?);
         let relay = Relay {
             connection,
+            run,
             control,
             was_used: AtomicBool::new(false),
             _memory: memory,
@@ -196,6 +217,13 @@ impl Relays {
             .await?;
         Some(welcome.map(|()| relay))
     }
+}
+
+pub(super) fn takes_no_stream(what: &str) -> Refused {
+    Refused::new(
+        ErrorCode::Overloaded,
+        format!("the broker of {what} takes no further stream now"),
+    )
 }
 
 /// Takes the memory for a relay, and returns its window too. Clients that go to their owners soon give theirs back.

@@ -7,12 +7,14 @@ use felix_wire::{
     Commit, ErrorCode, Frame, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName,
 };
 use futures::future::join_all;
+use tokio::time::Instant;
 
 use super::log_cursor::LogCursor;
 use crate::{
     access::{policy::Action, session::Session},
     clients::door::{find_place, find_shard, find_stream, settle_doubt},
     clients::forward::Relays,
+    clients::leader::{ELECTION_TIME, Serving},
     clients::refusal::Refused,
     cluster::protocol::Request,
     process::broker::Broker,
@@ -88,8 +90,9 @@ impl Named {
 
     /// Asks shard 0, wherever it is, whether this generation holds the name.
     async fn claim(&self, broker: &Broker, stream: &Stream, request: &Subscribe) -> Result<Claim, Refused> {
-        let (owner, generation) = (find_place(stream, ShardId(0))?.broker, self.generation);
-        let Some(cluster) = broker.cluster.as_ref().filter(|cluster| cluster.key != owner) else {
+        let generation = self.generation;
+        let is_elsewhere = find_place(stream, ShardId(0))?.shard.is_none();
+        let Some(cluster) = broker.cluster.as_ref().filter(|_| is_elsewhere) else {
             return claim_in_first_shard(stream, &self.name, generation).await;
         };
         // One that holds the name here can go on while shard 0 is away. A newer one will take this shard too.
@@ -102,7 +105,16 @@ impl Named {
             name: self.name.to_string(),
             generation: generation.0,
         };
-        let answer = cluster.peers.ask(owner, &question).await;
+        let (owner, answer) = loop {
+            let mut owner = Serving::find(broker, stream, ShardId(0), Instant::now() + ELECTION_TIME).await?;
+            if owner.broker == cluster.key {
+                return claim_in_first_shard(stream, &self.name, generation).await;
+            }
+            tokio::select! {
+                answer = cluster.peers.ask(owner.broker, &question) => break (owner.broker, answer),
+                () = owner.deposed() => {}
+            }
+        };
         let created =
             answer.ok_or_else(|| cluster.away(owner, &format!("shard 0 of stream {}", stream.name())))??;
         Ok(Claim {
@@ -173,12 +185,18 @@ pub(crate) async fn commit(
         first.check_log()?;
         first.held_by(&commit.name, commit.generation)?;
     }
-    let mut elsewhere = BTreeMap::<u64, Vec<_>>::new();
+    let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
+    let deadline = Instant::now() + ELECTION_TIME;
     for &(shard, offset) in &commit.positions {
-        let owner = find_place(&stream, shard)?.broker;
-        if relays.is_some_and(|relays| relays.cluster.key != owner) {
-            elsewhere.entry(owner).or_default().push((shard, offset));
-            continue;
+        if let Some(relays) = relays {
+            let owner = Serving::find(broker, &stream, shard, deadline).await?;
+            if owner.broker != relays.cluster.key {
+                elsewhere
+                    .entry((owner.broker, owner.is_elected()))
+                    .or_default()
+                    .push((shard, offset));
+                continue;
+            }
         }
         let shard = find_shard(&stream, shard)?;
         shard.check_log()?;

@@ -1,0 +1,80 @@
+//! Finds the broker that serves a shard: the one in the catalogue, or for a quorum shard the one that claims to lead it.
+
+use std::{future::pending, time::Duration};
+
+use felix_log::ShardKey;
+use felix_wire::{ErrorCode, ShardId, StreamClass, Term};
+use tokio::{sync::watch, time};
+
+use crate::{
+    clients::{door::find_place, refusal::Refused},
+    cluster::leaders::Leader,
+    process::broker::Broker,
+    shards::streams::Stream,
+};
+
+/// For so long a request waits for an election. A refusal would make the client pause, or fail its first opening.
+pub(super) const ELECTION_TIME: Duration = Duration::from_secs(3);
+
+/// The broker that serves a shard now.
+pub(crate) struct Serving {
+    pub(crate) broker: u64,
+    /// For a quorum shard, the term of that broker and the news of its successors.
+    elected: Option<(Term, watch::Receiver<Option<Leader>>)>,
+}
+
+impl Serving {
+    /// Waits up to the deadline if the shard has no leader.
+    pub(super) async fn find(
+        broker: &Broker,
+        stream: &Stream,
+        shard: ShardId,
+        deadline: time::Instant,
+    ) -> Result<Self, Refused> {
+        let place = find_place(stream, shard)?;
+        let Some(cluster) = broker
+            .cluster
+            .as_ref()
+            .filter(|_| stream.class() == StreamClass::Quorum)
+        else {
+            return Ok(Self {
+                broker: place.broker,
+                elected: None,
+            });
+        };
+        let mut news = cluster.traffic.leaders.watch(ShardKey {
+            incarnation: stream.incarnation(),
+            shard,
+        });
+        let found = time::timeout_at(deadline, async { *news.wait_for(Option::is_some).await.ok()? }).await;
+        let leader = found.ok().flatten().ok_or_else(|| {
+            let message = format!(
+                "broker {} knows no leader of shard {shard} of stream {}; the shard waits until two of its three brokers run and reach each other",
+                cluster.contact.name,
+                stream.name()
+            );
+            Refused::new(ErrorCode::NotLeader, message)
+        })?;
+        Ok(Self {
+            broker: leader.broker,
+            elected: Some((leader.term, news)),
+        })
+    }
+
+    pub(super) const fn is_elected(&self) -> bool {
+        self.elected.is_some()
+    }
+
+    /// Ends when a newer leader is known, so never for a shard with one copy.
+    pub(super) async fn deposed(&mut self) {
+        if let Some((term, news)) = &mut self.elected
+            && news
+                .wait_for(|leader| leader.is_some_and(|leader| leader.term > *term))
+                .await
+                .is_ok()
+        {
+            return;
+        }
+        pending().await
+    }
+}

@@ -1,0 +1,72 @@
+//! Tells a client when the catalogue gives shards of the streams that it has asked about to another broker.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use felix_store::Catalogue;
+use felix_wire::{Frame, Routes, ShardId, StreamName};
+use tokio::sync::watch;
+
+use crate::cluster::as_owner;
+
+/// A client hears of so many streams, the latest ones. For others it finds the new owner by opening the shard again.
+const MAX_STREAMS: usize = 32;
+
+pub(super) struct PlaceNews {
+    /// `None` for a client that is told nothing.
+    catalogue: Option<watch::Receiver<Arc<Catalogue>>>,
+    /// Each stream, with the version of the catalogue up to which the client needs no news of it.
+    streams: VecDeque<(StreamName, u64)>,
+}
+
+impl PlaceNews {
+    pub(super) const fn new(catalogue: Option<watch::Receiver<Arc<Catalogue>>>) -> Self {
+        Self {
+            catalogue,
+            streams: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, stream: &StreamName) {
+        if let Some(catalogue) = &self.catalogue
+            && self.streams.iter().all(|(known, _)| known != stream)
+        {
+            self.streams.truncate(MAX_STREAMS - 1);
+            self.streams
+                .push_front((stream.clone(), catalogue.borrow().version()));
+        }
+    }
+
+    /// Waits for the next change of the catalogue, and returns what is to be told of it. `None` if there will be no more.
+    pub(super) async fn next(&mut self) -> Option<Vec<Frame>> {
+        let newest = self.catalogue.as_mut().filter(|_| !self.streams.is_empty())?;
+        newest.changed().await.ok()?;
+        let catalogue = Arc::clone(&newest.borrow_and_update());
+        let mut frames = Vec::new();
+        self.streams.retain_mut(|(stream, told)| {
+            let Some(entry) = catalogue.streams().get(stream.as_str()) else {
+                return false;
+            };
+            let moved: Vec<_> = (0..)
+                .zip(&entry.shards)
+                .filter(|(_, shard)| shard.life > 0 && shard.placed > *told)
+                .collect();
+            for (key, member) in catalogue.members() {
+                let shards: Vec<_> = moved
+                    .iter()
+                    .filter(|(_, shard)| shard.broker == *key)
+                    .map(|(number, _)| ShardId(*number))
+                    .collect();
+                if !shards.is_empty() {
+                    frames.push(Frame::Routes(Routes {
+                        stream: stream.clone(),
+                        owner: as_owner(&member.contact),
+                        shards,
+                    }));
+                }
+            }
+            *told = catalogue.version();
+            true
+        });
+        Some(frames)
+    }
+}

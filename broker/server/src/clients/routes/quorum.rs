@@ -1,0 +1,107 @@
+//! Tells a client who leads the shards of the quorum streams that it has asked about, and which brokers are alive.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use felix_store::Catalogue;
+use felix_wire::{Brokers, Frame, Leaders};
+use tokio::{sync::watch, time};
+
+use crate::{
+    cluster::{Cluster, as_owner},
+    shards::streams::Stream,
+};
+
+/// A client hears of so many streams, the latest ones. Each takes 16 bytes.
+const MAX_STREAMS: usize = 1024;
+/// The least time between two rounds of news, so that the many elections after a broker's death share frames.
+const PAUSE: Duration = Duration::from_millis(10);
+
+pub(super) struct LeaderNews {
+    cluster: Arc<Cluster>,
+    changes: watch::Receiver<u64>,
+    /// Each stream, with the version of the leaders that the client knows.
+    streams: VecDeque<(Weak<Stream>, u64)>,
+    /// The living brokers that the client was told last.
+    living: Option<Vec<u64>>,
+    next_round: time::Instant,
+}
+
+impl LeaderNews {
+    pub(super) fn new(cluster: &Arc<Cluster>) -> Self {
+        Self {
+            cluster: Arc::clone(cluster),
+            changes: cluster.traffic.leaders.changes(),
+            streams: VecDeque::new(),
+            living: None,
+            next_round: time::Instant::now(),
+        }
+    }
+
+    /// The client is told all about this stream, even if it has asked before.
+    pub(super) fn add(&mut self, stream: &Arc<Stream>) {
+        let stream = Arc::downgrade(stream);
+        self.streams.retain(|(known, _)| !known.ptr_eq(&stream));
+        self.streams.truncate(MAX_STREAMS - 1);
+        self.streams.push_front((stream, 0));
+        self.living = None;
+        self.changes.mark_changed();
+    }
+
+    /// Waits for news. `None` if the client has asked for none. The future may be dropped.
+    pub(super) async fn next(&mut self) -> Option<Vec<Frame>> {
+        self.streams.front()?;
+        time::sleep_until(self.next_round).await;
+        self.changes.changed().await.ok()?;
+        self.next_round = time::Instant::now() + PAUSE;
+        let (version, catalogue) = (*self.changes.borrow_and_update(), self.cluster.catalogue());
+        let owner = |key: &u64| Some(as_owner(&catalogue.members().get(key)?.contact));
+        let (living, mut frames) = (self.living_now(&catalogue), Vec::new());
+        if self.living.as_ref() != Some(&living) {
+            frames.push(Frame::Brokers(Brokers {
+                living: living.iter().filter_map(owner).collect(),
+            }));
+            self.living = Some(living);
+        }
+        self.streams.retain_mut(|(stream, told)| {
+            let Some(stream) = stream.upgrade() else {
+                return false;
+            };
+            let (incarnation, mut of_brokers) = (stream.incarnation(), BTreeMap::<u64, Vec<_>>::new());
+            for (shard, leader) in self.cluster.traffic.leaders.since(*told, incarnation) {
+                of_brokers
+                    .entry(leader.broker)
+                    .or_default()
+                    .push((shard, leader.term));
+            }
+            frames.extend(of_brokers.into_iter().filter_map(|(key, shards)| {
+                Some(Frame::Leaders(Leaders {
+                    stream: stream.name().clone(),
+                    incarnation,
+                    owner: owner(&key)?,
+                    shards,
+                }))
+            }));
+            *told = version;
+            true
+        });
+        Some(frames)
+    }
+
+    /// A broker that hears no majority names nobody, because it may be the one that is cut off.
+    fn living_now(&self, catalogue: &Catalogue) -> Vec<u64> {
+        let members = catalogue.members();
+        let mut living: Vec<_> = members
+            .keys()
+            .copied()
+            .filter(|key| self.cluster.traffic.is_alive(*key))
+            .collect();
+        if 2 * living.len() <= members.values().filter(|member| !member.silent).count() {
+            living.clear();
+        }
+        living
+    }
+}
