@@ -43,7 +43,7 @@ pub fn check<'a>(
     let mut in_journal: BTreeMap<ShardKey, Vec<Range<Offset>>> = BTreeMap::new();
     let names = if_found(machine.list(root))?.unwrap_or_default();
     for name in names.iter().filter(|name| is_journal(name)) {
-        for entry in read_entries(machine, &root.join(name))? {
+        for entry in read_entries(machine, &root.join(name))?.0 {
             let offsets = entry.batch.base_offset()..entry.batch.next_offset();
             in_journal
                 .entry(ShardKey::of(&entry.batch))

@@ -4,7 +4,10 @@ use std::{
     collections::BTreeMap,
     io::{self, IoSlice},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, atomic::AtomicU64},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -14,6 +17,7 @@ use crate::{
     frame::Framed,
     lock,
     machine::{Access, File, Machine},
+    notes::Notes,
     paths::ShardKey,
     sizes::Sizes,
 };
@@ -48,6 +52,9 @@ pub(crate) struct Disk {
     pub(crate) sizes: Sizes,
     /// The memory of the batches that wait to be written to their segments.
     pub(crate) unwritten_bytes: Arc<AtomicU64>,
+    pub(crate) notes: Notes,
+    /// Rises whenever the disk has done something that batches or notes wait for.
+    pub(crate) progress: AtomicU64,
     observer: Observer,
     /// The last segments of some shards.
     open: Mutex<BTreeMap<ShardKey, Arc<dyn File>>>,
@@ -60,6 +67,8 @@ impl Disk {
             root,
             sizes,
             unwritten_bytes: Arc::default(),
+            notes: Notes::default(),
+            progress: AtomicU64::new(1),
             observer,
             open: Mutex::default(),
         }
@@ -117,6 +126,10 @@ impl Disk {
         Ok(())
     }
 
+    pub(crate) fn note_progress(&self) {
+        self.progress.fetch_add(1, Relaxed);
+    }
+
     /// Whether the margin stays free if so many bytes more are used.
     pub(crate) fn has_space_for(&self, bytes: u64) -> io::Result<bool> {
         Ok(self.machine.space(&self.root)?.free >= bytes + self.sizes.margin)
@@ -128,7 +141,17 @@ impl Disk {
         path: &Path,
         write: impl FnOnce(&dyn File) -> io::Result<()>,
     ) -> io::Result<()> {
-        let temporary = path.with_file_name(TEMPORARY);
+        self.replace_through(TEMPORARY, path, write)
+    }
+
+    /// Like [`Self::replace`], with another name for the file until it is whole.
+    pub(crate) fn replace_through(
+        &self,
+        temporary: &str,
+        path: &Path,
+        write: impl FnOnce(&dyn File) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let temporary = path.with_file_name(temporary);
         let file = self.machine.open(&temporary, Access::Create)?;
         if let Err(error) = write(&*file).and_then(|()| file.sync()) {
             // A file that stays is overwritten the next time.

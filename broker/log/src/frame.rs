@@ -11,8 +11,9 @@ pub(crate) const FRAME_LEN: usize = CHECKSUM_AT + 4;
 /// So many bytes are needed to check a frame, because its checksum also covers the header of its batch.
 pub(crate) const CHECKED_LEN: usize = FRAME_LEN + HEADER_LEN;
 const CHECKSUM_AT: usize = 4 + 4 + 8;
-/// The only kind so far. Others are left for replication.
 const KIND_BATCH: u32 = 1;
+/// Only the journal has frames of this kind.
+const KIND_NOTE: u32 = 2;
 
 /// Where a frame lies in the log of a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,6 +25,12 @@ pub(crate) struct Place {
 }
 
 impl Place {
+    /// In a state file, this says that all segments are void.
+    pub(crate) const NOWHERE: Self = Self {
+        segment: Offset::ZERO,
+        position: u64::MAX,
+    };
+
     pub(crate) const fn start_of(segment: Offset) -> Self {
         Self { segment, position: 0 }
     }
@@ -63,15 +70,24 @@ impl Framed {
     }
 
     pub(crate) fn frame(&self) -> [u8; FRAME_LEN] {
-        let mut frame = [0; FRAME_LEN];
-        let mut out = &mut frame[..];
-        out.put_u32_le(KIND_BATCH);
-        out.put_u32_le(self.batch.len() as u32);
-        out.put_u64_le(self.number);
-        let checksum = frame_checksum(self.place, &frame, self.batch.bytes());
-        frame[CHECKSUM_AT..].copy_from_slice(&checksum.to_le_bytes());
-        frame
+        encode(KIND_BATCH, self.place, self.number, self.batch.bytes())
     }
+}
+
+/// The frame of a note. A note is shorter than the header of a batch, so the checksum covers all of it.
+pub(crate) fn of_note(note: &[u8]) -> [u8; FRAME_LEN] {
+    encode(KIND_NOTE, Place::default(), 0, note)
+}
+
+fn encode(kind: u32, place: Place, number: u64, body: &[u8]) -> [u8; FRAME_LEN] {
+    let mut frame = [0; FRAME_LEN];
+    let mut out = &mut frame[..];
+    out.put_u32_le(kind);
+    out.put_u32_le(body.len() as u32);
+    out.put_u64_le(number);
+    let checksum = frame_checksum(place, &frame, body);
+    frame[CHECKSUM_AT..].copy_from_slice(&checksum.to_le_bytes());
+    frame
 }
 
 /// Gives the number and the length of the batch if `bytes` begin with a frame that was written for this place. A frame of a later

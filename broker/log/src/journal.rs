@@ -7,7 +7,8 @@ pub(crate) mod file;
 pub(crate) mod replay;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    io, mem,
     path::PathBuf,
     sync::{Arc, Mutex, Weak},
 };
@@ -15,11 +16,12 @@ use std::{
 use crate::{
     disk::{CommitFile, Disk},
     lock,
+    notes::Waiting,
     paths::ShardKey,
     shard_log::{ShardLog, Turn},
 };
 pub(crate) use file::ENTRY_HEAD_LEN;
-use file::{JournalFile, entry_bytes};
+use file::{JournalFile, NOTE_ENTRY_LEN, entry_bytes};
 
 #[derive(Default)]
 pub(crate) struct Journal {
@@ -33,6 +35,8 @@ struct Current {
     file: JournalFile,
     /// The logs that have entries in the file.
     users: BTreeMap<ShardKey, Weak<ShardLog>>,
+    /// Those of them that have batches there, and not only notes.
+    with_batches: BTreeSet<ShardKey>,
 }
 
 impl Journal {
@@ -50,40 +54,72 @@ impl Journal {
 
     /// Takes the current file for full.
     pub(crate) fn close(&self) {
-        lock(&self.full).extend(lock(&self.current).take().map(|current| current.file.path));
+        let current = lock(&self.current).take();
+        lock(&self.full).extend(current.map(|current| current.file.path));
     }
 
-    /// Commits what waits in these logs, as far as it is small and fits. Says whether a file has become full.
+    /// Whether the current file has batches of a shard, or if `or_notes` any entry of it.
+    pub(crate) fn holds(&self, key: ShardKey, or_notes: bool) -> bool {
+        lock(&self.current).as_ref().is_some_and(|current| {
+            current.with_batches.contains(&key) || (or_notes && current.users.contains_key(&key))
+        })
+    }
+
+    /// Commits all notes, and what waits in these logs as far as it is small and fits. Says whether a file has become full.
     pub(crate) fn commit(&self, disk: &Disk, logs: &[Arc<ShardLog>]) -> bool {
         let mut current = lock(&self.current);
-        let full = current.take_if(|current| current.file.room() < disk.sizes.small_commit);
+        let mut notes = disk.notes.take_waiting();
+        let note_bytes = (notes.len() * NOTE_ENTRY_LEN) as u64;
+        let full = current.take_if(|current| current.file.room() < disk.sizes.small_commit.max(note_bytes));
         let has_become_full = full.is_some();
         lock(&self.full).extend(full.map(|full| full.file.path));
         if current.is_none() {
             *current = lock(&self.empty).pop().map(|file| Current {
                 file,
                 users: BTreeMap::new(),
+                with_batches: BTreeSet::new(),
             });
+        }
+        if note_bytes > current.as_ref().map_or(0, |current| current.file.room()) {
+            disk.notes.learn(notes.iter().map(|(note, _)| *note));
+            tell_of_notes(&mem::take(&mut notes), disk.notes.save(disk).as_ref().err());
         }
         let turns = logs.iter().map(ShardLog::turn);
         match current.take() {
-            Some(usable) => *current = usable.commit(disk, turns),
+            Some(usable) => *current = usable.commit(disk, turns, &notes),
             None => turns.for_each(|turn| turn.avoid_journal()),
         }
         has_become_full
     }
 }
 
+fn tell_of_notes(notes: &Waiting, failure: Option<&io::Error>) {
+    for (note, log) in notes {
+        match failure {
+            None => log.tell(|owner| owner.noted(note.serial)),
+            Some(error) => log.fail(error),
+        }
+    }
+}
+
 impl Current {
     /// Gives the file back unless it has failed. A failed file is left as it is for the next start.
-    fn commit<'a>(mut self, disk: &Disk, turns: impl Iterator<Item = Turn<'a>>) -> Option<Self> {
+    fn commit<'a>(
+        mut self,
+        disk: &Disk,
+        turns: impl Iterator<Item = Turn<'a>>,
+        notes: &Waiting,
+    ) -> Option<Self> {
         let (mut batches, mut written) = (Vec::new(), Vec::new());
-        let mut room = self.file.room();
+        let mut room = self.file.room() - (notes.len() * NOTE_ENTRY_LEN) as u64;
+        self.users
+            .extend(notes.iter().map(|(_, log)| (log.key, Arc::downgrade(log))));
         for mut turn in turns {
             match turn.take_for_journal(room.min(disk.sizes.small_commit)) {
                 Ok(own) if own.is_empty() => {}
                 Ok(own) => {
                     room -= entry_bytes(&own);
+                    self.with_batches.insert(turn.log.key);
                     self.users
                         .entry(turn.log.key)
                         .or_insert_with(|| Arc::downgrade(turn.log));
@@ -93,10 +129,12 @@ impl Current {
                 Err(error) => turn.fail(&error),
             }
         }
-        if batches.is_empty() {
+        if batches.is_empty() && notes.is_empty() {
             return Some(self);
         }
-        if let Err(error) = self.file.commit(disk, &batches) {
+        let numbered = notes.iter().map(|(note, _)| *note);
+        let noted = self.file.write_notes(numbered.clone());
+        if let Err(error) = noted.and_then(|()| self.file.commit(disk, &batches)) {
             // These fail before anybody else has their turn, who would write behind batches that are not safe.
             written.into_iter().for_each(|(mut turn, _)| turn.fail(&error));
             self.users
@@ -105,6 +143,8 @@ impl Current {
                 .for_each(|log| log.fail(&error));
             return None;
         }
+        disk.notes.learn(numbered);
+        tell_of_notes(notes, None);
         for (turn, own) in &written {
             turn.confirm(&batches[own.clone()], CommitFile::Journal);
         }

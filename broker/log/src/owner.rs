@@ -21,6 +21,16 @@ pub trait Owner: Send + Sync {
     fn may_remove_below(&self, offset: Offset) -> bool;
     /// Retention has removed the batches below `offset`.
     fn removed_below(&self, offset: Offset);
+    /// Whether other brokers stamp batches of this log. Their field `synced` then says nothing about this disk.
+    fn is_replicated(&self) -> bool {
+        false
+    }
+    /// Whether the log will never be cut before `end`. A state file waits for that.
+    fn is_committed(&self, _end: End) -> bool {
+        true
+    }
+    /// The note with this serial number is safe. It stands for all earlier ones.
+    fn noted(&self, _serial: u64) {}
 }
 
 /// A part of a shard's past.

@@ -1,4 +1,6 @@
-//! Reads the safe batches of a log, by offset or by time. Everything here blocks.
+//! Reads the safe batches of a log, by offset, number or time. Everything here blocks.
+
+mod numbered;
 
 use std::{io, sync::Arc};
 
@@ -33,12 +35,18 @@ pub struct Reader {
     log: Arc<ShardLog>,
     /// Where the last read has ended.
     known: Option<(Offset, Place)>,
+    /// The number and the offset of the batch behind the last read by number.
+    next_number: Option<(u64, Offset)>,
 }
 
 impl Reader {
     /// A reader of a log that has been opened.
     pub const fn new(log: Arc<ShardLog>) -> Self {
-        Self { log, known: None }
+        Self {
+            log,
+            known: None,
+            next_number: None,
+        }
     }
 
     /// Reads from an offset on: at most `bytes`, but one batch at least.

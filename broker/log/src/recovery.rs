@@ -24,6 +24,7 @@ pub(crate) struct Recovered {
     pub(crate) segments: Segments,
     /// Whether the state file says all that is known now.
     pub(crate) is_saved: bool,
+    pub(crate) saved_to: Offset,
 }
 
 /// Finds the end of a log, tells `owner` of its past, and makes it safe. It gives up as soon as `stops` says so.
@@ -34,9 +35,22 @@ pub(crate) fn recover(
     stops: impl Fn() -> bool,
 ) -> io::Result<Recovered> {
     // Folders are made before their stream, so a missing one is lost and not new.
-    let mut folder = if_found(Folder::list(&*disk.machine, &disk.root, shard))?
-        .ok_or_else(|| io::Error::other(format!("the folder {shard} is missing")))?;
-    let state = load_state(disk, shard)?;
+    let Some(mut folder) = if_found(Folder::list(&*disk.machine, &disk.root, shard))? else {
+        if !owner.is_replicated() {
+            return Err(io::Error::other(format!("the folder {shard} is missing")));
+        }
+        owner.recall(Recalled::Hole);
+        return Ok(Recovered {
+            segments: Segments::default(),
+            is_saved: true,
+            saved_to: Offset::ZERO,
+        });
+    };
+    let mut state = load_state(disk, shard)?;
+    if state.place == Place::NOWHERE {
+        begin_anew(disk, shard, &mut folder, &mut state)?;
+    }
+    folder.answered = owner.is_replicated().then(|| disk.notes.of(shard).answered);
     let survey = recall(&folder, &state, owner, stops)?;
     if survey.ends_in_damage() {
         // The damaged bytes stay where they are, and the name of a new segment keeps their offsets from being used again.
@@ -66,7 +80,33 @@ pub(crate) fn recover(
         tracing::error!(%shard, from = range.start.0, to = range.end.0, "records of the log are damaged");
         segments.note_damage(range);
     }
-    Ok(Recovered { segments, is_saved })
+    Ok(Recovered {
+        segments,
+        is_saved,
+        saved_to: state.end.offset,
+    })
+}
+
+/// Replaces all segments with an empty one at the end that the state file names.
+fn begin_anew(
+    disk: &Disk,
+    shard: ShardKey,
+    folder: &mut Folder<'_>,
+    state: &mut StateFile,
+) -> io::Result<()> {
+    // A killed process may have left the name of the state file unsynced.
+    disk.sync_folder(shard)?;
+    for (base, _) in folder.segments.drain(..) {
+        disk.machine.remove(&shard.segment(&disk.root, base))?;
+    }
+    let base = state.end.offset;
+    disk.open_segment(shard, base, Access::Create)?.sync()?;
+    disk.sync_folder(shard)?;
+    folder
+        .segments
+        .push((base, disk.machine.info(&shard.segment(&disk.root, base))?));
+    state.place = Place::start_of(base);
+    state.save(disk, shard)
 }
 
 fn load_state(disk: &Disk, shard: ShardKey) -> io::Result<StateFile> {

@@ -37,7 +37,8 @@ pub(crate) struct Segments {
     list: VecDeque<Segment>,
     bytes: u64,
     end: End,
-    hints: VecDeque<(Offset, Place)>,
+    /// The offset, place and number of some batches.
+    hints: VecDeque<(Offset, Place, u64)>,
     damaged: Vec<Range<Offset>>,
     /// Offsets for which a repair has done all that it can.
     given_up: Vec<Range<Offset>>,
@@ -115,7 +116,7 @@ impl Segments {
             if self.hints.len() == MAX_HINTS {
                 self.hints.pop_front();
             }
-            self.hints.push_back((end.offset, place));
+            self.hints.push_back((end.offset, place, end.number + 1));
         }
         self.bytes += place.position - last.bytes;
         last.bytes = place.position;
@@ -126,7 +127,7 @@ impl Segments {
     pub(crate) fn find(&self, offset: Offset, known: Option<(Offset, Place)>) -> Option<Stretch> {
         let behind = self.list.partition_point(|segment| segment.base <= offset);
         let segment = self.list.get(behind.checked_sub(1)?)?;
-        let hints = self.hints.iter().copied().chain(known);
+        let hints = self.hints.iter().map(|&(at, place, _)| (at, place)).chain(known);
         let nearest = hints
             .filter(|(at, place)| *at <= offset && place.segment == segment.base)
             .max();
@@ -135,6 +136,14 @@ impl Segments {
             end_position: segment.bytes,
             end_offset: self.list.get(behind).map_or(self.end.offset, |next| next.base),
         })
+    }
+
+    /// The highest offset that is remembered of a batch with at most this number.
+    pub(crate) fn hint_for(&self, number: u64) -> Option<Offset> {
+        self.hints
+            .iter()
+            .rfind(|hint| hint.2 <= number)
+            .map(|hint| hint.0)
     }
 
     /// The offsets of the oldest segment, if it is to be removed. The last segment stays: its name says where the log goes on.

@@ -1,5 +1,6 @@
 //! The log of one shard, as its owner uses it. No method here touches the disk or waits for it.
 
+mod cut;
 mod damage;
 mod inbox;
 mod seal;
@@ -10,15 +11,16 @@ mod upkeep;
 use std::{
     fmt, io,
     ops::Range,
-    sync::{Arc, Mutex, MutexGuard, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak, atomic::Ordering::Relaxed},
 };
 
 use felix_wire::{Batch, Offset};
 
 use crate::{
-    disk::Disk, frame::Framed, lock, owner::Owner, paths::ShardKey, queue::Queue, retention::Retention,
-    segments::Segments, state_file::StateFile, writer::Writer,
+    disk::Disk, frame::Framed, lock, notes::Note, owner::Owner, paths::ShardKey, queue::Queue,
+    retention::Retention, segments::Segments, state_file::StateFile, volume::keeper::Job, writer::Writer,
 };
+pub use cut::Cut;
 use inbox::{Chores, Inbox};
 pub use inbox::{Need, NoRoom};
 pub(crate) use turn::Turn;
@@ -27,12 +29,14 @@ use unwritten::Unwritten;
 /// The logs that wait for a thread. A log is in `journal` or in `segments`, never in both.
 #[derive(Default)]
 pub(crate) struct Queues {
-    /// For a small commit.
-    pub(crate) journal: Queue<Arc<ShardLog>>,
+    /// For a small commit. `None` stands for the notes that wait.
+    pub(crate) journal: Queue<Option<Arc<ShardLog>>>,
     /// For a large commit, or for chores.
     pub(crate) segments: Queue<Arc<ShardLog>>,
     /// For what no commit should wait for.
     pub(crate) upkeep: Queue<Arc<ShardLog>>,
+    /// For what concerns the whole volume.
+    pub(crate) jobs: Queue<Job>,
 }
 
 /// The log of one shard.
@@ -64,6 +68,8 @@ struct Shared {
     unsaved_for: Option<u32>,
     /// What the next upkeep writes to the state file.
     to_save: Option<StateFile>,
+    /// The state file stands for the batches below this offset.
+    saved_to: Offset,
 }
 
 /// What a log can do.
@@ -152,6 +158,7 @@ impl ShardLog {
             waits_for_upkeep: false,
             unsaved_for: None,
             to_save: None,
+            saved_to: Offset::ZERO,
         };
         Self {
             key,
@@ -178,6 +185,25 @@ impl ShardLog {
             return Err(no_room);
         }
         Ok(Slot { log: self, shared })
+    }
+
+    /// Has a note of an open log made safe, before or after the batches that wait. Gives its serial number for [`Owner::noted`].
+    pub fn take_note(self: &Arc<Self>, note: Note) -> u64 {
+        let (serial, is_first) = self.disk.notes.push(self, note);
+        if is_first {
+            self.queues.journal.push(None);
+        }
+        serial
+    }
+
+    /// The last note that was written. The one that a log is opened with is safe.
+    pub fn note(&self) -> Note {
+        self.disk.notes.of(self.key)
+    }
+
+    /// A number that rises while the volume gets work done, however long this log waits for its turn. It is never 0.
+    pub fn volume_progress(&self) -> u64 {
+        self.disk.progress.load(Relaxed)
     }
 
     /// Changes what is kept, from the next tick on.
@@ -243,12 +269,11 @@ impl ShardLog {
         }
         shared.waits_for_turn = true;
         drop(shared);
-        let queue = if has_chores || bytes > self.disk.sizes.small_commit {
-            &self.queues.segments
+        if has_chores || bytes > self.disk.sizes.small_commit {
+            self.queues.segments.push(Arc::clone(self));
         } else {
-            &self.queues.journal
-        };
-        queue.push(Arc::clone(self));
+            self.queues.journal.push(Some(Arc::clone(self)));
+        }
     }
 
     /// The thread that took the log from a queue is done with it.
@@ -258,7 +283,7 @@ impl ShardLog {
         self.ask_for_turn(shared);
     }
 
-    fn tell(&self, news: impl FnOnce(&dyn Owner)) {
+    pub(crate) fn tell(&self, news: impl FnOnce(&dyn Owner)) {
         if let Some(owner) = self.owner.upgrade() {
             news(&*owner);
         }

@@ -1,12 +1,17 @@
 //! The state file of a shard: how far its log was safe at some time, and what was known then. It shortens recovery and makes the
 //! loss of the last batches known. A log opens without it too.
 
-use std::{io, ops::Range, path::Path};
+use std::{
+    io::{self, IoSlice},
+    ops::Range,
+    path::Path,
+};
 
 use bytes::{Buf, BufMut};
 use felix_wire::{Nanos, Offset, Term};
 
 use crate::{
+    disk::Disk,
     frame::{Place, checksum},
     machine::{Access, Machine, if_found},
     owner::End,
@@ -47,6 +52,13 @@ impl StateFile {
             .open(&path, Access::Read)?
             .read_at(0, info.length as usize)?;
         Ok(Self::decode(shard, &bytes).map_or(Loaded::Damaged, Loaded::Good))
+    }
+
+    pub(crate) fn save(&self, disk: &Disk, shard: ShardKey) -> io::Result<()> {
+        let bytes = self.encode(shard);
+        disk.replace(&shard.state_file(&disk.root), |file| {
+            file.write_at(0, &mut [IoSlice::new(&bytes)])
+        })
     }
 
     pub(crate) fn encode(&self, shard: ShardKey) -> Vec<u8> {

@@ -28,6 +28,7 @@ pub(crate) fn is_journal(name: &str) -> bool {
 
 /// Empties all journal files of a former process, and gives those that commits can go to. After an error no log may be opened.
 pub(crate) fn empty_all(disk: &Disk, failures: &mut Failures) -> io::Result<Vec<JournalFile>> {
+    disk.notes.load(disk)?;
     let mut names = disk.machine.list(&disk.root)?;
     names.sort_unstable();
     let mut files = Vec::new();
@@ -53,7 +54,11 @@ pub(crate) fn empty(disk: &Disk, path: PathBuf, failures: &mut Failures) -> io::
 
 /// Makes every entry of a file safe somewhere else.
 fn replay(disk: &Disk, path: &Path, failures: &mut Failures) -> io::Result<()> {
-    let entries = read_entries(&*disk.machine, path)?;
+    let (entries, notes) = read_entries(&*disk.machine, path)?;
+    if !notes.is_empty() {
+        disk.notes.learn(notes);
+        disk.notes.save(disk)?;
+    }
     let segment_of = |entry: &Framed| (ShardKey::of(&entry.batch), entry.place.segment);
     let mut kept = Vec::new();
     for batches in entries.chunk_by(|one, next| segment_of(one) == segment_of(next)) {

@@ -23,6 +23,8 @@ pub(crate) struct Folder<'a> {
     shard: ShardKey,
     /// Oldest first, each with its first offset.
     pub(crate) segments: Vec<(Offset, FileInfo)>,
+    /// The mark of a replicated log, in place of those in its batches: they may be older than this copy.
+    pub(crate) answered: Option<Offset>,
 }
 
 /// What a survey has found so far.
@@ -32,6 +34,7 @@ pub(crate) struct Survey {
     pub(crate) place: Place,
     pub(crate) damaged: Vec<Range<Offset>>,
     mark: Offset,
+    trusts_batches: bool,
     /// The ends and places of the batches that are kept beyond the mark.
     unsure: VecDeque<(Offset, Place)>,
 }
@@ -48,6 +51,7 @@ impl<'a> Folder<'a> {
             root,
             shard,
             segments,
+            answered: None,
         })
     }
 
@@ -80,7 +84,8 @@ impl<'a> Folder<'a> {
             end,
             place,
             damaged: Vec::new(),
-            mark,
+            mark: mark.max(self.answered.unwrap_or_default()),
+            trusts_batches: self.answered.is_none(),
             unsure: VecDeque::new(),
         };
         let mut segments = self
@@ -148,7 +153,9 @@ impl Survey {
     }
 
     fn raise_mark(&mut self, framed: &Framed) {
-        self.mark = self.mark.max(framed.batch.stamp().synced);
+        if self.trusts_batches {
+            self.mark = self.mark.max(framed.batch.stamp().synced);
+        }
         while self.unsure.pop_front_if(|(end, _)| *end <= self.mark).is_some() {}
     }
 

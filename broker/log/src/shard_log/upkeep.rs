@@ -1,11 +1,6 @@
 //! The work on a log that no commit should wait for: opening and closing it, its state file, and retention.
 
-use std::{
-    io::{self, IoSlice},
-    mem,
-    ops::Range,
-    sync::Arc,
-};
+use std::{io, mem, ops::Range, sync::Arc};
 
 use felix_wire::Offset;
 
@@ -34,8 +29,9 @@ impl ShardLog {
         let closes = last.is_some_and(|last| last.bytes > 0 && shared.retention.closes(last.age.at(now)));
         shared.inbox.chores.close_segment |= closes;
         shared.inbox.chores.reserve |= shared.inbox.is_full();
+        let waits_to_save = shared.to_save.is_some();
         self.ask_for_turn(shared);
-        if self.expired().is_some() {
+        if waits_to_save || self.expired().is_some() {
             self.ask_for_upkeep();
         }
         quiet_for
@@ -76,15 +72,21 @@ impl ShardLog {
             return Ok(());
         };
         let mut turn = self.turn();
-        let Recovered { segments, is_saved } = recover(&self.disk, self.key, &*owner, || {
+        let Recovered {
+            segments,
+            is_saved,
+            saved_to,
+        } = recover(&self.disk, self.key, &*owner, || {
             self.queues.upkeep.is_closed() || self.state() != ShardState::Opening
         })?;
         *turn.writer = Some(Writer::new(self.key, &segments));
         owner.opened(segments.end());
         let mut shared = self.shared();
         (shared.state, shared.segments) = (ShardState::Open, segments);
+        shared.saved_to = saved_to;
         shared.unsaved_for = (!is_saved).then_some(0);
         drop(shared);
+        self.disk.note_progress();
         owner.room_changed();
         Ok(())
     }
@@ -112,6 +114,7 @@ impl ShardLog {
             }
         }
         turn.end_writing();
+        self.disk.notes.drop_waiting(self.key);
         // The files may be removed now, which a reader must not take for damage.
         let mut shared = self.shared();
         shared.segments = Segments::new(Vec::new(), shared.segments.end());
@@ -122,17 +125,20 @@ impl ShardLog {
         let Some(state) = self.shared().to_save.take() else {
             return Ok(());
         };
-        let bytes = state.encode(self.key);
-        let path = self.key.state_file(&self.disk.root);
-        match self
-            .disk
-            .replace(&path, |file| file.write_at(0, &mut [IoSlice::new(&bytes)]))
+        if !self
+            .owner
+            .upgrade()
+            .is_some_and(|owner| owner.is_committed(state.end))
         {
+            self.shared().to_save.get_or_insert(state);
+            return Ok(());
+        }
+        match state.save(&self.disk, self.key) {
             Err(error) if is_out_of_space(&error) => {
                 self.shared().unsaved_for.get_or_insert(0);
                 Ok(())
             }
-            written => written,
+            written => written.map(|()| self.shared().saved_to = state.end.offset),
         }
     }
 
@@ -149,6 +155,10 @@ impl ShardLog {
         while let Some(offsets) = self.expired()
             && (owner.may_remove_below(offsets.end) || self.shared().inbox.is_refused(Need::Control))
         {
+            // Only the state file knows the members then, and it has nothing that is not committed.
+            if owner.is_replicated() && self.shared().saved_to < offsets.end {
+                break;
+            }
             // First, so that no reader takes the missing file for damage.
             self.shared().segments.remove_oldest();
             owner.removed_below(offsets.end);

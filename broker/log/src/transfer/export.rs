@@ -140,7 +140,8 @@ impl Export {
         // The kernel may have dropped pages that only the journal has made safe. It is read first: what it forgets, the segment has.
         end = end.min(from.position + self.piece_bytes);
         for name in FILES {
-            let entries = if_found(read_entries(&*disk.machine, &disk.root.join(name)))?.unwrap_or_default();
+            let (entries, _) =
+                if_found(read_entries(&*disk.machine, &disk.root.join(name)))?.unwrap_or_default();
             for entry in entries.iter().filter(|entry| ShardKey::of(&entry.batch) == key) {
                 if entry.place.segment != from.segment
                     || !(from.position..end).contains(&entry.place.position)

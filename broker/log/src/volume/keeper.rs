@@ -14,18 +14,20 @@ use crate::{
     },
     machine::{if_found, is_out_of_space},
     paths::ShardKey,
-    shard_log::ShardLog,
+    shard_log::{Cut, ShardLog},
 };
 
 /// Most state files that one tick has written. Each takes two syncs, which thousands of slow shards must not take from commits.
 const SAVES_PER_TICK: usize = 32;
 
-pub(super) enum Job {
+pub(crate) enum Job {
     Start,
     EraseJournal,
     Open(Arc<ShardLog>),
     EmptyJournal,
     Tick,
+    Cut(Arc<ShardLog>, Cut),
+    RemoveShard(ShardKey, Box<dyn FnOnce(io::Result<()>) + Send>),
     Remove(Incarnation, Box<dyn FnOnce(io::Result<()>) + Send>),
 }
 
@@ -39,6 +41,8 @@ pub(super) struct Keeper {
     unreplayed: Failures,
     /// The journal files that there has been no space for.
     missing_files: Vec<&'static str>,
+    /// Whether a journal file could not be emptied, so that the next start writes its entries again.
+    has_left_file: bool,
     /// The journal files of the former process, until they are erased. Meanwhile commits are synced in their segments.
     old_files: Vec<JournalFile>,
 }
@@ -52,6 +56,7 @@ impl Keeper {
             journal_failure: None,
             unreplayed: Failures::new(),
             missing_files: Vec::new(),
+            has_left_file: false,
             old_files: Vec::new(),
         }
     }
@@ -62,6 +67,11 @@ impl Keeper {
             Job::EraseJournal => self.erase_journal(),
             Job::Open(log) => self.open(log),
             Job::EmptyJournal => self.empty_journal(),
+            Job::Cut(log, cut) => match self.take_out_of_journal(log.key, false) {
+                Ok(()) => log.cut_now(cut),
+                Err(error) => log.fail(&error),
+            },
+            Job::RemoveShard(key, done) => done(self.remove_shard(key)),
             Job::Tick => self.tick(),
             Job::Remove(incarnation, done) => done(self.remove(incarnation)),
         }
@@ -122,13 +132,14 @@ impl Keeper {
         self.logs.insert(log.key, log);
     }
 
-    fn empty_journal(&self) {
+    fn empty_journal(&mut self) {
         while let Some(path) = self.journal.take_full() {
             let failure = |log: &Arc<ShardLog>| Some((log.key, io::Error::other(log.status().failure?)));
             let mut failures: Failures = self.logs.values().filter_map(failure).collect();
             match replay::empty(&self.disk, path, &mut failures) {
                 Ok(file) => self.journal.add_empty(&self.disk, file),
                 Err(error) => {
+                    self.has_left_file = true;
                     tracing::error!(%error, "a journal file cannot be emptied, and is left for the next start")
                 }
             }
@@ -138,6 +149,41 @@ impl Keeper {
                 }
             }
         }
+    }
+
+    /// Makes sure that no batch which the journal has of a shard is ever written again, and if `notes_too` no note.
+    fn take_out_of_journal(&mut self, key: ShardKey, notes_too: bool) -> io::Result<()> {
+        if self.journal.holds(key, notes_too) {
+            self.journal.close();
+        }
+        self.empty_journal();
+        let has_failed = self
+            .logs
+            .get(&key)
+            .is_some_and(|log| log.status().failure.is_some());
+        if has_failed
+            || self.has_left_file
+            || self.journal_failure.is_some()
+            || self.unreplayed.contains_key(&key)
+        {
+            return Err(io::Error::other(
+                "the journal cannot be emptied; restart the broker",
+            ));
+        }
+        Ok(())
+    }
+
+    fn remove_shard(&mut self, key: ShardKey) -> io::Result<()> {
+        if let Some(log) = self.logs.get(&key) {
+            log.close(false);
+        }
+        // First, because the rest may need the space.
+        let Disk { machine, root, .. } = &*self.disk;
+        if_found(machine.remove_folder(&key.folder(root)))?;
+        machine.sync_folder(root)?;
+        self.take_out_of_journal(key, true)?;
+        self.logs.remove(&key);
+        self.disk.notes.forget(&self.disk, |shard| shard == key)
     }
 
     fn tick(&mut self) {
@@ -160,11 +206,18 @@ impl Keeper {
         for shard in shards.filter(|shard| shard.incarnation == incarnation) {
             if_found(machine.remove_folder(&shard.folder(root)))?;
         }
-        machine.sync_folder(root)
+        machine.sync_folder(root)?;
+        if self.disk.notes.are_used() {
+            self.journal.close();
+            self.empty_journal();
+        }
+        self.disk
+            .notes
+            .forget(&self.disk, |shard| shard.incarnation == incarnation)
     }
 
     /// Closes all logs. While `has_time` says so, it also does what shortens the next start.
-    pub(super) fn stop(&self, has_time: impl Fn() -> bool) {
+    pub(super) fn stop(&mut self, has_time: impl Fn() -> bool) {
         self.logs.values().for_each(|log| log.close(has_time()));
         if has_time() {
             self.journal.close();

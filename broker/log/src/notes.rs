@@ -1,0 +1,200 @@
+//! What replicated logs remember beside their batches. A note is made safe in the journal, with the sync of the small commits.
+//! Before the journal forgets it, the newest notes of all logs are written to one file.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, IoSlice},
+    mem,
+    sync::{Arc, Mutex, Weak},
+};
+
+use bytes::{Buf, BufMut};
+use felix_wire::{Incarnation, Offset, ShardId, Term};
+
+use crate::{
+    disk::Disk,
+    frame::checksum,
+    lock,
+    machine::{Access, if_found},
+    paths::ShardKey,
+    shard_log::ShardLog,
+};
+
+pub(crate) const FILE: &str = "notes";
+/// The keeper may use the usual name at the same time.
+pub(crate) const TEMPORARY: &str = "notes.tmp";
+pub(crate) const NOTE_LEN: usize = 16 + 4 + 6 * 8;
+const MAGIC: &[u8] = b"FLXN\x01\0\0\0";
+/// This is enough for a million logs, so no more is read.
+const MAX_BYTES: u64 = 64 << 20;
+
+/// What a copy of a shard has promised to the other copies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Note {
+    /// The copy that the log belongs to, or 0.
+    pub copy: u64,
+    /// The highest term that it has heard of.
+    pub term: Term,
+    /// The copy that it has voted for in this term, or 0.
+    pub vote: u64,
+    /// The log was safe up to here before the note was taken. Recovery takes what is missing below for damage.
+    pub answered: Offset,
+    /// The number of a safe batch that is known to be committed.
+    pub committed: u64,
+}
+
+/// A note as it is stored.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Numbered {
+    shard: ShardKey,
+    /// The highest one counts, because the files of the journal have no order.
+    pub(crate) serial: u64,
+    note: Note,
+}
+
+impl Numbered {
+    pub(crate) fn encode(&self, out: &mut impl BufMut) {
+        out.put_u128_le(self.shard.incarnation.0);
+        out.put_u32_le(self.shard.shard.0);
+        let Note {
+            copy,
+            term,
+            vote,
+            answered,
+            committed,
+        } = self.note;
+        for field in [self.serial, copy, term.0, vote, answered.0, committed] {
+            out.put_u64_le(field);
+        }
+    }
+
+    pub(crate) fn decode(bytes: &[u8; NOTE_LEN]) -> Self {
+        let mut rest = &bytes[..];
+        Self {
+            shard: ShardKey {
+                incarnation: Incarnation(rest.get_u128_le()),
+                shard: ShardId(rest.get_u32_le()),
+            },
+            serial: rest.get_u64_le(),
+            note: Note {
+                copy: rest.get_u64_le(),
+                term: Term(rest.get_u64_le()),
+                vote: rest.get_u64_le(),
+                answered: Offset(rest.get_u64_le()),
+                committed: rest.get_u64_le(),
+            },
+        }
+    }
+}
+
+/// Notes on their way to the disk, each with the log that waits for it.
+pub(crate) type Waiting = Vec<(Numbered, Arc<ShardLog>)>;
+
+#[derive(Default)]
+pub(crate) struct Notes {
+    /// Never locked while the disk is called.
+    state: Mutex<State>,
+    /// Held while the file is written.
+    file: Mutex<()>,
+}
+
+#[derive(Default)]
+struct State {
+    serial: u64,
+    safe: BTreeMap<ShardKey, Numbered>,
+    waiting: BTreeMap<ShardKey, (Numbered, Weak<ShardLog>)>,
+}
+
+impl Notes {
+    /// Whether the volume has had a note since the start.
+    pub(crate) fn are_used(&self) -> bool {
+        lock(&self.state).serial > 0
+    }
+
+    pub(crate) fn of(&self, shard: ShardKey) -> Note {
+        lock(&self.state)
+            .safe
+            .get(&shard)
+            .map(|safe| safe.note)
+            .unwrap_or_default()
+    }
+
+    /// Takes a note in place of the log's last one that still waits. Gives its serial number, and whether no other note waited.
+    pub(crate) fn push(&self, log: &Arc<ShardLog>, note: Note) -> (u64, bool) {
+        let mut state = lock(&self.state);
+        state.serial += 1;
+        let (shard, serial, is_first) = (log.key, state.serial, state.waiting.is_empty());
+        state
+            .waiting
+            .insert(shard, (Numbered { shard, serial, note }, Arc::downgrade(log)));
+        (serial, is_first)
+    }
+
+    pub(crate) fn take_waiting(&self) -> Waiting {
+        let waiting = mem::take(&mut lock(&self.state).waiting);
+        waiting
+            .into_values()
+            .filter_map(|(note, log)| Some((note, log.upgrade()?)))
+            .collect()
+    }
+
+    pub(crate) fn learn(&self, notes: impl IntoIterator<Item = Numbered>) {
+        let mut state = lock(&self.state);
+        for note in notes {
+            state.serial = state.serial.max(note.serial);
+            let known = state.safe.entry(note.shard).or_insert(note);
+            if known.serial < note.serial {
+                *known = note;
+            }
+        }
+    }
+
+    /// The journal must hold no note of these shards.
+    pub(crate) fn forget(&self, disk: &Disk, is_gone: impl Fn(ShardKey) -> bool) -> io::Result<()> {
+        let forgotten = lock(&self.state)
+            .safe
+            .extract_if(.., |shard, _| is_gone(*shard))
+            .count();
+        if forgotten == 0 { Ok(()) } else { self.save(disk) }
+    }
+
+    pub(crate) fn drop_waiting(&self, shard: ShardKey) {
+        lock(&self.state).waiting.remove(&shard);
+    }
+
+    pub(crate) fn load(&self, disk: &Disk) -> io::Result<()> {
+        let path = disk.root.join(FILE);
+        let Some(info) = if_found(disk.machine.info(&path))? else {
+            return Ok(());
+        };
+        let bytes = disk
+            .machine
+            .open(&path, Access::Read)?
+            .read_at(0, info.length.min(MAX_BYTES) as usize)?;
+        let body = bytes
+            .split_last_chunk()
+            .filter(|(covered, sum)| u32::from_le_bytes(**sum) == checksum(covered))
+            .and_then(|(covered, _)| covered.strip_prefix(MAGIC))
+            .ok_or_else(|| {
+                io::Error::other("the file `notes` is damaged, so votes are lost; replace the volume")
+            })?;
+        self.learn(body.as_chunks().0.iter().map(Numbered::decode));
+        Ok(())
+    }
+
+    /// Writes the file, unless the volume has never had a note.
+    pub(crate) fn save(&self, disk: &Disk) -> io::Result<()> {
+        let _alone = lock(&self.file);
+        let state = lock(&self.state);
+        if state.serial == 0 {
+            return Ok(());
+        }
+        let mut bytes = MAGIC.to_vec();
+        state.safe.values().for_each(|note| note.encode(&mut bytes));
+        drop(state);
+        bytes.put_u32_le(checksum(&bytes));
+        disk.replace_through(TEMPORARY, &disk.root.join(FILE), |file| {
+            file.write_at(0, &mut [IoSlice::new(&bytes)])
+        })
+    }
+}

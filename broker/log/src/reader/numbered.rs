@@ -1,0 +1,125 @@
+//! Finds batches by their numbers, which is how the copies of a shard name them.
+
+use std::io;
+
+use felix_wire::{Batch, Offset};
+
+use super::{Read, Reader, before_unwritten};
+use crate::{
+    frame::Framed,
+    machine::{Access, if_found},
+    owner::End,
+    scanner::Scanner,
+    segments::Segments,
+};
+
+impl Reader {
+    /// Like [`Self::read`], from the batch with this number on. If the log has no good batch of that number, it gives the end before
+    /// the next good one, or else its own end. Damage before that is noted.
+    pub fn read_numbered(&mut self, number: u64, bytes: usize) -> io::Result<Result<Vec<Batch>, End>> {
+        let known = self.next_number.take().filter(|(next, _)| *next == number);
+        let from = match known {
+            Some((_, offset)) => offset,
+            None => {
+                let (good_to, before) = self.find_number(number)?;
+                if before.number + 1 != number {
+                    self.read(good_to, 0)?;
+                    return Ok(Err(before));
+                }
+                before.offset
+            }
+        };
+        let Read::Batches(batches) = self.read(from, bytes)? else {
+            // The next call searches.
+            return Ok(Ok(Vec::new()));
+        };
+        self.next_number = batches
+            .last()
+            .map(|last| (number + batches.len() as u64, last.next_offset()));
+        Ok(Ok(batches))
+    }
+
+    /// Gives the offset behind the good batches before `number`, and the end before the next good one.
+    fn find_number(&mut self, number: u64) -> io::Result<(Offset, End)> {
+        let (end, bases, hint, in_memory) = self.log.contents(|segments, unwritten| {
+            let in_memory = unwritten
+                .iter()
+                .find(|framed| framed.number >= number)
+                .map(end_before);
+            (
+                segments.end(),
+                segments.bases(),
+                segments.hint_for(number),
+                in_memory,
+            )
+        });
+        let end = in_memory.unwrap_or(end);
+        if end.number < number {
+            return Ok((end.offset, end));
+        }
+        let (mut from, mut candidates) = (self.log.segments(Segments::first_offset), &bases[..]);
+        while let Some(&middle) = candidates.get(candidates.len() / 2) {
+            if self
+                .scan(middle, |_| true)?
+                .is_some_and(|first| first.number <= number)
+            {
+                (from, candidates) = (middle, &candidates[candidates.len() / 2 + 1..]);
+            } else {
+                candidates = &candidates[..candidates.len() / 2];
+            }
+        }
+        from = from.max(hint.unwrap_or_default());
+        let mut good_to = from;
+        for start in [from]
+            .into_iter()
+            .chain(bases.into_iter().filter(|base| *base > from))
+        {
+            let found = self.scan(start, |framed| {
+                if framed.number < number {
+                    good_to = framed.batch.next_offset();
+                }
+                framed.number >= number
+            })?;
+            if let Some(found) = found {
+                self.known = Some((found.batch.base_offset(), found.place));
+                return Ok((good_to, end_before(&found)));
+            }
+        }
+        Ok((good_to, end))
+    }
+
+    /// The first good batch that is wanted, from about `from` to the end of that segment's file.
+    fn scan(&self, from: Offset, mut is_wanted: impl FnMut(&Framed) -> bool) -> io::Result<Option<Framed>> {
+        let stretch = self
+            .log
+            .contents(|segments, unwritten| Some(before_unwritten(segments.find(from, None)?, unwritten)));
+        let Some(stretch) = stretch else { return Ok(None) };
+        let Some(file) = if_found(self.log.disk.open_segment(
+            self.log.key,
+            stretch.from.segment,
+            Access::Read,
+        ))?
+        else {
+            return Ok(None);
+        };
+        let mut scanner = Scanner::new(file, self.log.key, stretch.from, stretch.end_position);
+        while let Some(framed) = scanner.next()?
+            && framed.batch.next_offset() <= stretch.end_offset
+        {
+            if is_wanted(&framed) {
+                return Ok(Some(framed));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn end_before(framed: &Framed) -> End {
+    let stamp = framed.batch.stamp();
+    End {
+        offset: stamp.base_offset,
+        number: framed.number - 1,
+        term: stamp.previous_term,
+        time: stamp.append_time,
+    }
+}
