@@ -35,8 +35,16 @@ pub enum Delivery {
 }
 
 impl Delivery {
-    /// The records of a batch that lie at `offset` or behind it.
+    /// The records of a batch that lie at `offset` or behind it, or the gap that it stands for.
     pub fn from_offset(offset: Offset, batch: Batch) -> Self {
+        if batch.is_loss() {
+            return Self::Gap(Gap {
+                from: offset.max(batch.base_offset()),
+                to: Some(batch.next_offset()),
+                reason: GapReason::Damaged,
+                lost: Lost::Unknown,
+            });
+        }
         Self::Batch {
             from: offset.max(batch.base_offset()),
             to: batch.next_offset(),

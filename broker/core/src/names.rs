@@ -76,7 +76,7 @@ struct Entry {
 }
 
 /// The names of one shard. `tail` is always the offset below which its log is safe.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Names {
     entries: BTreeMap<SubscriptionName, Entry>,
     /// The latest control batches in a row. Positions move past them without a commit: otherwise each commit would cause the next,

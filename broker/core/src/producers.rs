@@ -1,5 +1,6 @@
 //! What a shard knows of its producers: enough to store each record once and in order.
 
+mod forgotten;
 mod summary;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -7,6 +8,8 @@ use alloc::collections::{BTreeMap, VecDeque};
 use felix_wire::{
     ErrorCode, MAX_UNACKED_BATCHES, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Refusal, Sequence,
 };
+
+pub(crate) use forgotten::Forgotten;
 
 /// What to do with a batch, judged by its origin alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +23,7 @@ pub(crate) enum Verdict {
 }
 
 /// The producers of a shard.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Producers {
     /// Those with a publisher. They are not forgotten; whoever opens publishers bounds their number.
     present: BTreeMap<ProducerId, Present>,
@@ -32,16 +35,18 @@ pub(crate) struct Producers {
     /// What the absent ones take.
     absent_bytes: u64,
     limit: usize,
+    /// Only quorum shards keep this.
+    pub(crate) forgotten: Option<Forgotten>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Absent {
     producer: Producer,
     since: Nanos,
     departure: u64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Present {
     publishers: usize,
     /// `None` for one that was forgotten: nobody knows what it has stored.
@@ -73,6 +78,7 @@ impl Producers {
             departed: 0,
             absent_bytes: 0,
             limit: limit.max(1),
+            forgotten: None,
         }
     }
 
@@ -87,6 +93,9 @@ impl Producers {
                 .is_some_and(|absent| absent.since < gone_before)
         {
             self.take_absent(id);
+            if let Some(forgotten) = &mut self.forgotten {
+                forgotten.add(id);
+            }
         }
     }
 
@@ -97,13 +106,18 @@ impl Producers {
         Some(absent.producer)
     }
 
-    /// A producer has one publisher more. One that has sent nothing in this epoch yet is known from now on.
+    /// A producer has one publisher more. One that has sent nothing in this epoch yet, or has surely stored nothing, is known from now on.
     pub(crate) fn enter(&mut self, id: ProducerId, epoch: ProducerEpoch, sent_before: bool) {
         let known = self.take_absent(id);
         let present = self.present.entry(id).or_default();
         present.publishers += 1;
         present.known = present.known.take().or(known);
-        if !sent_before {
+        if !sent_before
+            || self
+                .forgotten
+                .as_ref()
+                .is_some_and(|forgotten| !forgotten.may_have(id))
+        {
             present.known.get_or_insert_with(|| Producer::new(epoch));
         }
     }

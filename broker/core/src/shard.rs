@@ -3,6 +3,7 @@
 mod named;
 mod read;
 mod recall;
+mod tables;
 
 use alloc::vec::Vec;
 
@@ -22,6 +23,7 @@ use crate::names::Names;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
 pub use read::{LogStart, Source};
+pub use tables::{Fact, Tables};
 
 /// What a shard is made with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +73,8 @@ pub struct Shard {
     last_term: Term,
     /// The latest one that a batch was given. The batch may have been cut since.
     last_append_time: Nanos,
+    /// What every copy of a quorum shard has synced.
+    synced_by_all: Offset,
     producers: Producers,
     names: Names,
     acks: Acks,
@@ -91,6 +95,7 @@ impl Shard {
             history: History::new(Offset::ZERO, config.term),
             last_term: config.term,
             last_append_time: Nanos(0),
+            synced_by_all: Offset::ZERO,
             producers: Producers::new(config.limits.max_producers),
             names: Names::default(),
             acks: Acks::default(),
@@ -384,7 +389,8 @@ impl Shard {
             append_time: self.last_append_time,
             synced: match self.config.reached {
                 Reached::InMemory => Offset::ZERO,
-                Reached::Synced | Reached::Quorum => self.tail(),
+                Reached::Synced => self.tail(),
+                Reached::Quorum => self.synced_by_all,
             },
         });
         self.last_term = self.config.term;

@@ -53,6 +53,24 @@ impl IncomingBatch {
         Some(Self { bytes, header })
     }
 
+    /// A control batch that takes as many offsets as a batch can. It stands for records that may have had them and are lost.
+    pub fn loss(now: Nanos, value: &[u8]) -> Option<Self> {
+        let dense = Self::control(now, b"lost", value)?;
+        let mut bytes = BytesMut::zeroed(HEADER_LEN + 1);
+        // The zero behind the header is the record's offset delta.
+        bytes.extend_from_slice(&dense.bytes[HEADER_LEN..]);
+        let header = BatchHeader {
+            dense: false,
+            last_offset_delta: u32::MAX,
+            uncompressed_len: dense.header.uncompressed_len + 1,
+            ..dense.header
+        };
+        (bytes.len() <= MAX_BATCH_BYTES).then(|| {
+            write_header(&mut bytes, &header);
+            Self { bytes, header }
+        })
+    }
+
     /// The producer's part of the header.
     pub const fn header(&self) -> &BatchHeader {
         &self.header
@@ -144,6 +162,11 @@ impl Batch {
     /// Whether the records are the broker's own, not for subscribers.
     pub fn is_control(&self) -> bool {
         is_control(&self.bytes)
+    }
+
+    /// Whether it was made by [`IncomingBatch::loss`].
+    pub fn is_loss(&self) -> bool {
+        self.is_control() && last_offset_delta(&self.bytes) == u32::MAX
     }
 
     /// The records, borrowed from the batch. Nothing is allocated.

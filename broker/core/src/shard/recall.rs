@@ -11,8 +11,9 @@ use crate::names::Names;
 use crate::producers::Producers;
 
 /// The tags of a summary's sections. Sections with other tags are skipped.
-const PRODUCERS: u32 = 1;
-const NAMES: u32 = 2;
+pub(super) const PRODUCERS: u32 = 1;
+pub(super) const NAMES: u32 = 2;
+pub(super) const FORGOTTEN: u32 = 3;
 
 impl Shard {
     /// What the shard has learnt from the batches that are safe.
@@ -74,7 +75,7 @@ impl Shard {
     }
 }
 
-fn write_section(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {
+pub(super) fn write_section(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {
     let mut section = Vec::new();
     write(&mut section);
     out.put_u32_le(tag);
@@ -82,7 +83,7 @@ fn write_section(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut Vec<u8>)) 
     out.put_slice(&section);
 }
 
-fn read_section<'a>(bytes: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
+pub(super) fn read_section<'a>(bytes: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
     let (tag, length) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u32_le().ok()?);
     Some((tag, bytes.split_off(..length as usize)?))
 }
