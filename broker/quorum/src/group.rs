@@ -1,0 +1,222 @@
+//! A copy as a member of its Raft group. The library decides about terms, votes and commits. Its timers are never run, because they
+//! need heartbeats in every group; the modules here keep time from what is known of the other brokers.
+
+mod advance;
+mod catch_up;
+mod elect;
+mod follower;
+mod hand_over;
+mod lead;
+
+use std::sync::Arc;
+
+use felix_log::{Note, ShardKey};
+use felix_wire::{Nanos, Offset, Term};
+use raft::{
+    Config, INVALID_ID, RawNode, StateRole,
+    eraftpb::{self, HardState, MessageType},
+};
+
+use crate::{
+    Commons, CopyId, Message, Output, Placement, Role,
+    commons::Share,
+    outline::Outline,
+    placement::Contacts,
+    status::Fitness,
+    store::{Store, entry},
+    writes::Writes,
+};
+use advance::Rounds;
+use elect::Election;
+use lead::Lead;
+
+/// For so many ticks a message shows that its sender lives, whatever is known of its broker.
+const FRESH_TICKS: u32 = 9;
+/// A busy copy notes so often how far it has answered. Each note takes room in the journal.
+const NOTE_TICKS: u64 = 5;
+
+/// What a copy has whether or not it is a member.
+pub(crate) struct Local {
+    pub(crate) key: ShardKey,
+    pub(crate) placement: Placement,
+    pub(crate) commons: Arc<Commons>,
+    pub(crate) writes: Writes,
+    pub(crate) fitness: Fitness,
+    pub(crate) now: Nanos,
+}
+
+pub(crate) struct Group {
+    key: ShardKey,
+    node: RawNode<Store>,
+    share: Share,
+    rounds: Rounds,
+    election: Election,
+    /// `Some` while it leads.
+    lead: Option<Lead>,
+    ticks: u64,
+    /// What it tells the others.
+    fitness: Fitness,
+    /// Whether it has turned out to lack batches that it has answered for.
+    pub(crate) is_lost: bool,
+}
+
+impl Group {
+    /// Joins with a log that is safe and has all that its note says.
+    pub(crate) fn open(outline: Outline, local: &Local, seed: u64) -> Self {
+        let Note {
+            term: noted_term,
+            vote,
+            ..
+        } = local.writes.last_note;
+        // A crash may keep a batch and tear the note of its term. Nothing was answered in that term then.
+        let term = noted_term.max(outline.end().term);
+        let (commit, limits) = (outline.settled.number, local.commons.limits);
+        let state = HardState {
+            term: term.0,
+            vote: if term == noted_term { vote } else { INVALID_ID },
+            commit,
+            ..Default::default()
+        };
+        let settings = Config {
+            applied: commit,
+            max_size_per_msg: limits.message_bytes as u64,
+            max_inflight_msgs: limits.messages_in_flight,
+            // Without ticks this only makes a copy that has a leader ignore candidates.
+            check_quorum: true,
+            pre_vote: true,
+            // Nobody reads from followers, so they can wait for the next message.
+            skip_bcast_commit: true,
+            ..Config::new(local.placement.id.0)
+        };
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        Self {
+            key: local.key,
+            node: RawNode::new(&settings, Store::new(outline, state), &logger)
+                .expect("the id and the limits are not 0"),
+            share: Share::new(Arc::clone(&local.commons)),
+            rounds: Rounds::default(),
+            election: Election::new(&local.placement, seed),
+            lead: None,
+            ticks: 0,
+            fitness: local.fitness,
+            is_lost: false,
+        }
+    }
+
+    fn id(&self) -> CopyId {
+        CopyId(self.node.raft.id)
+    }
+
+    pub(crate) fn term(&self) -> Term {
+        Term(self.node.raft.term)
+    }
+
+    pub(crate) fn leader(&self) -> Option<CopyId> {
+        Some(CopyId(self.node.raft.leader_id)).filter(|id| id.0 != INVALID_ID)
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        match self.node.raft.state {
+            StateRole::Follower => Role::Follower,
+            StateRole::PreCandidate | StateRole::Candidate => Role::Candidate,
+            StateRole::Leader => Role::Leader,
+        }
+    }
+
+    pub(crate) fn outline(&self) -> &Outline {
+        &self.node.store().outline
+    }
+
+    pub(crate) fn outline_mut(&mut self) -> &mut Outline {
+        &mut self.node.mut_store().outline
+    }
+
+    /// Like every input, it is followed by [`Self::advance`].
+    pub(crate) fn tick(&mut self, contacts: Contacts<'_>, local: &mut Local, out: &mut Output) {
+        self.ticks += 1;
+        if self.lead.is_some() {
+            self.tick_leader(contacts, local, out);
+        } else {
+            self.tick_election(contacts, local);
+        }
+        if self.ticks.is_multiple_of(NOTE_TICKS) {
+            self.note(&mut local.writes);
+            self.node.mut_store().shrink();
+        }
+    }
+
+    pub(crate) fn receive(&mut self, mut message: Message, local: &mut Local, out: &mut Output) {
+        let head = &message.head;
+        // A leader names only what this copy has answered for. The library would panic.
+        self.is_lost |=
+            head.msg_type == MessageType::MsgHeartbeat && head.commit > self.outline().end().number;
+        if self.is_lost {
+            return;
+        }
+        self.hear_follower(&mut message, out);
+        if !self.hear_of_election(&mut message, local) || !self.takes_batches(&message, local) {
+            return;
+        }
+        let Message {
+            mut head, batches, ..
+        } = message;
+        head.entries = (head.index + 1..)
+            .zip(&batches)
+            .map(|(number, batch)| entry(number, batch))
+            .collect();
+        // It refuses the answers of copies that have left.
+        self.node.step(head).ok();
+        if !batches.is_empty() {
+            self.take_ready(&batches, local, out);
+        }
+    }
+
+    fn takes_batches(&self, Message { head, batches, .. }: &Message, local: &Local) -> bool {
+        let Some(first) = batches.first() else { return true };
+        let is_misplaced = self
+            .outline()
+            .behind(head.index)
+            .is_some_and(|end| end.term.0 == head.log_term && end.offset != first.base_offset());
+        let has_room = local.fitness.can_write() && !local.commons.is_full();
+        // A new leader cannot even serve readers before its first batch is committed.
+        !is_misplaced
+            && (has_room || (local.writes.are_done() && batches.iter().all(|batch| batch.is_control())))
+    }
+
+    /// A message that the library has not made.
+    fn message_to(&self, to: CopyId, msg_type: MessageType) -> Message {
+        self.message(eraftpb::Message {
+            msg_type,
+            from: self.id().0,
+            to: to.0,
+            term: self.term().0,
+            ..Default::default()
+        })
+    }
+
+    fn message(&self, mut head: eraftpb::Message) -> Message {
+        let store = self.node.store();
+        let batches = head
+            .take_entries()
+            .iter()
+            .map(|entry| {
+                store
+                    .batch(entry.index)
+                    .expect("what is sent is in memory")
+                    .clone()
+            })
+            .collect();
+        let copied = store
+            .outline
+            .behind(head.index)
+            .map_or(Offset::ZERO, |end| end.offset);
+        Message {
+            group: self.key,
+            head,
+            batches,
+            fitness: self.fitness,
+            copied,
+            summary: Vec::new(),
+        }
+    }
+}

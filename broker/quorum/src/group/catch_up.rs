@@ -1,0 +1,166 @@
+//! Followers that lack more than the leader has in memory. They get batches from its log, and a snapshot for those that are gone.
+
+use std::sync::Arc;
+
+use felix_log::{End, Reader};
+use felix_wire::Offset;
+use raft::eraftpb::MessageType;
+
+use super::{Group, Local};
+use crate::{CopyId, FinishedRead, LogRead, Message, Output, read::Found};
+
+/// So many messages that were read may be on their way to a follower.
+const READS_IN_FLIGHT: usize = 4;
+/// A read that has failed is tried again after so many ticks.
+const RETRY_TICKS: u64 = 10;
+/// Retention waits for a follower for so many ticks in a row at most.
+const RETAIN_TICKS: u64 = 300;
+/// Of what was published meanwhile, so many messages may be made up at once without pacing.
+const UNPACED_MESSAGES: u64 = 16;
+
+#[derive(Default)]
+pub(super) struct CatchUp {
+    reader: Option<Reader>,
+    is_reading: bool,
+    retry_at: u64,
+    /// The published bytes that reads have made up for. If these were paced too, a busy shard would outrun its follower.
+    made_up: u64,
+}
+
+impl Group {
+    /// The number from which a leader's followers may still need batches from memory.
+    pub(super) fn first_needed(&self) -> Option<u64> {
+        self.lead.as_ref()?;
+        let present = self.followers().filter(|(_, follower)| follower.is_present());
+        Some(
+            present
+                .map(|(id, _)| self.matched(id) + 1)
+                .min()
+                .unwrap_or(u64::MAX),
+        )
+    }
+
+    fn catch_up(&mut self, id: CopyId) -> Option<&mut CatchUp> {
+        Some(&mut self.lead.as_mut()?.followers.get_mut(&id)?.catch_up)
+    }
+
+    fn next_read(&self) -> Option<(CopyId, u64)> {
+        self.followers().find_map(|(id, follower)| {
+            let progress = self.node.raft.prs().get(id.0)?;
+            let is_due = progress.next_idx < self.node.store().first_recent()
+                && !progress.is_paused()
+                && progress.ins.count() < READS_IN_FLIGHT
+                && !follower.catch_up.is_reading
+                && self.ticks >= follower.catch_up.retry_at
+                && follower.is_present();
+            is_due.then_some((id, progress.next_idx))
+        })
+    }
+
+    pub(super) fn ask_for_reads(&mut self, local: &Local, out: &mut Output) {
+        while let Some((follower, number)) = self.next_read() {
+            let (term, published, bytes) = (
+                self.term(),
+                self.node.store().pushed_bytes,
+                local.commons.limits.message_bytes,
+            );
+            let can_wait = self.may_serve().is_some()
+                && self.has_majority(|id, _| id != follower && self.has_caught_up(id));
+            let Some(catch_up) = self.catch_up(follower) else {
+                return;
+            };
+            catch_up.is_reading = true;
+            catch_up.made_up = catch_up
+                .made_up
+                .max(published.saturating_sub(UNPACED_MESSAGES * bytes as u64));
+            let log = Arc::clone(&local.writes.log);
+            let reader = catch_up
+                .reader
+                .take()
+                .unwrap_or_else(|| Reader::new(Arc::clone(&log)));
+            let is_paced = can_wait && catch_up.made_up + bytes as u64 > published;
+            out.reads.push(LogRead {
+                log,
+                reader,
+                follower,
+                term,
+                number,
+                bytes,
+                is_paced,
+            });
+        }
+    }
+
+    pub(crate) fn finish_read(&mut self, finished: FinishedRead, local: &mut Local, out: &mut Output) {
+        let (bytes, FinishedRead { read, found }) = (finished.bytes(), finished);
+        let (id, term, ticks, published) = (
+            read.follower,
+            self.term(),
+            self.ticks,
+            self.node.store().pushed_bytes,
+        );
+        let is_wanted = self
+            .node
+            .raft
+            .prs()
+            .get(id.0)
+            .is_some_and(|progress| progress.next_idx == read.number);
+        let settled = self.outline().settled.number;
+        let Some(catch_up) = self.catch_up(id).filter(|_| read.term == term) else {
+            return;
+        };
+        (catch_up.is_reading, catch_up.reader) = (false, Some(read.reader));
+        if !read.is_paced {
+            catch_up.made_up = published.min(catch_up.made_up + bytes);
+        }
+        if !is_wanted {
+            return;
+        }
+        match found {
+            Found::Batches(batches) => {
+                self.node.mut_store().fetched = Some((read.number, batches));
+                self.node.raft.send_append(id.0);
+                self.take_ready(&[], local, out);
+                self.node.mut_store().fetched = None;
+            }
+            // Nobody repairs what is not committed, and nothing is committed without it.
+            Found::Damaged(end) if end.number > settled => self.is_lost = true,
+            Found::Nothing | Found::Damaged(_) => catch_up.retry_at = ticks + RETRY_TICKS,
+            Found::Gone(base) => self.send_snapshot(id, base, out),
+        }
+    }
+
+    /// It has no answer. If it is lost, the follower refuses the next batches and gets another.
+    fn send_snapshot(&mut self, to: CopyId, base: End, out: &mut Output) {
+        out.messages.push(Message {
+            summary: self.outline().snapshot(base),
+            ..self.message_to(to, MessageType::MsgSnapshot)
+        });
+        if let Some(progress) = self.node.raft.mut_prs().get_mut(to.0) {
+            progress.become_probe();
+            progress.next_idx = base.number + 1;
+            progress.pause();
+        }
+    }
+
+    /// Whether a follower has to give up its log for a snapshot. All of it is then before `base`, or was never committed.
+    pub(crate) fn needs_snapshot(&self, term: u64, base: End) -> bool {
+        let log = &self.node.raft.raft_log;
+        self.lead.is_none()
+            && term == self.term().0
+            && base.number > log.committed
+            && !log.match_term(base.number, base.term.0)
+    }
+
+    /// Whether retention should wait, because a follower would have to begin anew.
+    pub(crate) fn retains(&mut self, offset: Offset) -> bool {
+        let is_needed = self.fitness.can_write()
+            && self
+                .followers()
+                .any(|(_, follower)| follower.is_fit() && follower.copied < offset);
+        let Some(lead) = &mut self.lead else { return false };
+        lead.retains_since = is_needed.then(|| lead.retains_since.unwrap_or(self.ticks));
+        lead.retains_since
+            .is_some_and(|since| self.ticks < since + RETAIN_TICKS)
+    }
+}

@@ -1,0 +1,128 @@
+//! What a leader knows of one follower beside the library's progress, and when it asks for more.
+
+use felix_wire::Offset;
+use raft::{ProgressState, eraftpb::MessageType};
+
+use super::{FRESH_TICKS, catch_up::CatchUp};
+use crate::{Contact, Message, status::Fitness};
+
+/// The ticks between heartbeats while the leader waits for something. An answer makes the library repeat what was lost.
+const EAGER_TICKS: u32 = 3;
+/// The same when it has waited for long, or only has a commit to tell.
+const CALM_TICKS: u32 = 10;
+/// The same in an idle group.
+const IDLE_TICKS: u32 = 200;
+/// A copy that has not answered for so many ticks is gone, although its broker lives.
+const GONE_TICKS: u32 = 50;
+
+#[derive(Default)]
+pub(super) struct Follower {
+    /// That of its broker, while that is heard.
+    process: Option<u64>,
+    /// What that process has said last.
+    pub(super) fitness: Option<Fitness>,
+    /// The ticks since its last message, since the last heartbeat, and since the first one that it has not answered.
+    quiet: u32,
+    since_heartbeat: u32,
+    unanswered: Option<u32>,
+    /// For how many ticks it has been behind without getting on.
+    stalled: u32,
+    /// It has synced what is below this offset.
+    pub(super) copied: Offset,
+    /// The number that it has noted as committed.
+    pub(super) noted: u64,
+    pub(super) catch_up: CatchUp,
+}
+
+/// What a leader wants its followers to have.
+pub(super) struct Aim {
+    pub(super) last: u64,
+    pub(super) committed: u64,
+    pub(super) noted: u64,
+    /// Until the leader serves, its broker does not claim the shard, and only messages keep the followers true.
+    pub(super) serves: bool,
+}
+
+impl Follower {
+    pub(super) fn new(copied: Offset) -> Self {
+        Self {
+            copied,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_present(&self) -> bool {
+        (self.process.is_some() || self.quiet < FRESH_TICKS)
+            && self.unanswered.is_none_or(|ticks| ticks < GONE_TICKS)
+    }
+
+    pub(super) fn is_fit(&self) -> bool {
+        self.is_present() && self.fitness == Some(Fitness::Fit)
+    }
+
+    pub(super) fn hear(&mut self, message: &Message) {
+        (self.quiet, self.unanswered) = (0, None);
+        if message.head.msg_type == MessageType::MsgHeartbeatResponse {
+            (self.noted, self.fitness) = (self.noted.max(message.head.index), Some(message.fitness));
+        } else if message.accepts_batches() && message.copied > self.copied {
+            (self.copied, self.stalled) = (message.copied, 0);
+        }
+        // Other answers have waited for the disk, so what they say may be old.
+        self.fitness.get_or_insert(message.fitness);
+    }
+
+    /// Counts a tick, and says whether a heartbeat is due.
+    pub(super) fn tick(
+        &mut self,
+        contact: Option<Contact>,
+        progress: &mut raft::Progress,
+        aim: &Aim,
+    ) -> bool {
+        let process = contact.map(|contact| contact.process);
+        if self.process != process {
+            self.fitness.take_if(|_| self.process.is_some());
+            (self.process, self.unanswered, self.stalled) = (process, None, 0);
+        }
+        let is_behind = progress.matched < aim.last || self.noted < aim.noted || self.fitness.is_none();
+        self.stalled = if is_behind {
+            self.stalled.saturating_add(1)
+        } else {
+            0
+        };
+        for ticks in [&mut self.quiet, &mut self.since_heartbeat]
+            .into_iter()
+            .chain(&mut self.unanswered)
+        {
+            *ticks = ticks.saturating_add(1);
+        }
+        if !self.is_present() || self.fitness.is_some_and(|fitness| !fitness.can_write()) {
+            if progress.state == ProgressState::Replicate {
+                progress.become_probe();
+            }
+            progress.pause();
+        }
+        let is_due =
+            (process.is_some() || self.is_present()) && self.since_heartbeat >= self.interval(progress, aim);
+        if is_due {
+            self.since_heartbeat = 0;
+            self.unanswered.get_or_insert(0);
+        }
+        is_due
+    }
+
+    fn interval(&self, progress: &raft::Progress, aim: &Aim) -> u32 {
+        let lacks_commit = progress.committed_index < aim.committed && self.quiet >= CALM_TICKS;
+        if !aim.serves || (EAGER_TICKS..GONE_TICKS).contains(&self.stalled) {
+            EAGER_TICKS
+        } else if self.stalled >= GONE_TICKS
+            || self.noted < aim.noted
+            || lacks_commit
+            || self.unanswered.is_some()
+            || !self.is_fit()
+        {
+            CALM_TICKS
+        } else {
+            IDLE_TICKS
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! The copies of quorum shards. Each shard is a Raft group, and each entry of the group is a batch of the shard's log.
+//!
+//! A [`Replica`] is one copy. It has no lock, thread, clock or socket: messages, ticks and the news of its log come in through its
+//! methods, and what is to be done comes out in an [`Output`]. The same inputs and seeds give the same output.
+//!
+//! # What always holds
+//! - A copy answers for a batch or a vote only when its log has said that it is safe.
+//! - A batch is *settled* when it is committed and safe in this copy's log. State files and retention know only such batches.
+//! - A copy that finds that it has lost something says nothing any more. Another one, with a new id, takes its place.
+//! - No bytes reach the protobuf parser of the library.
+
+mod commons;
+mod group;
+mod members;
+mod message;
+mod outline;
+mod output;
+mod placement;
+mod read;
+mod replica;
+mod status;
+mod store;
+mod writes;
+
+pub use commons::{Commons, Limits};
+pub use members::Members;
+pub use message::{MAX_MESSAGE_BYTES, Message, MessageError};
+pub use output::{Cause, Event, Output};
+pub use placement::{Contact, CopyId, Placement};
+pub use read::{FinishedRead, LogRead};
+pub use replica::{Replica, ReplicaConfig};
+pub use status::{Progress, Role, Status};

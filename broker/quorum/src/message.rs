@@ -1,0 +1,227 @@
+//! The messages between the copies of a group, and their bytes.
+//!
+//! A head has the kind, flags and the sender's fitness, each `u8`, incarnation `u128`, shard `u32`, nine numbers `u64`, the length of
+//! the summary and the number of batches, each `u32`, the summary, the length `u32` of each batch, and a CRC-32C of all that. The
+//! batches follow as they are stored. Numbers are little-endian.
+
+use bytes::{Buf, BufMut, Bytes};
+use crc_fast::CrcAlgorithm;
+use felix_log::ShardKey;
+use felix_wire::{Batch, BatchError, Incarnation, MAX_BATCH_BYTES, Offset, ShardId, Term};
+use raft::eraftpb::{self, MessageType};
+
+use crate::{CopyId, status::Fitness};
+
+/// No message is longer.
+pub const MAX_MESSAGE_BYTES: usize = MAX_BATCH_BYTES + 4096;
+
+/// A kind is its place in this list. The library's other kinds are not for peers to send.
+const KINDS: [MessageType; 10] = [
+    MessageType::MsgAppend,
+    MessageType::MsgAppendResponse,
+    MessageType::MsgHeartbeat,
+    MessageType::MsgHeartbeatResponse,
+    MessageType::MsgRequestPreVote,
+    MessageType::MsgRequestPreVoteResponse,
+    MessageType::MsgRequestVote,
+    MessageType::MsgRequestVoteResponse,
+    MessageType::MsgTimeoutNow,
+    MessageType::MsgSnapshot,
+];
+const REJECTS: u8 = 1;
+const IS_HAND_OVER: u8 = 2;
+/// How the library marks the election of a copy that its leader has chosen.
+const HAND_OVER: &[u8] = b"CampaignTransfer";
+const COUNTS_AT: usize = 3 + 16 + 4 + 9 * 8;
+
+/// A message from one copy of a shard to another.
+#[derive(Clone, Debug)]
+pub struct Message {
+    pub(crate) group: ShardKey,
+    /// It has no entries: `batches` stands for them. In the answer to a heartbeat, `index` is what the sender has noted as committed.
+    pub(crate) head: eraftpb::Message,
+    pub(crate) batches: Vec<Batch>,
+    pub(crate) fitness: Fitness,
+    /// In an answer that accepts batches, the offset behind them.
+    pub(crate) copied: Offset,
+    /// In a snapshot, the outline with which the receiver begins anew.
+    pub(crate) summary: Vec<u8>,
+}
+
+/// Why bytes are not a message. Their connection is to be closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MessageError {
+    /// The bytes end too early.
+    #[error("the message is shorter than its head says")]
+    Length,
+    /// The head was damaged.
+    #[error("the checksum of the message's head does not match")]
+    Checksum,
+    /// No broker of this version sends such a head.
+    #[error("the message has an unknown kind or flag, or no term")]
+    Head,
+    /// A batch was damaged.
+    #[error(transparent)]
+    Batch(#[from] BatchError),
+    /// The batches are not a part of the group's log.
+    #[error("the message's batches belong to another shard, or do not follow each other")]
+    Order,
+}
+
+impl Message {
+    /// The shard that it is about.
+    pub const fn group(&self) -> ShardKey {
+        self.group
+    }
+
+    /// The copy that sends it.
+    pub const fn sender(&self) -> CopyId {
+        CopyId(self.head.from)
+    }
+
+    /// The copy that is to get it.
+    pub const fn receiver(&self) -> CopyId {
+        CopyId(self.head.to)
+    }
+
+    /// Whether it should overtake the messages that carry batches.
+    pub fn is_urgent(&self) -> bool {
+        !matches!(
+            self.head.msg_type,
+            MessageType::MsgAppend | MessageType::MsgSnapshot
+        )
+    }
+
+    pub(crate) fn is_from_leader(&self) -> bool {
+        !self.is_urgent() || self.head.msg_type == MessageType::MsgHeartbeat
+    }
+
+    pub(crate) fn accepts_batches(&self) -> bool {
+        self.head.msg_type == MessageType::MsgAppendResponse && !self.head.reject
+    }
+
+    /// Its length in bytes, with the batches.
+    pub fn encoded_len(&self) -> usize {
+        COUNTS_AT + 12 + self.summary.len() + self.batches.iter().map(|batch| 4 + batch.len()).sum::<usize>()
+    }
+
+    /// The vote of its sender, if it tells of one.
+    pub fn vote(&self) -> Option<(Term, CopyId)> {
+        let (kind, term) = (self.head.msg_type, Term(self.head.term));
+        if kind == MessageType::MsgRequestVote {
+            return Some((term, self.sender()));
+        }
+        (kind == MessageType::MsgRequestVoteResponse && !self.head.reject).then(|| (term, self.receiver()))
+    }
+
+    /// Appends the head to `out`, and gives the batches that are to be sent behind it.
+    pub fn encode(&self, out: &mut Vec<u8>) -> &[Batch] {
+        let (head, start) = (&self.head, out.len());
+        out.put_u8(KINDS.iter().take_while(|kind| **kind != head.msg_type).count() as u8);
+        out.put_u8(u8::from(head.reject) * REJECTS + u8::from(head.context == HAND_OVER) * IS_HAND_OVER);
+        out.put_u8(self.fitness as u8);
+        out.put_u128_le(self.group.incarnation.0);
+        out.put_u32_le(self.group.shard.0);
+        for field in [
+            head.from,
+            head.to,
+            head.term,
+            head.index,
+            head.log_term,
+            head.commit,
+            head.commit_term,
+            head.reject_hint,
+            self.copied.0,
+        ] {
+            out.put_u64_le(field);
+        }
+        out.put_u32_le(self.summary.len() as u32);
+        out.put_u32_le(self.batches.len() as u32);
+        out.put_slice(&self.summary);
+        self.batches
+            .iter()
+            .for_each(|batch| out.put_u32_le(batch.len() as u32));
+        out.put_u32_le(checksum(&out[start..]));
+        &self.batches
+    }
+
+    /// Takes the first message off `bytes`, and checks it. Its batches are not copied.
+    pub fn decode(bytes: &mut Bytes) -> Result<Self, MessageError> {
+        let mut counts = bytes.get(COUNTS_AT..COUNTS_AT + 8).ok_or(MessageError::Length)?;
+        let (summary, count) = (counts.get_u32_le(), counts.get_u32_le());
+        let head = take(
+            bytes,
+            COUNTS_AT as u64 + 12 + u64::from(summary) + 4 * u64::from(count),
+        )?;
+        let (mut rest, mut sum) = head.split_at(head.len() - 4);
+        if sum.get_u32_le() != checksum(rest) {
+            return Err(MessageError::Checksum);
+        }
+        let (kind, flags) = (rest.get_u8(), rest.get_u8());
+        let fitness = *Fitness::ALL
+            .get(usize::from(rest.get_u8()))
+            .ok_or(MessageError::Head)?;
+        let group = ShardKey {
+            incarnation: Incarnation(rest.get_u128_le()),
+            shard: ShardId(rest.get_u32_le()),
+        };
+        let head = eraftpb::Message {
+            msg_type: *KINDS.get(usize::from(kind)).ok_or(MessageError::Head)?,
+            reject: flags & REJECTS != 0,
+            context: Bytes::from_static(if flags & IS_HAND_OVER == 0 { b"" } else { HAND_OVER }),
+            from: rest.get_u64_le(),
+            to: rest.get_u64_le(),
+            term: rest.get_u64_le(),
+            index: rest.get_u64_le(),
+            log_term: rest.get_u64_le(),
+            commit: rest.get_u64_le(),
+            commit_term: rest.get_u64_le(),
+            reject_hint: rest.get_u64_le(),
+            ..Default::default()
+        };
+        // The library takes a message without a term for one of its own.
+        if head.term == 0 || head.index > u64::MAX / 2 || flags > REJECTS + IS_HAND_OVER {
+            return Err(MessageError::Head);
+        }
+        let copied = Offset(rest.get_u64_le());
+        let (summary, mut rest) = rest[8..].split_at(summary as usize);
+        let batches = (0..count)
+            .map(|_| Ok(Batch::check(take(bytes, rest.get_u32_le().into())?)?))
+            .collect::<Result<_, MessageError>>()?;
+        let message = Self {
+            group,
+            head,
+            batches,
+            fitness,
+            copied,
+            summary: summary.to_vec(),
+        };
+        message
+            .is_in_order()
+            .then_some(message)
+            .ok_or(MessageError::Order)
+    }
+
+    fn is_in_order(&self) -> bool {
+        let (mut term, mut offset) = (Term(self.head.log_term), None);
+        self.batches.iter().all(|batch| {
+            let stamp = batch.stamp();
+            let follows = (stamp.incarnation, stamp.shard) == (self.group.incarnation, self.group.shard)
+                && stamp.previous_term == term
+                && (term..=Term(self.head.term)).contains(&stamp.term)
+                && offset.is_none_or(|offset| offset == stamp.base_offset);
+            (term, offset) = (stamp.term, Some(batch.next_offset()));
+            follows
+        })
+    }
+}
+
+fn take(bytes: &mut Bytes, length: u64) -> Result<Bytes, MessageError> {
+    (length <= bytes.len() as u64)
+        .then(|| bytes.split_to(length as usize))
+        .ok_or(MessageError::Length)
+}
+
+fn checksum(bytes: &[u8]) -> u32 {
+    crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, bytes) as u32
+}

@@ -1,0 +1,52 @@
+//! What a copy asks its broker to do.
+
+use felix_core::Effect;
+use felix_wire::Term;
+
+use crate::{LogRead, Message};
+
+/// The caller empties these lists, in this order, and uses them again.
+#[derive(Debug, Default)]
+pub struct Output {
+    /// What the core asks for, without writes.
+    pub effects: Vec<Effect>,
+    /// They may be sent at once. They may be lost, doubled or overtaken.
+    pub messages: Vec<Message>,
+    /// Each has to be run, and given back to [`Replica::finish_read`](crate::Replica::finish_read).
+    pub reads: Vec<LogRead>,
+    /// What has become of the copy.
+    pub events: Vec<Event>,
+}
+
+/// A change that the broker has to act on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// It leads, and has a new core for clients.
+    Serves {
+        /// Its term.
+        term: Term,
+        /// Why it was elected.
+        cause: Cause,
+    },
+    /// That core is gone, with its publishers. Batches that have no answer yet get none.
+    Resigned {
+        /// The term in which it served.
+        term: Term,
+    },
+    /// It needs a new id.
+    Lost,
+}
+
+/// Why a copy was elected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// It had known no leader since it was opened.
+    Start,
+    /// The former leader chose it.
+    HandOver,
+    /// The former leader was gone.
+    Failover {
+        /// For about so long.
+        ticks: u32,
+    },
+}

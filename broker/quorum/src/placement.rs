@@ -1,0 +1,42 @@
+//! What a broker tells a copy about the other copies of its shard.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use felix_wire::Term;
+
+/// Names a copy of a shard. The founders are 1, 2 and 3. Later ids rise, and none is given out again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct CopyId(pub u64);
+
+/// What the catalogue says about a shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Placement {
+    /// The copy on this broker.
+    pub id: CopyId,
+    /// The voters that a leader works towards.
+    pub wanted: BTreeSet<CopyId>,
+    /// The copy that stands for election first.
+    pub preferred: CopyId,
+    /// No higher id has been given out. A leader that has one in its group knows that its catalogue is old.
+    pub highest: CopyId,
+    /// The copy that takes over the files on its broker and founds the group anew, because a person has said so.
+    pub forced: Option<CopyId>,
+}
+
+impl Placement {
+    /// Of two copies with equal logs, the one with the higher rank is to lead.
+    pub(crate) fn rank(&self, id: CopyId) -> impl Ord + use<> {
+        (self.wanted.contains(&id), id == self.preferred, Reverse(id))
+    }
+}
+
+/// What is known of the broker of another copy while that broker is heard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Contact {
+    /// This changes when it restarts.
+    pub process: u64,
+    /// The term in which it claims to lead this shard.
+    pub leads: Option<Term>,
+}
+
+pub(crate) type Contacts<'a> = &'a dyn Fn(CopyId) -> Option<Contact>;

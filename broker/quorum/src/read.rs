@@ -1,0 +1,80 @@
+//! A read of the leader's log for a follower that lacks more than memory has.
+
+use std::sync::Arc;
+
+use felix_log::{End, Reader, ShardLog, ShardState};
+use felix_wire::{Batch, Offset, Term};
+
+use crate::CopyId;
+
+/// A read that the broker runs where it may block.
+#[derive(Debug)]
+pub struct LogRead {
+    pub(crate) log: Arc<ShardLog>,
+    pub(crate) reader: Reader,
+    pub(crate) follower: CopyId,
+    pub(crate) term: Term,
+    pub(crate) number: u64,
+    pub(crate) bytes: usize,
+    pub(crate) is_paced: bool,
+}
+
+/// What a read has found.
+#[derive(Debug)]
+pub struct FinishedRead {
+    pub(crate) read: LogRead,
+    pub(crate) found: Found,
+}
+
+#[derive(Debug)]
+pub(crate) enum Found {
+    Batches(Vec<Batch>),
+    /// The batches up to this end were removed, or no copy has them.
+    Gone(End),
+    /// The batches up to this end await repair.
+    Damaged(End),
+    /// It is worth another try.
+    Nothing,
+}
+
+impl LogRead {
+    /// Whether it may be delayed. Otherwise a majority needs it, or it only makes up for what was published meanwhile.
+    pub const fn is_paced(&self) -> bool {
+        self.is_paced
+    }
+
+    /// Reads the batches of one message. Blocks.
+    pub fn run(mut self) -> FinishedRead {
+        let found = match self.reader.read_numbered(self.number, self.bytes) {
+            Ok(Ok(batches)) if !batches.is_empty() => Found::Batches(batches),
+            Ok(Err(end)) if end.number >= self.number => {
+                let is_beyond_repair = self
+                    .log
+                    .lost_until(Offset(end.offset.0.saturating_sub(1)))
+                    .is_some()
+                    && self
+                        .log
+                        .awaits_repair_from(Offset::ZERO)
+                        .is_none_or(|offset| offset >= end.offset);
+                let is_gone = is_beyond_repair || end.offset <= self.log.status().offsets.start;
+                match self.log.state() {
+                    ShardState::Open | ShardState::Full if is_gone => Found::Gone(end),
+                    ShardState::Open | ShardState::Full => Found::Damaged(end),
+                    ShardState::Opening | ShardState::Failed | ShardState::Unreadable => Found::Nothing,
+                }
+            }
+            Ok(_) | Err(_) => Found::Nothing,
+        };
+        FinishedRead { read: self, found }
+    }
+}
+
+impl FinishedRead {
+    /// How many bytes it has for the follower.
+    pub fn bytes(&self) -> u64 {
+        let Found::Batches(batches) = &self.found else {
+            return 0;
+        };
+        batches.iter().map(|batch| batch.len() as u64).sum()
+    }
+}

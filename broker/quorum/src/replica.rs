@@ -1,0 +1,248 @@
+//! One copy of a quorum shard, as its broker drives it.
+
+mod life;
+mod owner;
+mod serve;
+
+use std::{fmt, sync::Arc};
+
+use felix_core::{Shard, ShardConfig};
+use felix_log::{ShardKey, ShardLog};
+use felix_wire::{Nanos, Offset, Reached, Term};
+use raft::eraftpb::MessageType;
+
+use crate::{
+    Commons, Contact, CopyId, FinishedRead, Message, Output, Placement, Role, Status,
+    group::{Group, Local},
+    outline::Outline,
+    status::Fitness,
+    writes::Writes,
+};
+
+/// What a copy is made with.
+#[derive(Clone, Debug)]
+pub struct ReplicaConfig {
+    /// Its shard. `term` and `reached` are ignored.
+    pub shard: ShardConfig,
+    /// What the catalogue says.
+    pub placement: Placement,
+    /// What it shares with the other copies on its broker.
+    pub commons: Arc<Commons>,
+    /// Its time-outs follow from this.
+    pub seed: u64,
+    /// The time, until the first tick.
+    pub now: Nanos,
+}
+
+/// One copy of a quorum shard: its core, its place in the Raft group, and its log. No method blocks.
+pub struct Replica {
+    local: Local,
+    stage: Stage,
+    /// It is empty unless the copy serves.
+    core: Shard,
+    serves: Option<Term>,
+    seed: u64,
+    /// Whether recovery has missed batches that the state file does not stand for.
+    has_hole: bool,
+    /// What the log has last said of itself.
+    log_fitness: Fitness,
+    hangs: bool,
+    is_retired: bool,
+}
+
+enum Stage {
+    Outside(Role, Box<Outline>),
+    Member(Box<Group>),
+}
+
+impl Replica {
+    /// A copy whose log is yet to be opened.
+    pub fn new(config: ReplicaConfig, log: Arc<ShardLog>) -> Self {
+        let ReplicaConfig {
+            shard,
+            placement,
+            commons,
+            seed,
+            now,
+        } = config;
+        let key = ShardKey {
+            incarnation: shard.incarnation,
+            shard: shard.shard,
+        };
+        Self {
+            local: Local {
+                key,
+                placement,
+                commons,
+                writes: Writes::new(log),
+                fitness: Fitness::Fit,
+                now,
+            },
+            stage: Stage::Outside(Role::Opening, Box::default()),
+            core: Shard::new(ShardConfig {
+                reached: Reached::Quorum,
+                ..shard
+            }),
+            serves: None,
+            seed,
+            has_hole: false,
+            log_fitness: Fitness::Fit,
+            hangs: false,
+            is_retired: false,
+        }
+    }
+
+    /// Takes what the catalogue says now.
+    pub fn place(&mut self, placement: Placement, out: &mut Output) {
+        if placement.id != self.local.placement.id {
+            self.leave(Role::Opening);
+        }
+        self.local.placement = placement;
+        self.advance(out);
+    }
+
+    /// To be called each 100 ms. `contact` gives nothing for a copy whose broker is silent or unknown.
+    pub fn tick(&mut self, now: Nanos, contact: impl Fn(CopyId) -> Option<Contact>, out: &mut Output) {
+        self.local.now = now;
+        let Stage::Member(group) = &mut self.stage else {
+            return;
+        };
+        self.hangs = self.local.writes.tick(&self.local.commons);
+        let handed_over = group.hands_over();
+        group.tick(&contact, &mut self.local, out);
+        if handed_over && !group.hands_over() {
+            out.effects.push(felix_core::Effect::WakePublishers);
+        }
+        self.advance(out);
+        self.change_members(out);
+    }
+
+    /// Takes a message of another copy. One that is not for this copy is dropped.
+    pub fn receive(&mut self, message: Message, out: &mut Output) {
+        if (message.group, message.receiver()) != (self.local.key, self.local.placement.id) {
+            return;
+        }
+        match &mut self.stage {
+            Stage::Member(_) if message.head.msg_type == MessageType::MsgSnapshot => {
+                self.take_snapshot(message)
+            }
+            Stage::Member(group) => group.receive(message, &mut self.local, out),
+            Stage::Outside(Role::Waiting, _) if message.is_from_leader() => self.replace_former_copy(),
+            Stage::Outside(..) => {}
+        }
+        self.advance(out);
+    }
+
+    /// Takes back one of [`Output::reads`].
+    pub fn finish_read(&mut self, read: FinishedRead, out: &mut Output) {
+        if let Stage::Member(group) = &mut self.stage {
+            group.finish_read(read, &mut self.local, out);
+            self.advance(out);
+        }
+    }
+
+    /// The broker is about to stop. The copy hands over as soon as it can and leaves elections to the others, but follows and votes.
+    pub fn retire(&mut self, out: &mut Output) {
+        self.is_retired = true;
+        self.advance(out);
+    }
+
+    /// The term for which it was elected, while it leads.
+    pub fn leads(&self) -> Option<Term> {
+        self.group()
+            .filter(|group| group.role() == Role::Leader)
+            .map(Group::term)
+    }
+
+    /// What is below this offset is committed, and safe in this copy's log.
+    pub fn settled(&self) -> Offset {
+        // With a hole, the outline has taken all for settled.
+        if self.has_hole {
+            Offset::ZERO
+        } else {
+            self.outline().settled.offset
+        }
+    }
+
+    /// How it is now.
+    pub fn status(&self) -> Status {
+        let group = self.group();
+        Status {
+            role: match &self.stage {
+                Stage::Outside(role, _) => *role,
+                Stage::Member(group) => group.role(),
+            },
+            term: self.local.writes.last_note.term,
+            leader: group.and_then(Group::leader),
+            can_write: self.local.fitness.can_write(),
+            copies: group.map(Group::progress).unwrap_or_default(),
+            members: self.outline().members.clone(),
+            is_settled: group.is_some_and(|group| group.is_settled(&self.local)),
+        }
+    }
+
+    /// The memory of its core and its tables. [`Commons`] counts the rest.
+    pub fn held_bytes(&self) -> u64 {
+        self.core.held_bytes() + self.outline().tables.bytes()
+    }
+
+    /// See [`Shard::forget_producers`].
+    pub fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
+        self.core.forget_producers(gone_before, bytes);
+        self.outline_mut().tables.forget_producers(gone_before, bytes);
+    }
+
+    fn group(&self) -> Option<&Group> {
+        match &self.stage {
+            Stage::Member(group) => Some(group),
+            Stage::Outside(..) => None,
+        }
+    }
+
+    fn outline(&self) -> &Outline {
+        match &self.stage {
+            Stage::Member(group) => group.outline(),
+            Stage::Outside(_, outline) => outline,
+        }
+    }
+
+    fn outline_mut(&mut self) -> &mut Outline {
+        match &mut self.stage {
+            Stage::Member(group) => group.outline_mut(),
+            Stage::Outside(_, outline) => outline,
+        }
+    }
+
+    /// Follows each input.
+    fn advance(&mut self, out: &mut Output) {
+        self.local.fitness = match self.log_fitness {
+            Fitness::Fit if self.hangs => Fitness::Hung,
+            Fitness::Fit if self.is_retired => Fitness::Retired,
+            Fitness::Fit | Fitness::Retired | Fitness::Full | Fitness::Hung | Fitness::Failed => {
+                self.log_fitness
+            }
+        };
+        self.local.writes.advance();
+        if let Stage::Member(group) = &mut self.stage {
+            group.advance(&mut self.local, out);
+        }
+        self.advance_life(out);
+        self.advance_service(out);
+        self.local.writes.advance();
+    }
+}
+
+impl fmt::Debug for Replica {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (outline, local) = (self.outline(), &self.local);
+        write!(
+            f,
+            "{:?} of {}, settled to {} of {}: {:?}",
+            local.placement.id,
+            local.key,
+            outline.settled.number,
+            outline.end().number,
+            self.status()
+        )
+    }
+}

@@ -1,0 +1,142 @@
+//! How a copy comes into its group and out of it. The note of its log says which copy the files belong to.
+
+use std::mem;
+
+use felix_log::{Cut, End, Note};
+use felix_wire::{IncomingBatch, Offset, Term};
+
+use super::{Replica, Stage};
+use crate::{
+    Event, Members, Message, Output, Role, group::Group, outline::Outline, status::Fitness, writes::Write,
+};
+
+/// A lost copy notes this as committed, so that no log ever satisfies its note.
+pub(super) const LOST: u64 = u64::MAX;
+/// A forced group skips so many terms, and 2^32 offsets so many times. The lost copies cannot have been that far ahead.
+const SKIPPED_TERMS: u64 = 1 << 20;
+const LOSS_BATCHES: usize = 16;
+
+impl Replica {
+    pub(super) fn advance_life(&mut self, out: &mut Output) {
+        let has_failed = self.log_fitness == Fitness::Failed;
+        match &self.stage {
+            Stage::Outside(Role::Failed, _) => {}
+            // A leader hands over first.
+            Stage::Member(_) | Stage::Outside(..) if has_failed && self.leads().is_none() => {
+                self.leave(Role::Failed);
+                self.local.writes.drop_waiting();
+            }
+            Stage::Member(group) if group.is_lost => self.give_up(out),
+            Stage::Outside(Role::Opening, _) if self.local.writes.are_done() => self.join(out),
+            Stage::Member(_) | Stage::Outside(..) => {}
+        }
+    }
+
+    pub(super) fn leave(&mut self, role: Role) {
+        self.stage = Stage::Outside(role, Box::new(mem::take(self.outline_mut())));
+    }
+
+    /// Takes the next step into the group, with a log that is open and safe.
+    fn join(&mut self, out: &mut Output) {
+        let (note, id, end) = (
+            self.local.writes.last_note,
+            self.local.placement.id,
+            self.outline().end(),
+        );
+        let is_whole = !self.has_hole && end.offset >= note.answered && end.number >= note.committed;
+        if note.copy == id.0 && is_whole {
+            let mut outline = mem::take(self.outline_mut());
+            outline.settle(note.committed);
+            self.stage = Stage::Member(Box::new(Group::open(outline, &self.local, self.seed)));
+        } else if note.copy < id.0 && self.local.placement.forced == Some(id) {
+            self.found_anew();
+        } else if note.copy == 0 && is_whole && end.number == 0 {
+            self.local.writes.push(Write::Note(Note { copy: id.0, ..note }));
+        } else if [0, id.0].contains(&note.copy) {
+            self.give_up(out);
+        } else {
+            self.leave(Role::Waiting);
+        }
+    }
+
+    fn give_up(&mut self, out: &mut Output) {
+        self.leave(Role::Lost);
+        let writes = &mut self.local.writes;
+        writes.push(Write::Note(Note {
+            copy: self.local.placement.id.0,
+            committed: LOST,
+            ..writes.last_note
+        }));
+        out.events.push(Event::Lost);
+    }
+
+    /// A leader knows the new id, so the group no longer needs the old files.
+    pub(super) fn replace_former_copy(&mut self) {
+        let (former, copy) = (self.local.writes.last_note, self.local.placement.id.0);
+        // Otherwise the catalogue is older than the files.
+        if former.copy < copy {
+            self.begin_log(
+                Note {
+                    committed: LOST,
+                    ..former
+                },
+                End::default(),
+                Vec::new(),
+            );
+            self.local.writes.push(Write::Note(Note {
+                copy,
+                ..Note::default()
+            }));
+        }
+    }
+
+    pub(super) fn take_snapshot(&mut self, message: Message) {
+        if let Some(outline) = Outline::decode(&message.summary, self.core.config().limits)
+            && self
+                .group()
+                .is_some_and(|group| group.needs_snapshot(message.head.term, outline.settled))
+        {
+            self.begin_log(self.local.writes.last_note, outline.settled, message.summary);
+        }
+    }
+
+    fn begin_log(&mut self, note: Note, base: End, summary: Vec<u8>) {
+        self.leave(Role::Opening);
+        let writes = &mut self.local.writes;
+        writes.drop_waiting();
+        writes.push(Write::Note(Note {
+            answered: note.answered.min(base.offset),
+            ..note
+        }));
+        writes.push(Write::Cut(Cut::All(base, summary)));
+    }
+
+    /// Takes the whole log for committed, and makes this copy the only voter. After a crash before the note, it is done once more.
+    fn found_anew(&mut self) {
+        let Stage::Outside(_, outline) = &mut self.stage else {
+            return;
+        };
+        let (local, end) = (&mut self.local, outline.end());
+        let term = Term(local.writes.last_note.term.max(end.term).0 + SKIPPED_TERMS);
+        outline.leap_to(end);
+        (outline.synced_by_all, self.has_hole) = (Offset::ZERO, false);
+        // With these numbers, recovery can count on behind a hole.
+        let losses = (end.number..)
+            .take(LOSS_BATCHES)
+            .filter_map(|before| IncomingBatch::loss(local.now, &before.to_le_bytes()));
+        for batch in losses.chain([Members::of([local.placement.id].into()).to_batch(local.now)]) {
+            let batch = batch.stamp(&outline.stamp(local.key, term, local.now));
+            outline.push(&batch);
+            local.writes.push(Write::Append(batch));
+        }
+        let end = outline.end();
+        local.writes.push(Write::Barrier);
+        local.writes.push(Write::Note(Note {
+            copy: local.placement.id.0,
+            term,
+            vote: 0,
+            answered: end.offset,
+            committed: end.number,
+        }));
+    }
+}

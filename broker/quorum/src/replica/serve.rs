@@ -1,0 +1,176 @@
+//! The leader's core. Each term has its own, so nothing that was not committed outlives its leader in memory.
+
+use felix_core::{Effect, Publish, PublisherId, Shard, ShardConfig};
+use felix_log::{Need, NoRoom};
+use felix_wire::{Batch, ErrorCode, IncomingBatch, Nanos, Term};
+
+use super::{Replica, Stage};
+use crate::{CopyId, Event, Output, group::Group};
+
+impl Replica {
+    /// The term in which it takes clients, if it does.
+    pub const fn serves(&self) -> Option<Term> {
+        self.serves
+    }
+
+    /// The core of the present term. Its tail is committed and in this copy's log.
+    pub const fn core(&self) -> &Shard {
+        &self.core
+    }
+
+    /// The same, for all that appends no batch.
+    pub const fn core_mut(&mut self) -> &mut Shard {
+        &mut self.core
+    }
+
+    /// Offers a batch to the core once the log has room for it. It also has to wait during a hand-over.
+    pub fn publish(
+        &mut self,
+        publisher: PublisherId,
+        batch: IncomingBatch,
+        now: Nanos,
+        out: &mut Output,
+    ) -> Publish {
+        match self.ask_for_room(batch.len(), Need::Records) {
+            Ok(()) => {}
+            Err(NoRoom::Coming | NoRoom::Failed) => return Publish::Wait(batch),
+            Err(NoRoom::Full) => {
+                let unread = (batch.header().origin, batch.header().offsets());
+                self.core
+                    .refuse_unread(publisher, unread, ErrorCode::StorageFull.into(), &mut out.effects);
+                // If the answer is an ack, it is for an earlier try.
+                return Publish::Known;
+            }
+        }
+        let published = self.core.publish(publisher, batch, now, &mut out.effects);
+        let write = out
+            .effects
+            .extract_if(.., |effect| matches!(effect, Effect::Write(_)))
+            .next();
+        if let Some(Effect::Write(batch)) = write {
+            self.propose(batch, out);
+            self.local.writes.advance();
+        }
+        published
+    }
+
+    /// Appends a control batch that the core's names have just prepared.
+    pub fn append_control(
+        &mut self,
+        batch: IncomingBatch,
+        now: Nanos,
+        out: &mut Output,
+    ) -> Result<(), NoRoom> {
+        self.ask_for_room(batch.len(), Need::Control)?;
+        if !self.core.has_room_for_control() {
+            return Err(NoRoom::Coming);
+        }
+        self.propose_control(batch, now, out);
+        self.advance(out);
+        Ok(())
+    }
+
+    /// Begins to make this copy, or any, the leader. Says whether one has caught up. It gives up after 3 s.
+    pub fn hand_over(&mut self, to: Option<CopyId>, out: &mut Output) -> bool {
+        let has_begun = self.begin_hand_over(to, out);
+        self.advance(out);
+        has_begun
+    }
+
+    fn begin_hand_over(&mut self, to: Option<CopyId>, out: &mut Output) -> bool {
+        let Stage::Member(group) = &mut self.stage else {
+            return false;
+        };
+        if group.hands_over() || !group.can_hand_over(to, &self.local) {
+            return group.hands_over();
+        }
+        group.begin_hand_over(to);
+        if let Some(positions) = self.core.names().prepare_positions(self.local.now) {
+            self.propose_control(positions, self.local.now, out);
+        }
+        true
+    }
+
+    fn ask_for_room(&self, bytes: usize, need: Need) -> Result<(), NoRoom> {
+        let group = self
+            .group()
+            .filter(|group| self.serves.is_some() && !group.hands_over())
+            .ok_or(NoRoom::Coming)?;
+        match self.local.writes.log.reserve(bytes, need).map(drop) {
+            // The copy is about to hear of it, and another one may take the batch.
+            Err(NoRoom::Full) if self.local.fitness.can_write() => Err(NoRoom::Coming),
+            Err(NoRoom::Failed) => Err(NoRoom::Coming),
+            Ok(()) if need == Need::Records && group.lacks_space() => Err(NoRoom::Full),
+            answer => answer,
+        }
+    }
+
+    fn propose(&mut self, batch: Batch, out: &mut Output) {
+        if let Stage::Member(group) = &mut self.stage {
+            group.propose(batch, &mut self.local, out);
+        }
+    }
+
+    fn propose_control(&mut self, batch: IncomingBatch, now: Nanos, out: &mut Output) {
+        let Some(term) = self.leads() else { return };
+        let batch = if self.serves.is_some() {
+            self.core.append_control(batch, now)
+        } else {
+            batch.stamp(&self.outline().stamp(self.local.key, term, now))
+        };
+        self.propose(batch, out);
+    }
+
+    pub(super) fn change_members(&mut self, out: &mut Output) {
+        if let Some(members) = self.group().and_then(|group| group.next_members(&self.local)) {
+            self.propose_control(members.to_batch(self.local.now), self.local.now, out);
+            self.advance(out);
+        }
+    }
+
+    /// Makes the core follow the group.
+    pub(super) fn advance_service(&mut self, out: &mut Output) {
+        if self
+            .group()
+            .is_some_and(|group| group.should_hand_over(&self.local))
+        {
+            self.begin_hand_over(None, out);
+        }
+        if let Stage::Member(group) = &mut self.stage
+            && group.finish_hand_over(&self.local, out)
+        {
+            // The others have made it safe, even if this disk never will.
+            self.core.synced_to(self.core.end(), &mut out.effects);
+        }
+        let may_serve = self.group().and_then(Group::may_serve);
+        if let Some(term) = self.serves.take_if(|term| Some(*term) != may_serve) {
+            self.core = Shard::new(self.core.config());
+            out.events.push(Event::Resigned { term });
+        }
+        let (Stage::Member(group), Some(term)) = (&self.stage, may_serve) else {
+            return;
+        };
+        let (outline, settled) = (group.outline(), group.outline().settled);
+        if self.serves.is_none() && settled == outline.end() {
+            self.core = outline.tables.lead(
+                ShardConfig {
+                    term,
+                    ..self.core.config()
+                },
+                settled.offset,
+                settled.time,
+            );
+            self.serves = Some(term);
+            out.events.push(Event::Serves {
+                term,
+                cause: group.cause(),
+            });
+        }
+        if self.serves.is_some() {
+            self.core.set_synced_by_all(group.synced_by_all());
+            if settled.offset > self.core.tail() {
+                self.core.synced_to(settled.offset, &mut out.effects);
+            }
+        }
+    }
+}

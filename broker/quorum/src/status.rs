@@ -1,0 +1,85 @@
+//! What a copy says about itself and its group.
+
+use felix_wire::Term;
+
+use crate::{CopyId, Members};
+
+/// A copy at one moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// What it does.
+    pub role: Role,
+    /// The highest term that it has heard of.
+    pub term: Term,
+    /// The copy that it takes for the leader.
+    pub leader: Option<CopyId>,
+    /// Whether its disk has space and answers.
+    pub can_write: bool,
+    /// All members, if it leads.
+    pub copies: Vec<Progress>,
+    /// The members that are in force.
+    pub members: Members,
+    /// Whether it leads just the wanted copies, and each of them has noted that. No other copy is ever needed again then.
+    pub is_settled: bool,
+}
+
+impl Status {
+    /// Whether it leads a majority that has caught up, even without this copy.
+    pub fn can_spare(&self, spared: CopyId) -> bool {
+        self.members.are_majority(|id| {
+            id != spared && self.copies.iter().any(|copy| copy.id == id && copy.has_caught_up)
+        })
+    }
+}
+
+/// What a copy does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Its log is being recovered or begun.
+    Opening,
+    /// It has the files of a former copy, and keeps them until a leader speaks to it.
+    Waiting,
+    /// It copies what a leader sends, or waits for one.
+    Follower,
+    /// It asks for votes.
+    Candidate,
+    /// It was elected.
+    Leader,
+    /// It has lost something that it had answered for, and needs a new id.
+    Lost,
+    /// Its log has failed. It is silent until the broker restarts.
+    Failed,
+}
+
+/// A member as its leader sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// Which one.
+    pub id: CopyId,
+    /// Whether it is a voter.
+    pub votes: bool,
+    /// How many committed offsets it lacks.
+    pub lag: u64,
+    /// Whether it answers, can write, and has what was committed a moment ago.
+    pub has_caught_up: bool,
+}
+
+/// Whether a copy can lead, or why not. Each message says that of its sender.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Fitness {
+    #[default]
+    Fit,
+    /// Its broker is about to stop.
+    Retired,
+    Full,
+    Hung,
+    Failed,
+}
+
+impl Fitness {
+    pub(crate) const ALL: [Self; 5] = [Self::Fit, Self::Retired, Self::Full, Self::Hung, Self::Failed];
+
+    pub(crate) const fn can_write(self) -> bool {
+        matches!(self, Self::Fit | Self::Retired)
+    }
+}

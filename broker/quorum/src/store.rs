@@ -1,0 +1,152 @@
+//! The log as the library sees it: the outline, and the newest batches. An entry shares the bytes of its batch, so the library's limit
+//! for a message counts them.
+
+use std::collections::VecDeque;
+
+use felix_core::BATCH_OVERHEAD;
+use felix_wire::Batch;
+use raft::{
+    GetEntriesContext, RaftState, Storage, StorageError,
+    eraftpb::{Entry, EntryType, HardState, Snapshot},
+};
+
+use crate::outline::Outline;
+
+pub(crate) struct Store {
+    pub(crate) outline: Outline,
+    at_start: HardState,
+    /// The last batches of the log, each with what `pushed_bytes` was before it.
+    recent: VecDeque<(Batch, u64)>,
+    pub(crate) pushed_bytes: u64,
+    /// Older batches that have just been read, with the number of the first.
+    pub(crate) fetched: Option<(u64, Vec<Batch>)>,
+}
+
+impl Store {
+    pub(crate) const fn new(outline: Outline, at_start: HardState) -> Self {
+        Self {
+            outline,
+            at_start,
+            recent: VecDeque::new(),
+            pushed_bytes: 0,
+            fetched: None,
+        }
+    }
+
+    pub(crate) fn first_recent(&self) -> u64 {
+        self.outline.end().number + 1 - self.recent.len() as u64
+    }
+
+    pub(crate) fn batch(&self, number: u64) -> Option<&Batch> {
+        if let Some(at) = number.checked_sub(self.first_recent()) {
+            return self.recent.get(at as usize).map(|(batch, _)| batch);
+        }
+        let (first, batches) = self.fetched.as_ref()?;
+        batches.get(number.checked_sub(*first)? as usize)
+    }
+
+    /// The memory that the batches up to this number take.
+    pub(crate) fn bytes_to(&self, last: u64) -> u64 {
+        let before = |at: u64| {
+            self.recent
+                .get(at as usize)
+                .map_or(self.pushed_bytes, |(_, bytes)| *bytes)
+        };
+        before((last + 1).saturating_sub(self.first_recent())) - before(0)
+    }
+
+    pub(crate) fn push(&mut self, batch: &Batch) {
+        self.outline.push(batch);
+        self.recent.push_back((batch.clone(), self.pushed_bytes));
+        self.pushed_bytes += batch.len() as u64 + BATCH_OVERHEAD;
+    }
+
+    pub(crate) fn cut(&mut self, last: u64) {
+        self.recent
+            .truncate((last + 1).saturating_sub(self.first_recent()) as usize);
+        self.outline.cut(last);
+    }
+
+    /// Lets go of batches up to the number `last`, while those take more than `bytes`.
+    pub(crate) fn release(&mut self, last: u64, bytes: u64) {
+        while self.bytes_to(last) > bytes {
+            self.recent.pop_front();
+        }
+    }
+
+    /// Gives back the memory of a burst.
+    pub(crate) fn shrink(&mut self) {
+        self.recent.shrink_to(2 * self.recent.len() + 4);
+        self.outline.shrink();
+    }
+}
+
+pub(crate) fn entry(index: u64, batch: &Batch) -> Entry {
+    Entry {
+        index,
+        term: batch.stamp().term.0,
+        data: batch.bytes().clone(),
+        ..Default::default()
+    }
+}
+
+impl Storage for Store {
+    fn initial_state(&self) -> raft::Result<RaftState> {
+        Ok(RaftState::new(
+            self.at_start.clone(),
+            self.outline.members.conf_state(),
+        ))
+    }
+
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        max_size: impl Into<Option<u64>>,
+        context: GetEntriesContext,
+    ) -> raft::Result<Vec<Entry>> {
+        if !context.can_async() {
+            // These are not to be sent, and the library only looks at their types.
+            let bare = |index| Entry {
+                index,
+                entry_type: self
+                    .outline
+                    .change_at(index)
+                    .map_or(EntryType::EntryNormal, |_| EntryType::EntryConfChangeV2),
+                ..Default::default()
+            };
+            return Ok((low..high).map(bare).collect());
+        }
+        if self.batch(low).is_none() {
+            return Err(StorageError::LogTemporarilyUnavailable.into());
+        }
+        let (most, mut bytes) = (max_size.into().unwrap_or(u64::MAX), 0);
+        let if_it_fits = |number| {
+            let batch = self.batch(number)?;
+            bytes += batch.len() as u64;
+            (number == low || bytes <= most).then(|| entry(number, batch))
+        };
+        Ok((low..high).map_while(if_it_fits).collect())
+    }
+
+    /// The term of an older batch matters only when the next one is sent, which names it.
+    fn term(&self, number: u64) -> raft::Result<u64> {
+        let term = self.outline.behind(number).map(|end| end.term);
+        Ok(term
+            .or_else(|| Some(self.batch(number + 1)?.stamp().previous_term))
+            .map_or(0, |term| term.0))
+    }
+
+    fn first_index(&self) -> raft::Result<u64> {
+        Ok(1)
+    }
+
+    fn last_index(&self) -> raft::Result<u64> {
+        Ok(self.outline.end().number)
+    }
+
+    /// The library never asks. Only a read of the log shows that batches are gone, and the group sends the snapshot itself.
+    fn snapshot(&self, _: u64, _: u64) -> raft::Result<Snapshot> {
+        Err(StorageError::SnapshotTemporarilyUnavailable.into())
+    }
+}
