@@ -121,9 +121,8 @@ pub const MAX_CLUSTER_NAME: usize = 40;
     validation = Rule::new("!self.metadata.name.endsWith('-brokers')").message(
         "metadata.name: choose a name that does not end with -brokers; that is the headless Service of another cluster"
     ),
-    validation = Rule::new(KEEPS_ITS_BROKERS).message(
-        "spec.replicas: keep at least status.minReplicas, or set 0 to stop the cluster; brokers that have joined cannot be \
-         removed, because shards cannot move yet"
+    validation = Rule::new(STAYS_SEVERAL).message(
+        "spec.replicas: keep at least 3, or set 0 to stop the cluster; several brokers cannot become one again"
     ),
     validation = Rule::new(keeps_its_size())
     .message(
@@ -138,7 +137,7 @@ pub const MAX_CLUSTER_NAME: usize = 40;
 ))]
 pub struct FelixClusterSpec {
     /// Number of brokers: 1, or 3 to 9. 0 stops the cluster and keeps its volumes and certificates. Growing from 1
-    /// restarts that broker, which empties its memory streams. Brokers that have joined cannot be removed.
+    /// restarts that broker, which empties its memory streams. Lowering it drains one broker at a time, down to 3.
     #[serde(default = "one")]
     #[schemars(range(min = 0, max = 99))]
     #[x_kube(validation = Rule::new("self != 2 && self <= 9").message(
@@ -209,9 +208,8 @@ fn one() -> i32 {
     1
 }
 
-/// The rule that no member is removed. An unchanged number passes, or the status of such a cluster could not be written.
-const KEEPS_ITS_BROKERS: &str = "self.spec.replicas == 0 || self.spec.replicas == oldSelf.spec.replicas || \
-    !has(oldSelf.status) || !has(oldSelf.status.minReplicas) || self.spec.replicas >= oldSelf.status.minReplicas";
+/// The rule that a founded cluster keeps three brokers. An unchanged number passes, or the status of such a cluster could not be written.
+const STAYS_SEVERAL: &str = "self.spec.replicas != 1 || oldSelf.spec.replicas == 1 || !has(oldSelf.status) || !has(oldSelf.status.minReplicas)";
 
 /// The rule that a volume does not shrink, unless it has not got that size yet.
 fn keeps_its_size() -> String {

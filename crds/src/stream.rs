@@ -68,12 +68,12 @@ use crate::{
     "slowSubscriber.windowBytes: lower it to at most ringBytes, or raise ringBytes"
 ))]
 #[x_kube(validation = Rule::new(
-    "self.class != 'durable' || (self.slowSubscriber.policy == 'drop_new' && !self.slowSubscriber.allowBlock)"
+    "self.class == 'memory' || (self.slowSubscriber.policy == 'drop_new' && !self.slowSubscriber.allowBlock)"
 ).message(
-    "slowSubscriber: leave it out with class durable; slow subscribers read from the disk and lose nothing that retention keeps"
+    "slowSubscriber: leave it out with class durable or quorum; slow subscribers read from the disk and lose nothing that retention keeps"
 ))]
 #[x_kube(validation = Rule::new("self.class != 'memory' || !has(self.retention)").message(
-    "retention: leave it out, or make a stream with class durable; a memory stream keeps what fits into ringBytes"
+    "retention: leave it out, or make a stream with class durable or quorum; a memory stream keeps what fits into ringBytes"
 ))]
 #[x_kube(validation = Rule::new("has(self.streamName) == has(oldSelf.streamName)").message(
     "streamName cannot be added or removed later: make another FelixStream instead"
@@ -96,11 +96,9 @@ pub struct FelixStreamSpec {
     ))]
     pub stream_name: Option<String>,
     /// How safely an acknowledged record is stored. memory (the default): it is lost when the broker stops. durable:
-    /// it is on the broker's volume. quorum does not exist yet. It cannot change.
+    /// it is on the broker's volume. quorum: it is on the volumes of two of three brokers, and the stream goes on when
+    /// one fails; the cluster needs 3 replicas or more. It cannot change.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("self != 'quorum'").message(
-        "class: use memory or durable; quorum streams do not exist yet"
-    ))]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "class cannot change: make another FelixStream instead"
     ))]
@@ -112,12 +110,12 @@ pub struct FelixStreamSpec {
         "shards cannot change: records would move between shards; make another FelixStream instead"
     ))]
     pub shards: i32,
-    /// When the oldest records of a durable stream are deleted: beyond either limit, by whole files, so somewhat more
+    /// When the oldest records of a durable or quorum stream are deleted: beyond either limit, by whole files, so somewhat more
     /// is kept. It can change at any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionSpec>,
     /// Number of bytes that each shard keeps in memory, the newest ones. 64 MiB by default, fewer while the broker is
-    /// short of memory. A durable stream reads older ones from the disk.
+    /// short of memory. Durable and quorum streams read older ones from the disk.
     #[serde(default = "sixty_four_mebibytes", deserialize_with = "byte_count")]
     #[schemars(schema_with = "ring")]
     pub ring_bytes: i64,
@@ -163,7 +161,7 @@ pub enum StreamClass {
     Memory,
     /// The record is on the leader's disk.
     Durable,
-    /// The record is on two of three disks. Not yet.
+    /// The record is on two of three disks.
     Quorum,
 }
 
@@ -250,7 +248,7 @@ pub struct FelixStreamStatus {
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
     /// Ready. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
-    /// a durable one; AccessChecked of one with spec.access.
+    /// the others; AccessChecked of one with spec.access.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
@@ -263,8 +261,8 @@ pub struct FelixStreamStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub incarnation: Option<String>,
-    /// The former incarnation of a durable stream whose records are gone, for example with their volume. It stays
-    /// until the annotation felix.dev/accept-loss has this value.
+    /// The former incarnation of a durable stream whose records are gone, for example with their volume. It ends with
+    /// @ and a number if only some shards were lost. It stays until the annotation felix.dev/accept-loss has this value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub lost_incarnation: Option<String>,

@@ -377,16 +377,18 @@ fn a_volume_does_not_shrink_once_it_is_bound() {
 }
 
 #[test]
-fn brokers_that_have_joined_are_not_removed() {
+fn a_founded_cluster_keeps_three_brokers() {
     let of = |replicas: i32| cluster(&with(small(), "/replicas", json!(replicas)));
     check_update(&of(1), &of(3)).unwrap();
     for before in [0, 1, 5, 9] {
         let mut old = of(before);
         old.status = Some(serde_json::from_value(json!({ "minReplicas": 5 })).unwrap());
-        for replicas in [0, 5, 9, before] {
+        for replicas in [0, 3, 4, 9, before] {
             check_update(&of(replicas), &old).unwrap();
         }
-        change_refused(&of(4), &old, "keep at least status.minReplicas");
+        if before != 1 {
+            change_refused(&of(1), &old, "keep at least 3");
+        }
     }
 }
 
@@ -405,7 +407,6 @@ fn bad_streams_are_refused_with_what_to_do() {
     .unwrap();
     for (pointer, value, message) in [
         ("/retention", json!({ "age": "7d" }), "with class durable"),
-        ("/class", json!("quorum"), "do not exist yet"),
         ("/streamName", json!("../../etc"), "ASCII letters"),
         ("/streamName", json!("заказы"), "ASCII letters"),
         ("/streamName", json!("a/b"), "ASCII letters"),
@@ -466,6 +467,22 @@ fn a_durable_stream_has_no_policy_and_no_window() {
     for slow in [json!({ "policy": "drop_old" }), json!({ "allowBlock": true })] {
         refused(&durable("/slowSubscriber", slow), "slowSubscriber: leave it out");
     }
+}
+
+#[test]
+fn a_quorum_stream_has_the_fields_of_a_durable_one() {
+    let quorum = |pointer, value| {
+        stream(&with(
+            with(small_stream(), "/class", json!("quorum")),
+            pointer,
+            value,
+        ))
+    };
+    check(&quorum("/retention/age", json!("7d"))).unwrap();
+    refused(
+        &quorum("/slowSubscriber/policy", json!("drop_old")),
+        "slowSubscriber: leave it out",
+    );
 }
 
 #[test]

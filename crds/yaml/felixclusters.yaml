@@ -433,7 +433,7 @@ spec:
                 default: 1
                 description: |-
                   Number of brokers: 1, or 3 to 9. 0 stops the cluster and keeps its volumes and certificates. Growing from 1
-                  restarts that broker, which empties its memory streams. Brokers that have joined cannot be removed.
+                  restarts that broker, which empties its memory streams. Lowering it drains one broker at a time, down to 3.
                 format: int32
                 maximum: 99.0
                 minimum: 0.0
@@ -874,8 +874,8 @@ spec:
               conditions:
                 description: |-
                   Ready, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
-                  LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, and with several
-                  brokers BrokersConnected.
+                  LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
+                  brokers BrokersConnected, and with quorum streams ShardsReplicated.
                 items:
                   description: One aspect of an object's state.
                   properties:
@@ -958,8 +958,8 @@ spec:
                 type: array
               minReplicas:
                 description: |-
-                  The lowest spec.replicas, apart from 0, that runs all brokers that have joined. It is absent until a cluster of
-                  several brokers is founded.
+                  Number of pods that it takes to run all brokers that have joined. It follows a lower spec.replicas as brokers are
+                  drained, and is absent until a cluster of several brokers is founded.
                 format: int32
                 maximum: 99.0
                 minimum: 0.0
@@ -998,8 +998,8 @@ spec:
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')
         - message: 'metadata.name: choose a name that does not end with -brokers; that is the headless Service of another cluster'
           rule: '!self.metadata.name.endsWith(''-brokers'')'
-        - message: 'spec.replicas: keep at least status.minReplicas, or set 0 to stop the cluster; brokers that have joined cannot be removed, because shards cannot move yet'
-          rule: self.spec.replicas == 0 || self.spec.replicas == oldSelf.spec.replicas || !has(oldSelf.status) || !has(oldSelf.status.minReplicas) || self.spec.replicas >= oldSelf.status.minReplicas
+        - message: 'spec.replicas: keep at least 3, or set 0 to stop the cluster; several brokers cannot become one again'
+          rule: self.spec.replicas != 1 || oldSelf.spec.replicas == 1 || !has(oldSelf.status) || !has(oldSelf.status.minReplicas)
         - message: 'spec.storage.size: a volume cannot shrink; keep the size or make it larger (a size that no volume has yet may be lowered: condition StorageBound is then False, or has the reason CannotGrow or Growing)'
           rule: '(!(oldSelf.spec.storage.size != string(oldSelf.spec.storage.size) || isQuantity(oldSelf.spec.storage.size)) || !(self.spec.storage.size != string(self.spec.storage.size) || isQuantity(self.spec.storage.size)) || (oldSelf.spec.storage.size == string(oldSelf.spec.storage.size) ? quantity(oldSelf.spec.storage.size) : quantity(''0'').add(oldSelf.spec.storage.size)).compareTo((self.spec.storage.size == string(self.spec.storage.size) ? quantity(self.spec.storage.size) : quantity(''0'').add(self.spec.storage.size))) <= 0) || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.type == ''StorageBound'' && (c.status == ''False'' || c.reason in [''CannotGrow'', ''Growing''])))'
     served: true

@@ -104,15 +104,14 @@ spec:
                 default: memory
                 description: |-
                   How safely an acknowledged record is stored. memory (the default): it is lost when the broker stops. durable:
-                  it is on the broker's volume. quorum does not exist yet. It cannot change.
+                  it is on the broker's volume. quorum: it is on the volumes of two of three brokers, and the stream goes on when
+                  one fails; the cluster needs 3 replicas or more. It cannot change.
                 enum:
                 - memory
                 - durable
                 - quorum
                 type: string
                 x-kubernetes-validations:
-                - message: 'class: use memory or durable; quorum streams do not exist yet'
-                  rule: self != 'quorum'
                 - message: 'class cannot change: make another FelixStream instead'
                   rule: self == oldSelf
               clusterRef:
@@ -147,7 +146,7 @@ spec:
                 type: string
               retention:
                 description: |-
-                  When the oldest records of a durable stream are deleted: beyond either limit, by whole files, so somewhat more
+                  When the oldest records of a durable or quorum stream are deleted: beyond either limit, by whole files, so somewhat more
                   is kept. It can change at any time.
                 properties:
                   age:
@@ -175,7 +174,7 @@ spec:
                 default: 67108864
                 description: |-
                   Number of bytes that each shard keeps in memory, the newest ones. 64 MiB by default, fewer while the broker is
-                  short of memory. A durable stream reads older ones from the disk.
+                  short of memory. Durable and quorum streams read older ones from the disk.
                 maxLength: 24
                 maximum: 68719476736.0
                 minimum: 65536.0
@@ -246,9 +245,9 @@ spec:
             x-kubernetes-validations:
             - message: 'slowSubscriber.windowBytes: lower it to at most ringBytes, or raise ringBytes'
               rule: 'self.class != ''memory'' || !(self.slowSubscriber.windowBytes != string(self.slowSubscriber.windowBytes) || isQuantity(self.slowSubscriber.windowBytes)) || !(self.ringBytes != string(self.ringBytes) || isQuantity(self.ringBytes)) || (self.slowSubscriber.windowBytes == string(self.slowSubscriber.windowBytes) ? quantity(self.slowSubscriber.windowBytes) : quantity(''0'').add(self.slowSubscriber.windowBytes)).compareTo((self.ringBytes == string(self.ringBytes) ? quantity(self.ringBytes) : quantity(''0'').add(self.ringBytes))) <= 0'
-            - message: 'slowSubscriber: leave it out with class durable; slow subscribers read from the disk and lose nothing that retention keeps'
-              rule: self.class != 'durable' || (self.slowSubscriber.policy == 'drop_new' && !self.slowSubscriber.allowBlock)
-            - message: 'retention: leave it out, or make a stream with class durable; a memory stream keeps what fits into ringBytes'
+            - message: 'slowSubscriber: leave it out with class durable or quorum; slow subscribers read from the disk and lose nothing that retention keeps'
+              rule: self.class == 'memory' || (self.slowSubscriber.policy == 'drop_new' && !self.slowSubscriber.allowBlock)
+            - message: 'retention: leave it out, or make a stream with class durable or quorum; a memory stream keeps what fits into ringBytes'
               rule: self.class != 'memory' || !has(self.retention)
             - message: 'streamName cannot be added or removed later: make another FelixStream instead'
               rule: has(self.streamName) == has(oldSelf.streamName)
@@ -258,7 +257,7 @@ spec:
               conditions:
                 description: |-
                   Ready. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
-                  a durable one; AccessChecked of one with spec.access.
+                  the others; AccessChecked of one with spec.access.
                 items:
                   description: One aspect of an object's state.
                   properties:
@@ -313,8 +312,8 @@ spec:
                 type: string
               lostIncarnation:
                 description: |-
-                  The former incarnation of a durable stream whose records are gone, for example with their volume. It stays
-                  until the annotation felix.dev/accept-loss has this value.
+                  The former incarnation of a durable stream whose records are gone, for example with their volume. It ends with
+                  @ and a number if only some shards were lost. It stays until the annotation felix.dev/accept-loss has this value.
                 maxLength: 64
                 type: string
               observedGeneration:

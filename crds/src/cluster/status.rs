@@ -15,8 +15,8 @@ pub struct FelixClusterStatus {
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
     /// Ready, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
-    /// LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, and with several
-    /// brokers BrokersConnected.
+    /// LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
+    /// brokers BrokersConnected, and with quorum streams ShardsReplicated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
@@ -42,8 +42,8 @@ pub struct FelixClusterStatus {
     #[serde(default)]
     #[schemars(range(min = 0, max = 99))]
     pub ready_replicas: i32,
-    /// The lowest spec.replicas, apart from 0, that runs all brokers that have joined. It is absent until a cluster of
-    /// several brokers is founded.
+    /// Number of pods that it takes to run all brokers that have joined. It follows a lower spec.replicas as brokers are
+    /// drained, and is absent until a cluster of several brokers is founded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 99))]
     pub min_replicas: Option<i32>,

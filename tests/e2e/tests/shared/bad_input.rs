@@ -131,7 +131,7 @@ fn a_stream_that_cannot_be_is_refused_or_waits() -> Result<()> {
                 .expect_refusal(Kind::Stream, &stream("s", "demo", &more), words)
                 .await
         };
-        refused(json!({ "class": "quorum" }), "memory").await?;
+        refused(json!({ "class": "replicated" }), "quorum").await?;
         refused(json!({ "shards": 0 }), "shards").await?;
         refused(json!({ "shards": 65 }), "shards").await?;
         for odd in [
