@@ -242,15 +242,43 @@ impl BrokerApi {
             .await
     }
 
-    /// Removes a member that is down and has no durable shards.
+    /// Whether this broker may stop now. An older one answers 404.
     ///
     /// # Errors
     /// See [`BrokerApiError`].
-    pub(crate) async fn forget_member(&self, id: &str) -> Result<(), BrokerApiError> {
-        let path = format!("/api/v1/cluster/brokers/{}", escaped(id));
-        self.call(Method::DELETE, &path, None::<&()>)
+    pub(crate) async fn may_stop<T: DeserializeOwned>(&self) -> Result<T, BrokerApiError> {
+        self.call(Method::GET, "/api/v1/cluster/may-stop", None::<&()>)
             .await
-            .map(|IgnoredAny| ())
+    }
+
+    /// Begins to move the shards of a member away, or takes that back.
+    ///
+    /// # Errors
+    /// See [`BrokerApiError`].
+    pub(crate) async fn set_draining(&self, id: &str, draining: bool) -> Result<(), BrokerApiError> {
+        let method = if draining { Method::PUT } else { Method::DELETE };
+        self.change_member(method, id, "/drain").await
+    }
+
+    /// Removes a member that has no logs.
+    ///
+    /// # Errors
+    /// See [`BrokerApiError`].
+    pub(crate) async fn remove_member(&self, id: &str) -> Result<(), BrokerApiError> {
+        self.change_member(Method::DELETE, id, "").await
+    }
+
+    /// Removes a silent member and gives up its logs.
+    ///
+    /// # Errors
+    /// See [`BrokerApiError`].
+    pub(crate) async fn remove_lost_member(&self, id: &str) -> Result<(), BrokerApiError> {
+        self.change_member(Method::DELETE, id, "?volumeLost=true").await
+    }
+
+    async fn change_member(&self, method: Method, id: &str, rest: &str) -> Result<(), BrokerApiError> {
+        let path = format!("/api/v1/cluster/brokers/{}{rest}", escaped(id));
+        self.call(method, &path, None::<&()>).await.map(|IgnoredAny| ())
     }
 
     /// Whom the broker lets in.

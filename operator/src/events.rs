@@ -35,12 +35,13 @@ const SAME_EVENT: Duration = Duration::from_secs(360);
 const MAX_TOLD: usize = 1024;
 
 /// Reasons that every start, or every stop that was asked for, goes through.
-const PASSING: [&str; 10] = [
+const PASSING: [&str; 11] = [
     "Founding",
     "Joining",
     "NoClaim",
     "NoPod",
     "Pending",
+    "ScalingDown",
     "ShuttingDown",
     "Starting",
     "Stopped",
@@ -229,7 +230,7 @@ fn event_name(object: &str, time: Timestamp) -> String {
 /// Whether somebody has asked for what makes the condition not hold any more.
 fn is_wanted(condition: &Condition) -> bool {
     condition.kind == "Progressing"
-        || ["ShuttingDown", "Stopped", "Updating"].contains(&condition.reason.as_str())
+        || ["ScalingDown", "ShuttingDown", "Stopped", "Updating"].contains(&condition.reason.as_str())
 }
 
 /// Nothing is told of what nobody can tell at present.

@@ -27,7 +27,7 @@ pub(crate) const HOST: &str = "demo-broker-0.demo-brokers.ns.svc";
 
 /// One request.
 pub(crate) struct Asked<'a> {
-    /// The ordinal of the pod that is meant. One fake stands for three brokers.
+    /// The ordinal of the pod that is meant. One fake stands for five brokers.
     pub(crate) ordinal: usize,
     /// For example GET.
     pub(crate) method: &'a str,
@@ -148,8 +148,8 @@ pub(crate) fn cluster_view(up: &[bool]) -> Value {
     json!({ "state": "serving", "leader": has_majority.then_some("id-0"), "brokers": brokers })
 }
 
-fn hosts() -> [String; 3] {
-    ["-0", "-1", "-2"].map(|ordinal| HOST.replace("-0", ordinal))
+fn hosts() -> [String; 5] {
+    ["-0", "-1", "-2", "-3", "-4"].map(|ordinal| HOST.replace("-0", ordinal))
 }
 
 /// A CA (PEM) and a server configuration with a certificate of it for [`HOST`] and its peers.

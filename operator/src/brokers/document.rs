@@ -53,9 +53,11 @@ pub(crate) struct HeldStream {
     /// What is wrong with its logs. Nothing is for a memory stream.
     #[serde(default)]
     pub(crate) storage: StreamStorage,
-    /// The shards whose broker is down.
+    /// The shards that nobody serves at present.
     #[serde(default)]
     pub(crate) waiting_shards: Vec<u32>,
+    /// Rises whenever some of its shards lose records with a volume.
+    pub(crate) losses: Option<u64>,
 }
 
 /// What is wrong with the logs of a stream.

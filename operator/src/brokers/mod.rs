@@ -9,5 +9,5 @@ pub(crate) use self::{
     document::{HeldStream, PutStream, StreamAnswer, StreamSettings, StreamStorage, StreamsAnswer},
     known::{Broker, Brokers, Look, Seen, SharedBroker},
     silence::Silences,
-    view::{ClusterView, MemberState, SMALLEST_CLUSTER},
+    view::{ClusterView, MayStop, Member, MemberState, SMALLEST_CLUSTER},
 };

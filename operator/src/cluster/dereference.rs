@@ -6,6 +6,7 @@ use k8s_openapi::{
     api::{
         apps::v1::StatefulSet,
         core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service},
+        policy::v1::PodDisruptionBudget,
     },
 };
 use kube::{Api, ResourceExt, api::ListParams};
@@ -33,6 +34,8 @@ pub(crate) struct Observed {
     pub(crate) ca_bundle: Option<ConfigMap>,
     /// The Service for clients outside of Kubernetes.
     pub(crate) outside_service: Option<Service>,
+    /// What limits evictions.
+    pub(crate) budget: Option<PodDisruptionBudget>,
     /// The brokers' StatefulSet, pods and claims.
     pub(crate) workload: Workload,
 }
@@ -60,6 +63,7 @@ pub(crate) async fn dereference(
     let names = ClusterNames::new(namespace, name);
     let secrets: Api<Secret> = context.api(namespace);
     let services: Api<Service> = context.api(namespace);
+    let budgets: Api<PodDisruptionBudget> = context.api(namespace);
     Ok(Some(Observed {
         ca: ours(secrets.get_opt(&names.ca()).await?, name).filter(|ca| {
             !lasting::goes_with_another(ca, cluster.metadata.uid.as_deref().unwrap_or_default())
@@ -71,6 +75,7 @@ pub(crate) async fn dereference(
             name,
         ),
         outside_service: ours(services.get_opt(&names.outside_service()).await?, name),
+        budget: ours(budgets.get_opt(&names.broker()).await?, name),
         workload: workload(context, &names).await?,
         cluster,
         names,

@@ -1,21 +1,30 @@
-//! Makes one cluster of several brokers: asks them what they see, has the first one found it, and has it forget members whose
-//! volume was replaced. The brokers join by themselves.
+//! Makes one cluster of several brokers: asks them what they see, has the first one found it, and has it drain and remove members.
+//! The brokers join by themselves.
 
+mod change;
 mod views;
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
-pub(crate) use self::views::Views;
+pub(crate) use self::{
+    change::{Change, next_to_leave},
+    views::Views,
+};
 use super::{
     access::{Credentials, credentials, endpoint},
     build::has_peers,
     dereference::Observed,
-    restart::is_leaving,
+    restart::{is_leaving, is_ready},
     validate::ValidatedCluster,
 };
-use crate::{broker_api::BrokerApi, brokers::ClusterView, context::Context, names::ClusterNames};
+use crate::{
+    broker_api::{BrokerApi, BrokerApiError},
+    brokers::{ClusterView, MayStop, Member},
+    context::Context,
+    names::ClusterNames,
+};
 
 /// Asks all brokers that have peers, and takes the next step if it `may_write`. A single broker is not asked anything.
 pub(super) async fn keep(
@@ -42,22 +51,24 @@ pub(super) async fn keep(
     for (pod, answer) in pods.iter().zip(answers) {
         match answer {
             Ok((api, view)) => {
-                brokers.push((pod.name_any(), api));
+                brokers.push((*pod, api));
                 views.by_pod.insert(pod.name_any(), view);
             }
             Err(failure) => views.failure = Some(failure),
         }
     }
+    let consents = join_all(brokers.iter().map(|(pod, api)| consent(pod, api))).await;
+    views.consenting = consents.into_iter().flatten().collect();
     if !may_write {
         return Ok(views);
     }
-    let broker_in = |pod: &str| brokers.iter().find(|(name, _)| name == pod);
-    if let Some((pod, view)) = views.of_majority()
-        && let Some((_, api)) = broker_in(pod)
-    {
-        forget_replaced(context, observed, api, view).await;
+    let broker_in = |name: &str| Some(&brokers.iter().find(|(pod, _)| pod.name_any() == name)?.1);
+    if let Some(api) = views.of_majority().and_then(|(pod, _)| broker_in(pod)) {
+        change_members(context, observed, cluster, api, &mut views).await;
     }
-    if let Some((pod, api)) = views.founder(cluster).and_then(|pod| broker_in(&pod)) {
+    if let Some(pod) = views.founder(cluster)
+        && let Some(api) = broker_in(&pod)
+    {
         match api.found_cluster().await {
             Ok(view) => {
                 views.by_pod.insert(pod.clone(), view);
@@ -98,22 +109,75 @@ async fn ask(
     Ok((api, view.map_err(|error| error.to_string())?))
 }
 
-/// A member with durable shards stays, because its volume may be found again. Only a person gives records up.
-async fn forget_replaced(context: &Context, observed: &Observed, broker: &BrokerApi, view: &ClusterView) {
-    let Some(member) = view.replaced().find(|member| member.durable_shards == 0) else {
-        return;
-    };
-    match broker.forget_member(&member.id).await {
-        Ok(()) => {
-            let note = format!(
-                "pod {} has a new volume, so the cluster has forgotten broker {}",
-                member.name, member.id
-            );
-            context
-                .events
-                .normal(&observed.cluster, "BrokerForgotten", note)
-                .await;
+/// The name of the pod, unless its broker objects to being stopped.
+async fn consent(pod: &Pod, broker: &BrokerApi) -> Option<String> {
+    if !is_ready(pod) {
+        return None;
+    }
+    let reason = match broker.may_stop().await {
+        // A broker that does not know the question has no quorum shards.
+        Ok(MayStop { may_stop: true, .. }) | Err(BrokerApiError::Refused { status: 404, .. }) => {
+            return Some(pod.name_any());
         }
-        Err(error) => tracing::info!(broker = member.id, %error, "a replaced broker is not forgotten yet"),
+        Ok(MayStop { reason, .. }) => reason.unwrap_or_default(),
+        Err(error) => error.to_string(),
+    };
+    tracing::info!(pod = pod.name_any(), reason, "a broker may not stop now");
+    None
+}
+
+/// Makes one change at most, because the views are out of date after it.
+async fn change_members(
+    context: &Context,
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+    broker: &BrokerApi,
+    views: &mut Views,
+) {
+    let mut refusals = Vec::new();
+    for (change, member) in change::due(cluster, views) {
+        let answer = match change {
+            Change::Drain => broker.set_draining(&member.id, true).await,
+            Change::Undrain => broker.set_draining(&member.id, false).await,
+            Change::Remove | Change::Forget => broker.remove_member(&member.id).await,
+            Change::Replace => broker.remove_lost_member(&member.id).await,
+        };
+        match answer {
+            Err(BrokerApiError::Refused {
+                status: 422, refusal, ..
+            }) => {
+                refusals.push((change, refusal.message));
+                continue;
+            }
+            Err(error) => {
+                tracing::info!(broker = member.id, ?change, %error, "a change of members is tried again later")
+            }
+            Ok(()) => tell(context, observed, change, member).await,
+        }
+        views.consenting.clear();
+        break;
+    }
+    views.refusals = refusals;
+}
+
+async fn tell(context: &Context, observed: &Observed, change: Change, member: &Member) {
+    let (reason, what) = match change {
+        Change::Drain => ("BrokerDraining", "gives its shards to the others"),
+        Change::Undrain => ("BrokerKept", "stays, and takes shards again"),
+        Change::Remove => ("BrokerRemoved", "has left the cluster; its claim is kept"),
+        Change::Forget => (
+            "BrokerForgotten",
+            "is forgotten, because the pod has a new volume",
+        ),
+        Change::Replace => (
+            "BrokerReplaced",
+            "has lost its volume and is replaced. Its quorum shards are copied again, and its durable shards begin anew",
+        ),
+    };
+    let note = format!("broker {} of pod {} {what}", member.id, member.name);
+    if change == Change::Replace {
+        context.events.warning(&observed.cluster, reason, note).await;
+    } else {
+        context.events.normal(&observed.cluster, reason, note).await;
     }
 }

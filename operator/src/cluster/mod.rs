@@ -5,6 +5,7 @@ mod authentication;
 mod build;
 mod deletion;
 mod dereference;
+mod disruption;
 mod facts;
 mod growth;
 mod kept_streams;
@@ -119,12 +120,12 @@ fn controller(context: &Arc<Context>, place: &Place) -> Controller<Guarded<Felix
     watch(roots, context.api_in(place), cluster_of::<PodDisruptionBudget>)
 }
 
-/// The cluster of a durable stream that was made, unless it tells of logs already: from then on it asks its brokers regularly.
+/// The cluster of a stream with logs that was made, unless it tells of such streams already: from then on it asks its brokers regularly.
 fn with_first_log(
     clusters: &Store<Guarded<FelixCluster>>,
     stream: &FelixStream,
 ) -> Option<ObjectRef<Guarded<FelixCluster>>> {
-    let has_log = stream.spec.class == StreamClass::Durable && stream.status.as_ref()?.incarnation.is_some();
+    let has_log = stream.spec.class != StreamClass::Memory && stream.status.as_ref()?.incarnation.is_some();
     let name = ObjectRef::new(&stream.spec.cluster_ref.name).within(&stream.namespace()?);
     let cluster = clusters.get(&name)?;
     let knows = cluster
@@ -133,7 +134,13 @@ fn with_first_log(
         .ok()?
         .status
         .as_ref()
-        .is_some_and(status::tells_of_logs);
+        .is_some_and(|known| match stream.spec.class {
+            StreamClass::Memory | StreamClass::Durable => status::tells_of_logs(known),
+            StreamClass::Quorum => known
+                .conditions
+                .iter()
+                .any(|c| c.kind == status::SHARDS_REPLICATED),
+        });
     (has_log && !knows).then_some(name)
 }
 

@@ -20,7 +20,7 @@ use super::{
     build,
     deletion::{self, Farewell},
     dereference::{Observed, dereference, workload},
-    facts, growth, kept_streams, material, membership, outside,
+    disruption, facts, growth, kept_streams, material, membership, outside,
     restart::{self, RestartStep},
     status::{self, Obstacle, Outcome},
     storage::{self, ClaimTemplate, Correction},
@@ -48,8 +48,8 @@ const LOGS_LATER: Duration = Duration::from_secs(60);
 const KEYS_LATER: Duration = Duration::from_secs(60);
 /// While several brokers are connected: a broken link between them is seen within this time.
 const PEERS_LATER: Duration = Duration::from_secs(60);
-/// While they are not: the founding or the next restart may be waiting for them.
-const PEERS_SOON: Duration = Duration::from_secs(5);
+/// While they are not, or are at work: the founding, a restart, an eviction or a removal may be waiting for them.
+const PEERS_SOON: Duration = Duration::from_secs(3);
 
 /// Brings one cluster to what its object says.
 pub(crate) async fn reconcile(context: &Context, cluster: &FelixCluster) -> Result<Action, ReconcileError> {
@@ -282,7 +282,7 @@ async fn look_again(
         Some(broker) => Some(authentication::keep(context, cluster, broker, limits).await),
         None => None,
     };
-    let mut restart = views.restart(cluster, &workload);
+    let mut restart = disruption::restart(cluster, &workload, &views);
     // The restart may bring an older image, which reads only the catalogue of an open, single broker.
     let is_closed = authentication
         .as_ref()
@@ -297,7 +297,12 @@ async fn look_again(
         );
     }
     let mut refusals = Vec::new();
+    let evictions = disruption::evictions(cluster, &views, &restart);
     if may_write {
+        if evictions != cluster.evictions {
+            let budget = build::disruption_budget(cluster, evictions);
+            apply(&context.client, &Desired::new(&budget)?).await?;
+        }
         let generation = observed.cluster.metadata.generation.unwrap_or_default();
         let refused = growth::refused_before(conditions(&observed.cluster), generation);
         refusals = growth::grow(context, cluster, &mut workload, refused).await?;
@@ -310,6 +315,7 @@ async fn look_again(
         workload,
         obstacle,
         restart,
+        evictions,
         answers,
         views,
         authentication,
@@ -389,9 +395,11 @@ fn next_look(status: &FelixClusterStatus, resync: Duration) -> Duration {
         .conditions
         .iter()
         .find(|c| c.kind == status::BROKERS_CONNECTED);
+    let are_at_work = is(status::PROGRESSING) == ConditionStatus::True
+        || is(status::SHARDS_REPLICATED) == ConditionStatus::False;
     let resync = match connected.map(|connected| connected.status) {
-        Some(ConditionStatus::True) => PEERS_LATER.min(resync),
-        Some(ConditionStatus::False | ConditionStatus::Unknown) => PEERS_SOON.min(resync),
+        Some(ConditionStatus::True) if !are_at_work => PEERS_LATER.min(resync),
+        Some(_) => PEERS_SOON.min(resync),
         None => resync,
     };
     match (is(status::READY), is(status::UDP_BUFFERS_GRANTED)) {

@@ -27,16 +27,14 @@ pub(crate) enum RestartStep {
 pub(crate) fn next(workload: &Workload, replicas: i32, has_started: impl Fn(&Pod) -> bool) -> RestartStep {
     let wait = |why: String| RestartStep::Wait(why);
     let stateful_set = workload.stateful_set.as_ref();
-    let Some((set, revision)) = stateful_set.and_then(|set| Some((set, update_revision(set)?))) else {
+    if stateful_set.and_then(update_revision).is_none() {
         return wait("the StatefulSet controller has not seen the change yet".to_owned());
-    };
+    }
     if let Some(leaving) = workload.pods.iter().find(|pod| is_leaving(pod)) {
         return wait(format!("pod {} is stopping", leaving.name_any()));
     }
-    let (right, wrong): (Vec<&Pod>, Vec<&Pod>) = workload
-        .pods
-        .iter()
-        .partition(|pod| revision_of(pod) == Some(revision.as_str()) || is_made_from_template(pod, set));
+    let (right, wrong): (Vec<&Pod>, Vec<&Pod>) =
+        workload.pods.iter().partition(|pod| is_current(pod, workload));
     let Some(first) = wrong.first() else {
         return if count(&right) < replicas {
             wait("a pod is missing".to_owned())
@@ -56,6 +54,17 @@ pub(crate) fn next(workload: &Workload, replicas: i32, has_started: impl Fn(&Pod
         return wait("a pod is missing".to_owned());
     }
     RestartStep::Restart(Box::new((*first).clone()))
+}
+
+/// The pods that are made from an earlier template.
+pub(super) fn outdated(workload: &Workload) -> impl Iterator<Item = &Pod> {
+    workload.pods.iter().filter(|pod| !is_current(pod, workload))
+}
+
+fn is_current(pod: &Pod, workload: &Workload) -> bool {
+    workload.stateful_set.as_ref().is_some_and(|set| {
+        revision_of(pod) == update_revision(set).as_deref() || is_made_from_template(pod, set)
+    })
 }
 
 fn count(pods: &[impl Sized]) -> i32 {

@@ -3,6 +3,7 @@
 mod authentication;
 mod logs;
 mod membership;
+mod shards;
 mod storage;
 mod workload;
 
@@ -11,12 +12,14 @@ use kube::ResourceExt;
 
 pub(crate) use self::{
     authentication::AUTHENTICATION_APPLIED, logs::tells_of_logs, membership::BROKERS_CONNECTED,
+    shards::SHARDS_REPLICATED,
 };
 use self::{storage::storage_bound, workload::diagnose};
 use super::{
     access::Answers,
     authentication::Applied,
     dereference::{Observed, Workload},
+    disruption::Evictions,
     growth::Refusal,
     membership::Views,
     outside::Outside,
@@ -50,6 +53,8 @@ pub(crate) struct Outcome {
     pub(crate) obstacle: Option<Obstacle>,
     /// What happened about pods.
     pub(crate) restart: RestartStep,
+    /// What the disruption budget should allow.
+    pub(crate) evictions: Evictions,
     /// What the brokers said of themselves.
     pub(crate) answers: Answers,
     /// What they said of their cluster.
@@ -99,13 +104,15 @@ pub(crate) fn status(
     let ready = readiness(cluster, outcome, &storage, held_back);
     let connected = membership::finding(cluster, outcome);
     let ready = membership::readiness(ready, connected.as_ref(), observed, cluster);
+    let ready = shards::readiness(ready, cluster, outcome);
     let mut findings = vec![
         point_out(authentication::readiness(ready, applied.as_ref(), outcome), &logs),
-        progress(observed, outcome, change),
+        shards::progress(progress(observed, outcome, change), observed, cluster, outcome),
         storage,
         udp_buffers(cluster, &outcome.answers),
     ];
     findings.extend(connected);
+    findings.extend(shards::replicated(outcome));
     findings.extend(logs);
     findings.extend(applied);
     findings.extend(outcome.outside.finding.clone());

@@ -41,6 +41,7 @@ pub(super) fn observed(spec: &Value) -> Observed {
         admin_token: None,
         ca_bundle: None,
         outside_service: None,
+        budget: None,
         workload: Workload::default(),
     }
 }

@@ -9,7 +9,7 @@ use felix_crds::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt};
 
-use super::{dereference::Observed, outside::reported_names, template};
+use super::{build, dereference::Observed, disruption::Evictions, outside::reported_names, template};
 use crate::{
     brokers::SMALLEST_CLUSTER,
     names::{CLUSTER_ID_LABEL, ClusterNames, MIN_REPLICAS, RESTARTED_AT},
@@ -47,8 +47,12 @@ pub(crate) struct ValidatedCluster {
     pub(crate) pods_hash: String,
     /// The last request for a restart, if there was one.
     pub(crate) restarted_at: Option<String>,
-    /// More than the spec says if that would remove a member.
+    /// How many pods are to run now. That is more than the spec says until the other members have left.
     pub(crate) replicas: i32,
+    /// How many are to run in the end.
+    pub(crate) final_replicas: i32,
+    /// What the disruption budget allowed before this reconcile.
+    pub(crate) evictions: Evictions,
     /// How many pods it takes to run all members, once a cluster of several is known to be founded.
     pub(crate) min_replicas: Option<i32>,
     pub(crate) image: Image,
@@ -80,6 +84,13 @@ impl ValidatedCluster {
     /// Whether it has several brokers, or had before it was stopped.
     pub(crate) fn has_peers(&self) -> bool {
         self.replicas > 1 || self.min_replicas.is_some()
+    }
+
+    /// Whether this pod is to run in the end.
+    pub(crate) fn keeps(&self, pod: &str) -> bool {
+        self.names
+            .ordinal(pod)
+            .is_some_and(|ordinal| ordinal < self.final_replicas)
     }
 
     /// The names of the pods that it should have.
@@ -146,16 +157,19 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
     let service = spec.client_service.clone().unwrap_or_default();
     let resources = spec.resources.clone().unwrap_or_default();
     let min_replicas = min_replicas(observed);
+    let at_least = |fewest: Option<i32>| match spec.replicas {
+        0 => 0,
+        asked => asked.max(fewest.unwrap_or_default()),
+    };
     let mut validated = ValidatedCluster {
         owner: owner(cluster),
         cluster_id: identify(observed),
         generation: cluster.metadata.generation.unwrap_or_default(),
         pods_hash: template::pods_hash(spec),
         restarted_at: restarted_at(observed),
-        replicas: match spec.replicas {
-            0 => 0,
-            asked => asked.max(min_replicas.unwrap_or_default()),
-        },
+        replicas: at_least(min_replicas),
+        final_replicas: at_least(min_replicas.and(Some(SMALLEST_CLUSTER))),
+        evictions: build::evictions_of(observed.budget.as_ref()),
         min_replicas,
         image: image(cluster, &defaults.broker_image),
         pull_secrets: spec
@@ -193,14 +207,14 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
     Ok(validated)
 }
 
-/// The founding is noted twice, so that either the FelixCluster or its CA may be deleted.
+/// The founding is noted twice, so that either the FelixCluster or its CA may be deleted. The status is written first.
 fn min_replicas(observed: &Observed) -> Option<i32> {
     let on_ca = observed
         .ca
         .as_ref()
         .and_then(|ca| ca.annotations().get(MIN_REPLICAS)?.parse().ok());
     let status = observed.cluster.status.as_ref();
-    let noted = on_ca.max(status.and_then(|status| status.min_replicas));
+    let noted = status.and_then(|status| status.min_replicas).or(on_ca);
     noted.map(|count| count.clamp(SMALLEST_CLUSTER, LARGEST_CLUSTER))
 }
 

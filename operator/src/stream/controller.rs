@@ -63,6 +63,7 @@ impl Reconciler for StreamReconciler {
             Outcome::Invalid(_)
             | Outcome::ClusterMissing(_)
             | Outcome::BrokerTooOld
+            | Outcome::TooFewBrokers
             | Outcome::Refused(_)
             | Outcome::Leaving(_) => self.context.resync,
         }))
@@ -153,9 +154,10 @@ impl StreamReconciler {
             let why = "its broker gets no new stream before it checks tokens; the condition Ready there says why it does not";
             return Ok(not_ready(stream, why));
         }
-        if found.is_none() && !all_have_joined(shared).await? {
-            let why = "new streams wait until all its brokers have joined, because shards stay where they are first placed";
-            return Ok(not_ready(stream, why));
+        if found.is_none()
+            && let Some(outcome) = not_placeable(stream, shared).await?
+        {
+            return Ok(outcome);
         }
         let wanted = &wanted.with_rules(stream, checks);
         match plan::plan(wanted, found.as_ref()) {
@@ -292,14 +294,23 @@ async fn checks_rights(broker: &SharedBroker, found: Option<&StreamAnswer>) -> R
     Ok(broker.api.broker().await?.authentication.unwrap_or_default() != Mode::None)
 }
 
-/// Whether the cluster has as many members as it should have. It does not matter whether one of them is away at present.
-async fn all_have_joined(broker: &SharedBroker) -> Result<bool, BrokerApiError> {
+/// Why the cluster lacks the brokers for a new stream, if it does. It does not matter whether one of them is away at present.
+async fn not_placeable(
+    stream: &FelixStream,
+    broker: &SharedBroker,
+) -> Result<Option<Outcome>, BrokerApiError> {
+    let is_quorum = stream.spec.class == StreamClass::Quorum;
     if broker.replicas <= 1 {
-        return Ok(true);
+        return Ok(is_quorum.then_some(Outcome::TooFewBrokers));
     }
     match broker.api.cluster::<ClusterView>().await {
-        Ok(view) => Ok(view.pods().len() >= broker.replicas as usize),
-        Err(BrokerApiError::Refused { status: 404, .. }) => Ok(false),
+        Ok(view) if view.pods().len() >= broker.replicas as usize => {
+            Ok((is_quorum && !view.can_move_shards()).then_some(Outcome::BrokerTooOld))
+        }
+        Ok(_) | Err(BrokerApiError::Refused { status: 404, .. }) => {
+            let why = "new streams wait until all its brokers have joined, so that each gets its part of the shards";
+            Ok(Some(not_ready(stream, why)))
+        }
         Err(error) => Err(error),
     }
 }
@@ -388,6 +399,7 @@ fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: HeldStream, broke
         bad_rule: rules::unknown_issuer(stream, &broker.authentication),
         unchecked: rules::unchecked(stream, &held),
         incarnation: held.incarnation,
+        losses: held.losses,
         storage: Box::new(held.storage),
         waiting: logs::waiting(stream, &held.waiting_shards),
         too_much,

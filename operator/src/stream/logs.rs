@@ -9,6 +9,9 @@ use crate::{
     names::{ACCEPT_LOSS, ClusterNames},
 };
 
+/// Stands between an incarnation and the count of its losses, if only some of its shards were lost.
+pub(super) const IN_PART: char = '@';
+
 /// Only the conditions that do not hold: thousands of sound streams should not cost thousands of events.
 pub(super) fn troubles(stream: &FelixStream, storage: &StreamStorage) -> Vec<Finding> {
     let troubles = Troubles {
@@ -31,7 +34,8 @@ pub(super) fn troubles(stream: &FelixStream, storage: &StreamStorage) -> Vec<Fin
 pub(super) fn waiting(stream: &FelixStream, numbers: &[u32]) -> Option<String> {
     let until = match stream.spec.class {
         StreamClass::Memory => "it is back, or a majority of the brokers has begun them anew elsewhere",
-        StreamClass::Durable | StreamClass::Quorum => "it is back with its volume",
+        StreamClass::Durable => "it is back",
+        StreamClass::Quorum => "two of their three copies are connected and have elected a leader",
     };
     // The list comes last, because a long message is cut.
     Some(format!(
@@ -52,7 +56,11 @@ fn shards(numbers: &[u32]) -> Option<String> {
 }
 
 /// The last incarnation that was lost, until somebody accepts that. `present` is the broker's, where it is known.
-pub(super) fn lost_incarnation(stream: &FelixStream, present: Option<&str>) -> Option<String> {
+pub(super) fn lost_incarnation(
+    stream: &FelixStream,
+    present: Option<&str>,
+    in_part: Option<&String>,
+) -> Option<String> {
     if stream.spec.class == StreamClass::Memory {
         return None;
     }
@@ -61,16 +69,23 @@ pub(super) fn lost_incarnation(stream: &FelixStream, present: Option<&str>) -> O
         .incarnation
         .as_ref()
         .filter(|known| present.is_some_and(|present| present != *known));
-    let lost = replaced.or(before.lost_incarnation.as_ref());
+    let lost = replaced.or(in_part).or(before.lost_incarnation.as_ref());
     lost.filter(|lost| stream.annotations().get(ACCEPT_LOSS) != Some(lost))
         .cloned()
 }
 
 /// The condition RecordsKept of a stream that has lost this incarnation.
 pub(super) fn loss(stream: &FelixStream, incarnation: &str) -> Finding {
+    let what = if incarnation.contains(IN_PART) {
+        "some shards have gone on without the records that were only on lost volumes".to_owned()
+    } else {
+        format!(
+            "all records of incarnation {incarnation} are gone, and the stream has begun again: the broker's volume was lost or \
+             replaced, or somebody deleted the stream in the admin API"
+        )
+    };
     let message = format!(
-        "all records of incarnation {incarnation} are gone, and the stream has begun again: the broker's volume was lost or \
-         replaced, or somebody deleted the stream in the admin API. To accept the loss and remove this condition: kubectl \
+        "{what}. To accept the loss and remove this condition: kubectl \
          annotate felixstream {} --namespace {} --overwrite {ACCEPT_LOSS}={incarnation}",
         stream.name_any(),
         stream.namespace().unwrap_or_default(),

@@ -181,6 +181,7 @@ mod tests {
             spec: settings.clone(),
             storage: StreamStorage::default(),
             waiting_shards: Vec::new(),
+            losses: None,
         };
         StreamAnswer {
             catalogue_version: 7,

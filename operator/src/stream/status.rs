@@ -14,6 +14,8 @@ pub(crate) enum Outcome {
         name: String,
         /// The identity of this life of the stream.
         incarnation: String,
+        /// Rises whenever some of its shards lose records with a volume.
+        losses: Option<u64>,
         /// Why the broker cannot keep as many records as the spec allows, if so.
         too_much: Option<String>,
         /// What is wrong with its logs.
@@ -38,8 +40,10 @@ pub(crate) enum Outcome {
         /// The owner that the broker recorded.
         owner: String,
     },
-    /// The broker does not know durable streams.
+    /// The broker does not know this class.
     BrokerTooOld,
+    /// A quorum stream is asked of a single broker.
+    TooFewBrokers,
     /// The broker refused the request for good.
     Refused(String),
     /// The object is being deleted and the broker cannot be asked.
@@ -79,8 +83,14 @@ impl Outcome {
             Self::BrokerTooOld => Finding::no(
                 "Ready",
                 "BrokerTooOld",
-                "the broker's image is too old for durable streams, and an upgrade of the operator does not change it. Set \
+                "the broker's image is too old for this class, and an upgrade of the operator does not change it. Set \
                  spec.image of the FelixCluster to a newer one. That restarts the broker, which empties its memory streams",
+            ),
+            Self::TooFewBrokers => Finding::no(
+                "Ready",
+                "TooFewBrokers",
+                "spec.class: a quorum stream keeps its copies on three brokers. Set spec.replicas of the FelixCluster to 3 or more, or \
+                 make a stream with class durable",
             ),
             Self::Refused(message) => Finding::no("Ready", "Refused", message.as_str()),
             Self::Leaving(message) => Finding::no("Ready", "Leaving", message.as_str()),
@@ -92,9 +102,11 @@ impl Outcome {
 pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) -> FelixStreamStatus {
     let mut status = stream.status.clone().unwrap_or_default();
     let (mut troubles, mut remarks) = (Vec::new(), Vec::new());
+    let mut lost_shards = None;
     if let Outcome::Ready {
         name,
         incarnation,
+        losses,
         too_much,
         storage,
         unchecked,
@@ -103,13 +115,15 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
     {
         status.stream_name = Some(name.clone());
         status.incarnation = Some(incarnation.clone());
+        lost_shards = losses.map(|count| format!("{incarnation}{}{count}", logs::IN_PART));
         troubles = logs::troubles(stream, storage);
         let fits_memory = too_much
             .as_ref()
             .map(|message| Finding::no("FitsMemory", "RingsTooLarge", message));
         remarks.extend(fits_memory.into_iter().chain(unchecked.clone()));
     }
-    status.lost_incarnation = logs::lost_incarnation(stream, status.incarnation.as_deref());
+    status.lost_incarnation =
+        logs::lost_incarnation(stream, status.incarnation.as_deref(), lost_shards.as_ref());
     troubles.extend(
         status
             .lost_incarnation
@@ -161,6 +175,7 @@ mod tests {
             bad_rule: None,
             unchecked: None,
             waiting: None,
+            losses: None,
             storage: Box::default(),
         }
     }

@@ -6,15 +6,29 @@ use k8s_openapi::{
 };
 
 use super::metadata::owned;
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::{disruption::Evictions, validate::ValidatedCluster};
 
-/// At most one broker away at a time. It never forbids all evictions, as a minimum of one of one would, and one that is
-/// not ready does not keep its own node from being drained.
-pub(super) fn disruption_budget(cluster: &ValidatedCluster) -> PodDisruptionBudget {
+/// What a budget allows.
+pub(crate) fn evictions_of(budget: Option<&PodDisruptionBudget>) -> Evictions {
+    let most = budget.and_then(|budget| budget.spec.as_ref()?.max_unavailable.as_ref());
+    if most == Some(&IntOrString::Int(0)) {
+        Evictions::Forbidden
+    } else {
+        Evictions::OneAtATime
+    }
+}
+
+/// A maximum, because a minimum of one would never let a single broker go. One that is not ready does not keep its own node from
+/// being drained.
+pub(crate) fn disruption_budget(cluster: &ValidatedCluster, evictions: Evictions) -> PodDisruptionBudget {
+    let most = match evictions {
+        Evictions::OneAtATime => 1,
+        Evictions::Forbidden => 0,
+    };
     PodDisruptionBudget {
         metadata: owned(cluster, cluster.names.broker()),
         spec: Some(PodDisruptionBudgetSpec {
-            max_unavailable: Some(IntOrString::Int(1)),
+            max_unavailable: Some(IntOrString::Int(most)),
             selector: Some(LabelSelector {
                 match_labels: Some(cluster.names.selector()),
                 ..LabelSelector::default()

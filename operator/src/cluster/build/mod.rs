@@ -15,6 +15,7 @@ mod stateful_set;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 
 pub(crate) use self::{
+    disruption_budget::{disruption_budget, evictions_of},
     peers::{PEER_FLAG, has_peers},
     services::outside as outside_service,
 };
@@ -56,7 +57,7 @@ pub(crate) fn build(
         Desired::new(&config::config_map(cluster))?,
         Desired::new(&services::headless(cluster))?,
         Desired::new(&services::client(cluster))?,
-        Desired::new(&disruption_budget::disruption_budget(cluster))?,
+        Desired::new(&disruption_budget(cluster, cluster.evictions))?,
     ];
     let stateful_set = Desired::new(&stateful_set::stateful_set(cluster, claims, pods))?;
     Ok(Objects {

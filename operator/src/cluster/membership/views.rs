@@ -1,18 +1,14 @@
-//! What follows from the brokers' views of their cluster: whether to found it, how small it may be, and who may restart. Pure.
+//! What follows from the brokers' views of their cluster: whether to found it, how small it may be, and who may stop. Pure.
 
-use std::collections::BTreeMap;
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt;
-
+use super::Change;
 use crate::{
     brokers::{ClusterView, MemberState, SMALLEST_CLUSTER},
-    cluster::{
-        build::has_peers,
-        dereference::Workload,
-        restart::{self, RestartStep, is_ready},
-        validate::ValidatedCluster,
-    },
+    cluster::validate::ValidatedCluster,
 };
 
 /// What the brokers with peers have answered.
@@ -24,12 +20,19 @@ pub(crate) struct Views {
     pub(crate) failure: Option<String>,
     /// Why the request to found the cluster failed.
     pub(crate) not_founded: Option<String>,
+    /// The ready pods whose brokers do not object to being stopped.
+    pub(super) consenting: BTreeSet<String>,
+    /// The changes of members that were refused, with the brokers' words.
+    pub(super) refusals: Vec<(Change, String)>,
 }
 
 impl Views {
-    /// The first pod that is on the side of the majority, and its view.
+    /// The first pod with the newest catalogue on the side of the majority, and its view.
     pub(crate) fn of_majority(&self) -> Option<(&String, &ClusterView)> {
-        self.by_pod.iter().find(|(_, view)| view.has_majority())
+        self.by_pod
+            .iter()
+            .filter(|(_, view)| view.has_majority())
+            .min_by_key(|(_, view)| Reverse(view.catalogue_version))
     }
 
     /// Whether this pod has said that it is no member.
@@ -51,13 +54,9 @@ impl Views {
         (is_new && self.all_wait(cluster)).then(|| cluster.names.pod(0))
     }
 
-    /// How many pods it takes to run all members, once the cluster is founded. It never falls.
+    /// How many pods it takes to run all members, once the cluster is founded. Only the word of a majority lowers it.
     pub(crate) fn min_replicas(&self, cluster: &ValidatedCluster) -> Option<i32> {
-        let members = self
-            .by_pod
-            .values()
-            .filter(|view| view.state != MemberState::Waiting);
-        let needed = members.map(|view| {
+        let needed = |view: &ClusterView| {
             let ordinals = view
                 .pods()
                 .into_iter()
@@ -65,32 +64,32 @@ impl Views {
             ordinals
                 .map(|ordinal| ordinal + 1)
                 .fold(SMALLEST_CLUSTER, i32::max)
-        });
-        needed.max().max(cluster.min_replicas)
+        };
+        if let Some((_, view)) = self.of_majority() {
+            return Some(needed(view));
+        }
+        let members = self
+            .by_pod
+            .values()
+            .filter(|view| view.state != MemberState::Waiting);
+        members.map(needed).max().max(cluster.min_replicas)
     }
 
-    /// The next step for the pods, as far as the cluster can bear it.
-    pub(crate) fn restart(&self, cluster: &ValidatedCluster, workload: &Workload) -> RestartStep {
-        if self.min_replicas(cluster).is_none() {
-            // New brokers cannot become ready before the single one has restarted. It serves until they are known to run.
-            let has_started = |pod: &Pod| is_ready(pod) || self.waits(&pod.name_any());
-            return restart::next(workload, cluster.replicas, has_started);
-        }
-        if !cluster.has_peers() {
-            return RestartStep::Wait("the cluster was founded while spec.replicas was lowered".to_owned());
-        }
-        let step = restart::next(workload, cluster.replicas, is_ready);
-        let can_spare_one = self.of_majority().is_some_and(|(_, view)| view.can_spare_one());
-        if let RestartStep::Restart(pod) = &step
-            && is_ready(pod)
-            && has_peers(pod.spec.as_ref())
-            && !can_spare_one
-        {
-            return RestartStep::Wait(format!(
-                "pod {} is restarted once all brokers reach each other",
-                pod.name_any()
-            ));
-        }
-        step
+    /// Whether the broker in this pod has left the cluster.
+    pub(crate) fn is_removed(&self, pod: &str) -> bool {
+        self.by_pod
+            .get(pod)
+            .is_some_and(|view| view.state == MemberState::Removed)
+    }
+
+    /// Whether the broker in this pod agrees to stop, and would be the only one that is away.
+    pub(crate) fn may_stop(&self, pod: &str) -> bool {
+        self.consenting.contains(pod) && self.of_majority().is_some_and(|(_, view)| view.can_spare_one())
+    }
+
+    /// Why the brokers have refused such a change.
+    pub(crate) fn refusal(&self, change: Change) -> Option<&str> {
+        let (_, words) = self.refusals.iter().find(|(refused, _)| *refused == change)?;
+        Some(words.trim_end_matches('.'))
     }
 }

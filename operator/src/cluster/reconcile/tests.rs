@@ -3,6 +3,7 @@
 mod authentication;
 mod claims;
 mod growth;
+mod maintenance;
 mod membership;
 mod outside;
 mod races;

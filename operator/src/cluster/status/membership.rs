@@ -9,6 +9,7 @@ use crate::{
     cluster::{
         build::{PEER_FLAG, has_peers},
         dereference::Observed,
+        membership::{Change, Views},
         validate::ValidatedCluster,
     },
     names::{ADMIN_PORT, PEER_PORT},
@@ -17,7 +18,7 @@ use crate::{
 /// Whether all brokers are members of one cluster and reach each other.
 pub(crate) const BROKERS_CONNECTED: &str = "BrokersConnected";
 
-/// Reasons that only the brokers know of, and that need a person.
+/// Reasons that only the brokers know of, and that may need a person.
 const GRAVE: [&str; 4] = ["BrokerTooOld", "VolumeLost", "VolumeRefused", "VolumesEmpty"];
 
 /// The condition, unless there is one broker or none.
@@ -30,7 +31,7 @@ pub(super) fn finding(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<F
     let finding = too_old(outcome, is_founded).or_else(|| refused_volume(cluster, outcome));
     Some(
         finding.unwrap_or_else(|| match (views.of_majority(), &views.failure) {
-            (Some((_, view)), _) => with_majority(cluster, view),
+            (Some((_, view)), _) => with_majority(cluster, view, views),
             (None, Some(failure)) if views.by_pod.is_empty() || !is_founded => {
                 let message =
                     format!("{failure}. Let the operator connect to TCP port {ADMIN_PORT} of the brokers");
@@ -49,11 +50,11 @@ pub(super) fn readiness(
     observed: &Observed,
     cluster: &ValidatedCluster,
 ) -> Finding {
-    if observed.cluster.spec.replicas < cluster.replicas {
+    if observed.cluster.spec.replicas < cluster.final_replicas {
         let message = format!(
-            "spec.replicas: set it to {}, or to 0 to stop the cluster. So many brokers go on running, because shards cannot move to \
-             other brokers yet",
-            cluster.replicas
+            "spec.replicas: set it to {} or more, or to 0 to stop the cluster. So many brokers go on running, because several cannot \
+             become one again",
+            cluster.final_replicas
         );
         return Finding::no(READY, "TooFewReplicas", message);
     }
@@ -145,30 +146,28 @@ fn without_majority(cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
         return Finding::no(BROKERS_CONNECTED, "VolumesEmpty", message);
     }
     let message = format!(
-        "no majority of the brokers is connected. Those that are ready serve their own shards, but no other becomes ready, and \
+        "no majority of the brokers is connected. Those that are ready serve their memory and durable shards, but no other becomes ready, and \
          streams and rules cannot change. Bring the missing pods back with their volumes, and let them reach each other at UDP port \
          {PEER_PORT}. If the volumes are lost, see \"Several brokers\" in the manual"
     );
     Finding::no(BROKERS_CONNECTED, "NoMajority", message)
 }
 
-fn with_majority(cluster: &ValidatedCluster, view: &ClusterView) -> Finding {
+fn with_majority(cluster: &ValidatedCluster, view: &ClusterView, views: &Views) -> Finding {
     let missing = cluster.pods().filter(|pod| !view.is_up(pod));
-    let (away, new): (Vec<_>, Vec<_>) = missing.partition(|pod| view.pods().contains(pod.as_str()));
+    let (away, mut new): (Vec<_>, Vec<_>) = missing.partition(|pod| view.pods().contains(pod.as_str()));
+    new.retain(|pod| cluster.keeps(pod));
     let check = format!("If the pods run, let them reach each other at UDP port {PEER_PORT}");
     if !away.is_empty() {
         let message = format!(
-            "the cluster serves without {}. Durable shards there wait; memory shards begin anew on other brokers. {check}",
+            "the cluster serves without {}. Quorum shards go on with their other copies, durable shards there wait, and memory \
+             shards begin anew on other brokers. {check}",
             away.join(", ")
         );
         return Finding::no(BROKERS_CONNECTED, "BrokerAway", message);
     }
-    if let Some(lost) = view.replaced().find(|member| member.durable_shards > 0) {
-        let message = format!(
-            "pod {} has a new volume, and durable shards wait for its former one. Bring that back, or give up the FelixStreams with \
-             the reason ShardsWaiting: set deletionPolicy: Delete, delete them, and apply them again",
-            lost.name
-        );
+    if let Some(lost) = view.replaced().find(|member| member.has_logs()) {
+        let message = format!("pod {} has a new volume. {}", lost.name, after_loss(view, views));
         return Finding::no(BROKERS_CONNECTED, "VolumeLost", message);
     }
     if !new.is_empty() {
@@ -178,6 +177,20 @@ fn with_majority(cluster: &ValidatedCluster, view: &ClusterView) -> Finding {
     Finding::yes(
         BROKERS_CONNECTED,
         "Connected",
-        format!("all {} brokers are up", cluster.replicas),
+        format!("all {} brokers are up", view.pods().len()),
     )
+}
+
+/// What becomes of the shards of a lost volume.
+fn after_loss(view: &ClusterView, views: &Views) -> String {
+    let remedy = "Bring the former volume back, or see \"Several brokers\" in the manual";
+    if !view.can_move_shards() {
+        "Durable shards wait for its former one. Bring that back, or set spec.image to a newer one, with which they begin anew".to_owned()
+    } else if view.has_lost_most() {
+        format!("So have half of the pods or more, and the operator does not give up that much. {remedy}")
+    } else if let Some(refusal) = views.refusal(Change::Replace) {
+        format!("Its former broker is not replaced yet: {refusal}. {remedy}")
+    } else {
+        "It takes the place of its former broker once all pods have joined".to_owned()
+    }
 }

@@ -61,6 +61,7 @@ fn serving() -> Outcome {
         },
         obstacle: None,
         restart: RestartStep::Settled,
+        evictions: super::Evictions::OneAtATime,
         views: super::Views::default(),
         authentication: None,
         outside: Outside::default(),

@@ -64,3 +64,52 @@ async fn shards_that_wait_for_their_broker_are_named() {
     lab.reconcile("stream-0").await;
     assert_eq!(lab.ready("stream-0"), "Serving");
 }
+
+#[tokio::test]
+async fn a_quorum_stream_needs_three_brokers_that_know_its_class() {
+    for (replicas, level, reason) in [(1, 2, "TooFewBrokers"), (3, 1, "BrokerTooOld"), (3, 2, "Serving")] {
+        let mut view = cluster_view(&[true; 3]);
+        view["level"] = json!(level);
+        let lab = three(move |_| view.clone()).await;
+        lab.edit(CLUSTER, "/spec/replicas", json!(replicas));
+        set_class(&lab, "quorum");
+        lab.reconcile("stream-0").await;
+        assert_eq!(lab.ready("stream-0"), reason);
+    }
+}
+
+#[tokio::test]
+async fn shards_that_were_lost_with_a_volume_are_told_until_that_is_accepted() {
+    let lab = three(|_| cluster_view(&[true; 3])).await;
+    let path = set_class(&lab, "durable");
+    lab.reconcile("stream-0").await;
+    for losses in [1, 2] {
+        lab.held.0.lock().unwrap().get_mut("stream-0").unwrap()["losses"] = json!(losses);
+        lab.context
+            .brokers
+            .forget(&crate::names::ClusterNames::new("ns", "demo"));
+        lab.reconcile("stream-0").await;
+        let mut stream = lab.api.get(&path).unwrap();
+        assert!(stream["status"].to_string().contains("some shards have gone on"));
+        stream["metadata"]["annotations"] =
+            json!({ "felix.dev/accept-loss": stream["status"]["lostIncarnation"] });
+        lab.api.put(&path, stream);
+        lab.reconcile("stream-0").await;
+        assert!(
+            !lab.api.get(&path).unwrap()["status"]
+                .to_string()
+                .contains("RecordsLost")
+        );
+    }
+}
+
+/// Gives the first stream a class, and returns its path.
+fn set_class(lab: &Lab, class: &str) -> String {
+    let path = CLUSTER.replace("felixclusters/demo", "felixstreams/stream-0");
+    lab.edit(
+        &path,
+        "/spec",
+        json!({ "clusterRef": { "name": "demo" }, "class": class }),
+    );
+    path
+}

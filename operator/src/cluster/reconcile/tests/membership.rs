@@ -1,4 +1,5 @@
-//! Clusters of several brokers: founding, growing, restarts, and what the status says while some are in trouble.
+//! Clusters of several brokers: founding, growing, restarts, and what the status says while some are in trouble. These brokers
+//! are too old to move shards or to say whether they may stop.
 
 use std::sync::{Arc, Mutex};
 
@@ -22,34 +23,12 @@ fn waiting() -> Value {
     json!({ "state": "waiting", "leader": null, "brokers": [] })
 }
 
-fn pod(ordinal: usize) -> String {
+pub(super) fn pod(ordinal: usize) -> String {
     POD.replace("-0", &format!("-{ordinal}"))
 }
 
-/// One broker serves, and the spec asks for three.
-async fn growing() -> Three {
-    let views = Arc::new(Mutex::new([waiting(), waiting(), waiting()]));
-    let changes = Arc::<Mutex<Vec<String>>>::default();
-    let (said, changed) = (views.clone(), changes.clone());
-    let broker = FakeBroker::start(move |asked| {
-        let view = &mut said.lock().unwrap()[asked.ordinal];
-        if asked.method != "GET" {
-            changed
-                .lock()
-                .unwrap()
-                .push(format!("{} {} {}", asked.ordinal, asked.method, asked.path));
-        }
-        match (asked.method, asked.path) {
-            _ if view.is_null() => return (500, json!({})),
-            (_, "/api/v1/broker") => return (200, about_itself(&json!("none"))),
-            (_, "/api/v1/authentication") => return (200, json!({ "spec": { "type": "none" } })),
-            ("POST", _) => *view = cluster_view(&[true]),
-            ("DELETE", _) => *view = cluster_view(&[true; 3]),
-            _ => {}
-        }
-        (200, view.clone())
-    })
-    .await;
+/// One broker serves.
+pub(super) async fn single(broker: &FakeBroker) -> Lab {
     let mut spec = spec();
     spec["replicas"] = json!(1);
     spec["paused"] = json!(false);
@@ -64,6 +43,51 @@ async fn growing() -> Three {
     );
     // From here on, only the operator's own hash tells whether a pod is up to date.
     lab.edit(STATEFUL_SET, "/status/updateRevision", json!("another"));
+    lab
+}
+
+/// Makes a pod from the template, with its claim, as Kubernetes would.
+pub(super) fn start(lab: &Lab, ordinal: usize, ready: bool) {
+    let mut made = lab.api.get(STATEFUL_SET).unwrap()["spec"]["template"].take();
+    made["metadata"]["name"] = json!(format!("demo-broker-{ordinal}"));
+    made["metadata"]["namespace"] = json!("ns");
+    made["status"] = json!({
+        "podIP": "127.0.0.1",
+        "conditions": [{ "type": "Ready", "status": ConditionStatus::from_bool(ready) }],
+        "containerStatuses": [{ "started": true }],
+    });
+    lab.api.put(&pod(ordinal), made);
+    let mut claim = lab.api.get(CLAIM).unwrap();
+    claim["metadata"]["name"] = json!(format!("data-demo-broker-{ordinal}"));
+    lab.api.put(&CLAIM.replace("-0", &format!("-{ordinal}")), claim);
+}
+
+/// One broker serves, and the spec asks for three.
+async fn growing() -> Three {
+    let views = Arc::new(Mutex::new([waiting(), waiting(), waiting()]));
+    let changes = Arc::<Mutex<Vec<String>>>::default();
+    let (said, changed) = (views.clone(), changes.clone());
+    let broker = FakeBroker::start(move |asked| {
+        let view = &mut said.lock().unwrap()[asked.ordinal % 3];
+        if asked.method != "GET" {
+            changed
+                .lock()
+                .unwrap()
+                .push(format!("{} {} {}", asked.ordinal, asked.method, asked.path));
+        }
+        match (asked.method, asked.path) {
+            _ if view.is_null() => return (500, json!({})),
+            (_, "/api/v1/broker") => return (200, about_itself(&json!("none"))),
+            (_, "/api/v1/authentication") => return (200, json!({ "spec": { "type": "none" } })),
+            (_, "/api/v1/cluster/may-stop") => return (404, json!({})),
+            ("POST", _) => *view = cluster_view(&[true]),
+            ("DELETE", _) => *view = cluster_view(&[true; 3]),
+            _ => {}
+        }
+        (200, view.clone())
+    })
+    .await;
+    let lab = single(&broker).await;
     let three = Three { lab, views, changes };
     three.scale(3).await;
     three
@@ -88,23 +112,9 @@ impl Three {
         self.lab.api.get(STATEFUL_SET).unwrap()["spec"]["template"].clone()
     }
 
-    /// Makes pods from the template, with their claims, as Kubernetes would.
     fn start(&self, ordinals: &[usize], ready: bool) {
         for ordinal in ordinals {
-            let mut made = self.template();
-            made["metadata"]["name"] = json!(format!("demo-broker-{ordinal}"));
-            made["metadata"]["namespace"] = json!("ns");
-            made["status"] = json!({
-                "podIP": "127.0.0.1",
-                "conditions": [{ "type": "Ready", "status": ConditionStatus::from_bool(ready) }],
-                "containerStatuses": [{ "started": true }],
-            });
-            self.lab.api.put(&pod(*ordinal), made);
-            let mut claim = self.lab.api.get(CLAIM).unwrap();
-            claim["metadata"]["name"] = json!(format!("data-demo-broker-{ordinal}"));
-            self.lab
-                .api
-                .put(&CLAIM.replace("-0", &format!("-{ordinal}")), claim);
+            start(&self.lab, *ordinal, ready);
         }
     }
 
@@ -229,6 +239,13 @@ async fn further_growth_restarts_nothing_and_no_member_is_removed() {
         );
         assert_eq!(three.template(), template);
     }
+    start(&three.lab, 3, true);
+    start(&three.lab, 4, true);
+    three.lab.settle().await;
+    assert_eq!(
+        (three.told().as_str(), three.changes()),
+        ("BrokerTooOld Connected", vec![])
+    );
 }
 
 #[tokio::test]

@@ -1,0 +1,71 @@
+//! Which of several brokers may stop now, by a restart or by an eviction. Pure.
+//!
+//! Kubernetes sees only that a pod is ready. Whether its copies have caught up is known to the brokers alone.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+
+use super::{
+    build::has_peers,
+    dereference::Workload,
+    membership::Views,
+    restart::{self, RestartStep, is_leaving, is_ready},
+    validate::ValidatedCluster,
+};
+
+/// What the disruption budget allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Evictions {
+    /// One broker may be away.
+    OneAtATime,
+    /// No broker that is ready may be evicted.
+    Forbidden,
+}
+
+/// The next step for the pods, as far as the cluster can bear it.
+pub(super) fn restart(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> RestartStep {
+    if views.min_replicas(cluster).is_none() {
+        // New brokers cannot become ready before the single one has restarted. It serves until they are known to run.
+        let has_started = |pod: &Pod| is_ready(pod) || views.waits(&pod.name_any());
+        return restart::next(workload, cluster.replicas, has_started);
+    }
+    if !cluster.has_peers() {
+        return RestartStep::Wait("the cluster was founded while spec.replicas was lowered".to_owned());
+    }
+    // Scaling down was taken back too late for this one. It joins as a new broker when it starts again.
+    let is_wanted_back =
+        |pod: &&Pod| !is_leaving(pod) && cluster.keeps(&pod.name_any()) && views.is_removed(&pod.name_any());
+    if let Some(pod) = workload.pods.iter().find(is_wanted_back) {
+        return RestartStep::Restart(Box::new(pod.clone()));
+    }
+    match restart::next(workload, cluster.replicas, is_ready) {
+        RestartStep::Restart(pod) if is_ready(&pod) && has_peers(pod.spec.as_ref()) => {
+            with_consent(cluster, workload, views)
+        }
+        step @ (RestartStep::Restart(_) | RestartStep::Wait(_) | RestartStep::Settled) => step,
+    }
+}
+
+/// Any outdated broker will do: while one lags, it is the only one that may stop, and the restart may be its cure.
+fn with_consent(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> RestartStep {
+    let once = |what: &str| RestartStep::Wait(format!("the next pod is restarted once {what}"));
+    // The budget was read before the pods. If it forbade evictions then, none can have slipped in between.
+    if cluster.evictions != Evictions::Forbidden {
+        return once("evictions are forbidden");
+    }
+    match restart::outdated(workload).find(|pod| views.may_stop(&pod.name_any())) {
+        Some(pod) => RestartStep::Restart(Box::new(pod.clone())),
+        None => once("all brokers reach each other and have caught up"),
+    }
+}
+
+/// A budget cannot name the pods that may go, so it allows an eviction only while each of them may.
+pub(super) fn evictions(cluster: &ValidatedCluster, views: &Views, step: &RestartStep) -> Evictions {
+    let has_majority_to_lose = cluster.replicas > 1 && views.min_replicas(cluster).is_some();
+    let is_calm = *step == RestartStep::Settled && cluster.pods().all(|pod| views.may_stop(&pod));
+    if has_majority_to_lose && !is_calm {
+        Evictions::Forbidden
+    } else {
+        Evictions::OneAtATime
+    }
+}

@@ -1,0 +1,78 @@
+//! The next change to the members of a cluster: scaling down, taking that back, and giving up a lost volume. Pure.
+//!
+//! The brokers' catalogue holds all progress, and each request may be repeated, so the operator can die at any point.
+
+use super::Views;
+use crate::{
+    brokers::{ClusterView, Member},
+    cluster::validate::ValidatedCluster,
+};
+
+/// What the cluster is asked to do about one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    /// Move its shards to the others.
+    Drain,
+    /// Let it have shards again.
+    Undrain,
+    /// Remove it, now that it is empty.
+    Remove,
+    /// Remove the member of a former volume, on which nothing was stored.
+    Forget,
+    /// Remove the member of a lost volume, and give up what was stored there.
+    Replace,
+}
+
+/// The changes that are due, the most urgent first. One that the brokers refuse does not hold up the next.
+pub(super) fn due<'a>(cluster: &ValidatedCluster, views: &'a Views) -> Vec<(Change, &'a Member)> {
+    let Some((_, view)) = views.of_majority().filter(|_| cluster.replicas > 1) else {
+        return Vec::new();
+    };
+    let kept = view
+        .brokers
+        .iter()
+        .filter(|member| member.draining && cluster.keeps(&member.name));
+    let mut changes: Vec<_> = kept.map(|member| (Change::Undrain, member)).collect();
+    for member in view.replaced() {
+        if !member.has_logs() {
+            changes.push((Change::Forget, member));
+        } else if view.can_move_shards() && !view.has_lost_most() && is_lost(member, cluster, views) {
+            changes.push((Change::Replace, member));
+        }
+    }
+    changes.extend(scale_down(cluster, view));
+    changes
+}
+
+/// Silence proves nothing, and volumes may have been swapped. So every pod must itself say that it has another volume.
+fn is_lost(member: &Member, cluster: &ValidatedCluster, views: &Views) -> bool {
+    cluster.pods().all(|pod| {
+        let view = views.by_pod.get(&pod);
+        view.is_some_and(|view| view.has_majority() && view.broker_id != member.id)
+    })
+}
+
+fn scale_down<'a>(cluster: &ValidatedCluster, view: &'a ClusterView) -> Option<(Change, &'a Member)> {
+    let member = next_to_leave(cluster, view)?;
+    let others_are_up = cluster
+        .pods()
+        .filter(|pod| cluster.keeps(pod))
+        .all(|pod| view.is_up(&pod));
+    if !view.can_move_shards() || !others_are_up {
+        return None;
+    }
+    match (member.draining, member.empty) {
+        (false, _) => Some((Change::Drain, member)),
+        (true, true) => Some((Change::Remove, member)),
+        (true, false) => None,
+    }
+}
+
+/// The last of the members that the spec has no room for, since a StatefulSet can only give up its last pod.
+pub(crate) fn next_to_leave<'a>(cluster: &ValidatedCluster, view: &'a ClusterView) -> Option<&'a Member> {
+    let ordinal = |member: &Member| cluster.names.ordinal(&member.name);
+    view.brokers
+        .iter()
+        .filter(|member| ordinal(member) >= Some(cluster.final_replicas))
+        .max_by_key(|member| (ordinal(member), member.up))
+}

@@ -1,0 +1,208 @@
+//! Brokers with quorum shards and the StatefulSet controller, which take one step after each reconcile. Each step checks that
+//! the operator has stopped no broker that was needed.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use super::{
+    super::membership::{pod, single, start},
+    *,
+};
+use crate::fake_broker::{Asked, FakeBroker, about_itself};
+
+/// No procedure takes more.
+pub(super) const MOST_STEPS: usize = 30;
+const BUDGET: &str = "/apis/policy/v1/namespaces/ns/poddisruptionbudgets/demo-broker";
+
+#[derive(Clone, Default)]
+pub(super) struct Member {
+    id: usize,
+    ordinal: usize,
+    draining: bool,
+    empty: bool,
+    /// Number of steps until its copies have caught up.
+    pub(super) behind: u32,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Brokers {
+    pub(super) members: Vec<Member>,
+    /// The id on the volume of each pod. Ids count from 0, in the order of joining.
+    volumes: BTreeMap<usize, usize>,
+    joined: usize,
+    /// The pod that does not answer the operator.
+    pub(super) mute: Option<usize>,
+    /// Whether changes of members are refused.
+    pub(super) refuses: bool,
+    /// The changes of members and the restarts.
+    pub(super) history: Vec<String>,
+}
+
+impl Brokers {
+    /// A pod joins with an empty volume.
+    pub(super) fn join(&mut self, ordinal: usize) {
+        self.volumes.insert(ordinal, self.joined);
+        self.members.push(Member {
+            id: self.joined,
+            ordinal,
+            ..Member::default()
+        });
+        self.joined += 1;
+    }
+
+    fn is_up(&self, member: &Member) -> bool {
+        self.volumes[&member.ordinal] == member.id
+    }
+
+    fn in_pod(&self, ordinal: usize) -> Option<usize> {
+        self.members
+            .iter()
+            .position(|member| member.ordinal == ordinal && self.is_up(member))
+    }
+
+    fn lagging(&self) -> impl Iterator<Item = &Member> {
+        self.members
+            .iter()
+            .filter(|member| member.behind > 0 || !self.is_up(member))
+    }
+
+    fn may_stop(&self, ordinal: usize) -> bool {
+        self.lagging().all(|member| member.ordinal == ordinal)
+    }
+
+    fn view(&self, ordinal: usize) -> Value {
+        if self.in_pod(ordinal).is_none() {
+            return json!({ "state": "removed" });
+        }
+        let members = self.members.iter().map(|member| {
+            json!({
+                "id": member.id.to_string(), "name": format!("demo-broker-{}", member.ordinal), "up": self.is_up(member),
+                "voter": self.is_up(member) && !member.empty, "durableShards": 0, "copies": u32::from(!member.empty),
+                "draining": member.draining, "empty": member.empty,
+            })
+        });
+        json!({
+            "brokerId": self.volumes[&ordinal].to_string(), "state": "serving", "leader": "0", "level": 2, "quorumStreams": 1,
+            "shardsShortOfCopies": self.lagging().count(), "brokers": members.collect::<Vec<_>>(),
+        })
+    }
+
+    fn answer(&mut self, asked: &Asked<'_>) -> (u16, Value) {
+        if let Some(rest) = asked.path.strip_prefix("/api/v1/cluster/brokers/") {
+            return self.change(asked.method, rest);
+        }
+        match asked.path {
+            _ if self.mute == Some(asked.ordinal) => (500, json!({})),
+            "/api/v1/broker" => (200, about_itself(&json!("none"))),
+            "/api/v1/authentication" => (200, json!({ "spec": { "type": "none" } })),
+            "/api/v1/cluster/may-stop" => (200, json!({ "mayStop": self.may_stop(asked.ordinal) })),
+            _ => (200, self.view(asked.ordinal)),
+        }
+    }
+
+    fn change(&mut self, method: &str, rest: &str) -> (u16, Value) {
+        if self.refuses {
+            return (422, json!({ "message": "stream orders needs it" }));
+        }
+        self.history.push(format!("{method} {rest}"));
+        let (id, what) = rest.split_at(1);
+        let index = self
+            .members
+            .iter()
+            .position(|member| member.id.to_string() == id)
+            .unwrap();
+        if what == "/drain" {
+            self.members[index].draining = method == "PUT";
+        } else {
+            let member = self.members.remove(index);
+            assert!(member.empty || !self.is_up(&member));
+        }
+        (200, json!({}))
+    }
+}
+
+pub(super) struct Model {
+    pub(super) lab: Lab,
+    brokers: Arc<Mutex<Brokers>>,
+}
+
+impl Model {
+    /// So many brokers serve.
+    pub(super) async fn of(replicas: usize) -> Self {
+        let brokers = Arc::<Mutex<Brokers>>::default();
+        let shared = brokers.clone();
+        let fake = FakeBroker::start(move |asked| shared.lock().unwrap().answer(&asked)).await;
+        let model = Self {
+            lab: single(&fake).await,
+            brokers,
+        };
+        model.scale(replicas);
+        model.lab.api.remove(POD);
+        model.finish().await;
+        model
+    }
+
+    pub(super) fn brokers(&self) -> MutexGuard<'_, Brokers> {
+        self.brokers.lock().unwrap()
+    }
+
+    pub(super) fn scale(&self, replicas: usize) {
+        self.lab.edit(CLUSTER, "/spec/replicas", json!(replicas));
+    }
+
+    pub(super) fn allows_evictions(&self) -> bool {
+        self.lab.api.get(BUDGET).unwrap()["spec"]["maxUnavailable"] == 1
+    }
+
+    /// A reconcile, after which a dead operator is started again, and what follows from it. Returns whether the cluster is as its
+    /// spec says and the operator had nothing to do.
+    pub(super) async fn step(&self) -> bool {
+        let before = self.lab.api.all();
+        let has_died = self.lab.reconcile().await.is_err();
+        if has_died {
+            self.lab.api.recover();
+        }
+        let replicas = self.lab.api.get(STATEFUL_SET).unwrap()["spec"]["replicas"]
+            .as_u64()
+            .unwrap();
+        let mut brokers = self.brokers();
+        for ordinal in 0..5 {
+            let member = brokers.in_pod(ordinal);
+            if ordinal as u64 >= replicas {
+                assert!(member.is_none(), "the pod of a member was taken away");
+                self.lab.api.remove(&pod(ordinal));
+            } else if self.lab.api.get(&pod(ordinal)).is_none() {
+                start(&self.lab, ordinal, true);
+                let Some(member) = member else {
+                    brokers.join(ordinal);
+                    continue;
+                };
+                assert!(brokers.may_stop(ordinal) && !self.allows_evictions());
+                brokers.members[member].behind = 2;
+                brokers.history.push(format!("restart {ordinal}"));
+            }
+        }
+        for member in &mut brokers.members {
+            member.behind = member.behind.saturating_sub(1);
+            member.empty = member.draining;
+        }
+        !has_died && self.lab.api.all() == before && self.told() == "Serving Settled Replicated"
+    }
+
+    /// Steps until there is nothing to do. Returns what happened to the brokers.
+    pub(super) async fn finish(&self) -> Vec<String> {
+        for _ in 0..MOST_STEPS {
+            if self.step().await {
+                assert!(self.allows_evictions());
+                return std::mem::take(&mut self.brokers().history);
+            }
+        }
+        panic!("it ends with {}", self.told());
+    }
+
+    /// The reasons of Ready, Progressing and ShardsReplicated.
+    pub(super) fn told(&self) -> String {
+        ["Ready", "Progressing", "ShardsReplicated"]
+            .map(|kind| self.lab.condition(kind).reason)
+            .join(" ")
+    }
+}

@@ -1,0 +1,125 @@
+//! What the status says about the copies of quorum shards, and about shards that move between brokers. Pure.
+//!
+//! No message has a count in it: each change of a message is a write, which brings another reconcile. The metrics have the counts.
+
+use felix_crds::{ConditionStatus, Finding};
+use kube::ResourceExt;
+
+use super::{Outcome, PROGRESSING, READY};
+use crate::cluster::{
+    dereference::Observed,
+    disruption::Evictions,
+    membership::{Change, next_to_leave},
+    validate::ValidatedCluster,
+};
+
+/// Whether every quorum shard has a leader and three copies that have caught up.
+pub(crate) const SHARDS_REPLICATED: &str = "ShardsReplicated";
+
+/// The condition, if there are quorum streams.
+pub(super) fn replicated(outcome: &Outcome) -> Option<Finding> {
+    let views = &outcome.views;
+    let any = || views.by_pod.iter().find(|(_, view)| view.quorum_streams > 0);
+    let (_, view) = views.of_majority().or_else(any)?;
+    if view.quorum_streams == 0 {
+        return None;
+    }
+    Some(if view.shards_without_leader > 0 {
+        let message = "some quorum shards have no leader, and serve nobody until two of their three copies are connected. Their \
+                       FelixStreams name them, and condition BrokersConnected says who is missing";
+        Finding::no(SHARDS_REPLICATED, "NoLeader", message)
+    } else if view.shards_short_of_copies > 0 {
+        let message = "some quorum shards serve with two copies, because the third is away or catches up. If this lasts, see the \
+                       conditions BrokersConnected and StorageWritable";
+        Finding::no(SHARDS_REPLICATED, "TooFewCopies", message)
+    } else if view.has_majority() {
+        Finding::yes(
+            SHARDS_REPLICATED,
+            "Replicated",
+            "every quorum shard has three copies",
+        )
+    } else {
+        Finding::unknown(SHARDS_REPLICATED, "NoMajority", "see condition BrokersConnected")
+    })
+}
+
+/// A cluster with more brokers than its spec says is not ready yet, so that `kubectl wait` waits for the end of the scaling.
+pub(super) fn readiness(ready: Finding, cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
+    let knows_no_cause = ready.status == ConditionStatus::True || ready.reason == "Starting";
+    match scaling_down(cluster, outcome).filter(|_| knows_no_cause) {
+        Some((reason, message)) => Finding::no(READY, reason, message),
+        None => ready,
+    }
+}
+
+/// What the brokers are still at work on when the pods are as they should be.
+pub(super) fn progress(
+    pods: Finding,
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+    outcome: &Outcome,
+) -> Finding {
+    if pods.status == ConditionStatus::True || observed.cluster.spec.paused {
+        return pods;
+    }
+    if let Some((reason, message)) = scaling_down(cluster, outcome) {
+        return Finding::yes(PROGRESSING, reason, message);
+    }
+    if outcome
+        .views
+        .of_majority()
+        .is_some_and(|(_, view)| view.shards_moving > 0)
+    {
+        return Finding::yes(
+            PROGRESSING,
+            "MovingShards",
+            "shards move to other brokers while they serve",
+        );
+    }
+    if outcome.evictions == Evictions::Forbidden {
+        let message =
+            "evictions are forbidden until all brokers say that they reach each other and have caught up";
+        return Finding::yes(PROGRESSING, "CatchingUp", message);
+    }
+    pods
+}
+
+fn scaling_down(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<(&'static str, String)> {
+    let keeps_all = outcome
+        .workload
+        .pods
+        .iter()
+        .all(|pod| cluster.keeps(&pod.name_any()));
+    if cluster.replicas == 0 || (cluster.replicas == cluster.final_replicas && keeps_all) {
+        return None;
+    }
+    let (_, view) = outcome.views.of_majority()?;
+    let way_back = format!("To keep all brokers, set spec.replicas to {}", cluster.replicas);
+    let refusal = outcome
+        .views
+        .refusal(Change::Drain)
+        .or(outcome.views.refusal(Change::Remove));
+    Some(match (next_to_leave(cluster, view), refusal) {
+        (None, _) => ("ScalingDown", "the last pod is about to stop".to_owned()),
+        (Some(_), _) if !view.can_move_shards() => (
+            "BrokerTooOld",
+            format!(
+                "the brokers' image is too old to move shards: set spec.image to a newer one. {way_back}"
+            ),
+        ),
+        (Some(member), Some(refusal)) => (
+            "TooFewReplicas",
+            format!(
+                "spec.replicas: pod {} cannot leave: {refusal}. {way_back}",
+                member.name
+            ),
+        ),
+        (Some(member), None) => (
+            "ScalingDown",
+            format!(
+                "pod {} stops once its shards have moved to the others. {way_back}",
+                member.name
+            ),
+        ),
+    })
+}
