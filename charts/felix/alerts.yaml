@@ -18,7 +18,7 @@ groups:
         annotations:
           summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} is not ready
           description: Its condition Ready says why and what to do.
-      # These two ask the brokers, so they also come while the operator is away.
+      # These four ask the brokers, so they also come while the operator is away.
       - alert: FelixNoMajority
         expr: max by (namespace, cluster) (label_replace(felix_catalogue_has_majority, "cluster", "$1", "pod", "(.+)-broker-[0-9]+")) == 0
         for: 2m
@@ -35,6 +35,22 @@ groups:
         annotations:
           summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has {{ $value }} shards whose broker is away
           description: Clients cannot use them. Its condition BrokersConnected names the pod; bring that back with its volume.
+      - alert: FelixTooFewCopies
+        expr: sum by (namespace, cluster) (label_replace(felix_quorum_shards_short_of_copies, "cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards with too few copies
+          description: One more failure stops them. Its conditions BrokersConnected and StorageWritable say which broker needs help.
+      - alert: FelixShardsWithoutLeader
+        expr: max by (namespace, cluster) (label_replace(felix_quorum_shards_without_leader, "cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards without a leader
+          description: They have no majority, or one broker is cut off from it. The condition BrokersConnected says who is missing.
       - alert: FelixStreamsNotReady
         expr: max by (namespace, cluster) (felix_cluster_streams{ready="false"}) > 0
         for: 15m
@@ -88,8 +104,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has lost all records of {{ $value }} durable streams
-          description: Its volume was probably lost or replaced. The condition RecordsKept of each FelixStream says how to accept the loss.
+          summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has lost records of {{ $value }} streams
+          description: A volume was probably lost or replaced. The condition RecordsKept of each FelixStream says how to accept the loss.
       - alert: FelixClientsRefused
         expr: sum by (namespace, limit) (increase(felix_limit_refusals_total{limit!="retry"}[10m])) > 0
         for: 10m
