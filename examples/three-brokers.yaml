@@ -1,0 +1,23 @@
+# Three brokers and a stream that outlives the loss of any one of them. docs/src/cluster.md explains it.
+apiVersion: felix.dev/v1alpha1
+kind: FelixCluster
+metadata:
+  name: demo
+spec:
+  replicas: 3
+  authentication:
+    type: Token
+  storage:
+    size: 1Gi # for each broker
+---
+apiVersion: felix.dev/v1alpha1
+kind: FelixStream
+metadata:
+  name: payments
+spec:
+  clusterRef:
+    name: demo
+  class: quorum
+  shards: 3
+  retention:
+    bytes: 200Mi # for each copy of a shard
