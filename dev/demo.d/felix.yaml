@@ -1,9 +1,10 @@
-# A cluster of one broker on a volume of its own, and two streams in it. The benchmark's subscribers ask for `block`, so that
+# A cluster of three brokers, each on its own volume, and three streams in it. The benchmark's subscribers ask for `block`, so that
 # nothing is dropped at full speed; its stream must permit that.
 apiVersion: felix.dev/v1alpha1
 kind: FelixCluster
 metadata: {name: demo, namespace: felix}
 spec:
+  replicas: 3
   authentication: {type: Token} # only pods of this namespace get in
   storage: {size: 1Gi}
 ---
@@ -12,6 +13,14 @@ kind: FelixStream
 metadata: {name: orders, namespace: felix}
 spec:
   clusterRef: {name: demo}
+---
+apiVersion: felix.dev/v1alpha1
+kind: FelixStream
+metadata: {name: payments, namespace: felix}
+spec:
+  clusterRef: {name: demo}
+  class: quorum
+  shards: 3
 ---
 apiVersion: felix.dev/v1alpha1
 kind: FelixStream

@@ -10,4 +10,4 @@ apiVersion: v1
 kind: ResourceQuota
 metadata: {name: demo, namespace: felix}
 spec:
-  hard: {pods: "20", requests.cpu: "4", requests.memory: 8Gi, limits.memory: 16Gi, persistentvolumeclaims: "4"}
+  hard: {pods: "20", requests.cpu: "4", requests.memory: 8Gi, limits.memory: 16Gi, persistentvolumeclaims: "9"}
