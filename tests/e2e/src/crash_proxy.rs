@@ -55,6 +55,8 @@ struct Shared {
 struct State {
     calls: Vec<String>,
     point: Option<CrashPoint>,
+    /// The same for a call that is only counted, from 1.
+    counted: Option<(usize, Moment)>,
     /// The world stands still: nothing is forwarded or answered any more.
     standing: bool,
 }
@@ -116,10 +118,19 @@ impl CrashProxy {
         };
     }
 
+    /// Counts anew, and stops the world at the call of this number, whichever that is.
+    pub fn stop_at_call(&self, number: usize, moment: Moment) {
+        *self.shared.lock() = State {
+            counted: Some((number, moment)),
+            ..State::default()
+        };
+    }
+
     /// Lets everything through again, without a point.
     pub fn resume(&self) {
         let mut state = self.shared.lock();
         state.point = None;
+        state.counted = None;
         state.standing = false;
     }
 
@@ -153,6 +164,8 @@ impl Shared {
         let here = |point: &&CrashPoint| point.call == call && point.occurrence == occurrence;
         let moment = state.point.as_ref().filter(here).map(|point| point.moment);
         state.calls.push(call);
+        let counted = state.counted.filter(|(number, _)| *number == state.calls.len());
+        let moment = moment.or(counted.map(|(_, moment)| moment));
         state.standing = moment.is_some();
         match moment {
             None => Way::Forward,

@@ -1,12 +1,12 @@
 //! The operator is killed at each call by which it changes something, once before the call is forwarded and once after
 //! it was done but not answered, and started again: what it ends with is what it ends with undisturbed.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use felix_e2e::{
-    CrashPoint, CrashProxy, Kind, Moment, OperatorProcess, QUICK, Space, USUAL, await_object, chart_dir,
-    cluster, helm, normalised, poll, scenario,
+    CrashPoint, Kind, Moment, ProxiedOperator, QUICK, Space, USUAL, await_object, cluster, normalised, poll,
+    scenario,
 };
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::DeleteParams;
@@ -74,7 +74,7 @@ async fn sweep(space: &Space, phase: Phase) -> Result<()> {
             }
         }
     }
-    lab.process.kill().await
+    lab.operator.process.kill().await
 }
 
 /// What an undisturbed run called and left.
@@ -83,50 +83,19 @@ struct Clean {
     objects: Objects,
 }
 
-/// An operator of this machine that reaches the API server through the proxy, with the rights that the chart gives.
+/// An operator, and the clusters that it is tried on.
 struct Lab<'a> {
     space: &'a Space,
-    proxy: CrashProxy,
-    process: OperatorProcess,
-    binary: PathBuf,
-    kubeconfig: PathBuf,
-    folder: tempfile::TempDir,
+    operator: ProxiedOperator,
     /// Under Retain a deletion is the garbage collector's work alone; under Delete the operator has a part in it.
     deletion_policy: &'static str,
 }
 
 impl<'a> Lab<'a> {
     async fn prepare(space: &'a Space, phase: Phase) -> Result<Self> {
-        let chart = chart_dir();
-        let chart = chart.to_str().context("the checkout's path is not UTF-8")?;
-        let mut arguments = vec![
-            "template",
-            "felix",
-            chart,
-            "--kube-version",
-            "1.34.0",
-            "--namespace",
-            &space.name,
-        ];
-        for template in ["templates/serviceaccount.yaml", "templates/rbac.yaml"] {
-            arguments.extend(["--show-only", template]);
-        }
-        space.apply_manifests(&helm(&arguments).await?).await?;
-        let binary = OperatorProcess::build().await?;
-        let user = format!("system:serviceaccount:{}:felix-operator", space.name);
-        let proxy = CrashProxy::start(&user).await?;
-        let folder = tempfile::tempdir()?;
-        let kubeconfig = folder.path().join("kubeconfig");
-        proxy.write_kubeconfig(&kubeconfig, &space.name)?;
-        let log = folder.path().join("operator.log");
-        let process = OperatorProcess::start(&binary, &kubeconfig, &space.name, &log)?;
         Ok(Self {
             space,
-            proxy,
-            process,
-            binary,
-            kubeconfig,
-            folder,
+            operator: ProxiedOperator::start(space).await?,
             deletion_policy: if phase == Phase::Delete {
                 "Delete"
             } else {
@@ -138,10 +107,11 @@ impl<'a> Lab<'a> {
     async fn clean_run(&self, phase: Phase) -> Result<Clean> {
         let name = "crash-clean";
         self.lead_up_to(phase, name).await?;
-        self.proxy.begin(None);
+        self.operator.proxy.begin(None);
         self.act(phase, name).await?;
         let objects = self.settled(phase, name).await?;
         let calls = self
+            .operator
             .proxy
             .calls()
             .iter()
@@ -178,17 +148,17 @@ impl<'a> Lab<'a> {
         clean: &Objects,
     ) -> Result<bool> {
         self.lead_up_to(phase, name).await?;
-        self.proxy.begin(Some(CrashPoint {
+        self.operator.proxy.begin(Some(CrashPoint {
             call: point.call.replace("NAME", name),
             ..point.clone()
         }));
         self.act(phase, name).await?;
         let reached = tokio::select! {
-            () = self.proxy.stopped() => true,
+            () = self.operator.proxy.stopped() => true,
             settled = self.settled(phase, name) => settled.map(|_| false)?,
         };
         if reached {
-            self.restart().await?;
+            self.operator.restart().await?;
         }
         let mut seen = Objects::new();
         let equal = poll("what the clean run left", USUAL, async || {
@@ -196,24 +166,17 @@ impl<'a> Lab<'a> {
             Ok((seen == *clean).then_some(()))
         });
         if let Err(error) = equal.await {
-            return Err(error.context(differences(clean, &seen)).context(self.log()));
+            return Err(error
+                .context(differences(clean, &seen))
+                .context(self.operator.log()));
         }
         self.clear(name).await?;
         Ok(reached)
     }
 
-    async fn restart(&mut self) -> Result<()> {
-        let log = self.folder.path().join("operator.log");
-        let next = || OperatorProcess::start(&self.binary, &self.kubeconfig, &self.space.name, &log);
-        self.process.kill().await?;
-        self.proxy.resume();
-        self.process = next()?;
-        Ok(())
-    }
-
     /// Brings the cluster, undisturbed, to where the phase begins.
     async fn lead_up_to(&self, phase: Phase, name: &str) -> Result<()> {
-        self.proxy.begin(None);
+        self.operator.proxy.begin(None);
         if phase != Phase::Create {
             self.act(Phase::Create, name).await?;
             self.settled(Phase::Create, name).await?;
@@ -262,7 +225,10 @@ impl<'a> Lab<'a> {
         }
         let (mut before, mut same) = ((0, Objects::new()), 0);
         poll("nothing moves any more", USUAL, async || {
-            let now = (self.proxy.calls().len(), normalised(self.space, name).await?);
+            let now = (
+                self.operator.proxy.calls().len(),
+                normalised(self.space, name).await?,
+            );
             same = if now == before { same + 1 } else { 0 };
             before = now;
             Ok((same >= STILL).then(|| before.1.clone()))
@@ -284,20 +250,6 @@ impl<'a> Lab<'a> {
             (receive == "0").then_some(())
         })
         .await
-    }
-
-    /// The end of what the operator logged, without the spans of each line.
-    fn log(&self) -> String {
-        const LINES: usize = 30;
-        let text = std::fs::read_to_string(self.folder.path().join("operator.log")).unwrap_or_default();
-        let lines: Vec<_> = text
-            .lines()
-            .map(|line| line.split(",\"span\"").next().unwrap_or(line))
-            .collect();
-        format!(
-            "end of the operator's log:\n{}",
-            lines[lines.len().saturating_sub(LINES)..].join("\n")
-        )
     }
 }
 
