@@ -1,77 +1,114 @@
-//! One broker grows to three under load. Then a client that knows one address finds the owners of 64 shards, brokers are killed,
-//! and all are restarted. No record of a durable stream is lost. Needs `dev/kube` (FELIX_KUBE names it).
+//! One broker grows to three, and a client that knows one address finds the owners of 64 shards. Then, under a load whose history is
+//! checked, brokers are killed, evicted, given another image, scaled and robbed of a volume. Needs `dev/kube` (FELIX_KUBE names it).
+//!
+//! `IMAGE_CHANGES=10` asks for the long form, which must run alone: it limits the pauses, drains a node, and scales a second time.
 
-use std::{
-    cell::Cell,
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+mod members;
+mod restarts;
 
-use anyhow::{Context, Result, bail, ensure};
-use felix_client::{Client, Delivery, Record, Start, Subscription};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use felix_client::{Client, Record};
 use felix_e2e::{
-    BrokerNode, Kind, Prometheus, QUICK, SLOW, Space, USUAL, await_alert, await_list, await_object, cluster,
-    poll, scenario, stream,
+    BrokerNode, Kind, Prometheus, ProxiedOperator, QUICK, SLOW, Space, USUAL, await_alert, await_object,
+    cluster, poll, scenario, stream,
 };
+use felix_load::{Load, Pace};
 use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
-use kube::{
-    ResourceExt,
-    api::{DeleteParams, Patch, PatchParams},
-};
+use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
 
 const CLUSTER: (Kind, &str) = (Kind::Cluster, "demo");
 const PODS: [&str; 3] = ["demo-broker-0", "demo-broker-1", "demo-broker-2"];
-/// Number of records that are on their way together. Their keys reach each of 64 shards.
-const BURST: u64 = 1000;
+const QUORUM_SHARDS: u32 = 12;
+/// The interval of a load that measures nothing. The other scenarios need the processors, too.
+const LIGHT: Duration = Duration::from_millis(200);
 
 #[test]
-fn one_broker_grows_to_three_which_live_through_kills_and_restarts() -> Result<()> {
+fn one_broker_grows_to_three_which_lose_no_ack_in_restarts_and_scaling() -> Result<()> {
+    let rounds = std::env::var("IMAGE_CHANGES")
+        .ok()
+        .map(|rounds| rounds.parse())
+        .transpose();
+    let rounds = rounds.context("IMAGE_CHANGES must be a number")?;
     scenario("three-brokers", async |space| {
-        let (prometheus, ()) = tokio::try_join!(Prometheus::install(space), space.install_operator(&[]))?;
-        let closed = json!({ "authentication": { "type": "Token" } });
-        space.ready_cluster(&cluster("demo", &closed), &[]).await?;
-        make_stream(space, "ledger", "durable", 4).await?;
-        let grow = async |_: &Cell<u64>| {
-            space
-                .change(Kind::Cluster, "demo", json!({ "replicas": 3 }))
-                .await
+        let (prometheus, mut operator) =
+            tokio::try_join!(Prometheus::install(space), ProxiedOperator::start(space))?;
+        let whole = async {
+            grow(space).await.context("growing")?;
+            goes_direct(space).await?;
+            maintain(space, &prometheus, &mut operator, rounds).await
         };
-        let records = under_load(space, "ledger", grow).await.context("growing")?;
-        read_again(space, "ledger", records).await?;
-        lowering_is_refused(space).await?;
-
-        make_stream(space, "wide", "memory", 64).await?;
-        under_load(space, "wide", async |read| goes_direct(space, read).await).await?;
-
-        make_stream(space, "spread", "durable", 6).await?;
-        let records = under_load(space, "spread", async |read| {
-            killed(space, &prometheus).await.context("killed brokers")?;
-            goes_on(read).await?;
-            restarted(space).await.context("restarts")
-        })
-        .await?;
-        read_again(space, "spread", records).await
+        whole.await.inspect_err(|_| eprintln!("{}", operator.log()))
     })
 }
 
-async fn lowering_is_refused(space: &Space) -> Result<()> {
-    let one = Patch::Merge(json!({ "spec": { "replicas": 1 } }));
-    let scaled = space
-        .felix(Kind::Cluster)
-        .patch_scale("demo", &PatchParams::default(), &one)
-        .await;
-    let refusal = scaled.err().context("scaling to 1 was accepted")?;
-    ensure!(refusal.to_string().contains("minReplicas"), "{refusal}");
-    Ok(())
+async fn grow(space: &Space) -> Result<()> {
+    let closed = json!({ "authentication": { "type": "Token" } });
+    space.ready_cluster(&cluster("demo", &closed), &[]).await?;
+    make_stream(space, "ledger", "durable", 4).await?;
+    let quorum = json!({ "class": "quorum", "shards": QUORUM_SHARDS });
+    space
+        .apply(Kind::Stream, &stream("payments", "demo", &quorum))
+        .await?;
+    told(space, (Kind::Stream, "payments"), "Ready", "TooFewBrokers").await?;
+    let load = start_load(space, "ledger", LIGHT).await?;
+    space
+        .change(Kind::Cluster, "demo", json!({ "replicas": 3 }))
+        .await?;
+    space.await_ready(Kind::Stream, "payments").await?;
+    finish(load, "ledger").await?;
+    members::one_broker_is_refused(space).await
 }
 
-async fn goes_direct(space: &Space, read: &Cell<u64>) -> Result<()> {
+async fn maintain(
+    space: &Space,
+    prometheus: &Prometheus<'_>,
+    operator: &mut ProxiedOperator,
+    rounds: Option<usize>,
+) -> Result<()> {
+    make_stream(space, "spread", "durable", 6).await?;
+    let durable = start_load(space, "spread", LIGHT).await?;
+    let quorum = start_load(
+        space,
+        "payments",
+        rounds.map_or(LIGHT, |_| Pace::default().interval),
+    )
+    .await?;
+    killed(space, prometheus, &quorum)
+        .await
+        .context("killed brokers")?;
+    let mut pauses = None;
+    if let Some(rounds) = rounds {
+        pauses = Some(restarts::measure_image_changes(space, &quorum, rounds).await?);
+        restarts::drain_node(space, &quorum).await?;
+        members::to_five_and_back(space).await?;
+    } else {
+        restarts::evict(space, &quorum).await?;
+    }
+    let procedures = async {
+        restarts::change_image(space, &quorum, 0).await?;
+        members::to_five_and_back(space).await?;
+        finish(durable, "spread").await?;
+        members::delete_volume(space).await
+    };
+    let kills = operator.killed_between_calls(procedures).await?;
+    eprintln!("three-brokers: the operator was killed {kills} times from image change-0 on");
+    takes_records(space, "spread").await?;
+    finish(quorum, "payments").await?;
+    pauses.iter().try_for_each(restarts::check_pauses)
+}
+
+async fn goes_direct(space: &Space) -> Result<()> {
+    make_stream(space, "wide", "memory", 64).await?;
+    let load = start_load(space, "wide", LIGHT).await?;
     poll("nothing is passed on while records flow", QUICK, async || {
-        let before = of_each(space, "felix_forwarded_bytes_total").await?;
-        goes_on(read).await?;
-        let open = of_each(space, "felix_forwarded_streams_open").await?;
-        let after = of_each(space, "felix_forwarded_bytes_total").await?;
+        let before = of_each(space, 3, "felix_forwarded_bytes_total").await?;
+        load.until_acks().await?;
+        load.until_read().await?;
+        let open = of_each(space, 3, "felix_forwarded_streams_open").await?;
+        let after = of_each(space, 3, "felix_forwarded_bytes_total").await?;
         ensure!(
             after == before && open == [0.0; 3],
             "{open:?} streams are passed on"
@@ -79,8 +116,8 @@ async fn goes_direct(space: &Space, read: &Cell<u64>) -> Result<()> {
         Ok(Some(()))
     })
     .await?;
-    let led = of_each(space, "felix_shards_led").await?;
-    let passed = of_each(space, "felix_forwarded_streams_total").await?;
+    let led = of_each(space, 3, "felix_shards_led").await?;
+    let passed = of_each(space, 3, "felix_forwarded_streams_total").await?;
     ensure!(
         led.iter().all(|shards| *shards >= 20.0),
         "the brokers lead {led:?} shards"
@@ -89,10 +126,10 @@ async fn goes_direct(space: &Space, read: &Cell<u64>) -> Result<()> {
     eprintln!(
         "three-brokers: they lead {led:?} shards, passed on {passed:?} streams at first, and now no byte"
     );
-    Ok(())
+    finish(load, "wide").await
 }
 
-async fn killed(space: &Space, prometheus: &Prometheus<'_>) -> Result<()> {
+async fn killed(space: &Space, prometheus: &Prometheus<'_>, quorum: &Load) -> Result<()> {
     let pods = space.api::<Pod>();
     let at_once = DeleteParams::default().grace_period(1);
     allow_pods(space, "0").await?;
@@ -100,55 +137,67 @@ async fn killed(space: &Space, prometheus: &Prometheus<'_>) -> Result<()> {
     node.kill_container(&space.broker_container("demo").await?)
         .await?;
     pods.delete(PODS[0], &at_once).await?;
+    quorum.until_acks().await?;
     told(space, CLUSTER, "BrokersConnected", "BrokerAway").await?;
     told(space, (Kind::Stream, "spread"), "Ready", "ShardsWaiting").await?;
     make_stream(space, "meanwhile", "durable", 2).await?;
-    await_alert(prometheus, "FelixShardsWaiting", true).await?;
-    await_alert(prometheus, "FelixNoMajority", false).await?;
+    await_alerts(prometheus, &["FelixShardsWaiting", "FelixTooFewCopies"]).await?;
     // Its shards on the killed broker begin anew on the others.
-    under_load(space, "wide", async |_| Ok(())).await?;
+    takes_records(space, "wide").await?;
 
     pods.delete(PODS[1], &at_once).await?;
     told(space, CLUSTER, "BrokersConnected", "NoMajority").await?;
-    await_alert(prometheus, "FelixNoMajority", true).await?;
+    told(space, CLUSTER, "ShardsReplicated", "NoLeader").await?;
+    await_alerts(
+        prometheus,
+        &[
+            "FelixShardsWaiting",
+            "FelixNoMajority",
+            "FelixShardsWithoutLeader",
+        ],
+    )
+    .await?;
 
-    allow_pods(space, "20").await?;
-    // The operator notes a new generation on the StatefulSet, which ends the back-off of its controller.
-    space
-        .change(Kind::Cluster, "demo", json!({ "clientService": {} }))
-        .await?;
+    let_pods_return(space, "killed").await?;
     space.await_ready(Kind::Stream, "spread").await?;
-    await_alert(prometheus, "FelixShardsWaiting", false).await?;
-    await_alert(prometheus, "FelixNoMajority", false).await
+    quorum.until_acks().await?;
+    await_alerts(prometheus, &[]).await
 }
 
-async fn restarted(space: &Space) -> Result<()> {
-    let pods = space.api::<Pod>();
-    let mut fewest = PODS.len();
-    let watching = await_list(
-        &pods,
-        "felix.dev/cluster=demo",
-        "three new pods serve",
-        SLOW,
-        |pods| {
-            let serving = || pods.iter().filter(|pod| serves(pod));
-            fewest = fewest.min(serving().count());
-            (serving().filter(|pod| pod.labels().contains_key("new")).count() == PODS.len()).then_some(())
-        },
-    );
-    let change = space.change(Kind::Cluster, "demo", json!({ "podLabels": { "new": "yes" } }));
-    tokio::try_join!(watching, change)?;
-    ensure!(fewest == 2, "at one time {fewest} brokers served");
-    eprintln!("three-brokers: all were restarted, and never fewer than {fewest} served");
+/// Awaits that these alerts about several brokers are active, and the others silent.
+async fn await_alerts(prometheus: &Prometheus<'_>, active: &[&str]) -> Result<()> {
+    for alert in [
+        "FelixShardsWaiting",
+        "FelixTooFewCopies",
+        "FelixNoMajority",
+        "FelixShardsWithoutLeader",
+    ] {
+        await_alert(prometheus, alert, active.contains(&alert)).await?;
+    }
     Ok(())
 }
 
-fn serves(pod: &Pod) -> bool {
-    let mut containers = pod
-        .status
-        .iter()
-        .flat_map(|status| status.container_statuses.iter().flatten());
-    pod.metadata.deletion_timestamp.is_none() && containers.any(|container| container.ready)
+async fn let_pods_return(space: &Space, after: &str) -> Result<()> {
+    allow_pods(space, "20").await?;
+    // The operator notes a new generation on the StatefulSet, which ends the back-off of its controller.
+    space
+        .change(
+            Kind::Cluster,
+            "demo",
+            json!({ "clientService": { "labels": { "after": after } } }),
+        )
+        .await?;
+    settled(space).await
+}
+
+async fn settled(space: &Space) -> Result<()> {
+    space
+        .await_condition(CLUSTER, "ShardsReplicated", ("True", None), USUAL)
+        .await?;
+    space
+        .await_condition(CLUSTER, "Progressing", ("False", Some("Settled")), USUAL)
+        .await
+        .map(drop)
 }
 
 /// Sets the quota of the namespace, which keeps deleted pods away without touching the nodes of other scenarios.
@@ -176,10 +225,10 @@ async fn told(space: &Space, object: (Kind, &str), condition: &str, reason: &str
     Ok(())
 }
 
-async fn of_each(space: &Space, metric: &str) -> Result<Vec<f64>> {
+async fn of_each(space: &Space, brokers: usize, metric: &str) -> Result<Vec<f64>> {
     let mut values = Vec::new();
-    for pod in PODS {
-        let value = space.scrape(pod, 8080).await?.value(metric, &[]);
+    for pod in (0..brokers).map(|ordinal| format!("demo-broker-{ordinal}")) {
+        let value = space.scrape(&pod, 8080).await?.value(metric, &[]);
         values.push(value.with_context(|| format!("{pod} has no {metric}"))?);
     }
     Ok(values)
@@ -191,76 +240,36 @@ async fn connect(space: &Space) -> Result<Client> {
     Ok(space.with_token(client, "demo").await?.connect().await?)
 }
 
-/// Publishes numbers and reads them back before, during and after `deed`, which sees their count. Returns that count.
-async fn under_load(
-    space: &Space,
-    stream: &str,
-    deed: impl AsyncFnOnce(&Cell<u64>) -> Result<()>,
-) -> Result<u64> {
-    let client = connect(space).await?;
-    let (read, is_done) = (Cell::new(0), Cell::new(false));
-    let (mut shards, mut pause) = (BTreeSet::new(), Duration::ZERO);
-    let load = async {
-        let mut numbers = client.subscribe(stream).open().await?;
-        let publisher = client.publisher(stream).open().await?;
-        while !is_done.get() {
-            let (burst, begun) = (read.get()..read.get() + BURST, Instant::now());
-            for number in burst.clone().map(u64::to_be_bytes) {
-                drop(publisher.send(Record::new(&number).key(&number)).await?);
-            }
-            publisher.flush().await?;
-            shards.extend(read_each_once(&mut numbers, burst.collect()).await?);
-            pause = pause.max(begun.elapsed());
-            read.set(read.get() + BURST);
-            // The other scenarios need the processors, too.
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        anyhow::Ok(())
-    };
-    tokio::try_join!(load, async {
-        goes_on(&read).await?;
-        deed(&read).await?;
-        goes_on(&read).await.map(|()| is_done.set(true))
-    })?;
-    client.close().await;
-    eprintln!(
-        "three-brokers: {stream}: {} records in {} shards, each once, no gap; longest pause {pause:.1?}",
-        read.get(),
-        shards.len()
-    );
-    Ok(read.get())
-}
-
-/// Awaits that a whole burst has been published and read from now on.
-async fn goes_on(read: &Cell<u64>) -> Result<()> {
-    let enough = read.get() + 2 * BURST;
-    poll("the load goes on", USUAL, async || {
-        Ok((read.get() >= enough).then_some(()))
-    })
+async fn start_load(space: &Space, stream: &str, interval: Duration) -> Result<Load> {
+    let clients = [connect(space).await?, connect(space).await?];
+    Load::start(
+        &clients,
+        &[stream],
+        Pace {
+            interval,
+            ..Pace::default()
+        },
+    )
     .await
 }
 
-async fn read_again(space: &Space, stream: &str, records: u64) -> Result<()> {
-    let client = connect(space).await?;
-    let mut numbers = client.subscribe(stream).start(Start::Earliest).open().await?;
-    read_each_once(&mut numbers, (0..records).collect()).await?;
-    eprintln!("three-brokers: {stream}: a new client reads all {records} records");
-    client.close().await;
+async fn finish(load: Load, stream: &str) -> Result<()> {
+    let records = load
+        .finish()
+        .await
+        .with_context(|| format!("the history of {stream}"))?;
+    eprintln!("three-brokers: {stream}: all {records} acknowledged records are there, once and in order");
     Ok(())
 }
 
-/// Returns the shards that the numbers came from.
-async fn read_each_once(numbers: &mut Subscription, mut missing: BTreeSet<u64>) -> Result<BTreeSet<u32>> {
-    let mut shards = BTreeSet::new();
-    while !missing.is_empty() {
-        let next = tokio::time::timeout(SLOW, numbers.next()).await;
-        let next = next.with_context(|| format!("{} records do not come", missing.len()))??;
-        let Some(Delivery::Record(record)) = next else {
-            bail!("the subscription got {next:?}")
-        };
-        let number = u64::from_be_bytes(record.value[..].try_into()?);
-        ensure!(missing.remove(&number), "record {number} came twice");
-        shards.insert(record.shard);
+/// Publishes with so many keys that they reach each shard.
+async fn takes_records(space: &Space, stream: &str) -> Result<()> {
+    let client = connect(space).await?;
+    let publisher = client.publisher(stream).open().await?;
+    for key in (0..1000).map(u64::to_be_bytes) {
+        drop(publisher.send(Record::new(&key).key(&key)).await?);
     }
-    Ok(shards)
+    publisher.flush().await?;
+    client.close().await;
+    Ok(())
 }

@@ -1,0 +1,88 @@
+//! Brokers that join and leave: scaling, and a volume that is deleted.
+
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use felix_e2e::{Kind, Space, USUAL, await_list, poll};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use serde_json::json;
+
+use super::{PODS, QUORUM_SHARDS, of_each, settled, told};
+
+pub(super) async fn one_broker_is_refused(space: &Space) -> Result<()> {
+    let one = Patch::Merge(json!({ "spec": { "replicas": 1 } }));
+    let scaled = space
+        .felix(Kind::Cluster)
+        .patch_scale("demo", &PatchParams::default(), &one)
+        .await;
+    let refusal = scaled.err().context("scaling to 1 was accepted")?;
+    ensure!(refusal.to_string().contains("keep at least 3"), "{refusal}");
+    Ok(())
+}
+
+pub(super) async fn to_five_and_back(space: &Space) -> Result<()> {
+    for replicas in [5, 3] {
+        let begun = Instant::now();
+        space
+            .change(Kind::Cluster, "demo", json!({ "replicas": replicas }))
+            .await?;
+        await_list(
+            &space.api::<Pod>(),
+            "felix.dev/cluster=demo",
+            "as many pods as asked for",
+            USUAL,
+            |pods| (pods.len() == replicas).then_some(()),
+        )
+        .await?;
+        let copies = spread_over(space, replicas).await?;
+        eprintln!(
+            "three-brokers: scaled to {replicas} in {:.0?}; copies {copies:?}",
+            begun.elapsed()
+        );
+    }
+    let claims = space
+        .api::<PersistentVolumeClaim>()
+        .list(&ListParams::default())
+        .await?
+        .items;
+    ensure!(claims.len() == 5, "{} of five claims are left", claims.len());
+    Ok(())
+}
+
+pub(super) async fn delete_volume(space: &Space) -> Result<()> {
+    let begun = Instant::now();
+    let claims = space.api::<PersistentVolumeClaim>();
+    claims
+        .delete(&format!("data-{}", PODS[1]), &DeleteParams::default())
+        .await?;
+    space
+        .api::<Pod>()
+        .delete(PODS[1], &DeleteParams::default().grace_period(1))
+        .await?;
+    told(space, (Kind::Stream, "spread"), "RecordsKept", "RecordsLost").await?;
+    let copies = spread_over(space, 3).await?;
+    space.await_ready(Kind::Stream, "spread").await?;
+    eprintln!(
+        "three-brokers: a deleted volume was replaced in {:.0?}; copies {copies:?}",
+        begun.elapsed()
+    );
+    Ok(())
+}
+
+/// Awaits that each broker has about its part of the quorum shards' copies, and returns how many.
+async fn spread_over(space: &Space, brokers: usize) -> Result<Vec<f64>> {
+    let all = f64::from(3 * QUORUM_SHARDS);
+    let copies = poll("each broker has its part of the copies", USUAL, async || {
+        let copies = of_each(space, brokers, "felix_quorum_copies").await?;
+        let is_even = copies.iter().all(|count| *count >= all / brokers as f64 - 2.0);
+        ensure!(
+            is_even && copies.iter().sum::<f64>() == all,
+            "they have {copies:?}"
+        );
+        Ok(Some(copies))
+    });
+    let copies = copies.await?;
+    settled(space).await?;
+    Ok(copies)
+}
