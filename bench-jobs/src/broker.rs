@@ -1,4 +1,4 @@
-//! The broker that is measured: one at an address, or one inside this process.
+//! The broker that is measured: one at an address, one inside this process, or three that are started beside it.
 
 use std::path::{Path, PathBuf};
 
@@ -10,6 +10,8 @@ use felix_broker::{
 use felix_client::{Client, SlowPolicy};
 use tempfile::TempDir;
 
+use crate::case::cluster::Cluster;
+use crate::case::processes::broker_program;
 use crate::cli::{Class, LatencyArgs, PolicyChoice};
 use crate::disk;
 
@@ -23,6 +25,12 @@ pub(crate) const WINDOW_BYTES: u64 = 8 << 20;
 /// Bytes that a durable shard keeps, so that a long run does not fill the disk.
 pub(crate) const RETAINED_BYTES: u64 = 2 << 30;
 
+/// The same for each of the three copies of a quorum shard, which share one disk here.
+pub(crate) const RETAINED_BYTES_OF_A_COPY: u64 = 1 << 30;
+
+/// How results name the brokers that were started for a quorum stream.
+pub(crate) const OWN_CLUSTER: &str = "three brokers";
+
 /// Where a broker is reached.
 pub(crate) struct Broker {
     address: String,
@@ -30,9 +38,10 @@ pub(crate) struct Broker {
     server_name: Option<String>,
     token_file: Option<PathBuf>,
     embedded: Option<EmbeddedBroker>,
-    /// Holds the data of an embedded broker.
+    cluster: Option<Cluster>,
+    /// Holds the data of brokers that were started here.
     _folder: Option<TempDir>,
-    /// How results name it: `embedded`, or the address.
+    /// How results name it: `embedded`, [`OWN_CLUSTER`], or the address.
     pub(crate) name: String,
 }
 
@@ -40,7 +49,12 @@ impl Broker {
     /// The broker that the flags name, or one that is started here. Fails where the CA file cannot be read.
     pub(crate) async fn from_args(args: &LatencyArgs) -> anyhow::Result<Self> {
         let (Some(address), Some(ca)) = (&args.address, &args.ca) else {
-            return Self::embedded(&args.stream, args.class, &args.data_dir).await;
+            return match args.class {
+                Class::Memory | Class::Durable => {
+                    Self::embedded(&args.stream, args.class, &args.data_dir).await
+                }
+                Class::Quorum => Self::cluster(args).await,
+            };
         };
         let ca_pem = std::fs::read(ca).with_context(|| format!("reading --ca {}", ca.display()))?;
         Ok(Self {
@@ -50,6 +64,7 @@ impl Broker {
             server_name: args.server_name.clone(),
             token_file: args.token_file.clone(),
             embedded: None,
+            cluster: None,
             _folder: None,
         })
     }
@@ -72,8 +87,30 @@ impl Broker {
             server_name: Some("localhost".into()),
             token_file: None,
             embedded: Some(broker),
+            cluster: None,
             _folder: Some(folder),
             name: "embedded".into(),
+        })
+    }
+
+    /// The leader of a quorum stream on three brokers, which are processes of their own.
+    async fn cluster(args: &LatencyArgs) -> anyhow::Result<Self> {
+        let folder = disk::folder_in(&args.data_dir)?;
+        let cluster = Cluster::start(&broker_program(args.broker.as_deref())?, &[], folder.path()).await?;
+        let access = cluster.access_at(
+            cluster
+                .create_stream(&args.stream, &stream_spec(Class::Quorum))
+                .await?,
+        );
+        Ok(Self {
+            address: access.address.to_string(),
+            ca_pem: access.ca_pem()?,
+            server_name: Some("localhost".into()),
+            token_file: None,
+            embedded: None,
+            cluster: Some(cluster),
+            _folder: Some(folder),
+            name: OWN_CLUSTER.into(),
         })
     }
 
@@ -106,14 +143,19 @@ impl Broker {
         if let Some(broker) = self.embedded {
             broker.shutdown().await;
         }
+        if let Some(cluster) = self.cluster
+            && let Err(error) = cluster.kill().await
+        {
+            tracing::warn!(%error, "a broker did not stop");
+        }
     }
 }
 
-/// A temporary folder for a server. Only a durable stream needs one below `data_dir`.
+/// A temporary folder for a server. A memory stream needs none below `data_dir`.
 pub(crate) fn folder_for(class: Class, data_dir: &Path) -> anyhow::Result<TempDir> {
     match class {
         Class::Memory => Ok(tempfile::tempdir()?),
-        Class::Durable => disk::folder_in(data_dir),
+        Class::Durable | Class::Quorum => disk::folder_in(data_dir),
     }
 }
 
@@ -122,6 +164,14 @@ pub(crate) fn stream_spec(class: Class) -> FullStreamSpec {
     let usual = FullStreamSpec {
         ring_bytes: RING_BYTES,
         ..FullStreamSpec::default()
+    };
+    let on_disk = |class, bytes| FullStreamSpec {
+        class,
+        retention: Some(RetentionSpec {
+            age_seconds: None,
+            bytes: Some(bytes),
+        }),
+        ..usual.clone()
     };
     match class {
         Class::Memory => FullStreamSpec {
@@ -132,18 +182,12 @@ pub(crate) fn stream_spec(class: Class) -> FullStreamSpec {
             },
             ..usual
         },
-        Class::Durable => FullStreamSpec {
-            class: StreamClass::Durable,
-            retention: Some(RetentionSpec {
-                age_seconds: None,
-                bytes: Some(RETAINED_BYTES),
-            }),
-            ..usual
-        },
+        Class::Durable => on_disk(StreamClass::Durable, RETAINED_BYTES),
+        Class::Quorum => on_disk(StreamClass::Quorum, RETAINED_BYTES_OF_A_COPY),
     }
 }
 
-/// The policy that subscriptions ask for. A durable stream refuses every policy.
+/// The policy that subscriptions ask for. Only a memory stream takes one.
 pub(crate) fn policy(choice: PolicyChoice, class: Class) -> Option<SlowPolicy> {
     match choice {
         PolicyChoice::Block => (class == Class::Memory).then_some(SlowPolicy::Block),

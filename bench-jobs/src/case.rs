@@ -6,15 +6,16 @@
 //! layout 2 the target, the publisher and all subscribers are a process each.
 
 pub(crate) mod cluster;
-mod ends;
+pub(crate) mod ends;
 pub(crate) mod felix;
 mod forwarder;
 mod in_process;
 #[cfg(feature = "nats")]
-mod nats;
+pub(crate) mod nats;
 #[cfg(not(feature = "nats"))]
 #[path = "case/without_nats.rs"]
-mod nats;
+pub(crate) mod nats;
+pub(crate) mod nats_cluster;
 pub(crate) mod plan;
 pub(crate) mod processes;
 mod raw;
@@ -36,6 +37,7 @@ use crate::engine::meter::Window;
 use crate::engine::pace::{Pace, Report, STALL};
 use cluster::Cluster;
 use ends::{Access, Delivered, Publisher};
+use nats_cluster::NatsCluster;
 use plan::{Case, Target};
 use processes::{Role, Server};
 use role::{Answer, Ask};
@@ -52,7 +54,7 @@ pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
     };
     println!("{}", outcome.object(&case, args.layout));
     // JetStream delivers nothing while messages wait for their syncs, so only its acks tell its rate.
-    let delivers_late = case.target == Target::JetStream && case.class == Class::Durable;
+    let delivers_late = case.target == Target::JetStream && case.class != Class::Memory;
     if outcome.delivered.window_bytes == 0 && !delivers_late {
         bail!("nothing arrived in the window: measure for longer");
     }
@@ -108,7 +110,7 @@ impl Outcome {
             "dropped": delivered.faults.dropped,
             "faults": delivered.faults,
         });
-        if case.class == Class::Durable {
+        if case.class != Class::Memory {
             object["acksPerSecond"] = (*published as f64 / publishing.as_secs_f64()).into();
         }
         if case.acked {
@@ -219,21 +221,24 @@ async fn apart(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::
         bail!("the publisher answered out of turn");
     };
     let publishing = began.elapsed();
-    if let Apart::Cluster(cluster) = &target {
-        cluster.check_way().await?;
+    if let (Apart::Cluster(cluster), Some(way)) = (&target, args.cluster) {
+        cluster.check_way(way).await?;
     }
     let total = published.iter().sum();
     subscribers.ask(&Ask::Finish { published }).await?;
     let Answer::Delivered(delivered) = subscribers.answer().await? else {
         bail!("subscribers answered out of turn");
     };
+    let cpu = cpu.await??;
+    drop((publisher, subscribers));
+    target.kill().await?;
     Ok(Outcome {
         window,
         delivered,
         published: total,
         publishing,
         path: path.map(|path| path.counts()),
-        cpu: cpu.await??,
+        cpu,
     })
 }
 
@@ -242,6 +247,7 @@ enum Apart {
     Role(Role),
     Server(Server),
     Cluster(Box<Cluster>),
+    NatsCluster(NatsCluster),
 }
 
 impl Apart {
@@ -251,12 +257,10 @@ impl Apart {
                 return Self::start_role(case, args.workers, directory).await;
             }
             Target::Felix => {
-                let program = match &args.broker {
-                    Some(program) => program.clone(),
-                    None => processes::beside("felix-broker")?,
-                };
-                if let Some(way) = args.cluster {
-                    let (cluster, access) = Cluster::start(&program, args, way, directory).await?;
+                let program = processes::broker_program(args.broker.as_deref())?;
+                if args.cluster.is_some() || case.class == Class::Quorum {
+                    let cluster = Cluster::start(&program, &args.broker_arg, directory).await?;
+                    let access = cluster.prepare_case(case.class, args.cluster).await?;
                     return Ok((Self::Cluster(Box::new(cluster)), access));
                 }
                 servers::felix(&program, args.server_ip, &args.broker_arg, case.class, directory).await?
@@ -265,10 +269,11 @@ impl Apart {
                 if !nats::AVAILABLE {
                     bail!("this felix-bench was built without NATS: build it with --features nats");
                 }
-                let program = args
-                    .nats_server
-                    .as_ref()
-                    .context("--nats-server names no program; dev/nats/build builds one")?;
+                let program = servers::nats_program(args.nats_server.as_deref())?;
+                if case.class == Class::Quorum {
+                    let (cluster, access) = NatsCluster::start(program, directory).await?;
+                    return Ok((Self::NatsCluster(cluster), access));
+                }
                 servers::nats(program, args.server_ip, case, directory).await?
             }
         };
@@ -294,6 +299,16 @@ impl Apart {
             Self::Role(role) => Vec::from_iter(role.pid()),
             Self::Server(server) => Vec::from_iter(server.pid()),
             Self::Cluster(cluster) => cluster.pids(),
+            Self::NatsCluster(cluster) => cluster.pids(),
+        }
+    }
+
+    async fn kill(self) -> anyhow::Result<()> {
+        match self {
+            Self::Role(role) => role.kill().await,
+            Self::Server(server) => server.kill().await,
+            Self::Cluster(cluster) => cluster.kill().await,
+            Self::NatsCluster(cluster) => cluster.kill().await,
         }
     }
 }

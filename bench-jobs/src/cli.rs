@@ -3,6 +3,7 @@
 mod case;
 mod durable;
 mod latency;
+mod quorum;
 mod table;
 
 use std::path::PathBuf;
@@ -14,6 +15,7 @@ use crate::{disk, loopback};
 pub use case::{CaseArgs, RoleArgs};
 pub use durable::{DurableArgs, Measurement, Source};
 pub use latency::{LatencyArgs, PolicyChoice};
+pub use quorum::{QuorumArgs, QuorumTarget};
 pub use table::{PairsArgs, TableArgs};
 
 /// Measures Felix: publish to delivery latency and sustained rates, every delivery verified.
@@ -38,6 +40,8 @@ pub enum Command {
     Case(Box<CaseArgs>),
     /// Measure acks on many shards, reading a log, or a start after a crash.
     Durable(DurableArgs),
+    /// Measure the acks of a quorum stream, or of what it is compared with.
+    Quorum(QuorumArgs),
     /// Compare the broker with relays and NATS, case by case, and hold the ratios against their bounds.
     Table(Box<TableArgs>),
     /// A process of a case in layout 2; it is told by its input what to do.
@@ -56,6 +60,8 @@ pub enum Class {
     Memory,
     /// The record is synced to the disk.
     Durable,
+    /// The record is synced to the disks of two brokers out of three.
+    Quorum,
 }
 
 /// What `limits` can measure.

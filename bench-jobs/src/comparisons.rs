@@ -6,6 +6,7 @@ mod cases;
 mod cluster;
 mod durable;
 mod lines;
+mod quorum;
 mod rounds;
 mod sides;
 
@@ -284,7 +285,7 @@ impl<'a> Table<'a> {
             if !arguments.starts_with("limits") {
                 command += &option("--broker", args.broker.as_deref());
             }
-            if arguments.starts_with("case") {
+            if arguments.starts_with("case") || arguments.starts_with("quorum") {
                 command += &option("--nats-server", args.nats_server.as_deref());
             }
             Contender {

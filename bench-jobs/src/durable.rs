@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use felix_client::Publisher;
 
-use crate::case::processes::beside;
+use crate::case::processes::broker_program;
 use crate::cli::{DurableArgs, Measurement};
 use crate::disk;
 use crate::engine::felix;
@@ -32,7 +32,7 @@ const RECORDS_PER_MIB: u64 = (1 << 20) / FILLING.value_bytes as u64;
 
 /// Measures, and prints one JSON object.
 pub(crate) async fn run(args: &DurableArgs) -> anyhow::Result<()> {
-    let program = args.broker.clone().map_or_else(|| beside("felix-broker"), Ok)?;
+    let program = broker_program(args.broker.as_deref())?;
     let folder = disk::folder_in(&args.data_dir)?;
     let (data, time) = (folder.path(), Duration::from_secs_f64(args.seconds));
     let object = match args.measurement {

@@ -291,7 +291,7 @@ impl<'a> Session<'a> {
         let policy = match (broker::policy(args.policy, self.class), self.class) {
             (Some(policy), _) => policy.as_str(),
             (None, Class::Memory) => "stream",
-            (None, Class::Durable) => "none",
+            (None, Class::Durable | Class::Quorum) => "none",
         };
         Workload {
             warmup_records: row.warmup,

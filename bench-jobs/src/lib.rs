@@ -14,6 +14,7 @@ mod latency;
 mod limits;
 mod loopback;
 mod pairs;
+mod quorum;
 mod report;
 mod units;
 
@@ -38,14 +39,14 @@ pub fn enter_network(command: &Command) -> anyhow::Result<()> {
 }
 
 /// The runtime that a command is measured on: what runs in one process has two workers, a role of a measurement between
-/// processes has what it is told, `durable` has one thread; the rest has a worker a core.
+/// processes has what it is told, `durable` and `quorum` have one thread; the rest has a worker a core.
 ///
 /// # Errors
 /// The system refuses a thread.
 pub fn runtime(command: &Command) -> std::io::Result<tokio::runtime::Runtime> {
     let mut builder = match command {
         Command::Role(role) if role.workers <= 1 => tokio::runtime::Builder::new_current_thread(),
-        Command::Durable(_) => tokio::runtime::Builder::new_current_thread(),
+        Command::Durable(_) | Command::Quorum(_) => tokio::runtime::Builder::new_current_thread(),
         Command::Role(_)
         | Command::Case(_)
         | Command::Latency(_)
@@ -84,6 +85,7 @@ pub async fn run(command: Command) -> ExitCode {
         Command::Pairs(args) => pairs::run(&args).await.map_err(|error| (error, latency::FAILED)),
         Command::Case(args) => until_stopped(case::run(&args)).await,
         Command::Durable(args) => until_stopped(durable::run(&args)).await,
+        Command::Quorum(args) => until_stopped(quorum::run(&args)).await,
         Command::Table(args) => until_stopped(comparisons::run(&args)).await,
         Command::Role(_) => case::role::run().await.map_err(|error| (error, latency::FAILED)),
         Command::Report(args) => report::run(&args).map_err(|error| (error, latency::BAD_INPUT)),

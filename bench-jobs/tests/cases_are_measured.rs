@@ -114,6 +114,8 @@ fn a_case_that_makes_no_sense_is_refused() {
         ("--target nats --layout 1", "--layout 2"),
         ("--target nats --lost 1", "leave out --lost"),
         ("--target relay --class durable", "leave out --class"),
+        ("--target felix --class quorum --layout 1", "--layout 2"),
+        ("--target felix --class quorum --lost 1", "plain loopback"),
         ("--target relay --late 34", "between 0 and 33"),
     ] {
         let output = case(flags, SECONDS);

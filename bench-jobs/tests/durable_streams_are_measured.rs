@@ -1,4 +1,4 @@
-//! The commands that measure durable streams, as they are run by hand.
+//! The commands that measure durable and quorum streams, as they are run by hand.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -100,4 +100,29 @@ fn a_log_that_is_kept_is_not_filled_again() {
     assert_eq!(printed(&keeping)["records"], fresh);
     let again = printed(&keeping)["records"].as_u64().unwrap();
     assert!(fresh < again && again < 2 * fresh, "{fresh}, then {again}");
+}
+
+/// Runs `felix-bench quorum` with one record in flight, and with batches.
+fn three_copies_acknowledge(target: &str) {
+    for load in ["--batch 1", "--payload 4096 --batch 64 --batches-in-flight 4"] {
+        let found = run(&format!("quorum --target {target} {load} --seconds 0.05"));
+        for figure in ["acksPerSecond", "ackedBytesPerSecond", "ackP50Nanoseconds"] {
+            assert!(found[figure].as_f64().unwrap() > 0.0, "{figure} in {found}");
+        }
+    }
+}
+
+#[test]
+fn the_sink_acknowledges() {
+    three_copies_acknowledge("sink");
+}
+
+#[cfg(feature = "nats")]
+#[test]
+fn jetstream_acknowledges_with_three_replicas() {
+    if std::env::var_os("FELIX_BENCH_NATS_SERVER").is_none() {
+        eprintln!("FELIX_BENCH_NATS_SERVER names no server: nothing to measure");
+        return;
+    }
+    three_copies_acknowledge("jetstream --publishers 2");
 }

@@ -1,10 +1,11 @@
-//! Three brokers as processes. The first owns the shard, and clients are given the address of the second.
+//! Three brokers as processes, their streams, and the ways in which clients reach a shard.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
+use felix_broker::FullStreamSpec;
 use hyper::Method;
 use serde_json::Value;
 
@@ -12,12 +13,12 @@ use super::ends::Access;
 use super::felix::STREAM;
 use super::servers::BrokerProcess;
 use crate::broker::stream_spec;
-use crate::cli::CaseArgs;
+use crate::cli::Class;
 
-/// How long a broker may take to join.
+/// How long a broker may take to join, and a shard to find its leader.
 const JOINING: Duration = Duration::from_secs(60);
 
-/// Time between two questions to a broker that joins.
+/// Time between two questions to a broker that is waited for.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// How clients reach the shard.
@@ -30,56 +31,116 @@ pub enum Way {
 }
 
 /// The brokers. They are killed when this is dropped.
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     brokers: [BrokerProcess; 3],
-    way: Way,
+    /// Holds the CAs of all three. Each broker has made its own, so clients reach only those whose CA they are given.
+    all_cas: PathBuf,
 }
 
 impl Cluster {
-    pub(super) async fn start(
-        program: &Path,
-        args: &CaseArgs,
-        way: Way,
-        directory: &Path,
-    ) -> anyhow::Result<(Self, Access)> {
+    /// Starts brokers with `more` flags, and waits until each has joined.
+    pub(crate) async fn start(program: &Path, more: &[String], directory: &Path) -> anyhow::Result<Self> {
         let mut flags = peer_flags(directory)?;
-        flags.extend_from_slice(&args.broker_arg);
-        let (owner, view) = member(program, &flags, &directory.join("owner")).await?;
-        owner.create_stream(STREAM, &stream_spec(args.class)).await?;
+        flags.extend_from_slice(more);
+        let (first, view) = member(program, &flags, &directory.join("first")).await?;
         let peer = view["brokers"][0]["peerAddress"]
             .as_str()
             .context("the broker names no address for its peers")?;
         flags.push(format!("--join={peer}"));
-        let (entry, _) = member(program, &flags, &directory.join("entry")).await?;
+        let (second, _) = member(program, &flags, &directory.join("second")).await?;
         let (third, _) = member(program, &flags, &directory.join("third")).await?;
-        // Each broker has made its own CA, so clients reach only those whose CA they are given.
-        let mut access = entry.access();
-        if way == Way::Direct {
-            let both = [access.ca_pem()?, owner.access().ca_pem()?].concat();
-            access.ca = directory.join("both.crt");
-            std::fs::write(&access.ca, both)?;
-        }
-        Ok((
-            Self {
-                brokers: [owner, entry, third],
-                way,
+        let brokers = [first, second, third];
+        let pems: anyhow::Result<Vec<_>> = brokers.iter().map(|broker| broker.access().ca_pem()).collect();
+        let all_cas = directory.join("all.crt");
+        std::fs::write(&all_cas, pems?.concat())?;
+        // What the catalogue still has to write for a new member must not be measured.
+        wait_for(
+            &brokers[0],
+            "cluster",
+            "the brokers did not all get a vote",
+            |view| {
+                (0..3)
+                    .map(|number| &view["brokers"][number])
+                    .all(|broker| broker["up"] == true && broker["voter"] == true)
             },
-            access,
-        ))
+        )
+        .await?;
+        Ok(Self { brokers, all_cas })
     }
 
-    pub(super) fn pids(&self) -> Vec<u32> {
+    /// Creates a stream, waits until all its shards have a leader, and returns that of the first.
+    pub(crate) async fn create_stream(
+        &self,
+        name: &str,
+        spec: &FullStreamSpec,
+    ) -> anyhow::Result<&BrokerProcess> {
+        let [first, ..] = &self.brokers;
+        first.create_stream(name, spec).await?;
+        let view = wait_for(
+            first,
+            &format!("streams/{name}/shards"),
+            "a shard found no leader",
+            |view| {
+                (0..usize::from(spec.shards))
+                    .map(|number| &view["shards"][number])
+                    .all(|shard| shard["leader"].is_string() && shard["state"] != "waiting")
+            },
+        )
+        .await?;
+        for broker in &self.brokers {
+            if get(broker, "cluster").await?["brokerId"] == view["shards"][0]["leader"] {
+                return Ok(broker);
+            }
+        }
+        anyhow::bail!("none of the brokers leads stream {name:?}")
+    }
+
+    /// Creates the stream of a case. Clients begin at another broker than its leader if they are to take a `way`.
+    pub(super) async fn prepare_case(&self, class: Class, way: Option<Way>) -> anyhow::Result<Access> {
+        let leader = self.create_stream(STREAM, &stream_spec(class)).await?;
+        let [first, second, _] = &self.brokers;
+        let other = if leader.pid() == first.pid() {
+            second
+        } else {
+            first
+        };
+        Ok(match way {
+            None => self.access_at(leader),
+            Some(Way::Direct) => self.access_at(other),
+            Some(Way::PassedOn) => other.access(),
+        })
+    }
+
+    /// For clients that begin at this broker and may move to every other.
+    pub(crate) fn access_at(&self, broker: &BrokerProcess) -> Access {
+        Access {
+            ca: self.all_cas.clone(),
+            ..broker.access()
+        }
+    }
+
+    pub(crate) fn pids(&self) -> Vec<u32> {
         self.brokers.iter().filter_map(BrokerProcess::pid).collect()
     }
 
     /// Fails if the clients, which must still be there, have taken the other way.
-    pub(super) async fn check_way(&self) -> anyhow::Result<()> {
-        let [_, entry, _] = &self.brokers;
-        let passed_on = entry.counter("felix_forwarded_streams_open").await?;
+    pub(super) async fn check_way(&self, way: Way) -> anyhow::Result<()> {
+        let mut passed_on = 0;
+        for broker in &self.brokers {
+            passed_on += broker.counter("felix_forwarded_streams_open").await?;
+        }
         ensure!(
-            (passed_on == 0) == (self.way == Way::Direct),
+            (passed_on == 0) == (way == Way::Direct),
             "{passed_on} streams were passed on at the end, which is not what --cluster asks for: measure for longer"
         );
+        Ok(())
+    }
+
+    /// Kills the brokers and waits until they are gone, so that their folders can be removed.
+    pub(crate) async fn kill(self) -> anyhow::Result<()> {
+        for broker in self.brokers {
+            broker.kill().await?;
+        }
         Ok(())
     }
 }
@@ -102,18 +163,32 @@ fn peer_flags(directory: &Path) -> anyhow::Result<Vec<String>> {
 /// Starts a broker, waits until it serves, and returns it with its view of the cluster.
 async fn member(program: &Path, flags: &[String], data: &Path) -> anyhow::Result<(BrokerProcess, Value)> {
     let broker = BrokerProcess::start(program, flags, data).await?;
-    let serving = async {
+    let serves = |view: &Value| view["state"] == "serving";
+    let view = wait_for(&broker, "cluster", "a broker did not join the cluster", serves).await?;
+    Ok((broker, view))
+}
+
+/// Asks the admin API until its answer is the wanted one.
+async fn wait_for(
+    broker: &BrokerProcess,
+    path: &str,
+    failure: &'static str,
+    is_wanted: impl Fn(&Value) -> bool,
+) -> anyhow::Result<Value> {
+    let asking = async {
         loop {
-            let view: Value =
-                serde_json::from_str(&broker.admin(Method::GET, "cluster", String::new()).await?)?;
-            if view["state"] == "serving" {
-                return anyhow::Ok(view);
+            let view = get(broker, path).await?;
+            if is_wanted(&view) {
+                return Ok(view);
             }
             tokio::time::sleep(LOOK).await;
         }
     };
-    let view = tokio::time::timeout(JOINING, serving)
-        .await
-        .context("a broker did not join the cluster")??;
-    Ok((broker, view))
+    tokio::time::timeout(JOINING, asking).await.context(failure)?
+}
+
+async fn get(broker: &BrokerProcess, path: &str) -> anyhow::Result<Value> {
+    Ok(serde_json::from_str(
+        &broker.admin(Method::GET, path, String::new()).await?,
+    )?)
 }

@@ -26,14 +26,21 @@ const CONNECTING: usize = 16;
 
 /// How the ends reach the target.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(super) struct Access {
-    pub(super) address: SocketAddr,
+pub(crate) struct Access {
+    pub(crate) address: SocketAddr,
     /// PEM file with the certificate that they trust.
-    pub(super) ca: PathBuf,
+    pub(crate) ca: PathBuf,
 }
 
 impl Access {
-    pub(super) fn ca_pem(&self) -> anyhow::Result<Vec<u8>> {
+    /// A Felix client that goes this way.
+    pub(crate) fn client(&self) -> felix_client::Builder {
+        felix_client::Client::builder(&self.address.to_string())
+            .ca_file(&self.ca)
+            .server_name("localhost")
+    }
+
+    pub(crate) fn ca_pem(&self) -> anyhow::Result<Vec<u8>> {
         std::fs::read(&self.ca).with_context(|| format!("reading {}", self.ca.display()))
     }
 }

@@ -11,9 +11,8 @@ use crate::cli::Class;
 pub(crate) const STREAM: &str = "felix-bench";
 
 async fn connect(case: &Case, access: &Access) -> anyhow::Result<Client> {
-    let mut client = Client::builder(&access.address.to_string())
-        .ca_pem(&access.ca_pem()?)
-        .server_name("localhost")
+    let mut client = access
+        .client()
         .agent(concat!("felix-bench/", env!("CARGO_PKG_VERSION")));
     if case.near_shard {
         client = client.near_shard(STREAM, 0);
@@ -26,7 +25,7 @@ pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Su
     let builder = connect(case, access).await?.subscribe(STREAM);
     let builder = match case.class {
         Class::Memory => builder.policy(SlowPolicy::Block),
-        Class::Durable => builder,
+        Class::Durable | Class::Quorum => builder,
     };
     builder.open().await.context("subscribing")
 }

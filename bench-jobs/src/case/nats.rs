@@ -10,6 +10,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use async_nats::ConnectOptions;
@@ -24,7 +25,7 @@ use tokio::task::JoinSet;
 use super::ends::Access;
 use super::felix::STREAM;
 use super::plan::{Case, Target};
-use crate::broker::{RETAINED_BYTES, stream_spec};
+use crate::broker::{RETAINED_BYTES, RETAINED_BYTES_OF_A_COPY, stream_spec};
 use crate::cli::Class;
 use crate::clock::now_ns;
 use crate::engine::felix::UNANSWERED_BATCHES;
@@ -35,7 +36,7 @@ use crate::engine::payload::Pattern;
 use crate::engine::subscribers::{Follow, RECORDS_PER_CLOCK, counts};
 
 /// The subject that is measured.
-const SUBJECT: &str = "felix.bench";
+pub(crate) const SUBJECT: &str = "felix.bench";
 
 /// Messages that a subscription's channel holds at least.
 const CHANNEL: usize = 1 << 20;
@@ -43,6 +44,15 @@ const CHANNEL: usize = 1 << 20;
 /// Messages that a publisher leaves unanswered before it looks at the oldest answer: as many as with Felix in batches of 64. The
 /// client's own limit is twice that, or it would wait for answers that nobody looks at.
 const UNANSWERED: usize = UNANSWERED_BATCHES * 64;
+
+/// How long three servers may take to elect their leaders.
+const ELECTING: Duration = Duration::from_secs(60);
+
+/// Time between two questions to them meanwhile.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// Servers without a leader may not answer at all, so they are asked again after this time.
+const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// Whether this program can measure NATS.
 pub(super) const AVAILABLE: bool = true;
@@ -66,20 +76,32 @@ enum Subscription {
     Ordered(Box<push::Ordered>),
 }
 
-async fn connect(case: &Case, access: &Access) -> anyhow::Result<async_nats::Client> {
+fn install_cryptography() {
     // Another one may be there already; it is the same.
     rustls::crypto::CryptoProvider::clone(&felix_tls::provider())
         .install_default()
         .ok();
+}
+
+pub(crate) async fn connect_with_tls(
+    options: ConnectOptions,
+    access: &Access,
+) -> anyhow::Result<async_nats::Client> {
+    install_cryptography();
+    let options = options.add_root_certificates(access.ca.clone()).require_tls(true);
+    let connected = options.connect(format!("tls://{}", access.address)).await;
+    connected.context("connecting to NATS")
+}
+
+async fn connect(case: &Case, access: &Access) -> anyhow::Result<async_nats::Client> {
     // All that is in flight fits into a subscription's channel, so that the client drops nothing.
     let channel = usize::try_from(case.in_flight())?.max(CHANNEL);
     let options = ConnectOptions::new().subscription_capacity(channel);
-    let connected = if case.target != Target::NatsPlain {
-        let options = options.add_root_certificates(access.ca.clone()).require_tls(true);
-        options.connect(format!("tls://{}", access.address)).await
-    } else {
-        options.connect(format!("nats://{}", access.address)).await
-    };
+    if case.target != Target::NatsPlain {
+        return connect_with_tls(options, access).await;
+    }
+    install_cryptography();
+    let connected = options.connect(format!("nats://{}", access.address)).await;
     connected.context("connecting to NATS")
 }
 
@@ -106,23 +128,64 @@ pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Su
     })
 }
 
-async fn consume(client: &async_nats::Client, class: Class) -> anyhow::Result<push::Ordered> {
+fn stream_config(class: Class) -> anyhow::Result<Config> {
     // It keeps as much as the broker keeps of its stream.
-    let (storage, kept) = match class {
-        Class::Memory => (StorageType::Memory, stream_spec(class).ring_bytes),
-        Class::Durable => (StorageType::File, RETAINED_BYTES),
+    let (storage, kept, num_replicas) = match class {
+        Class::Memory => (StorageType::Memory, stream_spec(class).ring_bytes, 1),
+        Class::Durable => (StorageType::File, RETAINED_BYTES, 1),
+        Class::Quorum => (StorageType::File, RETAINED_BYTES_OF_A_COPY, 3),
     };
-    let config = Config {
+    Ok(Config {
         name: STREAM.into(),
         subjects: vec![SUBJECT.into()],
         storage,
+        num_replicas,
         max_bytes: kept.try_into()?,
         discard: DiscardPolicy::Old,
         ..Config::default()
-    };
+    })
+}
+
+/// Creates the stream on three servers that are named by their numbers, and returns the one that leads it.
+pub(super) async fn create_replicated_stream(servers: &[Access]) -> anyhow::Result<Access> {
+    let client = connect_with_tls(ConnectOptions::new(), &servers[0]).await?;
+    let (context, began) = (
+        ContextBuilder::new().timeout(ASK_AGAIN).build(client),
+        Instant::now(),
+    );
+    loop {
+        match create_and_find_leader(&context).await {
+            Ok(number) => return servers.get(number).cloned().context("an unknown server leads"),
+            Err(error) if began.elapsed() > ELECTING => {
+                return Err(error.context("creating a stream with three replicas"));
+            }
+            Err(_) => tokio::time::sleep(LOOK).await,
+        }
+    }
+}
+
+async fn create_and_find_leader(context: &JetStream) -> anyhow::Result<usize> {
+    let stream = context
+        .get_or_create_stream(stream_config(Class::Quorum)?)
+        .await?;
+    let group = stream
+        .cached_info()
+        .cluster
+        .as_ref()
+        .context("the servers are no cluster")?;
+    let followers = group.replicas.iter().filter(|replica| replica.current).count();
+    anyhow::ensure!(followers == 2, "only {followers} of 2 followers have caught up");
+    Ok(group
+        .leader
+        .as_ref()
+        .context("the stream has no leader")?
+        .parse()?)
+}
+
+async fn consume(client: &async_nats::Client, class: Class) -> anyhow::Result<push::Ordered> {
     // The first subscriber makes it.
     let stream = jetstream::new(client.clone())
-        .get_or_create_stream(config)
+        .get_or_create_stream(stream_config(class)?)
         .await?;
     let consumer = push::OrderedConfig {
         deliver_subject: client.new_inbox(),

@@ -107,8 +107,11 @@ impl Case {
         if self.target.is_nats() && layout == 1 {
             return Err("NATS is a process of its own: measure it with --layout 2".into());
         }
-        if self.class == Class::Durable && !matches!(self.target, Target::Felix | Target::JetStream) {
-            return Err("only felix and jetstream have durable streams: leave out --class".into());
+        if self.class == Class::Quorum && layout == 1 {
+            return Err("a quorum stream needs three processes: measure it with --layout 2".into());
+        }
+        if self.class != Class::Memory && !matches!(self.target, Target::Felix | Target::JetStream) {
+            return Err("only felix and jetstream have streams on disk: leave out --class".into());
         }
         if self.publishers > 1 && (self.batch > 1 || self.acked) {
             return Err(

@@ -15,7 +15,7 @@ use crate::engine::pace::STALL;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// This program in a role. It ends when this is dropped.
-pub(super) struct Role {
+pub(crate) struct Role {
     child: Child,
     input: ChildStdin,
     output: Lines<BufReader<ChildStdout>>,
@@ -23,7 +23,7 @@ pub(super) struct Role {
 
 impl Role {
     /// Starts one with a runtime of so many threads, in this network namespace or in another.
-    pub(super) fn start(workers: usize, network: Option<&Path>) -> anyhow::Result<Self> {
+    pub(crate) fn start(workers: usize, network: Option<&Path>) -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("finding this program")?;
         let mut command = Command::new(&program);
         if let Some(network) = network {
@@ -48,7 +48,7 @@ impl Role {
         })
     }
 
-    pub(super) async fn ask(&mut self, ask: &Ask) -> anyhow::Result<()> {
+    pub(crate) async fn ask(&mut self, ask: &Ask) -> anyhow::Result<()> {
         let mut line = serde_json::to_string(ask)?;
         line.push('\n');
         self.input
@@ -58,7 +58,7 @@ impl Role {
     }
 
     /// The next answer, which needs no measuring.
-    pub(super) async fn answer(&mut self) -> anyhow::Result<Answer> {
+    pub(crate) async fn answer(&mut self) -> anyhow::Result<Answer> {
         self.answer_after(Duration::ZERO).await
     }
 
@@ -75,7 +75,12 @@ impl Role {
         Ok(answer)
     }
 
-    pub(super) fn pid(&self) -> Option<u32> {
+    /// Sends it SIGKILL and waits until it is gone.
+    pub(crate) async fn kill(mut self) -> anyhow::Result<()> {
+        self.child.kill().await.context("killing a role")
+    }
+
+    pub(crate) fn pid(&self) -> Option<u32> {
         self.child.id()
     }
 }
@@ -129,6 +134,11 @@ impl Server {
     pub(super) fn pid(&self) -> Option<u32> {
         self.child.id()
     }
+}
+
+/// The broker's program: the one that the user has named, or else the one beside this program.
+pub(crate) fn broker_program(named: Option<&Path>) -> anyhow::Result<PathBuf> {
+    named.map_or_else(|| beside("felix-broker"), |program| Ok(program.into()))
 }
 
 /// The program of this name beside this one.

@@ -14,13 +14,16 @@ use super::in_process;
 use super::plan::Case;
 use crate::engine::meter::Window;
 use crate::engine::pace::{Pace, Report, STALL};
+use crate::quorum::sink::node::Node;
 
 /// What a role is asked, one line each.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum Ask {
+pub(crate) enum Ask {
     /// Be the target; files go into the directory. It serves until its input ends.
     Serve { case: Case, directory: PathBuf },
+    /// Be a process of the sink, until the input ends.
+    Sink(Node),
     /// Be the publisher.
     Publish { case: Case, access: Access },
     /// Be all subscribers.
@@ -37,7 +40,7 @@ pub(super) enum Ask {
 /// What a role answers, one line each.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum Answer {
+pub(crate) enum Answer {
     /// The target serves.
     Serving(Access),
     /// Connected. A publisher says where it is told how far subscribers are.
@@ -82,6 +85,11 @@ async fn play(asked: &mut Asked) -> anyhow::Result<()> {
             answer(&Answer::Serving(access))?;
             while asked.next().await?.is_some() {}
             running.stop().await;
+        }
+        Some(Ask::Sink(node)) => {
+            let (access, _tasks) = node.start().await?;
+            answer(&Answer::Serving(access))?;
+            while asked.next().await?.is_some() {}
         }
         Some(Ask::Publish { case, access }) => publish(asked, &case, &access).await?,
         Some(Ask::Subscribe { case, access }) => subscribe(asked, &case, &access).await?,

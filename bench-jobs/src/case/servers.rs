@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use felix_broker::FullStreamSpec;
-use felix_client::{Builder, Client};
+use felix_client::Builder;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
@@ -105,23 +105,20 @@ impl BrokerProcess {
         exchange(tls, request).await
     }
 
-    pub(super) fn access(&self) -> Access {
+    pub(crate) fn access(&self) -> Access {
         Access {
             address: self.listening.quic,
             ca: self.ca(),
         }
     }
 
-    pub(super) fn pid(&self) -> Option<u32> {
+    pub(crate) fn pid(&self) -> Option<u32> {
         self.server.pid()
     }
 
     /// A client that asks for the lane of a stream's first shard, so that runs do not differ by the lane that they get.
     pub(crate) fn client(&self, stream: &str) -> Builder {
-        Client::builder(&self.listening.quic.to_string())
-            .ca_file(self.ca())
-            .server_name("localhost")
-            .near_shard(stream, 0)
+        self.access().client().near_shard(stream, 0)
     }
 
     /// The value of one of its counters that have no labels.
@@ -206,16 +203,10 @@ pub(super) async fn nats(
     case: &Case,
     directory: &Path,
 ) -> anyhow::Result<(Server, Access)> {
-    let made = rcgen::generate_simple_self_signed(vec!["localhost".into(), ip.to_string()])?;
-    let (certificate, key) = (directory.join("nats.crt"), directory.join("nats.key"));
-    std::fs::write(&certificate, made.cert.pem())?;
-    std::fs::write(&key, made.signing_key.serialize_pem())?;
-    let config = directory.join("nats.conf");
+    let (certificate, key) = nats_certificate(ip, directory)?;
     let tls = (case.target != Target::NatsPlain).then_some((&certificate, &key));
     let store = (case.target == Target::JetStream).then_some(directory);
-    std::fs::write(&config, nats_config(ip, tls, store, case.class))?;
-    let arguments = vec!["--config".into(), config.display().to_string()];
-    let (server, address) = Server::start(program, arguments, nats_address).await?;
+    let (server, address) = start_nats(program, &nats_config(ip, tls, store, case.class), directory).await?;
     let access = Access {
         address,
         ca: certificate,
@@ -223,8 +214,43 @@ pub(super) async fn nats(
     Ok((server, access))
 }
 
+/// The NATS server's program, which the user must have named.
+pub(crate) fn nats_program(named: Option<&Path>) -> anyhow::Result<&Path> {
+    named.context("--nats-server names no program; dev/nats/build builds one")
+}
+
+/// Makes a certificate, and returns its file and that of its key.
+pub(super) fn nats_certificate(ip: IpAddr, directory: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
+    let made = rcgen::generate_simple_self_signed(vec!["localhost".into(), ip.to_string()])?;
+    let (certificate, key) = (directory.join("nats.crt"), directory.join("nats.key"));
+    std::fs::write(&certificate, made.cert.pem())?;
+    std::fs::write(&key, made.signing_key.serialize_pem())?;
+    Ok((certificate, key))
+}
+
+/// Starts a NATS server, and returns it with its address for clients.
+pub(super) async fn start_nats(
+    program: &Path,
+    config: &str,
+    directory: &Path,
+) -> anyhow::Result<(Server, SocketAddr)> {
+    let file = directory.join("nats.conf");
+    std::fs::write(&file, config)?;
+    Server::start(
+        program,
+        vec!["--config".into(), file.display().to_string()],
+        nats_address,
+    )
+    .await
+}
+
 /// All else is NATS's default: a measurement against a server that was tuned down would say nothing.
-fn nats_config(ip: IpAddr, tls: Option<(&PathBuf, &PathBuf)>, store: Option<&Path>, class: Class) -> String {
+pub(super) fn nats_config(
+    ip: IpAddr,
+    tls: Option<(&PathBuf, &PathBuf)>,
+    store: Option<&Path>,
+    class: Class,
+) -> String {
     let mut config = format!("host: \"{ip}\"\nport: -1\n");
     if let Some((certificate, key)) = tls {
         config.push_str(&format!(
@@ -237,7 +263,7 @@ fn nats_config(ip: IpAddr, tls: Option<(&PathBuf, &PathBuf)>, store: Option<&Pat
         // By default JetStream acknowledges at once and syncs later.
         let sync = match class {
             Class::Memory => "",
-            Class::Durable => "  sync_interval: always\n",
+            Class::Durable | Class::Quorum => "  sync_interval: always\n",
         };
         config.push_str(&format!(
             "jetstream {{\n  store_dir: {:?}\n{sync}}}\n",

@@ -43,6 +43,10 @@ pub(super) async fn publish(
     match *publisher {}
 }
 
-fn missing() -> anyhow::Error {
+pub(super) async fn create_replicated_stream(_: &[Access]) -> anyhow::Result<Access> {
+    Err(missing())
+}
+
+pub(crate) fn missing() -> anyhow::Error {
     anyhow::anyhow!("this felix-bench was built without NATS: build it with --features nats")
 }

@@ -29,9 +29,10 @@ pub struct CaseArgs {
     #[arg(long, value_enum)]
     pub target: Target,
     /// Felix and JetStream: the class of the stream. A durable JetStream stream is kept in files, with `sync_interval: always`.
+    /// For `quorum`, three servers are started, and clients go to the leader.
     #[arg(long, value_enum, default_value = "memory")]
     pub class: Class,
-    /// Folder in which a durable stream is kept during the run. It needs up to 3 GiB.
+    /// Folder in which the stream is kept during the run. A durable one needs up to 3 GiB, a quorum stream 5 GiB.
     #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
     pub data_dir: PathBuf,
     /// 1: all in this process, on a runtime of two workers. 2: target, publisher and subscribers are a process each.
@@ -165,6 +166,9 @@ impl CaseArgs {
         }
         if self.cluster.is_some() && (self.target, self.layout) != (Target::Felix, 2) {
             return Err("--cluster needs --target felix and --layout 2".into());
+        }
+        if self.class == Class::Quorum && (self.faults().is_some() || !self.server_ip.is_loopback()) {
+            return Err("--class quorum runs on plain loopback: leave out --server-ip, --lost, --late, --twice and --through-path".into());
         }
         self.case().check(self.layout)
     }

@@ -35,7 +35,7 @@ pub enum Measurement {
         /// Bytes of each record's value.
         #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = super::parse_size)]
         payload: usize,
-        /// Class of the streams.
+        /// Class of the streams. For `quorum`, three brokers are started.
         #[arg(long, value_enum, default_value = "durable")]
         class: Class,
     },

@@ -70,13 +70,17 @@ pub struct LatencyArgs {
     /// Start a broker inside this process and measure that. The default where no address is given.
     #[arg(long)]
     pub embedded: bool,
-    /// Class of the embedded broker's stream. Another broker says what class its stream has.
+    /// Class of the stream where no address is given. For `quorum`, three brokers are started as processes instead of the embedded
+    /// one. A broker at an address says what class its stream has.
     #[arg(long, value_enum, default_value = "memory", conflicts_with = "address")]
     pub class: Class,
-    /// Folder in which the embedded broker keeps a durable stream while it runs. It needs up to 3 GiB.
+    /// For `--class quorum`: the broker's program. Without it, `felix-broker` beside this one.
+    #[arg(long, value_name = "FILE", requires = "class", conflicts_with = "address")]
+    pub broker: Option<PathBuf>,
+    /// Folder in which that stream is kept during the run. A durable one needs up to 3 GiB, a quorum stream 5 GiB.
     #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER, conflicts_with = "address")]
     pub data_dir: PathBuf,
-    /// What subscribers of a memory stream ask for when they lag. Those of a durable stream ask for nothing.
+    /// What subscribers of a memory stream ask for when they lag. Those of other classes ask for nothing.
     #[arg(long, value_enum, default_value = "block")]
     pub policy: PolicyChoice,
     /// Connections that the subscribers share. 0 gives each its own.

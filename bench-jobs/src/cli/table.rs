@@ -34,7 +34,7 @@ pub struct TableArgs {
     /// How long each run measures, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 1.0, value_parser = seconds)]
     pub seconds: f64,
-    /// Folder on the disk that durable streams are measured on. It needs 6 GiB during the run.
+    /// Folder on the disk that durable and quorum streams are measured on. It needs 6 GiB during the run.
     #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
     pub data_dir: PathBuf,
     /// Where the table is written, in Markdown.

@@ -5,7 +5,7 @@ use std::slice;
 use clap::ValueEnum;
 
 use super::durable::Row;
-use super::{cluster, durable};
+use super::{cluster, durable, quorum};
 use crate::case::plan::Target;
 use crate::loopback::{ETHERNET_MTU, USUAL_MTU};
 use crate::units::{grouped, time};
@@ -23,6 +23,8 @@ pub(super) enum Figure {
     P99,
     /// Records acknowledged a second.
     Acks,
+    /// Bytes of values acknowledged a second.
+    AckedBytes,
     /// Publish to ack, median.
     AckP50,
     /// Publish to ack, 99th percentile.
@@ -40,6 +42,7 @@ impl Figure {
             Self::P50 => "p50Nanoseconds",
             Self::P99 => "p99Nanoseconds",
             Self::Acks => "acksPerSecond",
+            Self::AckedBytes => "ackedBytesPerSecond",
             Self::AckP50 => "ackP50Nanoseconds",
             Self::AckP99 => "ackP99Nanoseconds",
             Self::Start => "startNanoseconds",
@@ -49,7 +52,7 @@ impl Figure {
     /// For people.
     pub(super) fn describe(self, value: f64) -> String {
         match self {
-            Self::Bytes => format!("{:.0} MB/s", value / 1e6),
+            Self::Bytes | Self::AckedBytes => format!("{:.0} MB/s", value / 1e6),
             Self::Deliveries | Self::Acks => format!("{value:.0}/s"),
             Self::P50 => format!("p50 {}", time(value as u64)),
             Self::P99 => format!("p99 {}", time(value as u64)),
@@ -62,7 +65,7 @@ impl Figure {
     /// Whether a ratio keeps a bound.
     pub(super) fn keeps(self, ratio: f64, bound: f64) -> bool {
         match self {
-            Self::Bytes | Self::Deliveries | Self::Acks => ratio >= bound,
+            Self::Bytes | Self::Deliveries | Self::Acks | Self::AckedBytes => ratio >= bound,
             Self::P50 | Self::P99 | Self::AckP50 | Self::AckP99 | Self::Start => ratio <= bound,
         }
     }
@@ -70,7 +73,7 @@ impl Figure {
     /// The bound for people.
     pub(super) fn describe_bound(self, bound: f64) -> String {
         match self {
-            Self::Bytes | Self::Deliveries | Self::Acks => format!("≥ {bound:.2}"),
+            Self::Bytes | Self::Deliveries | Self::Acks | Self::AckedBytes => format!("≥ {bound:.2}"),
             Self::P50 | Self::P99 | Self::AckP50 | Self::AckP99 | Self::Start => format!("≤ {bound:.2}"),
         }
     }
@@ -298,6 +301,7 @@ impl Selection<'_> {
         durable::ROWS
             .iter()
             .chain(cluster::ROWS)
+            .chain(quorum::ROWS)
             .filter(|row| wanted && is_asked_for(row.name, self.only))
             .collect()
     }

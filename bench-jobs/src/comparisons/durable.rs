@@ -142,13 +142,18 @@ mod tests {
 
     use super::*;
     use crate::cli::{Cli, Command};
+    use crate::comparisons::{cluster, quorum};
 
     #[test]
     fn every_row_has_the_commands_that_its_lines_need() {
-        for row in ROWS.iter().chain(crate::comparisons::cluster::ROWS) {
+        for row in ROWS.iter().chain(cluster::ROWS).chain(quorum::ROWS) {
             for command in row.commands {
                 let line = format!("felix-bench {command} --seconds 1 --data-dir data");
-                if let Command::Case(args) = Cli::try_parse_from(line.split(' ')).unwrap().command {
+                let command = Cli::try_parse_from(line.split(' ')).unwrap().command;
+                if let Command::Quorum(args) = &command {
+                    assert_eq!(args.check(), Ok(()), "{line}");
+                }
+                if let Command::Case(args) = &command {
                     assert_eq!(args.check(), Ok(()), "{line}");
                 }
             }

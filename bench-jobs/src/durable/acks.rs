@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::broker::stream_spec;
+use crate::case::cluster::Cluster;
+use crate::case::ends::Access;
 use crate::case::servers::BrokerProcess;
 use crate::cli::Class;
 use crate::clock::now_ns;
@@ -31,6 +33,8 @@ pub(super) struct Sender {
     key: [u8; 4],
     value: Vec<u8>,
     next_offset: u64,
+    /// Whether offsets may be left out: each new leader of a quorum shard takes one.
+    may_skip: bool,
     /// Publish to ack, in ns.
     pub(super) latency: Histogram<u64>,
 }
@@ -52,6 +56,7 @@ impl Sender {
             key: key.context("no key leads to the shard")?,
             value: rand::random_iter().take(value_bytes).collect(),
             next_offset,
+            may_skip: false,
             latency: latency_histogram(),
         })
     }
@@ -64,16 +69,54 @@ impl Sender {
             let receipt = self.publisher.send(record).await?.await?;
             self.latency.saturating_record(now_ns() - before);
             ensure!(
-                receipt.offset == self.next_offset,
+                receipt.offset == self.next_offset || (self.may_skip && receipt.offset > self.next_offset),
                 "shard {} stored a record at offset {} instead of {}",
                 receipt.shard,
                 receipt.offset,
                 self.next_offset
             );
-            self.next_offset += 1;
+            self.next_offset = receipt.offset + 1;
             if done() {
                 return Ok(());
             }
+        }
+    }
+}
+
+/// As many brokers as the class needs.
+enum Brokers {
+    One(Box<BrokerProcess>),
+    Three(Box<Cluster>),
+}
+
+impl Brokers {
+    async fn start(program: &Path, data: &Path, class: Class) -> anyhow::Result<Self> {
+        Ok(match class {
+            Class::Memory | Class::Durable => {
+                Self::One(BrokerProcess::start(program, &[], data).await?.into())
+            }
+            Class::Quorum => Self::Three(Cluster::start(program, &[], data).await?.into()),
+        })
+    }
+
+    async fn create_stream(&self, name: &str, spec: &FullStreamSpec) -> anyhow::Result<Access> {
+        match self {
+            Self::One(broker) => broker.create_stream(name, spec).await.map(|()| broker.access()),
+            Self::Three(cluster) => Ok(cluster.access_at(cluster.create_stream(name, spec).await?)),
+        }
+    }
+
+    fn cpu(&self) -> anyhow::Result<Duration> {
+        match self {
+            Self::One(broker) => broker.cpu(),
+            Self::Three(cluster) => cluster.pids().into_iter().map(cpu::of).sum(),
+        }
+    }
+
+    async fn kill(self) -> anyhow::Result<()> {
+        match self {
+            Self::One(broker) => broker.kill().await,
+            Self::Three(cluster) => cluster.kill().await,
         }
     }
 }
@@ -86,14 +129,14 @@ pub(super) async fn measure(
     value_bytes: usize,
     time: Duration,
 ) -> anyhow::Result<Value> {
-    let broker = BrokerProcess::start(program, &[], data).await?;
-    let mut senders = send_for(open(&broker, class, shards, value_bytes).await?, WARMUP).await?;
+    let brokers = Brokers::start(program, data, class).await?;
+    let mut senders = send_for(open(&brokers, class, shards, value_bytes).await?, WARMUP).await?;
     senders.iter_mut().for_each(|sender| sender.latency.reset());
-    let (cpu_before, began) = (broker.cpu()? + cpu::time(), Instant::now());
+    let (cpu_before, began) = (brokers.cpu()? + cpu::time(), Instant::now());
     let senders = send_for(senders, time).await?;
     let seconds = began.elapsed().as_secs_f64();
-    let used = broker.cpu()? + cpu::time() - cpu_before;
-    broker.kill().await?;
+    let used = brokers.cpu()? + cpu::time() - cpu_before;
+    brokers.kill().await?;
     let mut latency = latency_histogram();
     for sender in &senders {
         latency.add(&sender.latency)?;
@@ -110,40 +153,24 @@ pub(super) async fn measure(
 }
 
 /// Creates streams with so many shards in all, and a sender for each shard.
-async fn open(
-    broker: &BrokerProcess,
-    class: Class,
-    all: u16,
-    value_bytes: usize,
-) -> anyhow::Result<Vec<Sender>> {
+async fn open(brokers: &Brokers, class: Class, all: u16, value_bytes: usize) -> anyhow::Result<Vec<Sender>> {
     let mut senders = Vec::with_capacity(all.into());
     for first in (0..all).step_by(SHARDS_OF_A_STREAM.into()) {
         let stream = format!("felix-bench-{first}");
         let shards = SHARDS_OF_A_STREAM.min(all - first);
-        broker
-            .create_stream(
-                &stream,
-                &FullStreamSpec {
-                    shards,
-                    ..stream_spec(class)
-                },
-            )
-            .await?;
-        let publisher = broker
-            .client(&stream)
-            .connect()
-            .await?
-            .publisher(&stream)
-            .open()
-            .await?;
+        let spec = FullStreamSpec {
+            shards,
+            ..stream_spec(class)
+        };
+        let access = brokers.create_stream(&stream, &spec).await?;
+        let client = access.client().near_shard(&stream, 0).connect().await?;
+        let publisher = client.publisher(&stream).open().await?;
         for shard in 0..shards {
-            senders.push(Sender::new(
-                publisher.clone(),
-                shard.into(),
-                shards.into(),
-                0,
-                value_bytes,
-            )?);
+            let sender = Sender::new(publisher.clone(), shard.into(), shards.into(), 0, value_bytes)?;
+            senders.push(Sender {
+                may_skip: class == Class::Quorum,
+                ..sender
+            });
         }
     }
     Ok(senders)

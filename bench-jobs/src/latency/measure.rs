@@ -64,10 +64,11 @@ struct Published {
     cpu: Duration,
 }
 
-/// Asks the broker for the class of a stream. Every class that writes to a disk is measured as durable.
+/// Asks the broker for the class of a stream. A class that this version does not know is measured as durable.
 pub(crate) async fn class_of(client: &Client, stream: &str) -> anyhow::Result<Class> {
     match client.metadata(stream).await {
         Ok(metadata) if metadata.class == StreamClass::Memory => Ok(Class::Memory),
+        Ok(metadata) if metadata.class == StreamClass::Quorum => Ok(Class::Quorum),
         Ok(_) => Ok(Class::Durable),
         Err(
             error @ MetadataError::Refused {
@@ -142,7 +143,7 @@ impl Bench {
             // Subscribers that ask for `block` pace the publisher by themselves.
             Class::Memory => u64::MAX,
             // The broker paces nobody here, and retention could overtake a subscriber that falls behind.
-            Class::Durable => (WINDOW_BYTES / load.value_bytes as u64).max(2 * load.batch),
+            Class::Durable | Class::Quorum => (WINDOW_BYTES / load.value_bytes as u64).max(2 * load.batch),
         }
     }
 

@@ -31,7 +31,7 @@ pub(crate) struct ResultLine {
     pub(crate) tool: Tool,
     /// Where it measured.
     pub(crate) environment: Environment,
-    /// Where the broker was: `embedded`, or the address.
+    /// Where the broker was: `embedded`, `three brokers` that were started for the run, or the address.
     pub(crate) target: String,
     /// What was asked of a row.
     pub(crate) workload: Workload,

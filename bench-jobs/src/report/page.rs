@@ -53,6 +53,7 @@ fn about(run: &[ResultLine]) -> String {
     };
     let broker = match first.target.as_str() {
         "embedded" => "a broker in the same process".to_owned(),
+        crate::broker::OWN_CLUSTER => "three brokers on the same machine".to_owned(),
         address => format!("the broker at {address}"),
     };
     let machine = &first.environment;

@@ -1,0 +1,84 @@
+//! The flags of `quorum`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+
+use super::{bounded, seconds};
+use crate::disk;
+
+/// What a Felix publisher leaves unanswered at most, in bytes. With more, the targets would get different loads.
+const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
+
+/// What keeps three copies and acknowledges at two.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+#[value(rename_all = "lower")]
+pub enum QuorumTarget {
+    /// Three brokers with a quorum stream of one shard.
+    Felix,
+    /// Three processes that only pass bytes on over QUIC, write them and sync them.
+    Sink,
+    /// Three NATS servers with a stream of three replicas, `sync_interval: always` and TLS.
+    JetStream,
+}
+
+/// `felix-bench quorum`.
+#[derive(Clone, Debug, Args)]
+pub struct QuorumArgs {
+    /// What is measured.
+    #[arg(long, value_enum)]
+    pub target: QuorumTarget,
+    /// Bytes of a record's value.
+    #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = |text: &str| bounded(text, 1, 512 << 10))]
+    pub payload: usize,
+    /// Records that are sent in one piece.
+    #[arg(long, value_name = "RECORDS", default_value_t = 1, value_parser = count)]
+    pub batch: usize,
+    /// Batches that each publisher sends before it waits for the ack of the oldest.
+    #[arg(long, value_name = "BATCHES", default_value_t = 1, value_parser = count)]
+    pub batches_in_flight: usize,
+    /// Tasks that publish, on one connection.
+    #[arg(long, value_name = "PUBLISHERS", default_value_t = 1, value_parser = count)]
+    pub publishers: usize,
+    /// How long is measured, in seconds.
+    #[arg(long, value_name = "SECONDS", default_value_t = 1.0, value_parser = seconds)]
+    pub seconds: f64,
+    /// Folder in which the three copies are kept during the run. It needs up to 5 GiB.
+    #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
+    pub data_dir: PathBuf,
+    /// The broker's program. Without it, `felix-broker` beside this one.
+    #[arg(long, value_name = "FILE")]
+    pub broker: Option<PathBuf>,
+    /// A further flag for the brokers. May be repeated.
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
+    pub broker_arg: Vec<String>,
+    /// The NATS server's program; `dev/nats/build` builds one.
+    #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
+    pub nats_server: Option<PathBuf>,
+}
+
+impl QuorumArgs {
+    /// Records that all publishers together leave unanswered.
+    pub(crate) fn records_in_flight(&self) -> usize {
+        self.batch * self.batches_in_flight * self.publishers
+    }
+
+    /// Why it cannot be measured, if it cannot.
+    pub(crate) fn check(&self) -> Result<(), &'static str> {
+        if self.target == QuorumTarget::Sink && self.publishers > 1 {
+            return Err("the sink takes one stream of bytes: leave out --publishers");
+        }
+        if self.records_in_flight() as u64 * self.payload as u64 > IN_FLIGHT_BYTES_MAX {
+            return Err(
+                "more than 8 MiB would be in flight: lower --payload, --batch, --batches-in-flight or --publishers",
+            );
+        }
+        Ok(())
+    }
+}
+
+fn count(text: &str) -> Result<usize, String> {
+    bounded(text, 1, 1024)
+}

@@ -1,0 +1,150 @@
+//! One process of the sink. It passes each batch on to its followers, if it has any, and answers when most of the copies that it
+//! knows of are synced. Like a broker, it waits for the disk on another thread than for the network.
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::sync::mpsc;
+
+use anyhow::Context;
+use bytes::{Bytes, BytesMut};
+use felix_quic::{RecvStream, SendStream};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::files::Files;
+use super::{dial, read_answer, read_exactly};
+use crate::case::ends::Access;
+use crate::limits::quic::{listen, shake_hands};
+
+/// Bytes that the slowest copy may be behind what was received: twice what a publisher has in flight. This bounds every queue
+/// here, and keeps the sink from being fast by writing only two copies.
+const BACKLOG_BYTES: usize = 16 << 20;
+
+/// What a process of the sink is told.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct Node {
+    pub(super) directory: PathBuf,
+    pub(super) batch_bytes: usize,
+    pub(super) followers: Vec<Access>,
+}
+
+/// How many batches each copy has synced. The first is this process's own.
+struct Synced(Vec<u64>);
+
+impl Synced {
+    fn by_all(&self) -> u64 {
+        self.0.iter().copied().min().unwrap_or(0)
+    }
+
+    fn by_most(&self) -> u64 {
+        let most_have =
+            |batches: &u64| 2 * self.0.iter().filter(|&other| other >= batches).count() > self.0.len();
+        self.0.iter().copied().filter(most_have).max().unwrap_or(0)
+    }
+}
+
+impl Node {
+    /// Serves one stream, until the returned tasks are dropped.
+    pub(crate) async fn start(self) -> anyhow::Result<(Access, JoinSet<anyhow::Result<()>>)> {
+        let files = Files::create(&self.directory).context("making the files of the sink")?;
+        let listening = listen()?;
+        let access = Access {
+            address: listening.address,
+            ca: self.directory.join("ca.crt"),
+        };
+        std::fs::write(&access.ca, &listening.ca_pem)?;
+        let (report, synced) = watch::channel(Synced(vec![0; 1 + self.followers.len()]));
+        let (mut tasks, mut followers) = (JoinSet::new(), Vec::new());
+        for follower in &self.followers {
+            let (batches, answers) = dial(follower).await?;
+            followers.push(batches);
+            tasks.spawn(hear(answers, followers.len(), report.clone()));
+        }
+        let (disk, waiting) = mpsc::channel();
+        std::thread::spawn(move || write(files, &waiting, &report));
+        tasks.spawn(async move {
+            let connection = shake_hands(listening.endpoint.accept().await.context("nobody came")?).await?;
+            let (answers, batches) = connection.accept_bi().await?;
+            tokio::select! {
+                biased;
+                ended = answer(answers, synced.clone()) => ended,
+                ended = receive(batches, self.batch_bytes, followers, disk, synced) => ended,
+            }
+        });
+        Ok((access, tasks))
+    }
+}
+
+async fn receive(
+    mut batches: RecvStream,
+    batch_bytes: usize,
+    mut followers: Vec<SendStream>,
+    disk: mpsc::Sender<Bytes>,
+    mut synced: watch::Receiver<Synced>,
+) -> anyhow::Result<()> {
+    let backlog = BACKLOG_BYTES.div_ceil(batch_bytes) as u64;
+    // Buffers are used again, because fresh memory costs a fault for each page.
+    let (mut buffers, mut received) = (VecDeque::<Bytes>::new(), 0);
+    loop {
+        synced
+            .wait_for(|synced| received < synced.by_all() + backlog)
+            .await?;
+        let free = buffers.pop_front_if(|oldest| oldest.is_unique());
+        let mut batch = free.map_or_else(|| BytesMut::zeroed(batch_bytes), BytesMut::from);
+        read_exactly(&mut batches, &mut batch).await?;
+        let batch = batch.freeze();
+        disk.send(batch.clone())?;
+        for follower in &mut followers {
+            follower.write_chunk(batch.clone()).await?;
+        }
+        buffers.push_back(batch);
+        received += 1;
+    }
+}
+
+/// Commits all that waits, again and again.
+fn write(mut files: Files, waiting: &mpsc::Receiver<Bytes>, report: &watch::Sender<Synced>) {
+    while let Ok(first) = waiting.recv() {
+        let batches: Vec<Bytes> = std::iter::once(first).chain(waiting.try_iter()).collect();
+        if let Err(error) = files.commit(&batches) {
+            tracing::error!(%error, "the sink cannot write to --data-dir");
+            return;
+        }
+        report.send_modify(|synced| synced.0[0] += batches.len() as u64);
+    }
+}
+
+async fn hear(mut answers: RecvStream, copy: usize, report: watch::Sender<Synced>) -> anyhow::Result<()> {
+    loop {
+        let batches = read_answer(&mut answers).await?;
+        report.send_modify(|synced| synced.0[copy] = batches);
+    }
+}
+
+async fn answer(mut answers: SendStream, mut synced: watch::Receiver<Synced>) -> anyhow::Result<()> {
+    let mut safe = 0;
+    loop {
+        safe = synced
+            .wait_for(move |synced| synced.by_most() > safe)
+            .await?
+            .by_most();
+        answers
+            .write_chunk(Bytes::copy_from_slice(&safe.to_le_bytes()))
+            .await?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_answer_leaves_at_two_of_three_and_the_backlog_counts_from_the_third() {
+        for copies in [[9, 5, 1], [1, 9, 5], [5, 1, 5]] {
+            let synced = Synced(copies.into());
+            assert_eq!((synced.by_most(), synced.by_all()), (5, 1));
+        }
+        assert_eq!(Synced(vec![7]).by_most(), 7);
+    }
+}
