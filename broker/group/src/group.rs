@@ -6,7 +6,7 @@ use raft::{
 };
 use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
 
-use crate::{Document, Log, message, voters::Step};
+use crate::{Document, Log, Presence, message, voters::Step};
 
 const HEARTBEAT_TICKS: usize = 2;
 /// A member stays true to a silent leader for so long, and stands for election before twice that time.
@@ -51,6 +51,7 @@ pub struct Group<D: Document> {
     chance: Xoshiro256PlusPlus,
     election_ticks: usize,
     has_to_write: bool,
+    is_retired: bool,
     messages: Vec<(u64, Vec<u8>)>,
     /// Tickets, each with the index that has to be applied first.
     reads: Vec<(u64, u64)>,
@@ -79,6 +80,7 @@ impl<D: Document> Group<D> {
             chance: Xoshiro256PlusPlus::seed_from_u64(seed),
             election_ticks: ELECTION_TICKS,
             has_to_write: false,
+            is_retired: false,
             messages: Vec::new(),
             reads: Vec::new(),
             halt: None,
@@ -136,7 +138,7 @@ impl<D: Document> Group<D> {
         }
         // A request that was passed on once more would seem to come from this member.
         let is_astray = matches!(kind, MessageType::MsgPropose | MessageType::MsgReadIndex) && !self.leads();
-        if self.halt.is_some() || is_astray {
+        if self.halt.is_some() || is_astray || (self.is_retired && kind == MessageType::MsgTimeoutNow) {
             return;
         }
         if kind == MessageType::MsgPropose {
@@ -177,6 +179,11 @@ impl<D: Document> Group<D> {
         self.advance();
     }
 
+    /// From now on it hands the leadership to another voter whenever it has it, and has none handed to it.
+    pub const fn retire(&mut self) {
+        self.is_retired = true;
+    }
+
     /// What follows from the inputs since the last call.
     ///
     /// # Errors
@@ -210,7 +217,10 @@ impl<D: Document> Group<D> {
 
     fn change_members(&mut self) {
         let (raft, log) = (&self.node.raft, self.log());
-        let may_change = self.leads() && raft.commit_to_current_term() && !raft.has_pending_conf();
+        let may_change = self.leads()
+            && raft.commit_to_current_term()
+            && !raft.has_pending_conf()
+            && raft.lead_transferee.is_none();
         let Some(document) = log.document().filter(|_| may_change) else {
             return;
         };
@@ -219,7 +229,14 @@ impl<D: Document> Group<D> {
                 .get(id)
                 .is_some_and(|peer| peer.recent_active && peer.matched >= log.applied)
         };
-        if let Some(step) = Step::next(raft.id, &log.members, &document.members(), keeps_up) {
+        let wanted = document.members();
+        let has_to_go = self.is_retired || wanted.get(&raft.id).is_none_or(|own| *own == Presence::Leaving);
+        let can_lead =
+            |id: &u64| *id != raft.id && wanted.get(id) == Some(&Presence::Present) && keeps_up(*id);
+        if has_to_go && let Some(successor) = log.voters().iter().copied().filter(can_lead).min() {
+            self.node.transfer_leader(successor);
+            self.advance();
+        } else if let Some(step) = Step::next(raft.id, &log.members, &wanted, keeps_up) {
             self.node.propose_conf_change(step.encode(), step.change()).ok();
             self.advance();
         }

@@ -40,4 +40,6 @@ pub enum Presence {
     Present,
     /// It has been silent for long, so another member gets its vote if there is one.
     Silent,
+    /// It is about to leave, so it gives up the leadership and its vote.
+    Leaving,
 }

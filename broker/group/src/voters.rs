@@ -40,23 +40,40 @@ impl Step {
         {
             return Some(Self::Learn(*new));
         }
-        let size = [5, 3].into_iter().find(|size| wanted.len() >= *size).unwrap_or(1);
-        let silent = others().filter(|id| wanted[id] == Presence::Silent).min();
+        let staying = wanted
+            .values()
+            .filter(|presence| **presence != Presence::Leaving)
+            .count();
+        let size = if staying >= 5 {
+            5
+        } else if wanted.len() >= 3 {
+            3
+        } else {
+            1
+        };
         let spare = || learners().filter(|id| wanted[id] == Presence::Present && keeps_up(*id));
         let voters = now.voters.len();
+        let is_unfit = |id: &u64| wanted.get(id) != Some(&Presence::Present);
+        let leaves_a_majority = |id: &u64| {
+            1 + others().filter(|other| other != id && keeps_up(*other)).count() > (voters - 1) / 2
+        };
+        let weakest = others()
+            .filter(leaves_a_majority)
+            .min_by_key(|id| (!is_unfit(id), keeps_up(*id), *id));
         if voters > size {
-            return silent
-                .or_else(|| others().min_by_key(|id| (keeps_up(*id), *id)))
-                .map(Self::Learn);
+            return weakest.map(Self::Learn);
         }
         // An even number of voters bears no more failures than one voter fewer, so it is only passed through.
         if voters.is_multiple_of(2) {
-            return spare().min().map(Self::Vote).or_else(|| silent.map(Self::Learn));
+            return spare()
+                .min()
+                .map(Self::Vote)
+                .or_else(|| weakest.filter(is_unfit).map(Self::Learn));
         }
         let grows = voters < size && spare().count() >= 2;
         spare()
             .min()
-            .filter(|_| grows || silent.is_some())
+            .filter(|_| grows || others().any(|id| is_unfit(&id)))
             .map(Self::Vote)
     }
 
@@ -100,16 +117,21 @@ mod tests {
 
     /// The voters after all steps, if the members are numbered from 1 on and the first one leads.
     fn settle(voters: u64, members: u64, silent: &[u64]) -> Vec<u64> {
+        settle_with(voters, members, (silent, Presence::Silent), silent)
+    }
+
+    /// No step may leave the majority to those that are `down`.
+    fn settle_with(voters: u64, members: u64, (marked, mark): (&[u64], Presence), down: &[u64]) -> Vec<u64> {
         let presence = |id| {
-            if silent.contains(&id) {
-                Presence::Silent
+            if marked.contains(&id) {
+                mark
             } else {
                 Presence::Present
             }
         };
         let wanted = (1..=members).map(|id| (id, presence(id))).collect();
         let mut now = ConfState::from((1..=voters, []));
-        while let Some(step) = Step::next(1, &now, &wanted, |id| !silent.contains(&id)) {
+        while let Some(step) = Step::next(1, &now, &wanted, |id| !down.contains(&id)) {
             now.voters.retain(|id| *id != step.change().node_id);
             now.learners.retain(|id| *id != step.change().node_id);
             match step {
@@ -117,6 +139,7 @@ mod tests {
                 Step::Learn(id) => now.learners.push(id),
                 Step::Leave(_) => {}
             }
+            assert!(2 * now.voters.iter().filter(|id| down.contains(id)).count() < now.voters.len());
         }
         assert_eq!(now.voters.len() + now.learners.len(), wanted.len());
         now.voters
@@ -130,6 +153,16 @@ mod tests {
                 .collect();
             assert_eq!(sizes, [1, 1, 3, 3, 5, 5, 5, 5, 5]);
         }
+    }
+
+    #[test]
+    fn leaving_members_give_up_their_votes_as_far_as_a_majority_is_left() {
+        let leave =
+            |voters, members, leaving, down| settle_with(voters, members, (leaving, Presence::Leaving), down);
+        assert_eq!(leave(5, 5, &[4, 5], &[]), [1, 2, 3]);
+        assert_eq!(leave(5, 6, &[2], &[]), [1, 3, 4, 5, 6]);
+        assert_eq!(leave(3, 4, &[2], &[]), [1, 3, 4]);
+        assert_eq!(leave(5, 5, &[5], &[2, 3]), [1, 3, 4]);
     }
 
     #[test]

@@ -27,7 +27,7 @@ impl Document for Ledger {
         let members = self
             .members
             .iter()
-            .map(|(id, presence)| 2 * id + u64::from(*presence == Presence::Silent));
+            .map(|(id, presence)| 3 * id + *presence as u64);
         [self.version, self.hash]
             .into_iter()
             .chain(members)
@@ -39,8 +39,8 @@ impl Document for Ledger {
         let mut numbers = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes);
         let member = |number: u64| {
             (
-                number / 2,
-                [Presence::Present, Presence::Silent][number as usize % 2],
+                number / 3,
+                [Presence::Present, Presence::Silent, Presence::Leaving][number as usize % 3],
             )
         };
         Some(Self {

@@ -209,7 +209,7 @@ impl World {
         true
     }
 
-    /// Proposes the true members. In a storm lost ones stay as silent, and living ones may be taken for silent.
+    /// Proposes the true members. In a storm lost ones stay as silent, and living ones may be taken for silent or be drained.
     fn propose(&mut self, id: u64) {
         let Some(ledger) = self
             .broker(id)
@@ -223,6 +223,8 @@ impl World {
         for known in ledger.members.keys() {
             if self.mishap(12) || (self.is_stormy && !members.contains_key(known)) {
                 members.insert(*known, Presence::Silent);
+            } else if self.mishap(12) {
+                members.insert(*known, Presence::Leaving);
             }
         }
         let change = ledger.next(self.chance.next_u64(), members).encode();
