@@ -1,6 +1,7 @@
 //! What a broker with peers has beyond one without: its place in the cluster, and the parts that keep it there.
 
 pub(crate) mod bulk;
+mod census;
 mod dial;
 pub(crate) mod disk;
 mod duties;
@@ -12,6 +13,7 @@ mod peers;
 pub(crate) mod port;
 pub(crate) mod protocol;
 pub(crate) mod report;
+mod steward;
 mod store;
 mod tls;
 pub(crate) mod traffic;
@@ -67,8 +69,9 @@ pub(crate) struct Cluster {
     /// The version of the catalogue that the live streams stand for.
     followed: watch::Sender<u64>,
     has_begun: AtomicBool,
+    is_stopping: AtomicBool,
     /// Why it takes no further part.
-    refusal: OnceLock<String>,
+    refusal: OnceLock<(Standing, String)>,
     refused: CancellationToken,
     /// The latest reason why a peer could not be reached or joined.
     hindrance: Mutex<Option<String>>,
@@ -85,6 +88,8 @@ pub(crate) enum Standing {
     Serving,
     /// Its data directory cannot be trusted.
     Refused,
+    /// It was removed and has no records, so it joins as a new broker at its next start.
+    Removed,
 }
 
 impl Cluster {
@@ -122,6 +127,7 @@ impl Cluster {
             disk,
             followed: watch::Sender::new(0),
             has_begun: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
             refusal: OnceLock::new(),
             refused: CancellationToken::new(),
             hindrance: Mutex::default(),
@@ -138,6 +144,7 @@ impl Cluster {
                 follow::run(&self, &broker),
                 duties::keep_own_entry(&self, &broker),
                 duties::watch_others(&self, &broker),
+                steward::run(&self, &broker),
             )
         };
         tokio::select! {
@@ -164,8 +171,8 @@ impl Cluster {
     }
 
     pub(crate) fn standing(&self) -> Standing {
-        if self.refusal.get().is_some() {
-            Standing::Refused
+        if let Some((standing, _)) = self.refusal.get() {
+            *standing
         } else if self.has_begun.load(Relaxed) {
             Standing::Serving
         } else if self.catalogue().founding() == 0 {
@@ -190,7 +197,9 @@ impl Cluster {
         }
         let wait = match self.standing() {
             Standing::Serving => return None,
-            Standing::Refused => return self.refusal.get().cloned(),
+            Standing::Refused | Standing::Removed => {
+                return self.refusal.get().map(|(_, reason)| reason.clone());
+            }
             Standing::Waiting => {
                 "the broker has not joined a cluster yet; check join, or found a new cluster with POST /api/v1/cluster/found"
             }
@@ -231,7 +240,9 @@ impl Cluster {
     /// Makes this broker's catalogue the truth, after most volumes were lost.
     pub(crate) async fn recover(&self) -> Result<(), String> {
         match self.standing() {
-            Standing::Waiting | Standing::Refused => Err(self.problem().unwrap_or_default()),
+            Standing::Waiting | Standing::Refused | Standing::Removed => {
+                Err(self.problem().unwrap_or_default())
+            }
             Standing::Starting | Standing::Serving if self.keeper.catch_up().await.is_ok() => {
                 Err("the cluster has a majority and needs no recovery".to_owned())
             }
@@ -256,13 +267,26 @@ impl Cluster {
     }
 
     fn refuse(&self, reason: String) {
-        if self.refusal.set(reason.clone()).is_ok() {
-            tracing::error!(
-                reason,
-                "the broker cannot be a part of its cluster, and serves nobody"
-            );
-        }
+        self.refusal.get_or_init(|| {
+// This waits for the disk, but nothing is served any more.
+if reason == peers::REMOVED && self.disk.note_removed().unwrap_or(false) {
+let reason = "the broker was removed from the cluster; stop it, or start it again with join, so that it joins as a new one";
+tracing::info!("{reason}");
+return (Standing::Removed, reason.to_owned());
+}
+tracing::error!(reason, "the broker cannot be a part of its cluster, and serves nobody");
+(Standing::Refused, reason)
+});
         self.refused.cancel();
+    }
+
+    /// Waits until this broker learns that it was removed. Says whether that was before this start, and a further start makes it join.
+    pub(crate) async fn until_removed(&self) -> bool {
+        self.refused.cancelled().await;
+        if self.standing() != Standing::Removed {
+            return std::future::pending().await;
+        }
+        !self.has_begun.load(Relaxed) && !self.join.is_empty()
     }
 
     fn note_hindrance(&self, reason: String) {

@@ -3,6 +3,7 @@
 
 use std::{
     io::Write,
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -42,9 +43,28 @@ fn main() -> ExitCode {
     }
     logging::start(settings.log_format, settings.log_level);
     felix_logging::in_background(|| match run(settings) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(End::Stop) => ExitCode::SUCCESS,
+        Ok(End::StartAgain) => {
+            fail(&anyhow::Error::new(start_again()).context("starting again as a new broker"))
+        }
         Err(error) => fail(&error),
     })
+}
+
+/// What follows when the broker has shut down in order.
+enum End {
+    Stop,
+    StartAgain,
+}
+
+/// Replaces this process by a new one with the same arguments. It returns only if that fails.
+fn start_again() -> std::io::Error {
+    match std::env::current_exe() {
+        Ok(program) => std::process::Command::new(program)
+            .args(std::env::args_os().skip(1))
+            .exec(),
+        Err(error) => error,
+    }
 }
 
 fn check_command() -> Command {
@@ -75,7 +95,7 @@ fn fail(error: &anyhow::Error) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn run(settings: Settings) -> anyhow::Result<()> {
+fn run(settings: Settings) -> anyhow::Result<End> {
     let background = background_runtime()?;
     let lanes = LaneThreads::start_for(&settings).context("starting the threads of the lanes")?;
     let handle = background.handle().clone();
@@ -95,12 +115,13 @@ fn run(settings: Settings) -> anyhow::Result<()> {
         let result = tokio::select! {
             _ = terminate.recv() => {
                 tracing::info!("SIGTERM: the broker stops");
-                Ok(())
+                Ok(End::Stop)
             }
             _ = interrupt.recv() => {
                 tracing::info!("SIGINT: the broker stops");
-                Ok(())
+                Ok(End::Stop)
             }
+            () = server.needs_new_start() => Ok(End::StartAgain),
             () = server.lane_lost() => Err(anyhow!("a lane serves no more, and has to be started anew with the broker")),
         };
         server.shutdown().await;

@@ -19,6 +19,7 @@ use crate::spec::{SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
 pub use change::Change;
 pub use cluster::{Contact, LEVEL, MAX_BROKERS, Member};
+pub(crate) use copies::MAJORITY;
 pub use copies::{COPIES, Copies, CopyEntry};
 pub use moves::Move;
 pub use shard::{ShardEntry, ShardRef};

@@ -1,6 +1,13 @@
 //! What the copies of quorum shards say about themselves, and what follows from that.
 
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+};
+
 use serde::{Deserialize, Serialize};
+
+use crate::{COPIES, Catalogue, ChangeError, Contact, ShardRef, SpecError, catalogue::MAJORITY};
 
 /// What one copy of a quorum shard says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,4 +39,176 @@ pub struct Lead {
     pub is_settled: bool,
     /// How many records the slowest member lacks.
     pub lag_records: u64,
+}
+
+impl Lead {
+    /// Whether three voters have caught up.
+    pub fn is_whole(&self) -> bool {
+        self.voters
+            .iter()
+            .filter(|id| self.caught_up.contains(id))
+            .count()
+            >= COPIES
+    }
+}
+
+/// What one broker says about itself.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Statement {
+    /// Whether it has begun to stop.
+    pub is_stopping: bool,
+    /// Its copies of quorum shards.
+    pub copies: Vec<(ShardRef, CopyReport)>,
+}
+
+impl Statement {
+    /// The groups that it leads.
+    pub fn leads(&self) -> impl Iterator<Item = &Lead> {
+        self.copies.iter().filter_map(|(_, report)| report.lead.as_ref())
+    }
+
+    /// How many of them have all their copies.
+    pub fn whole_shards(&self) -> usize {
+        self.leads().filter(|lead| lead.is_whole()).count()
+    }
+}
+
+/// The statements of the brokers that have answered.
+#[derive(Debug, Default)]
+pub struct Census {
+    /// Those that do not stop.
+    running: BTreeSet<u64>,
+    /// The reports of each shard, with their brokers.
+    reports: BTreeMap<ShardRef, Vec<(u64, CopyReport)>>,
+}
+
+impl Census {
+    /// Takes statements with the keys of their brokers.
+    pub fn new(statements: impl IntoIterator<Item = (u64, Statement)>) -> Self {
+        let mut census = Self::default();
+        for (broker, statement) in statements {
+            census.running.extend((!statement.is_stopping).then_some(broker));
+            for (at, report) in statement.copies {
+                census.reports.entry(at).or_default().push((broker, report));
+            }
+        }
+        census
+    }
+
+    /// Says what would have no majority that has caught up if a broker stopped: the catalogue with its `voters`, or a quorum shard
+    /// of which that broker has a copy.
+    pub fn objection_to_stop(&self, catalogue: &Catalogue, voters: &[u64], broker: u64) -> Option<String> {
+        let stays = |key: u64| key != broker && self.running.contains(&key);
+        let objection = |what: &dyn Display, missing: Vec<u64>| {
+            let others = catalogue
+                .members()
+                .iter()
+                .filter(|(key, _)| **key != broker && missing.contains(key));
+            let names: Vec<_> = others.map(|(_, member)| member.contact.name.as_str()).collect();
+            let remedy = if names.is_empty() {
+                "more brokers to vote".to_owned()
+            } else {
+                format!("{} to run and catch up", names.join(" and "))
+            };
+            Some(format!("{what} would have no majority; wait for {remedy}"))
+        };
+        if !has_majority(voters, stays) {
+            return objection(
+                &"the catalogue",
+                voters.iter().copied().filter(|key| !stays(*key)).collect(),
+            );
+        }
+        for (at, shard) in catalogue
+            .stored_shards()
+            .filter(|(_, shard)| shard.is_held_by(broker))
+        {
+            let Some(copies) = &shard.copies else { continue };
+            if self.leads(&at).next().is_none() {
+                return Some(format!(
+                    "{at} has no leader; wait for its election, and start the brokers that are down"
+                ));
+            }
+            // A deposed leader may not know it yet, so all who claim the shard have to agree.
+            for lead in self.leads(&at) {
+                let counts = |id| lead.caught_up.contains(&id) && copies.broker_of(id).is_some_and(stays);
+                if !has_majority(&lead.voters, counts)
+                    || !(lead.outgoing.is_empty() || has_majority(&lead.outgoing, counts))
+                {
+                    return objection(
+                        &at,
+                        copies
+                            .all()
+                            .filter(|copy| !counts(copy.id))
+                            .map(|copy| copy.broker)
+                            .collect(),
+                    );
+                }
+            }
+        }
+        None
+    }
+
+    /// The quorum shards that have neither a leader nor a majority, each with the broker of its longest log if there is one.
+    ///
+    /// # Errors
+    /// A broker that is not among the `lost` ones has not told of its copy of such a shard, which may be the best one.
+    pub fn seeds(
+        &self,
+        catalogue: &Catalogue,
+        lost: &[u64],
+    ) -> Result<BTreeMap<ShardRef, Option<u64>>, ChangeError> {
+        let mut seeds = BTreeMap::new();
+        for (at, shard) in catalogue
+            .stored_shards()
+            .filter(|(at, _)| self.leads(at).next().is_none())
+        {
+            let Some(copies) = &shard.copies else { continue };
+            let reports = || {
+                self.reports
+                    .get(&at)
+                    .into_iter()
+                    .flatten()
+                    .filter(|(key, _)| shard.is_held_by(*key))
+            };
+            let is_sound = |id| reports().any(|(_, report)| report.id == id && !report.is_lost);
+            let voters = copies
+                .wanted
+                .iter()
+                .filter(|copy| copies.has_voted(**copy) && is_sound(copy.id));
+            if voters.count() >= MAJORITY || is_sound(copies.seed) {
+                continue;
+            }
+            if let Some(mute) = shard
+                .holders()
+                .find(|holder| !lost.contains(holder) && reports().all(|(key, _)| key != holder))
+            {
+                let Contact { name, id, .. } = &catalogue.members()[&mute].contact;
+                let message = format!(
+                    "broker {name} ({id}) says nothing of its copy of {at}; wait until it serves, or list it if its volume is lost"
+                );
+                return Err(SpecError {
+                    field: "lostBrokers",
+                    message,
+                }
+                .into());
+            }
+            let best = reports()
+                .max_by_key(|(_, report)| (report.next_offset, !report.is_lost))
+                .map(|(key, _)| *key);
+            seeds.insert(at, best);
+        }
+        Ok(seeds)
+    }
+
+    fn leads(&self, at: &ShardRef) -> impl Iterator<Item = &Lead> {
+        self.reports
+            .get(at)
+            .into_iter()
+            .flatten()
+            .filter_map(|(_, report)| report.lead.as_ref())
+    }
+}
+
+fn has_majority(voters: &[u64], counts: impl Fn(u64) -> bool) -> bool {
+    voters.iter().filter(|voter| counts(**voter)).count() > voters.len() / 2
 }

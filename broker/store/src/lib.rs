@@ -15,7 +15,7 @@ pub use catalogue::{
     COPIES, Catalogue, Change, ChangeError, Contact, Copies, CopyEntry, LEVEL, MAX_BROKERS, Member, Move,
     PutAuthentication, PutOutcome, PutStream, ShardEntry, ShardRef, StreamEntry,
 };
-pub use census::{CopyReport, Lead};
+pub use census::{Census, CopyReport, Lead, Statement};
 pub use file::{FileStore, OpenError};
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};
 pub use spec::{

@@ -11,7 +11,11 @@ use felix_group::{FileError, Log, Witness};
 use felix_store::{Catalogue, FileStore, OpenError, refill_reserve, with_reserve};
 
 use super::store::Replica;
-use crate::process::{data_dir::CLUSTER, files, server::StartError};
+use crate::process::{
+    data_dir::{CLUSTER, renewal},
+    files,
+    server::StartError,
+};
 
 const GROUP: &str = "group";
 const MARKS: &str = "marks";
@@ -146,6 +150,11 @@ impl Disk {
 
     pub(super) fn write_prepared(&self, version: u64) -> io::Result<()> {
         self.write(PREPARED, version.to_string().as_bytes())
+    }
+
+    /// See [`renewal::note_removed`].
+    pub(super) fn note_removed(&self) -> io::Result<bool> {
+        renewal::note_removed(&self.data_dir)
     }
 
     fn read<T>(

@@ -39,6 +39,7 @@ enum Input {
     Propose(Bytes),
     Found(Contact, oneshot::Sender<()>),
     Recover(oneshot::Sender<()>),
+    Retire,
     /// Somebody waits for a read, or for the thread's end.
     Wake,
 }
@@ -114,6 +115,11 @@ impl Keeper {
 
     pub(super) fn propose(&self, change: Bytes) {
         self.inputs.try_send(Input::Propose(change)).ok();
+    }
+
+    /// See [`Group::retire`].
+    pub(super) fn retire(&self) {
+        self.inputs.try_send(Input::Retire).ok();
     }
 
     /// Waits until `newest` has all changes that are committed now.
@@ -228,6 +234,7 @@ impl Thread {
         match input {
             Input::Message(from, message) => self.group.receive(from, &message),
             Input::Propose(change) => self.group.propose(&change),
+            Input::Retire => self.group.retire(),
             Input::Wake => {}
             Input::Found(contact, caller) => {
                 if self.group.log().document().is_none() {

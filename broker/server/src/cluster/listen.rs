@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use felix_group::Mark;
 use felix_quic::{Connection, Incoming, RecvStream, SendStream, VarInt};
 use felix_wire::ErrorCode;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::{task::JoinSet, time};
 
 use super::{
@@ -280,7 +280,10 @@ impl Host {
                 let admitted = self
                     .broker
                     .catalogue
-                    .change(|next| next.admit(key, &other.contact))
+                    .change(|next| {
+                        next.check_joiner(other.level)?;
+                        next.admit(key, &other.contact)
+                    })
                     .await;
                 admitted.map_err(|error| Refused::new(ErrorCode::Forbidden, error.to_string()))?;
             }
@@ -294,6 +297,14 @@ impl Host {
                     .await
                     .map(Value::from);
             }
+            Request::Statement { version } => {
+                self.cluster
+                    .until_followed(version)
+                    .await
+                    .ok_or_else(not_serving)?;
+                return Ok(json!(self.cluster.statement(&self.broker)));
+            }
+            Request::WholeShards => return Ok(self.cluster.statement(&self.broker).whole_shards().into()),
             Request::Admin(question) => return admin::answer_peer(&self.broker, &question).await,
         }
         Ok(Value::Null)

@@ -91,6 +91,12 @@ pub(crate) enum Request {
         generation: u64,
     },
     Admin(Question),
+    /// Asks a broker about its copies. It is answered when this version of the catalogue is in force.
+    Statement {
+        version: u64,
+    },
+    /// Asks how many of the quorum shards that a broker leads have all their copies.
+    WholeShards,
 }
 
 /// The answer to a request, or the code and the message of an error.

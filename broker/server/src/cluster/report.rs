@@ -1,9 +1,14 @@
 //! The cluster as one broker sees it at one moment, for the admin API and the metrics.
 
-use felix_store::{Catalogue, StreamClass};
+use std::collections::{BTreeMap, BTreeSet};
+
+use felix_log::ShardKey;
+use felix_store::{Catalogue, StreamClass, StreamEntry};
+use felix_wire::ShardId;
 use serde::Serialize;
 
 use super::{Cluster, Standing};
+use crate::process::broker::Broker;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -13,6 +18,11 @@ pub(crate) struct ClusterReport {
     problem: Option<String>,
     leader: Option<String>,
     catalogue_version: u64,
+    level: u32,
+    quorum_streams: usize,
+    shards_short_of_copies: usize,
+    shards_without_leader: usize,
+    shards_moving: usize,
     brokers: Vec<MemberReport>,
 }
 
@@ -27,11 +37,61 @@ struct MemberReport {
     up: bool,
     shards: usize,
     durable_shards: usize,
+    copies: usize,
+    leaders: usize,
+    draining: bool,
+    empty: bool,
 }
 
 impl ClusterReport {
-    pub(crate) fn of(cluster: &Cluster) -> Self {
-        let (catalogue, status) = (cluster.catalogue(), cluster.keeper.status.borrow().clone());
+    /// Adds what only the leaders of shards know, and the moves that are about to begin.
+    pub(crate) async fn of(cluster: &Cluster, broker: &Broker) -> Self {
+        let has_copies = cluster
+            .catalogue()
+            .shards_of(StreamClass::Quorum)
+            .next()
+            .is_some();
+        let whole = if has_copies {
+            cluster.count_whole_shards(broker).await
+        } else {
+            0
+        };
+        let catalogue = cluster.catalogue();
+        let mut report = Self::local(cluster, &catalogue);
+        report.shards_short_of_copies = catalogue
+            .shards_of(StreamClass::Quorum)
+            .count()
+            .saturating_sub(whole);
+        if report.shards_moving == 0 && catalogue.has_logs() {
+            let mut next = Catalogue::clone(&catalogue);
+            next.plan_moves(&cluster.serving());
+            report.shards_moving = next
+                .stored_shards()
+                .filter(|(at, shard)| catalogue.shard(at) != Some(shard))
+                .count();
+        }
+        report
+    }
+
+    fn local(cluster: &Cluster, catalogue: &Catalogue) -> Self {
+        let status = cluster.keeper.status.borrow().clone();
+        let quorum_streams = || {
+            catalogue
+                .streams()
+                .values()
+                .filter(|entry| entry.spec.class == StreamClass::Quorum)
+        };
+        let mut leaders = BTreeMap::<_, usize>::new();
+        for leader in quorum_streams().flat_map(|entry| cluster.leaders_of(entry)) {
+            *leaders.entry(leader).or_default() += 1;
+        }
+        let led_by = |leader| leaders.get(&leader).copied().unwrap_or(0);
+        let held = |class, key| {
+            catalogue
+                .shards_of(class)
+                .filter(|shard| shard.placed_on(key).is_some())
+                .count()
+        };
         let brokers = catalogue.members().iter().map(|(key, member)| MemberReport {
             id: member.contact.id.clone(),
             name: member.contact.name.clone(),
@@ -39,10 +99,12 @@ impl ClusterReport {
             peer_address: member.contact.peer_address.clone(),
             voter: status.voters.contains(key),
             up: cluster.serves(*key),
-            shards: classes_on(&catalogue, *key).count(),
-            durable_shards: classes_on(&catalogue, *key)
-                .filter(|class| *class == StreamClass::Durable)
-                .count(),
+            shards: held(StreamClass::Memory, *key) + held(StreamClass::Durable, *key) + led_by(Some(*key)),
+            durable_shards: held(StreamClass::Durable, *key),
+            copies: held(StreamClass::Quorum, *key),
+            leaders: led_by(Some(*key)),
+            draining: member.draining,
+            empty: catalogue.is_emptied(*key) && !status.voters.contains(key),
         });
         let mut brokers: Vec<_> = brokers.collect();
         brokers.sort_by(|one, other| one.name.cmp(&other.name));
@@ -55,6 +117,11 @@ impl ClusterReport {
                 .and_then(|key| catalogue.members().get(&key))
                 .map(|member| member.contact.id.clone()),
             catalogue_version: catalogue.version(),
+            level: catalogue.level(),
+            quorum_streams: quorum_streams().count(),
+            shards_short_of_copies: 0,
+            shards_without_leader: led_by(None),
+            shards_moving: catalogue.moving_shards(),
             brokers,
         }
     }
@@ -69,6 +136,36 @@ impl Cluster {
             .is_some_and(|member| !member.silent && self.run_of(broker) == Some(member.run))
     }
 
+    /// All members that serve.
+    pub(super) fn serving(&self) -> BTreeSet<u64> {
+        self.catalogue()
+            .members()
+            .keys()
+            .copied()
+            .filter(|key| self.serves(*key))
+            .collect()
+    }
+
+    /// The voters of the catalogue.
+    pub(crate) fn voters(&self) -> Vec<u64> {
+        self.keeper.status.borrow().voters.clone()
+    }
+
+    /// The leader of each shard of a stream. A shard with one copy keeps its leader while that is down.
+    pub(crate) fn leaders_of(&self, entry: &StreamEntry) -> impl Iterator<Item = Option<u64>> {
+        let incarnation = entry.incarnation.parse().ok();
+        (0..).zip(&entry.shards).map(move |(number, shard)| {
+            if shard.copies.is_none() {
+                return Some(shard.broker);
+            }
+            let key = ShardKey {
+                incarnation: incarnation?,
+                shard: ShardId(number),
+            };
+            self.traffic.leaders.of(key).map(|leader| leader.broker)
+        })
+    }
+
     /// The process that is reached under a key. It serves once the catalogue names it.
     fn run_of(&self, broker: u64) -> Option<u64> {
         if broker == self.key {
@@ -77,17 +174,6 @@ impl Cluster {
             self.peers.link(broker).map(|link| link.run)
         }
     }
-}
-
-/// The class of each shard of a broker.
-fn classes_on(catalogue: &Catalogue, broker: u64) -> impl Iterator<Item = StreamClass> {
-    catalogue.streams().values().flat_map(move |entry| {
-        entry
-            .shards
-            .iter()
-            .filter(move |shard| shard.broker == broker)
-            .map(|_| entry.spec.class)
-    })
 }
 
 /// The values of the gauges.
@@ -100,34 +186,52 @@ pub(crate) struct ClusterFigures {
     pub(crate) shards_led: usize,
     pub(crate) shards_waiting: usize,
     pub(crate) forwarded_streams: usize,
+    pub(crate) copies: usize,
+    pub(crate) leaders: usize,
+    pub(crate) short_of_copies: usize,
+    pub(crate) without_leader: usize,
+    pub(crate) moving: usize,
+    pub(crate) lag_records: u64,
 }
 
 impl ClusterFigures {
     /// A broker without peers counts as a cluster of one.
-    pub(crate) fn of(cluster: Option<&Cluster>, catalogue: &Catalogue) -> Self {
-        let shards_led = classes_on(catalogue, cluster.map_or(0, |cluster| cluster.key)).count();
-        let Some(cluster) = cluster else {
+    pub(crate) fn of(broker: &Broker, catalogue: &Catalogue) -> Self {
+        let Some(cluster) = &broker.cluster else {
             return Self {
                 brokers: 1,
                 brokers_up: 1,
                 leads: true,
                 has_majority: true,
-                shards_led,
+                shards_led: catalogue.streams().values().map(|entry| entry.shards.len()).sum(),
                 ..Self::default()
             };
         };
-        let report = ClusterReport::of(cluster);
+        let (report, own) = (
+            ClusterReport::local(cluster, catalogue),
+            cluster.statement(broker),
+        );
         Self {
             brokers: report.brokers.len(),
             brokers_up: report.brokers.iter().filter(|broker| broker.up).count(),
             leads: report.leader.as_ref() == Some(&report.broker_id),
             has_majority: report.leader.is_some(),
-            shards_led,
+            shards_led: report
+                .brokers
+                .iter()
+                .find(|member| member.id == report.broker_id)
+                .map_or(0, |member| member.shards),
+            copies: own.copies.len(),
+            leaders: own.leads().count(),
+            short_of_copies: own.leads().filter(|lead| !lead.is_whole()).count(),
+            without_leader: report.shards_without_leader,
+            moving: report.shards_moving,
+            lag_records: own.leads().map(|lead| lead.lag_records).max().unwrap_or(0),
             shards_waiting: report
                 .brokers
                 .iter()
                 .filter(|broker| !broker.up)
-                .map(|broker| broker.shards)
+                .map(|broker| broker.shards - broker.leaders)
                 .sum(),
             forwarded_streams: cluster.forwarded_streams.count(),
         }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use felix_group::{Document, Presence};
-use felix_store::{Catalogue, CatchUpFuture, Store, SwapError, SwapFuture};
+use felix_store::{Catalogue, CatchUpFuture, Member, Store, SwapError, SwapFuture};
 use tokio::{sync::watch, time};
 
 use super::{
@@ -35,8 +35,10 @@ impl Document for Replica {
     }
 
     fn members(&self) -> BTreeMap<u64, Presence> {
-        let presence = |is_silent| {
-            if is_silent {
+        let presence = |member: &Member| {
+            if member.draining {
+                Presence::Leaving
+            } else if member.silent {
                 Presence::Silent
             } else {
                 Presence::Present
@@ -45,7 +47,7 @@ impl Document for Replica {
         self.0
             .members()
             .iter()
-            .map(|(key, member)| (*key, presence(member.silent)))
+            .map(|(key, member)| (*key, presence(member)))
             .collect()
     }
 }

@@ -19,7 +19,7 @@ use axum::{
     http::StatusCode,
     middleware::{self, Next},
     response::{IntoResponse, Response},
-    routing::{delete, get, post},
+    routing::{delete, get, post, put},
 };
 use felix_store::{PutOutcome, StreamSpec};
 use felix_wire::StreamName;
@@ -74,12 +74,18 @@ pub(crate) fn router(broker: Arc<Broker>, token: Arc<AdminToken>) -> Router {
             delete(subscriptions::delete),
         )
         .route("/api/v1/cluster/brokers/{id}", delete(cluster::remove_broker))
+        .route(
+            "/api/v1/cluster/brokers/{id}/drain",
+            put(cluster::drain).delete(cluster::drain),
+        )
+        .route("/api/v1/cluster/recover-shards", post(cluster::recover_shards))
         .route_layer(middleware::from_fn_with_state(
             api.clone(),
             cluster::require_serving,
         ))
         .route("/api/v1/broker", get(show_broker))
         .route("/api/v1/cluster", get(cluster::show))
+        .route("/api/v1/cluster/may-stop", get(cluster::may_stop))
         .route("/api/v1/cluster/found", post(cluster::found))
         .route("/api/v1/cluster/recover", post(cluster::recover))
         .fallback(async || ApiError::no_such_path())

@@ -183,7 +183,7 @@ impl Broker {
             certificate_expiry_seconds: self.certificate.not_after().saturating_sub(now_seconds),
             dropped: self.catalogue.streams().dropped(),
             key_ages: providers::key_ages(&catalogue, self.gate.policies.now()),
-            cluster: ClusterFigures::of(self.cluster.as_deref(), &catalogue),
+            cluster: ClusterFigures::of(self, &catalogue),
             lags: names::lags(self.catalogue.streams()),
             storage: StorageReport::of(self.catalogue.streams()),
         })

@@ -1,5 +1,7 @@
 //! The data directory: locked by the live broker, marked with cluster and broker id, keeper of the broker's keys.
 
+pub(crate) mod renewal;
+
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io,
@@ -13,6 +15,7 @@ use crate::process::files::{self, PRIVATE};
 
 const LOCK: &str = "felix.lock";
 const IDENTITY: &str = "identity.json";
+const REMOVED: &str = "removed";
 const KEYS: &str = "keys";
 const ADMIN: &str = "admin";
 const TLS: &str = "tls";
@@ -22,7 +25,8 @@ pub(crate) const LOGS: &str = "logs";
 /// The folder with the files of a broker with peers.
 pub(crate) const CLUSTER: &str = "cluster";
 /// What the broker itself puts at the top; the store adds the catalogue.
-const KNOWN: [&str; 11] = [
+const KNOWN: [&str; 12] = [
+    REMOVED,
     CLUSTER,
     LOCK,
     IDENTITY,

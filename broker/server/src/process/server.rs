@@ -239,6 +239,15 @@ impl Server {
         self.broker.lane_lost.cancelled().await;
     }
 
+    /// Waits until the broker learns that its cluster has removed it while it was down. It has no records, and joins as a new broker
+    /// if it is shut down and started again.
+    pub async fn needs_new_start(&self) {
+        match &self.broker.cluster {
+            Some(cluster) if cluster.until_removed().await => {}
+            Some(_) | None => std::future::pending().await,
+        }
+    }
+
     pub(crate) fn broker(&self) -> &Arc<Broker> {
         &self.broker
     }
@@ -247,6 +256,9 @@ impl Server {
     /// that says so, then HTTP, and the logs last. Takes little longer than the drain time-out at most.
     pub async fn shutdown(self) {
         let broker = &self.broker;
+        if let Some(cluster) = &broker.cluster {
+            cluster.begin_to_stop().await;
+        }
         let deadline = time::Instant::now() + self.drain_timeout;
         broker.ready.store(false, Relaxed);
         broker.stopping.enter(Phase::Leaving);
@@ -357,7 +369,11 @@ fn teller(sockets: &[UdpSocket], keys: &QuicKeys) -> io::Result<Teller> {
 
 /// Reads and makes files. Blocks.
 fn prepare(settings: &Settings) -> Result<(Prepared, Found), StartError> {
-    let data_dir = DataDir::open(&settings.data_dir, settings.cluster_id.as_deref())?;
+    let mut data_dir = DataDir::open(&settings.data_dir, settings.cluster_id.as_deref())?;
+    // Without `join` it would found a second cluster.
+    if settings.peers_to_join().next().is_some() {
+        data_dir.renew_if_removed()?;
+    }
     let keys = data_dir.quic_keys()?;
     let (files, ca_file) = match (&settings.tls_cert, &settings.tls_key) {
         (Some(certificate), Some(key)) => (

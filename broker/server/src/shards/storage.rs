@@ -7,9 +7,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use felix_log::{Machine, Sizes, Space, ThisMachine, Volume, VolumeConfig};
+use felix_log::{Machine, ShardKey, Sizes, Space, ThisMachine, Volume, VolumeConfig};
 use felix_store::{Catalogue, ShardEntry, StreamEntry};
-use felix_wire::Incarnation;
+use felix_wire::{Incarnation, ShardId};
 use tokio::{sync::oneshot, task::spawn_blocking};
 
 use crate::process::{
@@ -105,6 +105,20 @@ impl Storage {
         };
         let (tell, removed) = oneshot::channel();
         volume.remove(parse(incarnation)?, |result| drop(tell.send(result)));
+        removed.await.map_err(io::Error::other)?
+    }
+
+    /// Does the same for one shard, which has left this broker.
+    pub(crate) async fn remove_shard(&self, incarnation: &str, shard: u32) -> io::Result<()> {
+        let Some(volume) = self.volume() else {
+            return Ok(());
+        };
+        let (tell, removed) = oneshot::channel();
+        let key = ShardKey {
+            incarnation: parse(incarnation)?,
+            shard: ShardId(shard),
+        };
+        volume.remove_shard(key, |result| drop(tell.send(result)));
         removed.await.map_err(io::Error::other)?
     }
 

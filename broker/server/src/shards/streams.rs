@@ -295,6 +295,11 @@ impl LiveStreams {
         }
     }
 
+    /// What the copies of quorum shards on this broker say about themselves.
+    pub(crate) fn copy_reports(&self) -> Vec<(felix_store::ShardRef, felix_store::CopyReport)> {
+        Vec::new()
+    }
+
     /// Streams that begin from now on have this log.
     #[cfg(feature = "late-log")]
     pub(crate) fn use_log(&self, log: Log) {

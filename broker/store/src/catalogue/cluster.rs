@@ -145,6 +145,18 @@ impl Catalogue {
         }
     }
 
+    /// Checks that a broker of this level can read the document.
+    ///
+    /// # Errors
+    /// It is older than the cluster.
+    pub fn check_joiner(&self, level: u32) -> Result<(), SpecError> {
+        let message = "the broker is older than the cluster; run the version of the other brokers".to_owned();
+        (level >= self.level()).then_some(()).ok_or(SpecError {
+            field: "join",
+            message,
+        })
+    }
+
     /// Adds a broker, unless it is there already. It gets no shards before its start is noted.
     ///
     /// # Errors

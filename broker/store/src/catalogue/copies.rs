@@ -3,11 +3,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ShardEntry, ShardRef, is_default};
+use crate::CopyReport;
 
 /// How many copies a quorum shard has.
 pub const COPIES: usize = 3;
 /// How many of them are a majority.
-pub(super) const MAJORITY: usize = COPIES / 2 + 1;
+pub(crate) const MAJORITY: usize = COPIES / 2 + 1;
 
 /// One copy of a quorum shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +80,7 @@ impl Copies {
     }
 
     /// Whether a copy voted when the group was last settled.
-    pub(super) const fn has_voted(&self, copy: CopyEntry) -> bool {
+    pub(crate) const fn has_voted(&self, copy: CopyEntry) -> bool {
         copy.id <= self.settled
     }
 }
@@ -99,26 +100,35 @@ impl ShardEntry {
 }
 
 impl Catalogue {
-    /// Notes that a shard's group consists of the copies that were wanted at the version `changed`, and strikes out the others.
-    pub fn settle_copies(&mut self, at: &ShardRef, changed: u64) {
-        self.change_shard(at, |shard, _| {
-            let copies = shard
-                .copies
-                .as_mut()
-                .filter(|copies| copies.changed == changed && !copies.is_settled())?;
-            (copies.settled, copies.seed) = (changed, 0);
-            copies.leaving.clear();
-            Some(())
-        });
+    /// Whether [`Self::note_report`] would change anything.
+    pub fn is_news(&self, at: &ShardRef, report: &CopyReport) -> bool {
+        let Some(copies) = self.shard(at).and_then(|shard| shard.copies.as_ref()) else {
+            return false;
+        };
+        if report.is_lost {
+            return copies.wanted.iter().any(|copy| copy.id == report.id);
+        }
+        !copies.is_settled()
+            && report.changed == copies.changed
+            && report.lead.as_ref().is_some_and(|lead| lead.is_settled)
     }
 
-    /// Gives a new id to a wanted copy that has lost something, so that nobody counts on what it has answered.
-    pub fn replace_lost_copy(&mut self, at: &ShardRef, id: u64) {
+    /// Gives a new id to a wanted copy that has lost something, so that nobody counts on what it has answered. Strikes out the leaving
+    /// copies if a leader says that its group consists of the wanted ones.
+    pub fn note_report(&mut self, at: &ShardRef, report: &CopyReport) {
+        if !self.is_news(at, report) {
+            return;
+        }
         self.change_shard(at, |shard, version| {
-            let broker = shard.copies.as_ref()?.broker_of(id)?;
-            shard
-                .replace_copy(broker, CopyEntry { id: version, broker }, version)
-                .map(drop)
+            let copies = shard.copies.as_mut()?;
+            if report.is_lost {
+                let broker = copies.broker_of(report.id)?;
+                shard.replace_copy(broker, CopyEntry { id: version, broker }, version)?;
+            } else {
+                (copies.settled, copies.seed) = (copies.changed, 0);
+                copies.leaving.clear();
+            }
+            Some(())
         });
     }
 }

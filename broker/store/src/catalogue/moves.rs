@@ -17,6 +17,14 @@ pub struct Move {
 }
 
 impl Catalogue {
+    /// How many shards have a copy that is being moved or replaced.
+    pub fn moving_shards(&self) -> usize {
+        self.durable_streams()
+            .flat_map(|(_, entry)| &entry.shards)
+            .filter(|shard| shard.is_moving())
+            .count()
+    }
+
     /// Begins to move a durable shard, or a wanted copy of a quorum shard.
     pub(super) fn begin_move(&mut self, at: &ShardRef, from: u64, to: u64) {
         self.change_shard(at, |shard, version| {

@@ -46,7 +46,8 @@ impl Member {
 }
 
 impl Catalogue {
-    pub(super) fn shards_of(&self, class: StreamClass) -> impl Iterator<Item = &ShardEntry> {
+    /// The shards of all streams of a class.
+    pub fn shards_of(&self, class: StreamClass) -> impl Iterator<Item = &ShardEntry> {
         self.streams
             .values()
             .filter(move |entry| entry.spec.class == class)

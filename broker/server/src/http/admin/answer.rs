@@ -1,5 +1,7 @@
 //! The bodies of the admin API's answers, errors included.
 
+use std::num::NonZeroU32;
+
 use axum::{
     Json,
     http::StatusCode,
@@ -126,19 +128,22 @@ pub(super) struct StreamView {
     created_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     storage: Option<StorageView<Vec<usize>>>,
-    /// The shards whose broker is down.
+    /// The shards that have no leader, or whose broker is down.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     waiting_shards: Vec<usize>,
+    /// How often one of its shards has gone on without records that were lost with volumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    losses: Option<NonZeroU32>,
 }
 
 impl StreamView {
     pub(super) fn new(broker: &Broker, name: &str, entry: &StreamEntry, troubles: &mut Troubles) -> Self {
-        let is_down = |owner| {
-            broker
-                .cluster
-                .as_ref()
-                .is_some_and(|cluster| !cluster.serves(owner))
-        };
+        let waiting = broker.cluster.iter().flat_map(|cluster| {
+            cluster
+                .leaders_of(entry)
+                .enumerate()
+                .filter(|(_, leader)| !leader.is_some_and(|key| cluster.serves(key)))
+        });
         let millis = i64::try_from(entry.created_at_ms).unwrap_or(i64::MAX);
         Self {
             name: name.to_owned(),
@@ -146,9 +151,8 @@ impl StreamView {
             owner: entry.owner.clone(),
             spec: entry.spec.clone(),
             storage: entry.spec.class.has_logs().then(|| troubles.take(name)),
-            waiting_shards: (0..entry.shards.len())
-                .filter(|number| is_down(entry.shards[*number].broker))
-                .collect(),
+            waiting_shards: waiting.map(|(number, _)| number).collect(),
+            losses: NonZeroU32::new(entry.shards.iter().map(|shard| shard.losses).sum()),
             created_at: jiff::Timestamp::from_millisecond(millis)
                 .unwrap_or_default()
                 .to_string(),

@@ -1,17 +1,26 @@
-//! The part of the admin API that shows, founds and repairs a cluster.
+//! The part of the admin API that shows, founds, shrinks and repairs a cluster.
 
 use axum::{
     Json,
-    extract::{Path, Request, State},
+    extract::{
+        Path, Query, Request, State,
+        rejection::{JsonRejection, QueryRejection},
+    },
     http::Method,
     middleware::Next,
     response::{IntoResponse, Response},
 };
 use felix_store::Store as _;
+use serde::Deserialize;
+use serde_json::{Value, json};
 use tokio::time;
 
 use super::{Api, answer::ApiError};
-use crate::cluster::{Cluster, protocol::BRIEFLY, report::ClusterReport};
+use crate::cluster::{
+    Cluster,
+    protocol::{BRIEFLY, key_of},
+    report::ClusterReport,
+};
 
 impl Api {
     fn cluster(&self) -> Result<&Cluster, ApiError> {
@@ -34,7 +43,7 @@ pub(super) async fn require_serving(State(api): State<Api>, request: Request, ne
 }
 
 pub(super) async fn show(State(api): State<Api>) -> Result<Json<ClusterReport>, ApiError> {
-    Ok(Json(ClusterReport::of(api.cluster()?)))
+    Ok(Json(ClusterReport::of(api.cluster()?, &api.broker).await))
 }
 
 pub(super) async fn found(api: State<Api>) -> Result<Json<ClusterReport>, ApiError> {
@@ -53,14 +62,67 @@ pub(super) async fn recover(api: State<Api>) -> Result<Json<ClusterReport>, ApiE
     show(api).await
 }
 
-pub(super) async fn remove_broker(
+pub(super) async fn may_stop(api: State<Api>) -> Result<Json<Value>, ApiError> {
+    let reason = api.cluster()?.objection_to_stop(&api.broker).await;
+    Ok(Json(json!({"mayStop": reason.is_none(), "reason": reason})))
+}
+
+/// A put begins to drain a broker, and a delete takes that back.
+pub(super) async fn drain(
     api: State<Api>,
+    method: Method,
     Path(id): Path<String>,
 ) -> Result<Json<ClusterReport>, ApiError> {
     api.cluster()?;
     api.broker
         .catalogue
-        .change(|next| next.remove_broker(crate::cluster::protocol::key_of(&id), true))
+        .change(|next| next.set_draining(key_of(&id), method == Method::PUT))
         .await?;
     show(api).await
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct RemoveQuery {
+    #[serde(default)]
+    volume_lost: bool,
+}
+
+pub(super) async fn remove_broker(
+    api: State<Api>,
+    Path(id): Path<String>,
+    query: Result<Query<RemoveQuery>, QueryRejection>,
+) -> Result<Json<ClusterReport>, ApiError> {
+    let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
+    let (cluster, key) = (api.cluster()?, key_of(&id));
+    let removed = api.broker.catalogue.change(|next| {
+        if query.volume_lost {
+            cluster.raise_level(next, &[key]);
+            next.remove_lost_broker(key)
+        } else {
+            next.remove_broker(key, cluster.voters().contains(&key))
+        }
+    });
+    tokio::select! {
+        removed = removed => drop(removed?),
+        // Nobody confirms a change to a broker that is no member any more.
+        _ = cluster.until_removed(), if key == cluster.key => {}
+    }
+    show(api).await
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct RecoverBody {
+    lost_brokers: Vec<String>,
+}
+
+pub(super) async fn recover_shards(
+    api: State<Api>,
+    body: Result<Json<RecoverBody>, JsonRejection>,
+) -> Result<Json<Value>, ApiError> {
+    let Json(body) = body.map_err(|rejection| ApiError::invalid("body", rejection.body_text()))?;
+    let lost: Vec<_> = body.lost_brokers.iter().map(|id| key_of(id)).collect();
+    let shards = api.cluster()?.recover_shards(&api.broker, &lost).await?;
+    Ok(Json(json!({"recoveredShards": shards})))
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use felix_log::{Reader, ShardState};
-use felix_wire::{Nanos, ShardId};
+use felix_wire::Nanos;
 use serde::{Deserialize, Serialize};
 
 use super::peers::{Question, ask_others};
@@ -82,6 +82,7 @@ impl Troubles {
             ] {
                 shards.extend(more);
                 shards.sort_unstable();
+                shards.dedup();
             }
         }
         all
@@ -125,10 +126,36 @@ struct RangeView {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct PlaceView {
-    leader: String,
-    leader_name: String,
-    copies: [String; 1],
+    leader: Option<String>,
+    leader_name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    preferred_leader: Option<String>,
+    copies: Vec<String>,
+    moving: bool,
     incarnation: String,
+}
+
+impl PlaceView {
+    /// One for each shard. `None` without peers, or if the stream was deleted meanwhile.
+    fn all(broker: &Broker, stream: &Stream) -> Option<Vec<Self>> {
+        let (cluster, catalogue) = (broker.cluster.as_ref()?, broker.catalogue().current());
+        let entry = catalogue.streams().get(stream.name().as_str())?;
+        let contact = |key| catalogue.members().get(&key).map(|member| &member.contact);
+        let id = |key| contact(key).map(|contact| contact.id.clone());
+        let places = entry
+            .shards
+            .iter()
+            .zip(cluster.leaders_of(entry))
+            .map(|(shard, leader)| Self {
+                leader: leader.and_then(id),
+                leader_name: leader.and_then(contact).map(|contact| contact.name.clone()),
+                preferred_leader: shard.copies.as_ref().and_then(|_| id(shard.broker)),
+                copies: shard.holders().filter_map(id).collect(),
+                moving: shard.is_moving(),
+                incarnation: stream.incarnation_of(shard.life).to_string(),
+            });
+        Some(places.collect())
+    }
 }
 
 impl ShardsView {
@@ -141,17 +168,7 @@ impl ShardsView {
             .flat_map(|part| part.shards)
             .map(|view| (view.shard, view))
             .collect();
-        let catalogue = broker.catalogue().current();
-        let place = |number| {
-            let place = stream.place(ShardId(number))?;
-            let owner = &catalogue.members().get(&place.broker)?.contact;
-            Some(PlaceView {
-                leader: owner.id.clone(),
-                leader_name: owner.name.clone(),
-                copies: [owner.id.clone()],
-                incarnation: stream.incarnation_of(place.life).to_string(),
-            })
-        };
+        let mut places = PlaceView::all(broker, stream).into_iter().flatten();
         let shards = (0..stream.shard_count()).map(|number| {
             let shard = number as usize;
             let waiting = || ShardView {
@@ -160,7 +177,7 @@ impl ShardsView {
                 ..ShardView::default()
             };
             ShardView {
-                place: place(number),
+                place: places.next(),
                 ..told.remove(&shard).unwrap_or_else(waiting)
             }
         });

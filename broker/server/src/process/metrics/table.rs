@@ -66,6 +66,13 @@ metrics! {
     PEERS_REFUSED = "counter" "felix_peers_refused_total" [""] "Connections to the peer port that were not let in";
     ABANDONED = "counter" "felix_abandoned_records_total" [""]
         "Upper limit of the records that memory shards took here after they had begun a new life elsewhere";
+    COPIES = "gauge" "felix_quorum_copies" [""] "Copies of quorum shards on this broker";
+    QUORUM_LEADERS = "gauge" "felix_quorum_leaders" [""] "Quorum shards that this broker leads";
+    SHORT_OF_COPIES = "gauge" "felix_quorum_shards_short_of_copies" [""]
+        "Quorum shards that this broker leads, and of which fewer than three copies have caught up";
+    WITHOUT_LEADER = "gauge" "felix_quorum_shards_without_leader" [""] "Quorum shards of which this broker knows no leader";
+    REPLICATION_LAG = "gauge" "felix_replication_lag_records" [""] "Most records that a follower of this broker lacks in one shard";
+    MOVING = "gauge" "felix_shards_moving" [""] "Shards of the cluster with a copy that is being moved or replaced";
     FAILOVERS = "counter" "felix_failovers_total" [""] "Quorum shards that this broker took over from a leader that was gone";
     FAILOVER_TIME = "histogram" "felix_failover_seconds" [""] "Time from the last sign of a leader until its successor served";
     HANDOVERS = "counter" "felix_handovers_total" [""] "Quorum shards that a leader handed over to this broker";

@@ -17,9 +17,15 @@ pub(super) fn register_cluster(registry: &mut Registry, counted: &ClusterMetrics
         (&SHARDS_LED, figures.shards_led),
         (&SHARDS_WAITING, figures.shards_waiting),
         (&FORWARDED_OPEN, figures.forwarded_streams),
+        (&COPIES, figures.copies),
+        (&QUORUM_LEADERS, figures.leaders),
+        (&SHORT_OF_COPIES, figures.short_of_copies),
+        (&WITHOUT_LEADER, figures.without_leader),
+        (&MOVING, figures.moving),
     ] {
         register(registry, row, gauge(value as u64));
     }
+    register(registry, &REPLICATION_LAG, gauge(figures.lag_records));
     register(registry, &FORWARDED_STREAMS, counted.forwarded_streams.clone());
     register(registry, &FORWARDED_BYTES, counted.forwarded_bytes.clone());
     register(registry, &PEERS_REFUSED, counted.peers_refused.clone());

@@ -1,0 +1,149 @@
+//! The changes of the catalogue that keep shards where they belong. The catalogue's leader plans moves. Each broker tells what has
+//! become of its copies, and removes the folders of those that have left.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use felix_store::{Catalogue, LEVEL, Store as _};
+use tokio::time::{self, Instant};
+
+use super::Cluster;
+use crate::process::broker::Broker;
+
+/// What happens within this time goes into one change.
+const ROUND: Duration = Duration::from_millis(250);
+/// While nothing moves, the copies are asked at this interval whether one is lost.
+const IDLE_ROUND: Duration = Duration::from_secs(1);
+/// A broker takes part in moves when it has served for so long. So brokers that start together get their parts in one go.
+const STEADY: Duration = Duration::from_secs(5);
+/// The time between two tries to remove a folder.
+const PAUSE: Duration = Duration::from_secs(30);
+
+pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
+    cluster.until_serving().await;
+    tokio::join!(
+        plan(cluster, broker),
+        tell_of_copies(cluster, broker),
+        remove_folders(cluster, broker)
+    );
+}
+
+/// Says whether the change is known to be made.
+async fn change(broker: &Broker, change: impl Fn(&mut Catalogue)) -> bool {
+    let changed = broker.catalogue.change(|next| {
+        change(next);
+        Ok(())
+    });
+    changed.await.is_ok()
+}
+
+async fn plan(cluster: &Cluster, broker: &Broker) {
+    let (mut serving_since, mut planned_for) = (BTreeMap::new(), None);
+    loop {
+        let (catalogue, serving) = (cluster.catalogue(), cluster.serving());
+        serving_since.retain(|key, _| serving.contains(key));
+        let is_steady =
+            |key: &u64| serving_since.entry(*key).or_insert_with(Instant::now).elapsed() >= STEADY;
+        let up: BTreeSet<_> = serving.iter().copied().filter(is_steady).collect();
+        let inputs = Some((catalogue.version(), serving, up.clone()));
+        let step = |next: &mut Catalogue| {
+            cluster.raise_level(next, &[]);
+            next.plan_moves(&up);
+        };
+        if cluster.keeper.status.borrow().leader == Some(cluster.key)
+            && planned_for != inputs
+            && change(broker, step).await
+        {
+            planned_for = inputs;
+        }
+        time::sleep(ROUND).await;
+    }
+}
+
+async fn tell_of_copies(cluster: &Cluster, broker: &Broker) {
+    loop {
+        let (catalogue, mut reports) = (cluster.catalogue(), broker.catalogue.streams().copy_reports());
+        reports.retain(|(at, report)| catalogue.is_news(at, report));
+        let note = |next: &mut Catalogue| {
+            reports
+                .iter()
+                .for_each(|(at, report)| next.note_report(at, report))
+        };
+        if !reports.is_empty() {
+            // The next round tries again.
+            change(broker, note).await;
+        }
+        time::sleep(if catalogue.moving_shards() > 0 {
+            ROUND
+        } else {
+            IDLE_ROUND
+        })
+        .await;
+    }
+}
+
+async fn remove_folders(cluster: &Cluster, broker: &Broker) {
+    let mut newest = cluster.watch();
+    let dropped = |catalogue: &Catalogue| {
+        catalogue
+            .members()
+            .get(&cluster.key)
+            .map(|own| own.dropped.clone())
+            .unwrap_or_default()
+    };
+    while newest
+        .wait_for(|catalogue| !dropped(catalogue).is_empty())
+        .await
+        .is_ok()
+    {
+        let catalogue = cluster.catalogue();
+        if cluster.until_followed(catalogue.version()).await.is_none() {
+            continue;
+        }
+        let (mut gone, mut pause) = (Vec::new(), ROUND);
+        for (incarnation, shard) in dropped(&catalogue) {
+            match broker
+                .catalogue
+                .streams()
+                .storage()
+                .remove_shard(&incarnation, shard)
+                .await
+            {
+                Ok(()) => gone.push((incarnation, shard)),
+                Err(error) => {
+                    tracing::warn!(%error, incarnation, shard, "the folder of a shard that has moved is not removed yet");
+                    pause = PAUSE;
+                }
+            }
+        }
+        // A change that is not confirmed may yet be made, and the shard may then return. So no folder is removed a second time.
+        while !change(broker, |next| {
+            gone.iter()
+                .for_each(|folder| next.forget_dropped(cluster.key, folder))
+        })
+        .await
+        {
+            time::sleep(ROUND).await;
+        }
+        time::sleep(pause).await;
+    }
+}
+
+impl Cluster {
+    /// Raises the catalogue's level if all brokers run with this one's, apart from those that the same change removes.
+    pub(crate) fn raise_level(&self, next: &mut Catalogue, removed: &[u64]) {
+        let mut others = next
+            .members()
+            .iter()
+            .filter(|(key, _)| **key != self.key && !removed.contains(key));
+        if others.all(|(key, member)| {
+            self.peers
+                .link(*key)
+                .is_some_and(|link| link.run == member.run && link.level >= LEVEL)
+        }) {
+            next.raise_level();
+        }
+    }
+}

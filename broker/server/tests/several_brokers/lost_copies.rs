@@ -1,0 +1,117 @@
+//! Quorum streams whose volumes are restored, wiped, or lost two at a time.
+
+use std::fs;
+
+use hyper::Method;
+use serde_json::json;
+
+use crate::{
+    records::{from_the_start, publisher, receive, receive_all, send},
+    site::{Site, copy_volume, until},
+    support::STREAM,
+};
+
+#[tokio::test]
+async fn a_restored_volume_is_refused_and_a_wiped_one_takes_its_place() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
+        .await;
+    let sender = publisher(&site[0].client().await, STREAM).await;
+    let mut stored = send(&sender, 0..50, 8).await;
+    let give_up = format!("{}?volumeLost=true", site.id(2).await);
+    site.until_answer(0, Method::DELETE, &give_up, "not known to be down")
+        .await;
+    site.stop(2).await;
+    copy_volume(&site.volume(2), &site.volume(3));
+    site.start(2).await;
+    site.until_all_copies().await;
+    stored.extend(send(&sender, 50..100, 8).await);
+    site.kill(2).await;
+    copy_volume(&site.volume(3), &site.volume(2));
+    site.start(2).await;
+    site.until_problem(2, "refused", "an older copy").await;
+    stored.extend(send(&sender, 100..150, 8).await);
+    site.until_answer(0, Method::DELETE, &give_up, "start a new broker")
+        .await;
+
+    site.stop(2).await;
+    fs::remove_dir_all(site.volume(2)).unwrap();
+    site.start(2).await;
+    site.until_answer(0, Method::DELETE, &give_up, "catalogueVersion")
+        .await;
+    site.until_all_copies().await;
+    until(
+        async || site.leaders(2, STREAM).await,
+        |leaders| leaders.contains(&2),
+    )
+    .await;
+    site.kill(1).await;
+    stored.extend(send(&sender, 150..200, 8).await);
+    receive_all(&mut from_the_start(&site[2].client().await, STREAM).await, stored).await;
+    assert!(site.get(0, "streams/orders").await["stream"]["losses"].is_null());
+}
+
+#[tokio::test]
+async fn the_last_copy_serves_nothing_until_a_person_says_so() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 2}))
+        .await;
+    let mut stored = send(&publisher(&site[0].client().await, STREAM).await, 0..50, 8).await;
+    let lost = [site.id(1).await, site.id(2).await];
+    // These records need broker 0, so it has all.
+    site.stop(1).await;
+    stored.extend(send(&publisher(&site[0].client().await, STREAM).await, 50..100, 8).await);
+    site.kill(2).await;
+    for number in [1, 2] {
+        fs::remove_dir_all(site.volume(number)).unwrap();
+        site.start(number).await;
+    }
+    assert_eq!(site.call(0, Method::POST, "cluster/recover").await.0, 200);
+    site.until_whole().await;
+    site.until_answer(
+        0,
+        Method::DELETE,
+        &format!("{}?volumeLost=true", lost[1]),
+        "recover-shards",
+    )
+    .await;
+    assert_eq!(
+        site.get(1, "streams/orders").await["stream"]["waitingShards"],
+        json!([0, 1])
+    );
+    assert_eq!(
+        site.get(1, "streams/orders/shards").await["shards"][0]["state"],
+        "waiting"
+    );
+    assert_eq!(
+        site.call(1, Method::GET, "streams/orders/subscriptions").await.0,
+        503
+    );
+    assert_eq!(site.metric(0, "felix_quorum_shards_without_leader").await, 2);
+
+    let recover = async |lost: &[String]| {
+        site.change(
+            1,
+            Method::POST,
+            "cluster/recover-shards",
+            Some(json!({"lostBrokers": lost})),
+        )
+        .await
+        .1
+    };
+    assert_eq!(recover(&lost[..1]).await["field"], "lostBrokers");
+    until(
+        async || recover(&lost).await,
+        |answer| answer["recoveredShards"].is_number(),
+    )
+    .await;
+    assert_eq!(recover(&lost).await["recoveredShards"], 0);
+    site.until_all_copies().await;
+    let client = site[1].client().await;
+    stored.extend(send(&publisher(&client, STREAM).await, 100..150, 8).await);
+    assert_eq!(
+        receive(&mut from_the_start(&client, STREAM).await, stored).await,
+        [0, 1]
+    );
+    assert_eq!(site.get(0, "streams/orders").await["stream"]["losses"], 2);
+}

@@ -1,0 +1,126 @@
+//! Brokers are added, drained, removed and restarted.
+
+use hyper::Method;
+use serde_json::{Value, json};
+
+use crate::{
+    site::{Site, until},
+    support::STREAM,
+};
+
+impl Site {
+    pub(crate) async fn id(&self, number: u8) -> String {
+        self.get(number, "broker").await["brokerId"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    }
+
+    /// Repeats a call about a broker until the answer, which may be a refusal, has these words.
+    pub(crate) async fn until_answer(&self, asked: u8, method: Method, path: &str, words: &str) {
+        let path = format!("cluster/brokers/{path}");
+        until(
+            async || self.call(asked, method.clone(), &path).await.1.to_string(),
+            |answer| answer.contains(words),
+        )
+        .await;
+    }
+
+    async fn drain(&self, number: u8, method: Method) {
+        let path = format!("cluster/brokers/{}/drain", self.id(number).await);
+        let (status, answer) = self.change(number, method, &path, None).await;
+        assert_eq!(status, 200, "{answer}");
+    }
+
+    /// Waits until nothing moves, and each broker has so many copies, leaders and durable shards.
+    async fn until_parts(&self, asked: u8, parts: [u64; 3]) {
+        let has_its_part = |broker: &Value| {
+            ["copies", "leaders", "durableShards"].map(|field| broker[field].as_u64().unwrap()) == parts
+        };
+        self.until_view(asked, |view| {
+            view["shardsMoving"] == 0 && view["brokers"].as_array().unwrap().iter().all(has_its_part)
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn three_brokers_become_five_and_three_under_load_and_the_volumes_join_again() {
+    let mut site = Site::new().with_three_brokers().await;
+    let loads = [
+        site.load(STREAM, json!({"class": "quorum", "shards": 15})).await,
+        site.load("payments", json!({"class": "durable", "shards": 15}))
+            .await,
+    ];
+    site.until_answer(0, Method::PUT, &format!("{}/drain", site.id(2).await), "need 3")
+        .await;
+    site.until_answer(0, Method::PUT, "nobody/drain", "no broker has this id")
+        .await;
+    site.start(3).await;
+    site.start(4).await;
+    site.until_whole().await;
+    site.until_parts(0, [9, 3, 3]).await;
+    site.put_stream(0, "prices", json!({"shards": 5})).await;
+
+    // Broker 0 has founded the cluster, so it has to hand the catalogue over too.
+    site.drain(0, Method::PUT).await;
+    site.until_view(1, |view| {
+        view["brokers"][0]["copies"] != 9 && view["brokers"][0]["voter"] == false
+    })
+    .await;
+    site.drain(0, Method::DELETE).await;
+    site.until_parts(0, [9, 3, 3]).await;
+
+    for number in [4, 3] {
+        let id = site.id(number).await;
+        site.drain(number, Method::PUT).await;
+        site.until_view(0, |view| view["brokers"][usize::from(number)]["empty"] == true)
+            .await;
+        assert!(site.owners(0, "prices").await.contains(&number));
+        // One is told at once, and the other when it starts again.
+        if number == 3 {
+            site.stop(3).await;
+        }
+        site.until_answer(0, Method::DELETE, &id, "catalogueVersion")
+            .await;
+        assert!(!site.owners(0, "prices").await.contains(&number));
+    }
+    site.until_problem(4, "removed", "joins as a new one").await;
+    site.stop(4).await;
+    site.until_parts(0, [15, 5, 5]).await;
+    for load in loads {
+        load.until_acks().await.unwrap();
+        println!(
+            "3 to 5 to 3 brokers: {} records, none lost",
+            load.finish().await.unwrap()
+        );
+    }
+    site.start(3).await;
+    site.start(4).await;
+    site.until_parts(0, [9, 3, 3]).await;
+}
+
+#[tokio::test]
+async fn only_one_of_three_brokers_may_be_away() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
+        .await;
+    let until_answer = async |site: &Site, number, words: &str| {
+        until(
+            async || site.get(number, "cluster/may-stop").await.to_string(),
+            |answer| answer.contains(words),
+        )
+        .await;
+    };
+    until_answer(&site, 0, r#""mayStop":true"#).await;
+    site.stop(0).await;
+    assert_eq!(site.get(1, "cluster/may-stop").await["mayStop"], false);
+    until_answer(&site, 1, "wait for b0").await;
+    site.until_view(1, |view| {
+        view["shardsShortOfCopies"] == 3 && view["shardsWithoutLeader"] == 0
+    })
+    .await;
+    assert_eq!(site.metric(1, "felix_quorum_copies").await, 3);
+    site.start(0).await;
+    until_answer(&site, 1, r#""mayStop":true"#).await;
+}

@@ -1,0 +1,216 @@
+//! Brokers get even parts, whatever happens on the way.
+
+use std::collections::BTreeSet;
+
+use felix_store::{
+    Catalogue, CopyReport,
+    StreamClass::{self, Durable, Memory, Quorum},
+};
+use proptest::{collection::vec, prelude::*, sample::select};
+
+use crate::world::{World, assert_refused, settled};
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Put(StreamClass, u16),
+    Start(u64),
+    Silence(u64),
+    Drain(u64, bool),
+    Remove(u64),
+    LoseVolume(u64),
+    LoseCopies(u64),
+    Plan,
+    Finish,
+    RemoveFolders,
+}
+
+fn stream() -> impl Strategy<Value = (StreamClass, u16)> {
+    (select(vec![Memory, Durable, Quorum]), 1..20_u16)
+}
+
+fn event() -> impl Strategy<Value = Event> {
+    use Event::*;
+    (1..8_u64, stream()).prop_flat_map(|(key, (class, shards))| {
+        let of_brokers = [
+            Start(key),
+            Start(key),
+            Silence(key),
+            Drain(key, true),
+            Drain(key, false),
+            Remove(key),
+        ];
+        let of_shards = [Put(class, shards), Plan, Plan, Plan, Finish, RemoveFolders];
+        select([&of_brokers[..], &of_shards, &[LoseVolume(key), LoseCopies(key)]].concat())
+    })
+}
+
+fn happen(world: &mut World, event: Event) {
+    match event {
+        Event::Put(class, shards) => drop(world.put(class, shards)),
+        Event::Start(key) => world.start(key),
+        // Somebody has to be there to note the silence.
+        Event::Silence(_) | Event::LoseVolume(_) if world.up().len() < 3 => {}
+        Event::Silence(key) => world.silence(key),
+        Event::Drain(key, draining) => drop(world.0.set_draining(key, draining)),
+        Event::Remove(key) => drop(world.0.remove_broker(key, false)),
+        Event::LoseVolume(key) => {
+            world.silence(key);
+            world.0.remove_lost_broker(key).ok();
+        }
+        Event::LoseCopies(key) => {
+            for (at, shard) in world.shards() {
+                let id = shard
+                    .copies
+                    .and_then(|copies| copies.on(key))
+                    .map_or(0, |copy| copy.id);
+                world.0.note_report(
+                    &at,
+                    &CopyReport {
+                        id,
+                        is_lost: true,
+                        ..CopyReport::default()
+                    },
+                );
+            }
+        }
+        Event::Plan => world.plan(),
+        Event::Finish => world.finish(),
+        Event::RemoveFolders => world.remove_folders(),
+    }
+}
+
+fn check(before: &Catalogue, after: &Catalogue) {
+    assert!(after == before || after.version() > before.version());
+    for (at, shard) in after.stored_shards() {
+        let is_dropped = |key| {
+            after.members()[&key]
+                .dropped
+                .contains(&(at.incarnation.clone(), at.shard))
+        };
+        assert_eq!(
+            BTreeSet::from_iter(shard.holders()).len(),
+            shard.holders().count()
+        );
+        assert!(
+            !shard.holders().any(is_dropped),
+            "a folder in use is to be removed"
+        );
+        let Some(former) = before.shard(&at) else { continue };
+        assert!(
+            former
+                .holders()
+                .all(|key| shard.is_held_by(key) || after.has_removed(key) || is_dropped(key))
+        );
+        if let (Some(former), Some(copies)) = (&former.copies, &shard.copies) {
+            assert!(copies.wanted.iter().any(|copy| copy.broker == shard.broker));
+            assert!(
+                copies
+                    .all()
+                    .all(|copy| former.on(copy.broker) == Some(copy) || copy.id > before.version()),
+                "an id comes again"
+            );
+            assert!(
+                copies.is_settled()
+                    || former
+                        .all()
+                        .all(|copy| shard.is_held_by(copy.broker) || after.has_removed(copy.broker))
+            );
+        }
+    }
+}
+
+fn spread(counts: &[usize]) -> usize {
+    counts.iter().max().unwrap() - counts.iter().min().unwrap()
+}
+
+proptest! {
+    #[test]
+    fn moves_end_with_even_parts_and_empty_drained_brokers(events in vec(event(), 0..80)) {
+        let mut world = World::new(3);
+        for event in [Event::Put(Quorum, 7), Event::Put(Durable, 7)].into_iter().chain(events) {
+            let before = world.0.clone();
+            happen(&mut world, event);
+            check(&before, &world.0);
+        }
+        world.come_to_rest();
+        (1..=9).for_each(|key| world.start(key));
+        prop_assume!(world.preferred().len() >= 3);
+        world.come_to_rest();
+        assert_eq!(world.0.moving_shards(), 0);
+        assert!(spread(&world.held(Quorum)) <= 1 && spread(&world.held(Durable)) <= 1);
+        assert!(world.0.members().iter().all(|(key, member)| !member.draining || world.0.is_emptied(*key)));
+    }
+
+    #[test]
+    fn new_streams_need_no_moves(brokers in 3..=9_u64, streams in vec(stream(), 0..12)) {
+        let mut world = World::new(brokers);
+        for (class, shards) in streams {
+            world.put(class, shards).unwrap();
+            assert_eq!(world.come_to_rest().iter().sum::<usize>(), 0);
+        }
+    }
+}
+
+#[test]
+fn a_thousand_shards_go_from_three_to_five_brokers_and_back_without_a_needless_move() {
+    let mut world = World::new(3);
+    (0..20).for_each(|_| world.put(Quorum, 50).unwrap());
+    world.put(Durable, 60).unwrap();
+    world.start(4);
+    world.start(5);
+    let steps = world.come_to_rest();
+    assert_eq!((steps.iter().sum(), steps.iter().max()), (1224, Some(&40)));
+    assert!(steps.len() < 50, "{steps:?}");
+    assert_eq!(
+        [world.held(Quorum), world.preferred(), world.held(Durable)],
+        [[600; 5], [200; 5], [12; 5]]
+    );
+    for broker in [5, 4] {
+        world.0.set_draining(broker, true).unwrap();
+        assert_refused(world.0.remove_broker(broker, false), "still being drained");
+        world.come_to_rest();
+        assert_refused(world.0.remove_broker(broker, true), "still being drained");
+        world.0.remove_broker(broker, false).unwrap();
+    }
+    assert_eq!(
+        (world.held(Durable), spread(&world.preferred())),
+        (vec![20; 3], 1)
+    );
+    assert_refused(world.0.set_draining(3, true), "need 3");
+}
+
+#[test]
+fn a_move_goes_elsewhere_if_its_target_dies_and_a_late_report_settles_nothing() {
+    let (mut world, at) = World::with_one_shard();
+    world.start(4);
+    world.start(5);
+    world.0.set_draining(3, true).unwrap();
+    world.plan();
+    let late = settled(&world.copies(&at));
+    world.silence(4);
+    world.plan();
+    world.0.note_report(&at, &late);
+    assert!(!world.0.is_emptied(3));
+    world.come_to_rest();
+    assert_eq!(Vec::from_iter(world.0.shard(&at).unwrap().holders()), [1, 2, 5]);
+}
+
+#[test]
+fn nothing_new_is_written_while_a_broker_is_older() {
+    let mut world = World::of_level_one(3);
+    world.put(Durable, 12).unwrap();
+    world.start(4);
+    assert_refused(world.put(Quorum, 1), "upgrade the older ones");
+    assert_refused(world.0.set_draining(4, true), "upgrade the older ones");
+    assert!(world.come_to_rest().is_empty());
+    let document = serde_json::to_string(&world.0).unwrap();
+    for field in ["level", "copies", "moving", "losses", "dropped", "draining"] {
+        assert!(!document.contains(field), "{field}");
+    }
+    world.0.check_joiner(1).unwrap();
+    assert!(World::new(3).0.check_joiner(1).is_err());
+    assert_refused(
+        World::new(2).put(Quorum, 1),
+        "needs 3 brokers, and the cluster has 2",
+    );
+}

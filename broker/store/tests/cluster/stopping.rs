@@ -1,0 +1,75 @@
+//! Which brokers may stop.
+
+use felix_store::{Census, CopyReport, Lead, Statement};
+
+use crate::world::World;
+
+/// Of five brokers, those that may stop while the third copy of a shard moves to broker 4. The lists name brokers: the voters of the
+/// shard, its outgoing voters, and those that have caught up.
+fn may_stop(group: Option<[&[u64]; 3]>, catalogue_voters: &[u64], stopping: u64) -> Vec<u64> {
+    let (mut world, at) = World::with_one_shard();
+    world.start(4);
+    world.start(5);
+    world.0.set_draining(3, true).unwrap();
+    world.plan();
+    let lead = group.map(|lists| {
+        let [voters, outgoing, caught_up] = lists.map(|keys| {
+            keys.iter()
+                .map(|key| world.copies(&at).on(*key).unwrap().id)
+                .collect()
+        });
+        Lead {
+            voters,
+            outgoing,
+            caught_up,
+            ..Lead::default()
+        }
+    });
+    let mut copies = vec![(
+        at,
+        CopyReport {
+            lead,
+            ..CopyReport::default()
+        },
+    )];
+    let census = Census::new((1..=5).map(|key| {
+        (
+            key,
+            Statement {
+                is_stopping: key == stopping,
+                copies: std::mem::take(&mut copies),
+            },
+        )
+    }));
+    (1..=5)
+        .filter(|key| {
+            census
+                .objection_to_stop(&world.0, catalogue_voters, *key)
+                .is_none()
+        })
+        .collect()
+}
+
+const ALL: &[u64] = &[1, 2, 3, 4, 5];
+const OLD: &[u64] = &[1, 2, 3];
+const NEW: &[u64] = &[1, 2, 4];
+
+#[test]
+fn a_shard_needs_two_voters_that_have_caught_up() {
+    assert_eq!(may_stop(Some([OLD, &[], OLD]), ALL, 0), ALL);
+    assert_eq!(may_stop(Some([OLD, &[], NEW]), ALL, 0), [3, 4, 5]);
+    assert_eq!(may_stop(None, ALL, 0), [5]);
+}
+
+#[test]
+fn both_halves_of_a_joint_change_count() {
+    assert_eq!(may_stop(Some([NEW, OLD, &[1, 2, 3, 4]]), ALL, 0), ALL);
+    assert_eq!(may_stop(Some([NEW, OLD, NEW]), ALL, 0), [3, 4, 5]);
+    assert_eq!(may_stop(Some([NEW, OLD, OLD]), ALL, 0), [3, 4, 5]);
+}
+
+#[test]
+fn a_broker_that_stops_counts_neither_for_shards_nor_for_the_catalogue() {
+    assert_eq!(may_stop(Some([OLD, &[], OLD]), ALL, 2), [2, 4, 5]);
+    assert_eq!(may_stop(Some([OLD, &[], OLD]), &[1, 4, 5], 5), [2, 3, 5]);
+}

@@ -1,0 +1,183 @@
+//! A catalogue, and what its brokers would do to it.
+
+use std::collections::BTreeSet;
+
+use felix_store::{
+    Catalogue, ChangeError, Contact, Copies, CopyReport, Lead, PutStream, ShardEntry, ShardRef, StreamClass,
+    StreamSpec,
+};
+
+pub(crate) struct World(pub(crate) Catalogue);
+
+fn contact(broker: u64) -> Contact {
+    Contact {
+        id: broker.to_string(),
+        name: format!("b{broker}"),
+        ..Contact::default()
+    }
+}
+
+/// What the leader says when its group has arrived.
+pub(crate) fn settled(copies: &Copies) -> CopyReport {
+    let voters = copies.wanted.map(|copy| copy.id).to_vec();
+    CopyReport {
+        id: voters[0],
+        changed: copies.changed,
+        lead: Some(Lead {
+            caught_up: voters.clone(),
+            voters,
+            is_settled: true,
+            ..Lead::default()
+        }),
+        ..CopyReport::default()
+    }
+}
+
+impl World {
+    pub(crate) fn of_level_one(brokers: u64) -> Self {
+        let mut world = Self(Catalogue::new("c"));
+        world.0.found(7, 1, contact(1));
+        (1..=brokers).for_each(|broker| world.start(broker));
+        world
+    }
+
+    pub(crate) fn new(brokers: u64) -> Self {
+        let mut world = Self::of_level_one(brokers);
+        world.0.raise_level();
+        world
+    }
+
+    /// The brokers 1 to 3 have the copies 1 to 3 of one shard.
+    pub(crate) fn with_one_shard() -> (Self, ShardRef) {
+        let mut world = Self::new(3);
+        world.put(StreamClass::Quorum, 1).unwrap();
+        let (at, _) = world.shards().remove(0);
+        (world, at)
+    }
+
+    pub(crate) fn start(&mut self, broker: u64) {
+        if self.0.admit(broker, &contact(broker)).is_ok() {
+            self.0.note_running(broker, 1, &contact(broker));
+        }
+    }
+
+    pub(crate) fn silence(&mut self, broker: u64) {
+        self.0.note_silent(&[(broker, 1)]);
+    }
+
+    pub(crate) fn put(&mut self, class: StreamClass, shards: u16) -> Result<(), ChangeError> {
+        let name = &format!("s{}", self.0.streams().len());
+        let spec = StreamSpec {
+            class,
+            shards,
+            ..StreamSpec::default()
+        };
+        self.0
+            .put_stream(PutStream {
+                name,
+                owner: "o",
+                expected_version: None,
+                spec,
+                incarnation: name,
+                now_ms: 0,
+            })
+            .map(drop)
+    }
+
+    pub(crate) fn shards(&self) -> Vec<(ShardRef, ShardEntry)> {
+        self.0
+            .stored_shards()
+            .map(|(at, shard)| (at, shard.clone()))
+            .collect()
+    }
+
+    pub(crate) fn copies(&self, at: &ShardRef) -> Copies {
+        self.0.shard(at).unwrap().copies.clone().unwrap()
+    }
+
+    pub(crate) fn up(&self) -> BTreeSet<u64> {
+        self.0
+            .members()
+            .iter()
+            .filter(|(_, member)| !member.silent)
+            .map(|(key, _)| *key)
+            .collect()
+    }
+
+    pub(crate) fn plan(&mut self) {
+        let memory = |world: &Self| Vec::from_iter(world.0.shards_of(StreamClass::Memory).cloned());
+        let before = memory(self);
+        self.0.plan_moves(&self.up());
+        assert_eq!(memory(self), before);
+    }
+
+    /// Ends the moves whose brokers are up.
+    pub(crate) fn finish(&mut self) {
+        let up = self.up();
+        for (at, shard) in self.shards() {
+            if let Some(moving) = shard.moving {
+                assert!(!self.0.finish_move(&at, moving.since, shard.term));
+                self.0.seal_move(&at, moving.since);
+                assert!(self.0.finish_move(&at, moving.since, shard.term));
+            }
+            if let Some(copies) = shard
+                .copies
+                .filter(|copies| copies.wanted.iter().all(|copy| up.contains(&copy.broker)))
+            {
+                self.0.note_report(&at, &settled(&copies));
+            }
+        }
+    }
+
+    pub(crate) fn remove_folders(&mut self) {
+        for broker in self.up() {
+            for folder in self.0.members()[&broker].dropped.clone() {
+                self.0.forget_dropped(broker, &folder);
+            }
+        }
+    }
+
+    /// Returns the number of moves in each step.
+    pub(crate) fn come_to_rest(&mut self) -> Vec<usize> {
+        let mut steps = Vec::new();
+        while steps.len() < 200 {
+            let before = self.0.version();
+            self.plan();
+            let moving = self.0.moving_shards();
+            self.finish();
+            self.remove_folders();
+            if self.0.version() == before {
+                return steps;
+            }
+            steps.push(moving);
+        }
+        panic!("the moves do not end");
+    }
+
+    /// How many shards of a class each broker has that stays.
+    pub(crate) fn held(&self, class: StreamClass) -> Vec<usize> {
+        self.count(class, ShardEntry::is_held_by)
+    }
+
+    pub(crate) fn preferred(&self) -> Vec<usize> {
+        self.count(StreamClass::Quorum, |shard, key| shard.broker == key)
+    }
+
+    fn count(&self, class: StreamClass, counts: impl Fn(&ShardEntry, u64) -> bool) -> Vec<usize> {
+        let staying = self.0.members().iter().filter(|(_, member)| !member.draining);
+        staying
+            .map(|(key, _)| {
+                self.0
+                    .shards_of(class)
+                    .filter(|shard| counts(shard, *key))
+                    .count()
+            })
+            .collect()
+    }
+}
+
+#[track_caller]
+pub(crate) fn assert_refused<T: std::fmt::Debug>(result: Result<T, ChangeError>, words: &str) {
+    let message = result.unwrap_err().to_string();
+    assert!(message.contains(words), "{message}");
+}
