@@ -13,7 +13,9 @@ use crate::{
     table::{self, cell},
 };
 
-const HEADINGS: [&str; 7] = ["NAME", "STATE", "ROLE", "SHARDS", "DURABLE", "ADDRESS", "ID"];
+const HEADINGS: [&str; 9] = [
+    "NAME", "STATE", "ROLE", "SHARDS", "DURABLE", "COPIES", "LEADERS", "ADDRESS", "ID",
+];
 
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
     let mut api = AdminApi::connect(connection, options).await?;
@@ -64,14 +66,42 @@ fn trouble(cluster: &Value) -> Option<String> {
     }
     let no_leader =
         "this broker sees no majority, so streams cannot be changed; start the brokers that are down";
-    cluster["leader"].is_null().then(|| no_leader.into())
+    if cluster["leader"].is_null() {
+        return Some(no_leader.into());
+    }
+    let counts = [
+        ("shardsWithoutLeader", "without a leader"),
+        ("shardsShortOfCopies", "short of copies"),
+        ("shardsMoving", "moving"),
+    ];
+    let counts: Vec<_> = counts
+        .iter()
+        .filter(|(field, _)| cluster[field].as_u64() > Some(0))
+        .map(|(field, words)| format!("{} {words}", cluster[field]))
+        .collect();
+    (!counts.is_empty()).then(|| format!("shards: {}", counts.join(", ")))
 }
 
 fn row(broker: &Value) -> Vec<String> {
-    let mut row = ["name", "role", "shards", "durableShards", "address", "id"]
-        .map(|field| cell(&broker[field]))
-        .to_vec();
-    row.insert(1, if broker["up"] == true { "up" } else { "down" }.into());
+    let mut row = [
+        "name",
+        "role",
+        "shards",
+        "durableShards",
+        "copies",
+        "leaders",
+        "address",
+        "id",
+    ]
+    .map(|field| cell(&broker[field]))
+    .to_vec();
+    let state = match ["up", "draining", "empty"].map(|field| broker[field] == true) {
+        [false, _, _] => "down",
+        [true, false, _] => "up",
+        [true, true, false] => "draining",
+        [true, true, true] => "drained",
+    };
+    row.insert(1, state.into());
     row
 }
 
@@ -82,7 +112,7 @@ mod tests {
     #[test]
     fn states_roles_and_a_lost_majority_are_shown() {
         let mut cluster = json!({"leader": "b", "brokers": [
-            {"id": "c", "name": "demo-2", "up": true, "voter": false},
+            {"id": "c", "name": "demo-2", "up": true, "voter": false, "draining": true},
             {"id": "a", "name": "demo-0", "up": false, "voter": true},
             {"id": "b", "name": "demo-1", "up": true, "voter": true},
         ]});
@@ -92,9 +122,11 @@ mod tests {
             .collect();
         assert_eq!(
             rows,
-            ["demo-0 down voter", "demo-1 up leader", "demo-2 up learner"]
+            ["demo-0 down voter", "demo-1 up leader", "demo-2 draining learner"]
         );
         assert_eq!(trouble(&cluster), None);
+        cluster["shardsMoving"] = 4.into();
+        assert_eq!(trouble(&cluster).unwrap(), "shards: 4 moving");
         cluster["leader"] = Value::Null;
         assert!(trouble(&cluster).unwrap().contains("no majority"));
     }

@@ -81,8 +81,11 @@ fn row(stream: &Value, now: Timestamp) -> Vec<String> {
         .map(|shard| text(&shard["state"]))
         .find(|state| *state != "open");
     let damaged = shards.iter().any(|shard| !items(&shard["damaged"]).is_empty());
+    // The offsets of a quorum shard leap when it goes on after a loss.
+    let has_leapt = stream["spec"]["class"] == "quorum" && stream["losses"].is_number();
+    let records = (!has_leapt).then(|| sum("nextOffset").saturating_sub(sum("firstOffset")));
     row.extend([
-        sum("nextOffset").saturating_sub(sum("firstOffset")).to_string(),
+        cell(&records.into()),
         memory_size(sum("bytes")),
         cell(&age.into()),
         not_open
@@ -97,7 +100,9 @@ fn row(stream: &Value, now: Timestamp) -> Vec<String> {
 fn places(shards: &[Value]) -> Option<[String; 2]> {
     let mut leaders = BTreeMap::<_, usize>::new();
     for shard in shards {
-        *leaders.entry(shard["leaderName"].as_str()?).or_default() += 1;
+        *leaders
+            .entry(shard.get("leaderName")?.as_str().unwrap_or("none"))
+            .or_default() += 1;
     }
     let leaders: Vec<_> = leaders
         .iter()
@@ -117,6 +122,10 @@ mod tests {
     fn leaders_are_counted_in_a_cluster_only() {
         let shards = ["b", "a", "b"].map(|name| json!({"leaderName": name, "copies": [name]}));
         assert_eq!(places(&shards).unwrap(), ["1", "a=1,b=2"]);
+        assert_eq!(
+            places(&[json!({"leaderName": null, "copies": ["a", "b", "c"]})]).unwrap(),
+            ["3", "none=1"]
+        );
         assert_eq!(places(&[json!({"state": "open"})]), None);
     }
 }
