@@ -58,6 +58,8 @@ const FROZEN: &[(&str, u32)] = &[
     ("publish-opened-owner", 0x7c604a98),
     ("subscribed-owner", 0xa0dfb97a),
     ("routes", 0x8bafa81d),
+    ("leaders", 0xc97ca25a),
+    ("brokers", 0x46e43903),
 ];
 
 fn folder() -> PathBuf {
