@@ -2,8 +2,10 @@
 //! next one is made. Those to other brokers of a cluster are in `owners`.
 
 mod control;
+mod interest;
 mod owners;
 mod renewal;
+mod standby;
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -15,11 +17,11 @@ use std::time::{Duration, Instant};
 
 use felix_quic::{RecvStream, SendStream, VarInt};
 use felix_wire::{
-    Commit, ErrorFrame, ErrorKind, FEATURE_RENEWAL, Frame, Metadata, MetadataRequest, Owner, StreamName,
-    Welcome,
+    Commit, ErrorFrame, ErrorKind, FEATURE_LEADERS, FEATURE_RENEWAL, Frame, Metadata, MetadataRequest, Owner,
+    StreamName, Welcome,
 };
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::task::JoinHandle;
+use tokio::task::{AbortHandle, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use crate::backoff::Backoff;
@@ -55,8 +57,8 @@ struct Connector {
     slot: Mutex<Slot>,
     /// Publishers, which may wait for answers.
     waiting: AllWaiting,
-    routes: Arc<RouteTable>,
-    /// Wakes those who wait for a connection to an owner.
+    routes: RouteTable,
+    /// Tells that a connection was made, is lost, or is judged anew.
     changed: Notify,
     closed: CancellationToken,
 }
@@ -72,6 +74,10 @@ struct Slot {
     failures: Failures,
     last_error: Option<ConnectError>,
     owners: Owners,
+    /// The brokers that were last said to be alive.
+    living: Vec<Owner>,
+    /// The task that keeps a second connection.
+    standby: Option<AbortHandle>,
 }
 
 impl Links {
@@ -82,7 +88,7 @@ impl Links {
                 dialer,
                 slot: Mutex::new(Slot::default()),
                 waiting: AllWaiting::default(),
-                routes: Arc::default(),
+                routes: RouteTable::default(),
                 changed: Notify::new(),
                 closed: CancellationToken::new(),
             }),
@@ -92,13 +98,14 @@ impl Links {
 
     /// Returns the connection. If there is none, this tries until there is one, or until an error is final. A task of its own connects for
     /// all who wait. So a caller that stops waiting, or is not polled, does not hold up the others.
-    /// Meanwhile a connection to another broker of the cluster will do.
+    /// Meanwhile a connection to another broker of the cluster will do, as it does in place of one that is doubted.
     pub(crate) async fn get(&self) -> Connected {
         while !self.connector.closed.is_cancelled() {
+            let changed = self.connector.changed.notified();
             let mut connecting = {
                 let mut slot = self.connector.lock();
                 if let Some(link) = slot.link.as_ref().filter(|link| link.is_usable()) {
-                    return Ok(link.clone());
+                    return Ok(slot.trusted().next().unwrap_or(link).clone());
                 }
                 // A task that ended without a result was dropped with its runtime.
                 let running = slot.connecting.take().filter(|task| task.has_changed().is_ok());
@@ -106,15 +113,17 @@ impl Links {
                     .connecting
                     .insert(running.unwrap_or_else(|| self.connector.start()))
                     .clone();
-                if let Some(link) = slot.owners.usable().next() {
+                if let Some(link) = slot.trusted().chain(slot.usable()).next() {
                     return Ok(link.clone());
                 }
                 connecting
             };
-            if let Ok(told) = connecting.wait_for(Option::is_some).await
-                && let Some(connected) = &*told
-            {
-                return connected.clone();
+            tokio::select! {
+                biased;
+                told = connecting.wait_for(Option::is_some) => if let Ok(Some(connected)) = told.as_deref() {
+                    return connected.clone();
+                },
+                () = changed => {}
             }
         }
         Err(ConnectError::Closed)
@@ -168,12 +177,13 @@ impl Links {
             let mut failures = Backoff::default();
             loop {
                 let link = self.get().await.map_err(MetadataError::Connect)?;
-                match link.metadata(stream.clone()).await {
+                match self.unless_avoided(&link, link.metadata(stream.clone())).await {
+                    None => {}
                     // The connection was lost before the answer came.
-                    Err(MetadataError::Connect(_)) => {
+                    Some(Err(MetadataError::Connect(_))) => {
                         tokio::time::sleep(failures.next_pause(rand::random())).await;
                     }
-                    answered => return answered,
+                    Some(answered) => return answered.inspect(|metadata| self.follow(metadata)),
                 }
             }
         };
@@ -255,14 +265,14 @@ impl Connector {
     }
 
     /// Tries until there is a connection, or until an error is final.
-    async fn connect(&self) -> Connected {
+    async fn connect(self: &Arc<Self>) -> Connected {
         let good = self
             .lock()
             .link
             .as_ref()
             .map(|link| link.connection.remote_address());
         loop {
-            let pause = match self.attempt(&self.dialer, good).await {
+            let pause = match self.attempt(&self.dialer, |address| Some(address) == good).await {
                 Ok(link) => return self.keep(link),
                 Err(error) => self.failed(error)?,
             };
@@ -271,13 +281,20 @@ impl Connector {
     }
 
     /// Connects once, with the newest token.
-    async fn attempt(&self, dialer: &Dialer, good: Option<SocketAddr>) -> Connected {
+    async fn attempt(self: &Arc<Self>, dialer: &Dialer, preferred: impl Fn(SocketAddr) -> bool) -> Connected {
         let token = match &self.dialer.tokens {
             Some(tokens) => Some(tokens.newest().await?),
             None => None,
         };
-        let dialed = dialer.dial(good, token.as_ref()).await?;
-        let link = Link::start(dialed, self.waiting.clone(), self.routes.clone());
+        let dialed = dialer.dial(preferred, token.as_ref()).await?;
+        let link = Link::start(dialed, self);
+        if link.welcome.features & FEATURE_LEADERS != 0 {
+            tokio::spawn(interest::run(
+                self.routes.followed(),
+                link.doubt(),
+                link.requests.clone(),
+            ));
+        }
         if let Some((tokens, token)) = self.dialer.tokens.clone().zip(token)
             && link.welcome.features & FEATURE_RENEWAL != 0
         {
@@ -360,28 +377,39 @@ pub(crate) struct Link {
     requests: mpsc::Sender<Request>,
     /// The broker has said that it will close the connection, so nothing new is opened on it.
     leaving: Arc<AtomicBool>,
+    /// The broker is said to be dead or cut off.
+    doubted: watch::Sender<bool>,
     control: JoinHandle<()>,
     watching: JoinHandle<()>,
 }
 
 impl Link {
-    fn start(dialed: Dialed, waiting: AllWaiting, routes: Arc<RouteTable>) -> Arc<Self> {
+    fn start(dialed: Dialed, connector: &Arc<Connector>) -> Arc<Self> {
         let (requests, queue) = mpsc::channel(CONTROL_QUEUE);
         let leaving = Arc::new(AtomicBool::new(false));
+        let doubted = watch::Sender::new(false);
         let stream = (dialed.control_send, dialed.control_recv);
-        let control = Control::new(stream, queue, leaving.clone(), routes).run(dialed.connection.clone());
+        let control = Control::new(
+            stream,
+            queue,
+            leaving.clone(),
+            doubted.clone(),
+            Arc::downgrade(connector),
+        )
+        .run(dialed.connection.clone());
         let asking = requests.clone();
         let ask = move |stream| {
             // Any answer will do, and a full queue means that enough questions are under way.
             asking.try_send(Request::for_metadata(stream).0).ok();
         };
-        let watching = tokio::spawn(watch(dialed.connection.clone(), waiting, ask));
+        let watching = tokio::spawn(watch(dialed.connection.clone(), connector.waiting.clone(), ask));
         Arc::new(Self {
             connection: dialed.connection,
             endpoint: dialed.endpoint,
             welcome: dialed.welcome,
             requests,
             leaving,
+            doubted,
             control: tokio::spawn(control),
             watching,
         })
@@ -393,6 +421,15 @@ impl Link {
             && !self.leaving.load(Ordering::Relaxed)
             // Without the control stream, nobody would answer requests or hear that the broker leaves.
             && !self.requests.is_closed()
+    }
+
+    pub(crate) fn is_doubted(&self) -> bool {
+        *self.doubted.borrow()
+    }
+
+    /// Follows whether the connection is doubted.
+    pub(crate) fn doubt(&self) -> watch::Receiver<bool> {
+        self.doubted.subscribe()
     }
 
     pub(crate) fn leads_to(&self, owner: &Owner) -> bool {

@@ -107,6 +107,7 @@ impl PublisherBuilder {
             links.waiting().add(Arc::downgrade(&waiting));
             shards.push(shard);
         }
+        self.client.links().follow(&metadata);
         // From here on, dropping the publisher ends the tasks.
         let publisher = Publisher::new(Arc::new(Inner {
             producer,

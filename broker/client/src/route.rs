@@ -1,19 +1,22 @@
-//! Which broker owns each shard in use, over which connection a shard is opened, and when it should be opened elsewhere.
+//! Over which connection a shard is opened, and when it should be opened elsewhere.
 //!
 //! Any broker serves any shard, so all of this may be out of date without harm.
 
-use std::collections::HashMap;
+mod table;
+
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use felix_wire::{Owner, Routes, ShardId, StreamName};
+use felix_wire::{Owner, ShardId, StreamName, Term};
 use futures::FutureExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::error::ConnectError;
 use crate::link::{Link, Links};
+pub(crate) use table::{Followed, RouteTable};
+use table::{Known, Named};
 
 /// How long an opening may take while there is another way to the shard.
 pub(crate) const SHORTCUT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,44 +24,14 @@ pub(crate) const SHORTCUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a shard stays where it is after its owner has not opened it.
 const STAY: Duration = Duration::from_secs(5);
 
-/// The owner that was named last.
-type Named = watch::Sender<Option<Owner>>;
-
-/// The owners of the shards that a client's publishers and subscriptions use.
-#[derive(Default)]
-pub(crate) struct RouteTable(Mutex<HashMap<(StreamName, ShardId), Weak<Named>>>);
-
-impl RouteTable {
-    fn entry(&self, stream: &StreamName, shard: ShardId) -> Arc<Named> {
-        let mut table = lock(&self.0);
-        if table.len() == table.capacity() {
-            table.retain(|_, named| named.strong_count() > 0);
-        }
-        let entry = table.entry((stream.clone(), shard)).or_default();
-        let named = entry.upgrade().unwrap_or_default();
-        *entry = Arc::downgrade(&named);
-        named
-    }
-
-    /// Takes what a broker has pushed, for the shards that are in use.
-    pub(crate) fn update(&self, routes: &Routes) {
-        let table = lock(&self.0);
-        for shard in &routes.shards {
-            if let Some(named) = table
-                .get(&(routes.stream.clone(), *shard))
-                .and_then(Weak::upgrade)
-            {
-                named.send_replace(Some(routes.owner.clone()));
-            }
-        }
-    }
-}
-
 /// Where a shard of a cluster is open.
 #[derive(Clone)]
 pub(crate) struct Way {
     owner: Owner,
     is_direct: bool,
+    /// Whether a [`Change::Shortcut`] is of interest.
+    pub(crate) seeks_shortcut: bool,
+    doubt: watch::Receiver<bool>,
 }
 
 /// Why a shard should be opened again.
@@ -67,6 +40,8 @@ pub(crate) enum Change {
     Shortcut,
     /// Another broker is said to own it.
     Owner,
+    /// A quorum shard has another leader, or the broker that passes it on is said to be dead. Nothing is lost by leaving at once.
+    Failover,
 }
 
 /// Waits for a [`Change`].
@@ -76,8 +51,17 @@ pub(crate) type Changing = Pin<Box<dyn Future<Output = Change> + Send + Sync>>;
 pub(crate) struct Route {
     links: Arc<Links>,
     named: Arc<Named>,
-    /// Until then the connection to the owner is not used.
-    stays_until: Mutex<Option<Instant>>,
+    tries: Mutex<Tries>,
+}
+
+/// What the openings so far have shown.
+#[derive(Default)]
+struct Tries {
+    /// Until then the connection to this owner is not used.
+    stays: Option<(Instant, Option<Owner>)>,
+    /// The term that was known when the latest one began.
+    term: Term,
+    has_opened: bool,
 }
 
 impl Route {
@@ -85,25 +69,80 @@ impl Route {
         Self {
             links: links.clone(),
             named: links.routes().entry(stream, shard),
-            stays_until: Mutex::new(None),
+            tries: Mutex::default(),
         }
     }
 
     pub(crate) fn owner(&self) -> Option<Owner> {
-        self.named.borrow().clone()
+        self.named.borrow().owner.clone()
+    }
+
+    fn is_quorum(&self) -> bool {
+        self.named.borrow().quorum.is_some()
+    }
+
+    /// A broker that is cut off from its peers still serves the shards of which it has the only copy.
+    fn may_use(&self, link: &Link) -> bool {
+        !(link.is_doubted() && self.is_quorum())
     }
 
     /// The connection that was made to the owner, if it can be used.
-    pub(crate) fn shortcut(&self) -> Option<Arc<Link>> {
-        if lock(&self.stays_until).is_some_and(|until| Instant::now() < until) {
+    fn shortcut(&self) -> Option<Arc<Link>> {
+        if self.stays_until().is_some() {
             return None;
         }
-        self.links.to_owner(&self.owner()?)
+        self.links
+            .to_owner(&self.owner()?)
+            .filter(|link| self.may_use(link))
     }
 
-    /// Lets the shard stay where it is for a while.
+    async fn any_link(&self) -> Result<Arc<Link>, ConnectError> {
+        match self.owner().and_then(|owner| self.links.first_to(&owner)) {
+            Some(link) if self.may_use(&link) => Ok(link),
+            Some(_) | None => self.links.get().await,
+        }
+    }
+
+    /// Makes a request that may be repeated, if possible at the owner.
+    pub(crate) async fn ask<F: Future>(
+        &self,
+        request: impl Fn(Arc<Link>) -> F,
+    ) -> Result<F::Output, ConnectError> {
+        loop {
+            let link = match self.shortcut() {
+                Some(link) => link,
+                None => self.any_link().await?,
+            };
+            tokio::select! {
+                biased;
+                answer = request(link.clone()) => return Ok(answer),
+                () = self.links.until_avoided(link.doubt()), if self.is_quorum() => {}
+            }
+        }
+    }
+
+    /// Lets the shard stay where it is for a while, unless it gets another owner.
     pub(crate) fn stay(&self) {
-        *lock(&self.stays_until) = Some(Instant::now() + STAY);
+        self.stay_away_from(self.owner());
+    }
+
+    fn stay_away_from(&self, owner: Option<Owner>) {
+        lock(&self.tries).stays = Some((Instant::now() + STAY, owner));
+    }
+
+    fn stays_until(&self) -> Option<Instant> {
+        let (until, owner) = lock(&self.tries).stays.clone()?;
+        (Instant::now() < until && owner == self.owner()).then_some(until)
+    }
+
+    /// Waits before the next opening. An election since the last one ends the wait.
+    pub(crate) async fn pause(&self, time: Duration) {
+        if !time.is_zero() {
+            let (mut named, tried) = (self.named.subscribe(), lock(&self.tries).term);
+            timeout(time, named.wait_for(|known| known.term > tried))
+                .await
+                .ok();
+        }
     }
 
     /// Opens the shard at its owner, or else at any broker, whose refusal then counts. `attempt` also returns the owner that the
@@ -113,34 +152,66 @@ impl Route {
         E: From<ConnectError>,
         F: Future<Output = Result<(T, Option<Owner>), E>>,
     {
-        let before = self.owner();
-        if let Some(link) = self.shortcut() {
-            if let Ok(Ok((opened, owner))) = timeout(SHORTCUT_TIMEOUT, attempt(link.clone())).await {
-                return Ok((opened, self.opened(&link, before.as_ref(), owner)));
+        loop {
+            let before = self.named.borrow().clone();
+            lock(&self.tries).term = before.term;
+            let (link, is_shortcut) = match self.shortcut() {
+                Some(link) => (link, true),
+                None => (self.any_link().await?, false),
+            };
+            let outcome = tokio::select! {
+                biased;
+                outcome = attempt(link.clone()) => Some(outcome),
+                () = self.until_outdated(&link, &before), if before.quorum.is_some() => continue,
+                () = sleep_until(Instant::now() + SHORTCUT_TIMEOUT), if is_shortcut => None,
+            };
+            match outcome {
+                Some(Ok((opened, owner))) => return Ok((opened, self.opened(&link, &before, owner))),
+                Some(Err(error)) if !is_shortcut => {
+                    // This broker may be unable to pass the shard on. One poll begins an attempt at the owner, if one is due.
+                    if let Some(owner) = self.owner() {
+                        self.links.reach(&owner).now_or_never();
+                    }
+                    return Err(error);
+                }
+                Some(Err(_)) | None => self.stay_away_from(before.owner),
             }
-            self.stay();
         }
-        let link = self.links.get().await?;
-        let (opened, owner) = attempt(link.clone()).await.inspect_err(|_| {
-            // This broker may be unable to pass the shard on. One poll begins an attempt at the owner, if one is due.
-            if let Some(owner) = self.owner() {
-                self.links.reach(&owner).now_or_never();
-            }
-        })?;
-        Ok((opened, self.opened(&link, before.as_ref(), owner)))
     }
 
-    fn opened(&self, link: &Link, before: Option<&Owner>, owner: Option<Owner>) -> Option<Way> {
-        self.named.send_if_modified(|named| {
+    /// Ends when the opening of a quorum shard had better be made on another connection.
+    async fn until_outdated(&self, link: &Link, before: &Known) {
+        let elected = async {
+            let is_elsewhere =
+                |known: &Known| known.owner.as_ref().is_some_and(|owner| !link.leads_to(owner));
+            self.named
+                .subscribe()
+                .wait_for(|known| known.term > before.term && is_elsewhere(known))
+                .await
+                .ok();
+        };
+        // A first opening may take a name. It is not given up at a living broker, where it could overtake its repetition.
+        let has_opened = lock(&self.tries).has_opened;
+        tokio::select! {
+            () = elected, if has_opened => {}
+            () = self.links.until_avoided(link.doubt()) => {}
+        }
+    }
+
+    fn opened(&self, link: &Link, before: &Known, owner: Option<Owner>) -> Option<Way> {
+        lock(&self.tries).has_opened = true;
+        self.named.send_if_modified(|known| {
             // What was pushed during the opening may be newer than its answer.
-            let is_news = named.as_ref() == before && *named != owner;
+            let is_news = (&known.owner, known.term) == (&before.owner, before.term) && known.owner != owner;
             if is_news {
-                named.clone_from(&owner);
+                known.owner.clone_from(&owner);
             }
             is_news
         });
         owner.map(|owner| Way {
             is_direct: link.leads_to(&owner),
+            seeks_shortcut: !link.leads_to(&owner),
+            doubt: link.doubt(),
             owner,
         })
     }
@@ -148,15 +219,23 @@ impl Route {
     /// Waits until there is a better way. Meanwhile the client tries to connect to the owner of a shard that is passed on.
     pub(crate) fn change(&self, way: Way) -> Changing {
         let (links, mut named) = (self.links.clone(), self.named.subscribe());
-        let stays_until = *lock(&self.stays_until);
+        let (stays_until, is_quorum) = (self.stays_until(), self.is_quorum());
         Box::pin(async move {
-            if let Some(until) = stays_until {
-                sleep_until(until).await;
+            let stay = || async {
+                if let Some(until) = stays_until {
+                    sleep_until(until).await;
+                }
+            };
+            if !is_quorum {
+                stay().await;
             }
             tokio::select! {
                 biased;
-                _ = named.wait_for(|named| named.as_ref() != Some(&way.owner)) => Change::Owner,
-                () = links.reach(&way.owner), if !way.is_direct => Change::Shortcut,
+                _ = named.wait_for(|known| known.owner.as_ref() != Some(&way.owner)) => {
+                    if is_quorum { Change::Failover } else { Change::Owner }
+                }
+                () = links.until_avoided(way.doubt), if is_quorum && !way.is_direct => Change::Failover,
+                () = stay().then(|()| links.reach(&way.owner)), if way.seeks_shortcut => Change::Shortcut,
             }
         })
     }

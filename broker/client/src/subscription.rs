@@ -147,6 +147,7 @@ impl SubscribeBuilder {
             patience,
             links: links.clone(),
         });
+        links.follow(&metadata);
         let mut away = None;
         let opened = tokio::time::timeout(patience, self.open_shards(&wish, &mut away)).await;
         let shards =

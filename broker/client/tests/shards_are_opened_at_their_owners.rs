@@ -279,3 +279,60 @@ async fn errors_say_that_the_owner_is_away() {
         assert!(error.contains("told to by the test"), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_second_broker_tells_of_the_successor_of_a_silent_leader() {
+    let broker = Broker::start(1).await;
+    let [one, two] = [1, 2].map(|member| (member, broker.new_member(member)));
+    broker.elect(1, &[(0, broker.address), one]);
+    let client = broker.client().await;
+    let (publisher, mut subscription) = open(&client).await;
+    broker.asked(1).await;
+    // The first record is stored, and its answer never comes.
+    broker.answer(0);
+    send(&publisher, 0..20).await;
+    read(&mut subscription, 0..1).await;
+    broker.mute(0);
+    broker.answer(usize::MAX);
+    let (metadata, ()) = tokio::join!(client.metadata(STREAM), async { broker.elect(2, &[two, one]) });
+    metadata.unwrap();
+    tokio::join!(send(&publisher, 20..40), read(&mut subscription, 1..40));
+    publisher.flush().await.unwrap();
+    assert_eq!(broker.stored(0).len(), 40);
+    let _more = open(&client).await;
+    idle_until(&mut subscription, broker.open_at([2, 0, 4])).await;
+}
+
+#[tokio::test]
+async fn a_client_from_outside_leaves_a_silent_broker_that_passes_it_on() {
+    let broker = Broker::start(1).await;
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let living = [2, 1, 0].map(|member| (member, silent.local_addr().unwrap()));
+    broker.elect(1, &living);
+    let client = broker.client().await;
+    broker.balance_to(1);
+    let (publisher, mut subscription) = open(&client).await;
+    broker.asked(1).await;
+    broker.mute(0);
+    send(&publisher, 0..20).await;
+    broker.elect(1, &living[..2]);
+    read(&mut subscription, 0..20).await;
+    publisher.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_thousand_shards_fail_over_at_once() {
+    let broker = Broker::start(1000).await;
+    let [one, two] = [1, 2].map(|member| (member, broker.new_member(member)));
+    broker.elect(1, &[one, two]);
+    let builder = Client::builder(&one.1.to_string()).ca_pem(&broker.ca_pem);
+    let client = builder.server_name("localhost").connect().await.unwrap();
+    let publisher = client.publisher(STREAM).open().await.unwrap();
+    broker.asked(2).await;
+    broker.mute(1);
+    send(&publisher, 0..1000).await;
+    broker.elect(2, &[two]);
+    publisher.flush().await.unwrap();
+    assert!((0..1000).all(|shard| broker.stored(shard).len() == 1));
+    assert_eq!(broker.connections(), 2);
+}

@@ -2,16 +2,16 @@
 //! shards have moved.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use felix_quic::{SendStream, VarInt};
 use felix_wire::{ErrorFrame, Frame, MetadataRequest, StreamName};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
+use super::Connector;
 use crate::connect::encoded;
 use crate::frames::FrameReader;
-use crate::route::RouteTable;
 
 /// Requests that may wait for the broker at a time.
 pub(super) const CONTROL_QUEUE: usize = 16;
@@ -45,7 +45,8 @@ pub(super) struct Control {
     waiting: VecDeque<oneshot::Sender<Answer>>,
     /// Set once the broker has said that it leaves.
     leaving: Arc<AtomicBool>,
-    routes: Arc<RouteTable>,
+    doubted: watch::Sender<bool>,
+    connector: Weak<Connector>,
 }
 
 impl Control {
@@ -53,7 +54,8 @@ impl Control {
         (send, reader): (SendStream, FrameReader),
         queue: mpsc::Receiver<Request>,
         leaving: Arc<AtomicBool>,
-        routes: Arc<RouteTable>,
+        doubted: watch::Sender<bool>,
+        connector: Weak<Connector>,
     ) -> Self {
         Self {
             send,
@@ -61,7 +63,8 @@ impl Control {
             queue,
             waiting: VecDeque::with_capacity(CONTROL_QUEUE),
             leaving,
-            routes,
+            doubted,
+            connector,
         }
     }
 
@@ -85,6 +88,12 @@ impl Control {
             }
         }
         connection.close(VarInt::from_u32(0), b"the control stream ended");
+        self.tell(|client| client.changed.notify_waiters());
+    }
+
+    /// Passes news on to the client; `false` if that is gone.
+    fn tell(&self, news: impl FnOnce(&Connector)) -> bool {
+        self.connector.upgrade().map(|client| news(&client)).is_some()
     }
 
     /// Handles a frame; `false` where it has no place here.
@@ -96,14 +105,13 @@ impl Control {
         let answer = match frame {
             Frame::Metadata(_) | Frame::Committed | Frame::TokenRenewed => Ok(frame),
             Frame::Error(error) => Err(error),
-            Frame::Routes(routes) => {
-                self.routes.update(&routes);
-                return true;
-            }
+            Frame::Routes(routes) => return self.tell(|client| client.routes.update(&routes)),
+            Frame::Leaders(leaders) => return self.tell(|client| client.routes.update_leaders(&leaders)),
+            Frame::Brokers(brokers) => return self.tell(|client| client.note_living(&self.doubted, brokers)),
             Frame::GoAway(going) => {
                 tracing::debug!(code = %going.code, message = going.message, "the broker leaves");
                 self.leaving.store(true, Ordering::Relaxed);
-                return true;
+                return self.tell(|client| client.changed.notify_waiters());
             }
             other => {
                 tracing::warn!(kind = ?other.kind(), "a frame that has no place on the control stream");

@@ -33,6 +33,14 @@ struct Entry {
 }
 
 impl Entry {
+    fn new(now: Instant) -> Self {
+        Self {
+            link: None,
+            failures: Backoff::default(),
+            next_attempt: now,
+        }
+    }
+
     fn usable(&self) -> Option<&Arc<Link>> {
         self.link.as_ref().filter(|link| link.is_usable())
     }
@@ -48,7 +56,7 @@ impl Owners {
     }
 
     /// Lets the caller make an attempt, or says when to ask again.
-    fn begin_attempt(&mut self, owner: &Owner, now: Instant) -> Result<(), Instant> {
+    pub(super) fn begin_attempt(&mut self, owner: &Owner, now: Instant) -> Result<(), Instant> {
         if self.0.len() >= OWNERS_MAX && !self.0.contains_key(owner) {
             self.0
                 .retain(|_, entry| entry.usable().is_some() || entry.next_attempt > now);
@@ -56,11 +64,7 @@ impl Owners {
                 return Err(now + LONGEST_ATTEMPT);
             }
         }
-        let entry = self.0.entry(owner.clone()).or_insert(Entry {
-            link: None,
-            failures: Backoff::default(),
-            next_attempt: now,
-        });
+        let entry = self.0.entry(owner.clone()).or_insert_with(|| Entry::new(now));
         if entry.next_attempt > now {
             return Err(entry.next_attempt);
         }
@@ -74,29 +78,45 @@ impl Owners {
         };
         if link.is_some() {
             entry.failures.reset();
-            entry.link = link;
         }
         entry.next_attempt = now + entry.failures.next_pause(random) * SLOWER;
+        if let Some(link) = link {
+            // An attempt at whichever broker answers has had no id.
+            let reached = Owner {
+                broker_id: link.welcome.broker_id.clone(),
+                ..owner.clone()
+            };
+            self.0.entry(reached).or_insert_with(|| Entry::new(now)).link = Some(link);
+        }
     }
 }
 
 impl Links {
     /// A connection that was made to this owner, if it stands.
     pub(crate) fn to_owner(&self, owner: &Owner) -> Option<Arc<Link>> {
-        self.connector.lock().owners.0.get(owner)?.usable().cloned()
+        let slot = self.connector.lock();
+        let find = |owner: &Owner| slot.owners.0.get(owner)?.usable().cloned();
+        find(owner).or_else(|| find(&self.connector.behind_own_address(&owner.broker_id)))
     }
 
-    /// Waits until any connection leads to this owner. Attempts are made only while somebody waits here.
+    /// The connection to the user's address, if it stands and leads to this owner.
+    pub(crate) fn first_to(&self, owner: &Owner) -> Option<Arc<Link>> {
+        self.latest()
+            .filter(|link| link.is_usable() && link.leads_to(owner))
+    }
+
+    /// Waits until a trusted connection leads to this owner. Attempts are made only while somebody waits here.
     pub(crate) async fn reach(&self, owner: &Owner) {
         let connector = &self.connector;
         while !connector.closed.is_cancelled() {
             let mut changed = pin!(connector.changed.notified());
             changed.as_mut().enable();
-            let is_first = self
-                .latest()
-                .is_some_and(|link| link.is_usable() && link.leads_to(owner));
-            if is_first || self.to_owner(owner).is_some() {
-                return;
+            if let Some(link) = self.to_owner(owner).or_else(|| self.first_to(owner)) {
+                if !link.is_doubted() {
+                    return;
+                }
+                changed.await;
+                continue;
             }
             let begun = connector.lock().owners.begin_attempt(owner, Instant::now());
             match begun {
@@ -109,7 +129,7 @@ impl Links {
 }
 
 impl Connector {
-    async fn connect_to(self: Arc<Self>, owner: Owner) {
+    pub(super) async fn connect_to(self: Arc<Self>, owner: Owner) {
         let Some(connected) = self.closed.run_until_cancelled(self.attempt_at(&owner)).await else {
             return;
         };
@@ -123,11 +143,27 @@ impl Connector {
         self.changed.notify_waiters();
     }
 
-    async fn attempt_at(&self, owner: &Owner) -> Connected {
-        let link = self.attempt(&self.dialer.for_owner(owner)?, None).await?;
+    async fn attempt_at(self: &Arc<Self>, owner: &Owner) -> Connected {
+        let taken: Vec<_> = self
+            .lock()
+            .usable()
+            .map(|link| link.connection.remote_address())
+            .collect();
+        let link = self
+            .attempt(&self.dialer.for_owner(owner)?, |address| {
+                !taken.contains(&address)
+            })
+            .await?;
+        let is_wanted = if owner.broker_id.is_empty() {
+            self.lock()
+                .usable()
+                .all(|other| other.welcome.broker_id != link.welcome.broker_id)
+        } else {
+            link.leads_to(owner)
+        };
         // In the client's network, the address may be somebody else's.
         let is_of_cluster = |first: &Arc<Link>| first.welcome.cluster_id == link.welcome.cluster_id;
-        if link.leads_to(owner) && self.lock().link.as_ref().is_some_and(is_of_cluster) {
+        if is_wanted && self.lock().link.as_ref().is_some_and(is_of_cluster) {
             return Ok(link);
         }
         link.close();

@@ -224,9 +224,7 @@ impl ShardPublisher {
     /// Opens the publisher after a pause. Meanwhile it gives up batches that have waited too long.
     async fn open_within_patience(&self, pause: Duration) -> Result<(FrameReader, Option<Way>), Left> {
         let mut opening = pin!(async {
-            if !pause.is_zero() {
-                tokio::time::sleep(pause).await;
-            }
+            self.route.pause(pause).await;
             self.open().await
         });
         loop {
@@ -259,7 +257,7 @@ impl ShardPublisher {
     async fn serve(&self, mut reader: FrameReader, way: Option<Way>) -> Left {
         let first = self.lock().deadline(Instant::now(), self.patience);
         let mut alarm = pin!(tokio::time::sleep_until(first.into()));
-        let mut changing = way.map(|way| self.route.change(way));
+        let mut changing = way.map(|way| (self.route.change(way.clone()), way));
         poll_fn(|cx| match self.poll_serve(&mut reader, alarm.as_mut(), cx) {
             Poll::Pending => self.poll_change(&mut changing, cx),
             left @ Poll::Ready(_) => left,
@@ -268,16 +266,17 @@ impl ShardPublisher {
     }
 
     /// Begins to leave the stream when there is a better way to the shard.
-    fn poll_change(&self, changing: &mut Option<Changing>, cx: &mut Context<'_>) -> Poll<Left> {
-        let Some(change) = changing else {
+    fn poll_change(&self, changing: &mut Option<(Changing, Way)>, cx: &mut Context<'_>) -> Poll<Left> {
+        let Some((change, way)) = changing else {
             return Poll::Pending;
         };
         match ready!(change.as_mut().poll(cx)) {
             // The former owner may never answer.
-            Change::Owner => Poll::Ready(Left::Reopen),
+            Change::Owner | Change::Failover => Poll::Ready(Left::Reopen),
             // Waiting for the answers spares sending batches twice, after which a refusal would leave their outcome unknown.
             Change::Shortcut => {
-                *changing = None;
+                way.seeks_shortcut = false;
+                *change = self.route.change(way.clone());
                 self.lock().moving = true;
                 cx.waker().wake_by_ref();
                 Poll::Pending

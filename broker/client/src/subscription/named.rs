@@ -14,6 +14,7 @@ use super::opening::Wish;
 use crate::backoff::Backoff;
 use crate::error::SubscribeError;
 use crate::link::Link;
+use crate::route::Route;
 
 /// The name of a subscription, shared by the readers of its shards.
 pub(super) struct Named {
@@ -102,7 +103,7 @@ impl Named {
                 generation,
                 positions: some.to_vec(),
             };
-            send(wish, &commit).await?;
+            send(wish, wish.route(some[0].0), &commit).await?;
             let mut confirmed = self.lock();
             for (shard, offset) in some {
                 confirmed.positions[shard.0 as usize] = Some(*offset);
@@ -117,21 +118,16 @@ impl Named {
 }
 
 /// Sends a commit until the broker takes it, an error will not pass, or the delivery time-out is over.
-async fn send(wish: &Wish, commit: &Commit) -> Result<(), SubscribeError> {
+async fn send(wish: &Wish, route: &Route, commit: &Commit) -> Result<(), SubscribeError> {
     let mut last = None;
     let attempts = async {
         let mut failures = Backoff::default();
         loop {
-            let shortcut = commit
-                .positions
-                .first()
-                .and_then(|(shard, _)| wish.route(*shard).shortcut());
-            let link = match shortcut {
-                Some(link) => link,
-                None => wish.links.get().await?,
-            };
-            check_feature(&link)?;
-            match link.commit(commit.clone()).await {
+            let answer = route.ask(|link| async move {
+                check_feature(&link)?;
+                link.commit(commit.clone()).await
+            });
+            match answer.await? {
                 Err(error) if error.kind() == ErrorKind::Retry => last = Some(error),
                 answered => return answered,
             }

@@ -137,7 +137,9 @@ pub(super) async fn open_once(
             Err(Refusal::Broker { code, message }) => return Err(SubscribeError::Refused { code, message }),
             Err(refusal) => refusal,
         };
-        tokio::time::sleep(refusal.pause(&mut failures, rand::random())?).await;
+        wish.route(shard)
+            .pause(refusal.pause(&mut failures, rand::random())?)
+            .await;
     }
 }
 
@@ -148,9 +150,7 @@ pub(super) async fn open_again(
     cursor: Cursor,
     pause: Duration,
 ) -> Result<Opened, SubscribeError> {
-    if !pause.is_zero() {
-        tokio::time::sleep(pause).await;
-    }
+    wish.route(shard).pause(pause).await;
     let (mut failures, mut missing, mut away) = (Backoff::default(), None, None);
     loop {
         let refusal = match try_open(&wish, shard, cursor).await {
@@ -184,7 +184,9 @@ pub(super) async fn open_again(
             }
             Err(refusal) => refusal,
         };
-        tokio::time::sleep(refusal.pause(&mut failures, rand::random())?).await;
+        wish.route(shard)
+            .pause(refusal.pause(&mut failures, rand::random())?)
+            .await;
     }
 }
 

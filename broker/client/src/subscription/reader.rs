@@ -5,7 +5,7 @@ mod moving;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use felix_wire::{ErrorCode, ErrorKind, FrameKind, ShardId, Subscribed};
 use futures::StreamExt;
@@ -210,8 +210,12 @@ impl ShardReader {
     }
 
     fn resume(&mut self) {
-        self.moving = Move::None;
         let pause = self.lives.end(Instant::now(), rand::random());
+        self.resume_after(pause);
+    }
+
+    fn resume_after(&mut self, pause: Duration) {
+        self.moving = Move::None;
         let opening = open_again(self.wish.clone(), self.shard, self.cursor, pause);
         self.state = State::Opening(Box::pin(opening));
     }

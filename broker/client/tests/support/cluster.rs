@@ -3,11 +3,14 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
-use felix_wire::{ErrorCode, Frame, Owner, Routes, ShardId, StreamName};
+use felix_wire::{
+    Brokers, ErrorCode, FEATURE_LEADERS, Frame, Leaders, Owner, Routes, ShardId, StreamClass, StreamName,
+    Term,
+};
 use quinn::{Endpoint, SendStream, TransportConfig};
 use tokio::sync::watch;
 
-use super::{Broker, Frames, STREAM, Shared, endpoint, error, publisher, subscriber, write};
+use super::{Broker, Frames, STREAM, Shared, World, endpoint, error, publisher, subscriber, write};
 
 /// The number of a broker. Clients are given the address of 0.
 pub(super) type Member = usize;
@@ -22,10 +25,26 @@ pub(super) struct Cluster {
     refusals: usize,
     /// Publishers and subscriptions that are open at each member.
     open: [usize; 3],
+    /// The members that are said to be alive. With any, the stream is a quorum stream.
+    living: Vec<Owner>,
+    term: Term,
+    /// Which members have given metadata.
+    pub(super) asked: [bool; 3],
+    /// The member that new connections to the first address lead to.
+    pub(super) behind_first: Member,
+    pub(super) muted: watch::Sender<Option<Member>>,
     pub(super) pushes: watch::Sender<Option<Routes>>,
 }
 
 impl Cluster {
+    pub(super) fn class(&self) -> StreamClass {
+        if self.living.is_empty() {
+            StreamClass::Memory
+        } else {
+            StreamClass::Quorum
+        }
+    }
+
     pub(super) fn owner(&self, shard: ShardId) -> Option<Owner> {
         self.owners.get(&shard).cloned()
     }
@@ -38,7 +57,89 @@ pub(super) fn id(member: Member) -> String {
     }
 }
 
+fn owner(member: Member, address: SocketAddr) -> Owner {
+    Owner {
+        broker_id: id(member),
+        address: address.to_string(),
+        server_name: "localhost".into(),
+    }
+}
+
+/// What members say about a quorum stream.
+pub(super) fn leaders(world: &World) -> Vec<Frame> {
+    let Cluster { living, term, .. } = &world.cluster;
+    let Some(leader) = living.first() else {
+        return Vec::new();
+    };
+    let leaders = Leaders {
+        stream: StreamName::new(STREAM).unwrap(),
+        incarnation: world.incarnation,
+        owner: leader.clone(),
+        shards: (0..world.shards.len() as u32)
+            .map(|shard| (ShardId(shard), *term))
+            .collect(),
+    };
+    vec![
+        Frame::Brokers(Brokers {
+            living: living.clone(),
+        }),
+        Frame::Leaders(leaders),
+    ]
+}
+
 impl Broker {
+    /// Starts a further member that takes many streams.
+    pub(crate) fn new_member(&self, member: Member) -> SocketAddr {
+        let mut transport = TransportConfig::default();
+        transport.max_concurrent_bidi_streams(4096_u32.into());
+        let endpoint = endpoint(
+            "127.0.0.1:0".parse().unwrap(),
+            &self.certificate,
+            &self.key,
+            transport,
+        )
+        .unwrap();
+        self.accept(endpoint.clone(), member);
+        endpoint.local_addr().unwrap()
+    }
+
+    /// Makes the stream a quorum stream whose shards are led by the first of the living members, and tells all clients.
+    pub(crate) fn elect(&self, term: u64, living: &[(Member, SocketAddr)]) {
+        self.change(|world| {
+            world.features |= FEATURE_LEADERS;
+            let cluster = &mut world.cluster;
+            cluster.term = Term(term);
+            cluster.living = living
+                .iter()
+                .map(|&(member, address)| owner(member, address))
+                .collect();
+            cluster.owners = (0..world.shards.len() as u32)
+                .map(|shard| (ShardId(shard), cluster.living[0].clone()))
+                .collect();
+            cluster.pushes.send_replace(None);
+        });
+    }
+
+    /// A member says nothing from now on. Its QUIC still answers, so no time-out of a connection helps the client.
+    pub(crate) fn mute(&self, member: Member) {
+        self.world
+            .lock()
+            .unwrap()
+            .cluster
+            .muted
+            .send_replace(Some(member));
+    }
+
+    /// Plays a balancer at the first address.
+    pub(crate) fn balance_to(&self, member: Member) {
+        self.change(|world| world.cluster.behind_first = member);
+    }
+
+    /// Waits until a member has given metadata.
+    pub(crate) async fn asked(&self, member: Member) {
+        self.until(|world| world.cluster.asked[member]).await;
+    }
+
     /// Makes a new member the owner of a shard. It answers once it is told to [`accept`](Self::accept).
     pub(crate) fn new_owner(&self, shard: u32, member: Member) -> Endpoint {
         let any = "127.0.0.1:0".parse().unwrap();
@@ -49,11 +150,7 @@ impl Broker {
 
     /// Names the owner of a shard from now on, and tells all clients.
     pub(crate) fn place(&self, shard: u32, member: Member, address: SocketAddr) {
-        let owner = Owner {
-            broker_id: id(member),
-            address: address.to_string(),
-            server_name: "localhost".into(),
-        };
+        let owner = owner(member, address);
         self.change(|world| {
             world.cluster.owners.insert(ShardId(shard), owner.clone());
             let (stream, shards) = (StreamName::new(STREAM).unwrap(), vec![ShardId(shard)]);
@@ -94,19 +191,25 @@ impl Broker {
     }
 }
 
-/// Pushes routes until the client asks for something.
+/// Pushes routes and `news` until the client asks for something.
 pub(super) async fn next_request(
     frames: &mut Frames,
     send: &mut SendStream,
     pushes: &mut watch::Receiver<Option<Routes>>,
+    news: impl Fn() -> Vec<Frame>,
 ) -> Option<Frame> {
     loop {
+        for frame in news() {
+            write(send, &frame).await?;
+        }
         tokio::select! {
             request = frames.next() => return request,
             pushed = pushes.changed() => pushed.ok()?,
         }
-        let routes = pushes.borrow().clone()?;
-        write(send, &Frame::Routes(routes)).await?;
+        let routes = pushes.borrow().clone();
+        if let Some(routes) = routes {
+            write(send, &Frame::Routes(routes)).await?;
+        }
     }
 }
 

@@ -20,8 +20,7 @@ use felix_client::{Builder, Client};
 use felix_wire::{
     Ack, Acks, Batch, Deliver, ErrorCode, ErrorFrame, Frame, Gap, GapReason, Incarnation, IncomingBatch,
     Lost, Metadata, Offset, OpenPublish, ProducerEpoch, ProducerId, PublishOpened, Reached, Refusal,
-    Selection, Sequence, SlowPolicy, Stamp, Start, StreamClass, Subscribe, Subscribed, VERSION, Welcome,
-    take_frame,
+    Selection, Sequence, SlowPolicy, Stamp, Start, Subscribe, Subscribed, VERSION, Welcome, take_frame,
 };
 use quinn::{Connection, Endpoint, RecvStream, SendStream, TransportConfig};
 use tokio::sync::watch;
@@ -144,6 +143,11 @@ impl Broker {
             while let Some(incoming) = endpoint.accept().await {
                 let Ok(connection) = incoming.await else { continue };
                 world.lock().unwrap().connections.push(connection.clone());
+                let at = if at == 0 {
+                    world.lock().unwrap().cluster.behind_first
+                } else {
+                    at
+                };
                 tokio::spawn(serve(connection, at, world.clone(), changed.clone()));
             }
         });
@@ -404,7 +408,21 @@ async fn serve(connection: Connection, at: Member, world: Shared, changed: watch
                 return close(&connection, code);
             }
             match first {
-                Some(first) => drop(serve_stream((first, at), send, frames, world, changed).await),
+                Some(first) => {
+                    let mut serving = std::pin::pin!(serve_stream(
+                        (first, at),
+                        send,
+                        frames,
+                        world.clone(),
+                        changed.clone()
+                    ));
+                    let mut muted = world.lock().unwrap().cluster.muted.subscribe();
+                    tokio::select! {
+                        biased;
+                        true = async { muted.wait_for(|muted| *muted == Some(at)).await.is_ok() } => drop(connection.closed().await),
+                        _ = &mut serving => {}
+                    }
+                }
                 None if frames.cut => connection.close(1_u32.into(), b"the first frame was cut"),
                 None => {}
             }
@@ -447,8 +465,16 @@ async fn serve_stream(
                 }),
             )
             .await?;
+            let mut has_asked = false;
             loop {
-                let request = match cluster::next_request(&mut frames, &mut send, &mut pushes).await? {
+                let news = || {
+                    if has_asked {
+                        cluster::leaders(&world.lock().unwrap())
+                    } else {
+                        Vec::new()
+                    }
+                };
+                let request = match cluster::next_request(&mut frames, &mut send, &mut pushes, news).await? {
                     Frame::MetadataRequest(request) => request,
                     Frame::RenewToken(renewal) => {
                         let refusal = judge(&renewal.token, &world, &changed);
@@ -473,7 +499,7 @@ async fn serve_stream(
                     } else {
                         world.shards.len() as u32
                     };
-                    let (incarnation, class) = (world.incarnation, StreamClass::Memory);
+                    let (incarnation, class) = (world.incarnation, world.cluster.class());
                     Frame::Metadata(Metadata {
                         stream: request.stream,
                         incarnation,
@@ -484,6 +510,9 @@ async fn serve_stream(
                     error(ErrorCode::UnknownStream)
                 };
                 write(&mut send, &answer).await?;
+                has_asked = true;
+                world.lock().unwrap().cluster.asked[at] = true;
+                changed.send_modify(|n| *n += 1);
             }
         }
         other => cluster::serve_shard((other, at), send, frames, &world, &changed).await?,

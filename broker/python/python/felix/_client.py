@@ -78,7 +78,8 @@ class Client:
 
         Args:
             start: Where it begins, unless `resume` or a known `name` says so. An int is an offset in every shard.
-            name: Goes on where this name has committed, and ends its former subscription. The stream must be durable.
+            name: Goes on where this name has committed, and ends its former subscription. The stream must be durable
+                or a quorum stream.
             resume: Goes on at the `position()` of a former subscription.
             policy: What happens when it is too slow for a memory stream. The stream has a default.
             window_bytes: How far it may fall behind before the policy acts. The stream has a default.

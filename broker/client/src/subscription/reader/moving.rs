@@ -6,10 +6,11 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use super::ShardReader;
 use crate::cursor::Cursor;
-use crate::route::Changing;
+use crate::route::{Change, Changing};
 use crate::subscription::opening::{Opened, open_beside};
 
 /// How far a move has come.
@@ -46,8 +47,13 @@ impl ShardReader {
                         .as_ref()
                         .filter(|at| self.cursor.life() == Some(at.incarnation));
                     let Some(subscribed) = in_present else { break };
-                    if changing.as_mut().poll(cx).is_pending() {
-                        break;
+                    match changing.as_mut().poll(cx) {
+                        Poll::Pending => break,
+                        Poll::Ready(Change::Failover) => {
+                            self.resume_after(Duration::ZERO);
+                            break;
+                        }
+                        Poll::Ready(Change::Owner | Change::Shortcut) => {}
                     }
                     // Only memory shards have a policy.
                     let start = subscribed

@@ -1,0 +1,137 @@
+//! While quorum streams are in use, the client keeps connections to two brokers, so that one of them can tell of the other's death.
+//!
+//! A connection to a broker that others no longer hear is doubted. It is avoided, but stays open for the shards that only this broker
+//! has, and is trusted again when its broker says that it hears a majority.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use felix_wire::{Brokers, Metadata, Owner};
+use rand::seq::SliceRandom;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Connector, Link, Links, Slot};
+
+/// While the second connection is missing, one more way to it is tried at this interval.
+const ROUND: Duration = Duration::from_millis(250);
+
+impl Links {
+    /// Notes the metadata of a stream whose routes exist. For a quorum stream, the client begins to prepare for failovers.
+    pub(crate) fn follow(&self, metadata: &Metadata) {
+        if !self.routes().describe(metadata) {
+            return;
+        }
+        let mut slot = self.connector.lock();
+        // A task that has ended was dropped with its runtime.
+        if slot
+            .standby
+            .as_ref()
+            .is_none_or(tokio::task::AbortHandle::is_finished)
+        {
+            let (closed, task) = (self.connector.closed.clone(), self.connector.clone().stand_by());
+            slot.standby = Some(tokio::spawn(closed.run_until_cancelled_owned(task)).abort_handle());
+        }
+    }
+
+    /// Ends when the connection with this [`Link::doubt`] is doubted while another one is trusted.
+    pub(crate) async fn until_avoided(&self, mut doubted: watch::Receiver<bool>) {
+        while doubted.wait_for(|doubted| *doubted).await.is_ok() {
+            let changed = self.connector.changed.notified();
+            if self.connector.lock().trusted().next().is_some() && *doubted.borrow() {
+                return;
+            }
+            changed.await;
+        }
+        std::future::pending().await
+    }
+
+    /// Gives `None` in place of the outcome of `work` if its connection is to be avoided first.
+    pub(crate) async fn unless_avoided<T>(&self, link: &Link, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            () = self.until_avoided(link.doubt()) => None,
+        }
+    }
+}
+
+impl Slot {
+    /// The connections that stand, first the one to the user's address.
+    pub(super) fn usable(&self) -> impl Iterator<Item = &Arc<Link>> {
+        self.link
+            .iter()
+            .filter(|link| link.is_usable())
+            .chain(self.owners.usable())
+    }
+
+    pub(super) fn trusted(&self) -> impl Iterator<Item = &Arc<Link>> {
+        self.usable().filter(|link| !link.is_doubted())
+    }
+
+    fn reaches_two(&self) -> bool {
+        let mut ids = self.trusted().map(|link| &link.welcome.broker_id);
+        ids.next().is_some_and(|first| ids.any(|other| other != first))
+    }
+}
+
+impl Connector {
+    /// Takes what a broker says about who is alive. `doubted` belongs to the connection on which it has said so.
+    pub(super) fn note_living(&self, doubted: &watch::Sender<bool>, Brokers { living }: Brokers) {
+        let mut slot = self.lock();
+        doubted.send_replace(living.is_empty());
+        if !living.is_empty() {
+            for link in slot
+                .usable()
+                .filter(|link| !living.iter().any(|broker| link.leads_to(broker)))
+            {
+                link.doubted.send_replace(true);
+            }
+            slot.living = living;
+        }
+        drop(slot);
+        self.changed.notify_waiters();
+    }
+
+    async fn stand_by(self: Arc<Self>) {
+        let mut followed = self.routes.followed();
+        while followed
+            .wait_for(|followed| followed.after(0).next().is_some())
+            .await
+            .is_ok()
+        {
+            let changed = self.changed.notified();
+            if self.lock().reaches_two() {
+                changed.await;
+            } else if let Some(broker) = self.next_to_try() {
+                tokio::spawn(self.clone().connect_to(broker));
+                sleep(ROUND).await;
+            } else {
+                timeout(ROUND, changed).await.ok();
+            }
+        }
+    }
+
+    /// Begins an attempt at a broker that is due. The user's address comes last: a balancer there may lead to another broker, and
+    /// is the only way from outside the cluster.
+    fn next_to_try(&self) -> Option<Owner> {
+        let mut slot = self.lock();
+        let mut brokers = slot.living.clone();
+        brokers.retain(|broker| !slot.usable().any(|link| link.leads_to(broker)));
+        brokers.first()?;
+        brokers.shuffle(&mut rand::rng());
+        brokers.push(self.behind_own_address(""));
+        brokers
+            .into_iter()
+            .find(|broker| slot.owners.begin_attempt(broker, Instant::now()).is_ok())
+    }
+
+    /// Names a broker that is reached through the user's address. With an empty id it is whichever answers there.
+    pub(super) fn behind_own_address(&self, id: &str) -> Owner {
+        Owner {
+            broker_id: id.into(),
+            address: self.dialer.address.clone(),
+            server_name: String::new(),
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! The owners of the shards that a client's publishers and subscriptions use, as brokers have named them.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, Weak};
+
+use felix_wire::{Incarnation, Leaders, Metadata, Owner, Routes, ShardId, StreamClass, StreamName, Term};
+use tokio::sync::watch;
+
+use super::lock;
+
+/// What is known of one shard.
+#[derive(Clone, Default)]
+pub(super) struct Known {
+    /// The owner that was named last.
+    pub(super) owner: Option<Owner>,
+    /// The life of its stream, if that is a quorum stream.
+    pub(super) quorum: Option<Incarnation>,
+    /// The highest term that was named in that life.
+    pub(super) term: Term,
+}
+
+pub(super) type Named = watch::Sender<Known>;
+
+#[derive(Default)]
+pub(crate) struct RouteTable {
+    shards: Mutex<HashMap<(StreamName, ShardId), Weak<Named>>>,
+    followed: watch::Sender<Followed>,
+}
+
+/// The quorum streams whose leaders all brokers are to tell. They are numbered as they are added.
+#[derive(Default)]
+pub(crate) struct Followed {
+    /// A stream is in use for as long as its first shard is.
+    streams: HashMap<StreamName, (u64, Weak<Named>)>,
+    pub(crate) latest: u64,
+}
+
+impl Followed {
+    /// The streams in use that were added after this number.
+    pub(crate) fn after(&self, number: u64) -> impl Iterator<Item = &StreamName> {
+        self.streams
+            .iter()
+            .filter(move |(_, (added, first))| *added > number && first.strong_count() > 0)
+            .map(|(stream, _)| stream)
+    }
+}
+
+impl RouteTable {
+    pub(super) fn entry(&self, stream: &StreamName, shard: ShardId) -> Arc<Named> {
+        let mut table = lock(&self.shards);
+        if table.len() == table.capacity() {
+            table.retain(|_, named| named.strong_count() > 0);
+        }
+        let entry = table.entry((stream.clone(), shard)).or_default();
+        let named = entry.upgrade().unwrap_or_default();
+        *entry = Arc::downgrade(&named);
+        named
+    }
+
+    fn get(&self, stream: &StreamName, shard: ShardId) -> Option<Arc<Named>> {
+        lock(&self.shards).get(&(stream.clone(), shard))?.upgrade()
+    }
+
+    /// Notes the class and life of a stream for its shards that are in use. Returns whether it is followed from now on.
+    pub(crate) fn describe(&self, metadata: &Metadata) -> bool {
+        let Some(first) = self.get(&metadata.stream, ShardId(0)) else {
+            return false;
+        };
+        let quorum = (metadata.class == StreamClass::Quorum).then_some(metadata.incarnation);
+        if quorum.is_none() && first.borrow().quorum.is_none() {
+            return false;
+        }
+        let mut is_news = false;
+        for named in (0..metadata.shards).filter_map(|shard| self.get(&metadata.stream, ShardId(shard))) {
+            is_news |= named.send_if_modified(|known| {
+                let differs = known.quorum != quorum;
+                if differs {
+                    (known.quorum, known.term) = (quorum, Term(0));
+                }
+                differs
+            });
+        }
+        if is_news {
+            self.followed.send_modify(|Followed { streams, latest }| {
+                streams.retain(|stream, (_, first)| first.strong_count() > 0 && *stream != metadata.stream);
+                *latest += 1;
+                streams.extend(quorum.map(|_| (metadata.stream.clone(), (*latest, Arc::downgrade(&first)))));
+            });
+        }
+        is_news && quorum.is_some()
+    }
+
+    pub(crate) fn followed(&self) -> watch::Receiver<Followed> {
+        self.followed.subscribe()
+    }
+
+    /// Takes what a broker has pushed, for the shards that are in use.
+    pub(crate) fn update(&self, routes: &Routes) {
+        for named in routes
+            .shards
+            .iter()
+            .filter_map(|shard| self.get(&routes.stream, *shard))
+        {
+            named.send_modify(|known| known.owner = Some(routes.owner.clone()));
+        }
+    }
+
+    /// Takes the leaders that are newer than the known ones. A broker that is cut off may go on naming former ones.
+    pub(crate) fn update_leaders(&self, leaders: &Leaders) {
+        for &(shard, term) in &leaders.shards {
+            let Some(named) = self.get(&leaders.stream, shard) else {
+                continue;
+            };
+            named.send_if_modified(|known| {
+                let is_newer = known.quorum == Some(leaders.incarnation) && term > known.term;
+                if is_newer {
+                    (known.owner, known.term) = (Some(leaders.owner.clone()), term);
+                }
+                is_newer
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_higher_term_of_the_present_life_changes_the_leader() {
+        let (table, stream) = (RouteTable::default(), StreamName::new("orders").unwrap());
+        let named = table.entry(&stream, ShardId(0));
+        let describe = |life| {
+            table.describe(&Metadata {
+                stream: stream.clone(),
+                incarnation: Incarnation(life),
+                class: StreamClass::Quorum,
+                shards: 1,
+            })
+        };
+        let push = |life, term, id: &str| {
+            table.update_leaders(&Leaders {
+                stream: stream.clone(),
+                incarnation: Incarnation(life),
+                owner: Owner {
+                    broker_id: id.into(),
+                    address: String::new(),
+                    server_name: String::new(),
+                },
+                shards: vec![(ShardId(0), Term(term))],
+            });
+            named.borrow().owner.clone().unwrap().broker_id
+        };
+        assert_eq!([1, 1].map(describe), [true, false]);
+        assert_eq!(
+            [push(1, 5, "a"), push(1, 4, "b"), push(1, 6, "c")],
+            ["a", "a", "c"]
+        );
+        assert!(describe(2));
+        assert_eq!([push(2, 1, "a"), push(1, 7, "b")], ["a", "a"]);
+        assert_eq!(table.followed().borrow().after(1).count(), 1);
+        drop(named);
+        assert_eq!(table.followed().borrow().after(0).count(), 0);
+    }
+}
