@@ -195,6 +195,12 @@ impl Notes {
         bytes.put_u32_le(checksum(&bytes));
         disk.replace_through(TEMPORARY, &disk.root.join(FILE), |file| {
             file.write_at(0, &mut [IoSlice::new(&bytes)])
-        })
+        })?;
+        // This keeps the space for the next time: without it the journal of a full disk could not be emptied, and no log opened.
+        let spare = disk.machine.open(&disk.root.join(TEMPORARY), Access::Create);
+        spare
+            .and_then(|spare| spare.reserve(0, 2 * bytes.len() as u64))
+            .ok();
+        Ok(())
     }
 }

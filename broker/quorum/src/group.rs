@@ -171,13 +171,25 @@ impl Group {
         }
     }
 
-    fn takes_batches(&self, Message { head, batches, .. }: &Message, local: &Local) -> bool {
+    fn takes_batches(
+        &self,
+        Message {
+            head,
+            batches,
+            fitness,
+            ..
+        }: &Message,
+        local: &Local,
+    ) -> bool {
         let Some(first) = batches.first() else { return true };
         let is_misplaced = self
             .outline()
             .behind(head.index)
             .is_some_and(|end| end.term.0 == head.log_term && end.offset != first.base_offset());
-        let has_room = local.fitness.can_write() && !local.commons.is_full();
+        // A leader that takes no more records has to commit those that it has taken, before it can tell anybody.
+        let are_the_last = (*fitness, local.fitness) == (Fitness::Full, Fitness::Full)
+            && head.commit < head.index + batches.len() as u64;
+        let has_room = (local.fitness.can_write() || are_the_last) && !local.commons.is_full();
         // A new leader cannot even serve readers before its first batch is committed.
         !is_misplaced
             && (has_room || (local.writes.are_done() && batches.iter().all(|batch| batch.is_control())))
@@ -214,7 +226,11 @@ impl Group {
             group: self.key,
             head,
             batches,
-            fitness: self.fitness,
+            fitness: if self.lacks_space() {
+                Fitness::Full
+            } else {
+                self.fitness
+            },
             copied,
             summary: Vec::new(),
         }

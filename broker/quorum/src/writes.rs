@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use felix_log::{Cut, Need, Note, ShardLog, ShardState};
+use felix_log::{Cut, Need, NoRoom, Note, ShardLog, ShardState};
 use felix_wire::{Batch, Offset};
 
 use crate::{Commons, status::Fitness};
@@ -130,7 +130,12 @@ impl Writes {
                     } else {
                         Need::Records
                     };
-                    let Ok(slot) = self.log.reserve(batch.len(), need) else {
+                    let room = match self.log.reserve(batch.len(), need) {
+                        // Its publisher can no longer be refused, and all later answers wait for it.
+                        Err(NoRoom::Full) => self.log.reserve(batch.len(), Need::Taken),
+                        room => room,
+                    };
+                    let Ok(slot) = room else {
                         return;
                     };
                     slot.append(batch.clone());

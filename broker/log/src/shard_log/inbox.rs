@@ -11,6 +11,8 @@ pub enum Need {
     Records,
     /// A batch of the broker's own, which may use the margin of free space.
     Control,
+    /// A batch of a publisher that a leader has taken already. It may use half of the margin.
+    Taken,
 }
 
 /// Why a log does not take a batch now.
@@ -52,7 +54,7 @@ pub(super) struct Inbox {
     pub(super) low_room: u64,
     /// So many bytes were reserved ahead the last time. It doubles while the shard is busy.
     pub(super) step: u64,
-    requests: [Request; 2],
+    requests: [Request; 3],
     pub(super) chores: Chores,
 }
 

@@ -150,7 +150,7 @@ impl Turn<'_> {
 
     fn answer_requests(&mut self) -> io::Result<()> {
         let was_full = self.log.shared().inbox.is_full();
-        for need in [Need::Records, Need::Control] {
+        for need in [Need::Records, Need::Control, Need::Taken] {
             let bytes = self.log.shared().inbox.requested(need);
             if bytes > 0 {
                 let is_granted = self.make_room(bytes, need)?;
@@ -204,7 +204,11 @@ impl Turn<'_> {
 
     fn reserve(&mut self, bytes: u64, need: Need) -> io::Result<bool> {
         let log = self.log;
-        let is_allowed = need == Need::Control || log.disk.has_space_for(bytes)?;
+        let is_allowed = match need {
+            Need::Records => log.disk.has_space_for(bytes)?,
+            Need::Taken => log.disk.machine.space(&log.disk.root)?.free >= bytes + log.disk.sizes.margin / 2,
+            Need::Control => true,
+        };
         let is_reserved = is_allowed && self.writer()?.reserve(&log.disk, bytes)?;
         if is_reserved {
             log.shared().inbox.room += bytes;
