@@ -153,6 +153,17 @@ impl FileSystem {
         {
             apply(&mut self.stored_names, change);
         }
+        // What was in a folder that is gone for good does not come back in a new one of that name.
+        let is_gone = |path: &str| {
+            !path.is_empty() && !self.names.contains_key(path) && !self.stored_names.contains_key(path)
+        };
+        let orphans: Vec<_> = self
+            .unsynced
+            .extract_if(.., |change| is_gone(parent(&change[0].0)))
+            .collect();
+        orphans
+            .into_iter()
+            .for_each(|change| apply(&mut self.stored_names, change));
     }
 
     /// Whether there is such a file or folder. The top folder has the empty path.

@@ -1,0 +1,357 @@
+//! Brokers, their links and their shards. Time passes in beats of 25 ms.
+
+use std::{mem, sync::Arc, time::Duration};
+
+use felix_core::Effect;
+use felix_log::{Donor, Hole, Machine, Offer, Sizes, Worker};
+use felix_quorum::{Cause, Event, Limits, Message};
+use felix_wire::Offset;
+
+use crate::{
+    broker::{Folders, Process},
+    clients,
+    copy::Copy,
+    dice::Dice,
+    file_system::Loss,
+    machine::FakeMachine,
+    model::{Counts, Shard},
+    network::Network,
+};
+
+const BEATS_PER_TICK: u64 = 4;
+/// A cluster that is well does all that it has to within far fewer beats.
+const PATIENCE: usize = 8000;
+
+pub(crate) struct Broker {
+    pub(crate) machine: FakeMachine,
+    pub(crate) process: Option<Process>,
+    pub(crate) folders: Folders,
+    /// Nothing runs before this beat. A process that has ended starts again then.
+    pub(crate) sleeps_until: u64,
+    pub(crate) disk_hangs_until: u64,
+    /// It follows the catalogue again from this beat on.
+    pub(crate) stale_until: u64,
+    /// Whether it has sent a vote in the last beat.
+    pub(crate) has_voted: bool,
+}
+
+pub(crate) struct Cluster {
+    pub(crate) brokers: Vec<Broker>,
+    pub(crate) shards: Vec<Shard>,
+    pub(crate) network: Network,
+    pub(crate) dice: Dice,
+    pub(crate) now: u64,
+    pub(crate) counts: Counts,
+    pub(crate) traces: bool,
+    pub(crate) sizes: Sizes,
+    pub(crate) limits: Limits,
+}
+
+impl Cluster {
+    pub(crate) fn new(mut dice: Dice, brokers: usize, shards: usize) -> Self {
+        let broker = |_| Broker {
+            machine: FakeMachine::new(dice.any()),
+            process: None,
+            folders: Folders::default(),
+            stale_until: 0,
+            sleeps_until: 0,
+            disk_hangs_until: 0,
+            has_voted: false,
+        };
+        Self {
+            brokers: (0..brokers).map(broker).collect(),
+            shards: (0..shards).map(|number| Shard::new(number, brokers)).collect(),
+            network: Network::default(),
+            now: 0,
+            counts: Counts::default(),
+            traces: false,
+            sizes: Sizes {
+                smallest_segment: dice.pick(&[300, 1000, 4000]),
+                largest_segment: 4000,
+                smallest_reservation: dice.pick(&[500, 2000]),
+                largest_reservation: 2000,
+                margin: 4000,
+                journal_file: dice.pick(&[2000, 6000, 20_000]),
+                small_commit: dice.pick(&[0, 400, 900, 900]),
+                open_segments: dice.pick(&[1, 8]),
+            },
+            limits: Limits {
+                message_bytes: dice.pick(&[1, 1000, 4000]),
+                messages_in_flight: dice.pick(&[2, 16]),
+                unsynced_bytes: dice.pick(&[3000, 30_000]),
+                kept_bytes: dice.pick(&[0, 8000]),
+            },
+            dice,
+        }
+    }
+
+    pub(crate) fn copy(&self, broker: usize, shard: usize) -> Option<Arc<Copy>> {
+        self.brokers[broker].process.as_ref()?.copies.get(&shard).cloned()
+    }
+
+    pub(crate) fn beat(&mut self) {
+        self.now += 1;
+        for (to, mut bytes) in self.network.arrivals() {
+            let Ok(message) = Message::decode(&mut bytes) else {
+                self.counts.refused_messages += 1;
+                continue;
+            };
+            if self.brokers[to].sleeps_until <= self.now
+                && let Some(copy) = self.copy(to, message.group().shard.0 as usize)
+            {
+                copy.drive(|replica, out| replica.receive(message, out));
+            }
+        }
+        (0..self.brokers.len()).for_each(|number| self.work(number));
+    }
+
+    fn work(&mut self, number: usize) {
+        let broker = &mut self.brokers[number];
+        broker.has_voted = false;
+        broker.machine.state().traces = self.traces;
+        broker.machine.state().pass(Duration::from_millis(25));
+        if broker.sleeps_until > self.now {
+            return;
+        }
+        if broker.process.is_none() {
+            broker.process = Process::start(self.dice.any(), &broker.machine, self.sizes, self.limits);
+        }
+        let Some(process) = &mut broker.process else {
+            return;
+        };
+        let ticks = (self.now + number as u64).is_multiple_of(BEATS_PER_TICK);
+        if ticks {
+            for shard in self.shards.iter().filter(|_| broker.stale_until <= self.now) {
+                process.follow_catalogue(number, shard, &broker.folders);
+            }
+            process.tick(broker.machine.wall_time(), &self.shards);
+        }
+        if self.now.is_multiple_of(10 * BEATS_PER_TICK) {
+            process.volume.tick();
+        }
+        if broker.disk_hangs_until <= self.now {
+            for _ in 0..self.dice.index(6 * self.shards.len() + 6) {
+                process.volume.step(self.dice.pick(&Worker::ALL));
+            }
+        }
+        if broker.machine.state().has_crashed {
+            return;
+        }
+        if ticks {
+            let pulse = process.pulse();
+            for (other, broker) in self.brokers.iter_mut().enumerate() {
+                if let Some(process) = &mut broker.process
+                    && !self.network.cut.contains(&(number, other))
+                {
+                    process.pulses.insert(number, pulse.clone());
+                }
+            }
+        }
+        for shard in 0..self.shards.len() {
+            let Some(copy) = self.copy(number, shard) else {
+                continue;
+            };
+            self.act(&copy, number, shard);
+            self.serve(&copy, shard);
+            if ticks {
+                if self.traces {
+                    println!("{} broker {number}: {:?}", self.now, copy.state().replica);
+                }
+                copy.read(&mut self.shards[shard]);
+                self.repair(&copy, number, shard);
+                self.end_move(&copy, number, shard);
+            }
+        }
+    }
+
+    /// Does what a copy has asked for.
+    fn act(&mut self, copy: &Copy, broker: usize, shard: usize) {
+        let (state, shard) = (&mut *copy.state(), &mut self.shards[shard]);
+        if self.brokers[broker].disk_hangs_until <= self.now
+            && self.dice.one_in(2)
+            && let Some(read) = state.out.reads.pop()
+        {
+            state.replica.finish_read(read.run(), &mut state.out);
+            self.counts.reads += 1;
+        }
+        for effect in state.out.effects.drain(..) {
+            if let Effect::Answer { publisher, entry } = effect
+                && let Some((offset, origin, records)) = shard
+                    .producers
+                    .iter_mut()
+                    .find_map(|producer| producer.hear(publisher, entry))
+            {
+                assert_eq!(
+                    shard.acks.insert(offset, (origin, records)),
+                    None,
+                    "what was acknowledged or read is gone"
+                );
+            }
+        }
+        for message in state.out.messages.drain(..) {
+            if self.traces {
+                println!("{} {:.400}", self.now, format!("{message:?}"));
+            }
+            if let Some(vote) = message.vote() {
+                shard.voted(message.sender(), vote);
+                self.brokers[broker].has_voted = true;
+            }
+            if let Some(&to) = shard.placed.get(&message.receiver()) {
+                self.network.send((broker, to), &message, &mut self.dice);
+            }
+        }
+        for event in state.out.events.drain(..) {
+            match event {
+                Event::Serves { cause, .. } => {
+                    shard.causes.push(cause);
+                    self.counts.hand_overs += usize::from(cause == Cause::HandOver);
+                }
+                Event::Lost if shard.placed.contains_key(&state.placement.id) => {
+                    shard.replace(state.placement.id);
+                    self.counts.lost_copies += 1;
+                }
+                Event::Lost | Event::Resigned { .. } => {}
+            }
+        }
+        if let Some(term) = state.replica.leads() {
+            shard.leads(state.placement.id, term);
+        }
+        self.counts.cuts += mem::take(&mut state.cuts);
+        self.counts.snapshots += mem::take(&mut state.snapshots);
+    }
+
+    fn serve(&mut self, copy: &Arc<Copy>, shard: usize) {
+        let Some(term) = copy.state().replica.serves() else {
+            return;
+        };
+        let shard = &mut self.shards[shard];
+        shard
+            .producers
+            .iter_mut()
+            .for_each(|producer| producer.send(copy, term, &mut self.dice));
+        clients::subscribe(&copy.state().replica, term, shard);
+    }
+
+    fn repair(&mut self, copy: &Copy, broker: usize, shard: usize) {
+        let settled = |copy: &Copy| copy.state().replica.settled();
+        let Ok(Some(mut hole)) = Hole::find(&copy.log, Offset::ZERO, settled(copy)) else {
+            return;
+        };
+        while !hole.wanted().is_empty() {
+            let offer = |other: &usize| {
+                let donor = self.copy(*other, shard)?;
+                Donor::new(donor.log.clone())
+                    .offer(hole.wanted().start, settled(&donor), 1000)
+                    .ok()
+            };
+            let others = self.shards[shard]
+                .placed
+                .values()
+                .filter(|other| **other != broker);
+            let offers = others
+                .map(|other| offer(other).unwrap_or(Offer::Later))
+                .fold(Offer::NOTHING, Offer::or);
+            let Ok(repaired) = hole.take(offers) else { return };
+            self.counts.repaired_batches += repaired;
+        }
+    }
+
+    fn end_move(&mut self, copy: &Copy, broker: usize, shard: usize) {
+        let (state, shard) = (copy.state(), &mut self.shards[shard]);
+        if shard.is_steady() || shard.placement(broker).as_ref() != Some(&state.placement) {
+            return;
+        }
+        if state.read_to == shard.end() {
+            shard.harmed.take_if(|id| *id == state.placement.id);
+        }
+        if state.replica.status().is_settled {
+            self.counts.moves += shard.placed.len() - shard.wanted.len();
+            shard.placed.retain(|id, _| shard.wanted.contains(id));
+            shard.harmed.take_if(|id| !shard.wanted.contains(id));
+        }
+    }
+
+    pub(crate) fn publish(&mut self, shard: usize) {
+        self.shards[shard].producers[self.dice.index(2)].add_batch(&mut self.dice);
+    }
+
+    /// Ends a broker's process for so many beats, with or without a power loss.
+    pub(crate) fn kill(&mut self, number: usize, loss: Option<Loss>, beats: u64) {
+        if self.traces {
+            println!(
+                "{} broker {number} ends for {beats} beats, power loss: {loss:?}",
+                self.now
+            );
+        }
+        let broker = &mut self.brokers[number];
+        self.counts.restarts += usize::from(broker.process.take().is_some());
+        if let Some(loss) = loss {
+            broker.machine.state().lose_power(loss);
+        }
+        (broker.sleeps_until, broker.disk_hangs_until) = (self.now.saturating_add(beats), 0);
+    }
+
+    /// The broker of the shard's newest leader.
+    pub(crate) fn leader(&self, shard: usize) -> Option<usize> {
+        let shard = &self.shards[shard];
+        shard.placed.get(shard.leaders.values().next_back()?).copied()
+    }
+
+    pub(crate) fn isolate(&mut self, broker: usize) {
+        self.network
+            .cut
+            .extend((0..self.brokers.len()).flat_map(|other| [(broker, other), (other, broker)]));
+    }
+
+    pub(crate) fn run_until(&mut self, what: &str, mut is_done: impl FnMut(&mut Self) -> bool) {
+        for _ in 0..PATIENCE {
+            if is_done(self) {
+                return;
+            }
+            self.beat();
+        }
+        for shard in &self.shards {
+            println!(
+                "{:?} wants {:?}; harmed: {:?}",
+                shard.key().shard,
+                shard.wanted,
+                shard.harmed
+            );
+            for copy in shard
+                .placed
+                .values()
+                .filter_map(|broker| self.copy(*broker, shard.number))
+            {
+                println!("  {:?}, {:?}", copy.state().replica, copy.log.status());
+            }
+        }
+        panic!("the cluster waits for ever for {what}");
+    }
+
+    /// Publishes a batch, and waits until all are acknowledged.
+    pub(crate) fn get_ack(&mut self, shard: usize) {
+        self.publish(shard);
+        self.run_until("an acknowledgement", |cluster| {
+            cluster.shards[shard]
+                .producers
+                .iter()
+                .all(|producer| producer.open.is_empty())
+        });
+    }
+
+    /// Every shard takes a batch, and then each of its copies reads back all that was ever shown.
+    pub(crate) fn check_history(&mut self) {
+        (0..self.shards.len()).for_each(|shard| self.get_ack(shard));
+        self.run_until("whole copies", |cluster| {
+            cluster.shards.iter().all(|shard| {
+                let has_all = |broker: &usize| {
+                    cluster
+                        .copy(*broker, shard.number)
+                        .is_some_and(|copy| copy.state().read_to == shard.end())
+                };
+                shard.is_steady() && shard.placed.values().all(has_all)
+            })
+        });
+        self.shards.iter().for_each(Shard::check_records);
+    }
+}

@@ -1,0 +1,190 @@
+//! What has been promised about a shard, and where a catalogue that never fails wants its copies.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use felix_log::{Retention, ShardKey};
+use felix_quorum::{Cause, CopyId, Placement};
+use felix_wire::{Batch, Incarnation, Offset, Origin, ShardId, Term};
+
+use crate::clients::Producer;
+
+/// What the runs have come across.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counts {
+    pub(crate) acks: usize,
+    pub(crate) leaders: usize,
+    pub(crate) restarts: usize,
+    pub(crate) hand_overs: usize,
+    pub(crate) cuts: usize,
+    pub(crate) snapshots: usize,
+    pub(crate) reads: usize,
+    pub(crate) refused_messages: usize,
+    pub(crate) moves: usize,
+    pub(crate) wiped_disks: usize,
+    pub(crate) lost_copies: usize,
+    pub(crate) repaired_batches: u64,
+}
+
+pub(crate) struct Shard {
+    pub(crate) number: usize,
+    pub(crate) retention: Retention,
+    pub(crate) may_have_gaps: bool,
+    pub(crate) wanted: BTreeSet<CopyId>,
+    /// The brokers of the wanted copies, and of those that are leaving.
+    pub(crate) placed: BTreeMap<CopyId, usize>,
+    pub(crate) forced: Option<CopyId>,
+    /// The copy that may have lost something, until it has read all again or another one votes in its place.
+    pub(crate) harmed: Option<CopyId>,
+    ids: u64,
+    pub(crate) producers: [Producer; 2],
+    /// Every batch that was read.
+    pub(crate) shown: BTreeMap<Offset, Batch>,
+    /// The origin and the number of records of every batch that was acknowledged.
+    pub(crate) acks: BTreeMap<Offset, (Origin, u64)>,
+    /// The stored position of the name, and the term of the leader that had it.
+    pub(crate) position: (Term, Option<Offset>),
+    pub(crate) leaders: BTreeMap<Term, CopyId>,
+    pub(crate) causes: Vec<Cause>,
+    votes: BTreeMap<(CopyId, Term), CopyId>,
+}
+
+impl Shard {
+    pub(crate) fn new(number: usize, brokers: usize) -> Self {
+        let placed: BTreeMap<_, _> = (0..3)
+            .map(|copy| (CopyId(copy as u64 + 1), (number + copy) % brokers))
+            .collect();
+        Self {
+            number,
+            retention: Retention {
+                age: Duration::MAX,
+                bytes: None,
+            },
+            may_have_gaps: false,
+            wanted: placed.keys().copied().collect(),
+            placed,
+            forced: None,
+            harmed: None,
+            ids: 3,
+            producers: [1, 2].map(Producer::new),
+            shown: BTreeMap::new(),
+            acks: BTreeMap::new(),
+            position: (Term(0), None),
+            leaders: BTreeMap::new(),
+            causes: Vec::new(),
+            votes: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) const fn key(&self) -> ShardKey {
+        ShardKey {
+            incarnation: Incarnation(1),
+            shard: ShardId(self.number as u32),
+        }
+    }
+
+    pub(crate) const fn keep_little(&mut self) {
+        (self.retention.bytes, self.may_have_gaps) = (Some(2000), true);
+    }
+
+    pub(crate) fn copy_on(&self, broker: usize) -> Option<CopyId> {
+        self.placed
+            .iter()
+            .find(|(_, on)| **on == broker)
+            .map(|(id, _)| *id)
+    }
+
+    pub(crate) fn placement(&self, broker: usize) -> Option<Placement> {
+        Some(Placement {
+            id: self.copy_on(broker)?,
+            wanted: self.wanted.clone(),
+            preferred: *self.wanted.first()?,
+            highest: CopyId(self.ids),
+            forced: self.forced,
+        })
+    }
+
+    pub(crate) fn is_steady(&self) -> bool {
+        self.harmed.is_none() && self.placed.len() == self.wanted.len()
+    }
+
+    pub(crate) fn add_copy(&mut self, broker: usize) {
+        self.ids += 1;
+        self.wanted.insert(CopyId(self.ids));
+        self.placed.insert(CopyId(self.ids), broker);
+    }
+
+    pub(crate) fn replace(&mut self, lost: CopyId) {
+        assert_eq!(
+            self.harmed,
+            Some(lost),
+            "a copy whose disk kept all that was synced has lost something"
+        );
+        if let Some(broker) = self.placed.remove(&lost)
+            && self.wanted.remove(&lost)
+        {
+            self.add_copy(broker);
+        }
+    }
+
+    pub(crate) fn voted(&mut self, voter: CopyId, (term, chosen): (Term, CopyId)) {
+        assert_eq!(
+            *self.votes.entry((voter, term)).or_insert(chosen),
+            chosen,
+            "a copy votes twice in a term"
+        );
+    }
+
+    pub(crate) fn leads(&mut self, id: CopyId, term: Term) {
+        assert_eq!(
+            *self.leaders.entry(term).or_insert(id),
+            id,
+            "a term has two leaders"
+        );
+    }
+
+    pub(crate) fn show(&mut self, batch: &Batch) {
+        match self.shown.range(..batch.next_offset()).next_back() {
+            Some((_, known)) if known.next_offset() > batch.base_offset() => {
+                assert!(known == batch, "what was acknowledged or read is gone")
+            }
+            _ => drop(self.shown.insert(batch.base_offset(), batch.clone())),
+        }
+    }
+
+    pub(crate) fn end(&self) -> Offset {
+        self.shown
+            .values()
+            .next_back()
+            .map_or(Offset::ZERO, Batch::next_offset)
+    }
+
+    /// Only retention may have taken an acknowledged batch before somebody read it.
+    pub(crate) fn check_records(&self) {
+        let records = |batch: &Batch| (batch.header().origin, batch.header().offsets());
+        let mut all = self.acks.clone();
+        for (offset, batch) in &self.shown {
+            assert_eq!(
+                *all.entry(*offset).or_insert_with(|| records(batch)),
+                records(batch),
+                "what was acknowledged or read is gone"
+            );
+        }
+        assert!(
+            self.may_have_gaps || all.len() == self.shown.len(),
+            "what was acknowledged or read is gone"
+        );
+        let mut next = BTreeMap::new();
+        for (origin, records) in all.values().filter(|(origin, _)| origin.producer.0 != 0) {
+            let expected = next
+                .insert(origin.producer, origin.sequence.plus(*records))
+                .unwrap_or_default();
+            assert_eq!(
+                origin.sequence, expected,
+                "a batch is missing, stored twice or out of order"
+            );
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Links that carry encoded messages, and lose, double, delay and damage them.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use felix_quorum::Message;
+
+use crate::dice::Dice;
+
+#[derive(Default)]
+pub(crate) struct Network {
+    /// Each direction is cut by itself.
+    pub(crate) cut: BTreeSet<(usize, usize)>,
+    /// One message in so many meets trouble.
+    pub(crate) trouble: Option<u64>,
+    pub(crate) sent: usize,
+    /// The beats that each message still takes, its broker and its bytes.
+    under_way: Vec<(u64, usize, Bytes)>,
+}
+
+impl Network {
+    pub(crate) fn send(&mut self, (from, to): (usize, usize), message: &Message, dice: &mut Dice) {
+        let mut bytes = Vec::new();
+        self.sent += 1;
+        if self.cut.contains(&(from, to)) {
+            return;
+        }
+        for batch in message.encode(&mut bytes) {
+            bytes.extend_from_slice(batch.bytes());
+        }
+        assert_eq!(bytes.len(), message.encoded_len());
+        let (mut beats, place) = (1 + u64::from(!message.is_urgent()), dice.index(bytes.len()));
+        if self.trouble.is_some_and(|times| dice.one_in(times)) {
+            match dice.below(6) {
+                0 => return,
+                1 => self
+                    .under_way
+                    .push((1 + dice.below(150), to, bytes.clone().into())),
+                2 => bytes[place] ^= 1 << dice.below(8),
+                3 => bytes.truncate(place),
+                _ => beats += dice.below(30),
+            }
+        }
+        self.under_way.push((beats, to, bytes.into()));
+    }
+
+    pub(crate) fn arrivals(&mut self) -> Vec<(usize, Bytes)> {
+        self.under_way.iter_mut().for_each(|(beats, ..)| *beats -= 1);
+        self.under_way
+            .extract_if(.., |(beats, ..)| *beats == 0)
+            .map(|(_, to, bytes)| (to, bytes))
+            .collect()
+    }
+}

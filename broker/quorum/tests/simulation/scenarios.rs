@@ -1,0 +1,373 @@
+//! What the seeds cannot assert exactly, or meet too seldom.
+
+use felix_core::Delivery;
+use felix_log::Worker;
+use felix_quorum::{Cause, Replica, Role};
+use felix_wire::{Offset, Term};
+
+use crate::{
+    broker::Folders,
+    clients::{self, Producer},
+    cluster::Cluster,
+    dice::Dice,
+    file_system::Loss,
+    machine::{FakeMachine, Fault, FaultKind, VOLUME},
+    seeds::damage_batch,
+};
+
+const SECOND: u64 = 40;
+
+fn calm(seed: u64, brokers: usize, shards: usize) -> Cluster {
+    let mut cluster = Cluster::new(Dice::new(seed), brokers, shards);
+    (cluster.limits.unsynced_bytes, cluster.limits.message_bytes) = (1 << 20, 4000);
+    (
+        cluster.sizes.smallest_segment,
+        cluster.sizes.journal_file,
+        cluster.sizes.small_commit,
+    ) = (4000, 50_000, 900);
+    cluster
+}
+
+fn started(mut cluster: Cluster) -> Cluster {
+    cluster.check_history();
+    pass(&mut cluster, SECOND);
+    assert_eq!(cluster.leader(0), Some(0), "the preferred copy leads");
+    cluster
+}
+
+/// Three brokers with one shard, which broker 0 leads.
+fn three() -> Cluster {
+    started(calm(0, 3, 1))
+}
+
+fn pass(cluster: &mut Cluster, beats: u64) {
+    (0..beats).for_each(|_| cluster.beat());
+}
+
+fn terms(cluster: &Cluster) -> Vec<u64> {
+    cluster.shards[0].leaders.keys().map(|term| term.0).collect()
+}
+
+fn beats_for_ack(cluster: &mut Cluster) -> u64 {
+    let began = cluster.now;
+    cluster.get_ack(0);
+    cluster.now - began
+}
+
+#[test]
+fn a_dead_brokers_shards_need_one_election_each() {
+    for seed in 0..10 {
+        let mut cluster = started(calm(seed, 3, 12));
+        // One follower is behind, in half of the runs the one of the higher rank.
+        cluster.network.cut.insert((0, 1 + seed as usize % 2));
+        (0..6).for_each(|shard| cluster.publish(shard));
+        pass(&mut cluster, seed);
+        cluster.kill(0, None, u64::MAX);
+        pass(&mut cluster, 2 * SECOND);
+        for shard in cluster.shards.iter().step_by(3) {
+            assert!(
+                matches!(shard.causes[..], [Cause::Start, Cause::Failover { .. }]),
+                "seed {seed}"
+            );
+            assert_eq!(shard.leaders.keys().next_back(), Some(&Term(2)));
+        }
+    }
+}
+
+#[test]
+fn an_idle_group_says_next_to_nothing_and_holds_nothing() {
+    let mut cluster = three();
+    pass(&mut cluster, 5 * SECOND);
+    let (sent, syncs) = (cluster.network.sent, cluster.brokers[1].machine.state().syncs);
+    pass(&mut cluster, 60 * SECOND);
+    assert_eq!(
+        (
+            cluster.network.sent - sent,
+            cluster.brokers[1].machine.state().syncs
+        ),
+        (12, syncs)
+    );
+    assert!(
+        cluster
+            .brokers
+            .iter()
+            .flat_map(|broker| &broker.process)
+            .all(|process| process.commons.held_bytes() == 0)
+    );
+}
+
+#[test]
+fn slow_disks_start_no_election_and_let_one_end() {
+    let mut cluster = three();
+    let slowly = |cluster: &mut Cluster, syncs| {
+        for _ in 0..syncs {
+            cluster.publish(0);
+            for broker in &mut cluster.brokers {
+                broker.disk_hangs_until = u64::MAX;
+                for worker in Worker::ALL {
+                    broker.process.as_ref().map(|process| process.volume.step(worker));
+                }
+            }
+            pass(cluster, 2 * SECOND);
+        }
+    };
+    slowly(&mut cluster, 30);
+    assert_eq!(terms(&cluster), [1]);
+    cluster.kill(0, None, u64::MAX);
+    slowly(&mut cluster, 10);
+    assert_eq!((terms(&cluster), cluster.shards[0].causes.len()), (vec![1, 2], 2));
+}
+
+#[test]
+fn a_follower_that_hangs_slows_nobody_and_takes_bounded_memory() {
+    let mut cluster = calm(0, 3, 1);
+    (cluster.limits.unsynced_bytes, cluster.limits.kept_bytes) = (3000, 3000);
+    let mut cluster = started(cluster);
+    cluster.brokers[1].disk_hangs_until = u64::MAX;
+    for _ in 0..100 {
+        assert!(beats_for_ack(&mut cluster) < SECOND / 2);
+        assert!(
+            cluster
+                .brokers
+                .iter()
+                .flat_map(|broker| &broker.process)
+                .all(|process| process.commons.held_bytes() < 8000)
+        );
+    }
+    let status = cluster.copy(0, 0).unwrap().state().replica.status();
+    assert!(
+        status
+            .copies
+            .iter()
+            .map(|copy| status.can_spare(copy.id))
+            .eq([false, true, false])
+    );
+    cluster.brokers[1].disk_hangs_until = 0;
+    cluster.check_history();
+}
+
+fn fill(cluster: &mut Cluster, broker: usize) {
+    let mut state = cluster.brokers[broker].machine.state();
+    state.capacity = state.files.used() + cluster.sizes.margin;
+}
+
+#[test]
+fn a_leader_that_cannot_write_hands_over() {
+    let troubles: [fn(&mut Cluster); 3] = [
+        |cluster| cluster.brokers[0].disk_hangs_until = u64::MAX,
+        |cluster| fill(cluster, 0),
+        |cluster| {
+            cluster.brokers[0].machine.state().fault = Some(Fault {
+                operation: "sync",
+                path: "",
+                after: 0,
+                kind: FaultKind::ForGood,
+                loss: Loss::All,
+            })
+        },
+    ];
+    for trouble in troubles {
+        let mut cluster = three();
+        trouble(&mut cluster);
+        assert!((0..40).all(|_| beats_for_ack(&mut cluster) < 6 * SECOND));
+        assert_eq!(cluster.shards[0].causes, [Cause::Start, Cause::HandOver]);
+        assert!(
+            cluster.shards[0]
+                .producers
+                .iter()
+                .all(|producer| producer.refusals == 0)
+        );
+        let (leader, former) = (
+            cluster.copy(cluster.leader(0).unwrap(), 0).unwrap(),
+            cluster.shards[0].copy_on(0),
+        );
+        assert!(!leader.drive(|replica, out| replica.hand_over(former, out)));
+    }
+}
+
+#[test]
+fn full_disks_refuse_records_until_they_have_space() {
+    for first in [0, 1] {
+        let mut cluster = three();
+        (first..3).for_each(|broker| fill(&mut cluster, broker));
+        for _ in 0..40 {
+            cluster.publish(0);
+            pass(&mut cluster, SECOND / 2);
+        }
+        assert!(
+            cluster.shards[0]
+                .producers
+                .iter()
+                .any(|producer| producer.refusals > 0),
+            "from broker {first} on"
+        );
+        cluster
+            .brokers
+            .iter()
+            .for_each(|broker| broker.machine.state().capacity = VOLUME);
+        cluster.check_history();
+    }
+}
+
+#[test]
+fn a_hand_over_finishes_acks_and_stores_positions() {
+    let mut cluster = three();
+    let old = cluster.copy(0, 0).unwrap();
+    old.drive(clients::use_name);
+    cluster.get_ack(0);
+    (0..3).for_each(|_| cluster.publish(0));
+    cluster.beat();
+    let position = old.drive(|replica, _| {
+        let core = replica.core_mut();
+        let claim = core.names().claim(&clients::name()).unwrap();
+        core.commit(&clients::name(), claim.generation, core.tail())
+            .unwrap();
+        core.tail()
+    });
+    let taken = old.state().replica.core().end();
+    assert!(taken > position);
+    old.drive(Replica::retire);
+    cluster.run_until("its end", |_| old.state().replica.serves().is_none());
+    let (last, (_, records)) = cluster.shards[0].acks.last_key_value().unwrap();
+    assert_eq!(last.plus(*records), taken);
+    cluster.kill(0, None, u64::MAX);
+    assert!(beats_for_ack(&mut cluster) < SECOND);
+    assert_eq!(cluster.shards[0].position, (Term(2), Some(position)));
+}
+
+#[test]
+fn a_longer_log_of_an_older_term_does_not_hold_up_an_election() {
+    let mut cluster = three();
+    cluster.isolate(0);
+    (0..20).for_each(|_| cluster.publish(0));
+    pass(&mut cluster, SECOND / 2);
+    cluster.shards[0].producers = [3, 4].map(Producer::new);
+    cluster.get_ack(0);
+    cluster.kill(cluster.leader(0).unwrap(), None, u64::MAX);
+    cluster.network.cut.clear();
+    cluster.get_ack(0);
+    assert_eq!(cluster.counts.cuts, 1);
+}
+
+#[test]
+fn new_copies_know_the_names_and_producers_of_removed_segments() {
+    let mut cluster = calm(0, 6, 1);
+    cluster.shards[0].keep_little();
+    let mut cluster = started(cluster);
+    cluster.copy(0, 0).unwrap().drive(clients::use_name);
+    let early = std::mem::replace(&mut cluster.shards[0].producers, [3, 4].map(Producer::new));
+    (0..60).for_each(|_| cluster.get_ack(0));
+    cluster.shards[0].wanted.clear();
+    (3..6).for_each(|broker| cluster.shards[0].add_copy(broker));
+    cluster.check_history();
+    cluster.shards[0].producers = early;
+    (0..9).for_each(|_| cluster.get_ack(0));
+    assert!(cluster.counts.snapshots >= 3 && cluster.shards[0].position.1.is_some());
+}
+
+/// Only the leader and broker 1 have the last batch. So many beats after its acknowledgement it is damaged on broker 1.
+fn with_damaged_follower(beats: u64) -> Cluster {
+    let mut cluster = three();
+    cluster.isolate(2);
+    cluster.get_ack(0);
+    pass(&mut cluster, beats);
+    let last = cluster.shards[0].shown.values().next_back().unwrap().clone();
+    damage_batch(&mut cluster, 1, 0, &last);
+    cluster.network.cut.clear();
+    cluster
+}
+
+#[test]
+fn a_copy_that_has_lost_a_noted_batch_does_not_vote_it_away() {
+    let mut cluster = with_damaged_follower(25);
+    cluster.kill(0, None, 400);
+    cluster.check_history();
+    assert_eq!(cluster.counts.lost_copies, 1);
+}
+
+#[test]
+fn a_copy_learns_from_its_leader_that_it_has_lost_its_last_commit() {
+    let mut cluster = with_damaged_follower(0);
+    cluster.check_history();
+    assert_eq!(cluster.counts.lost_copies, 1);
+}
+
+/// This is the limit of what one sync for an answer can promise.
+#[test]
+#[should_panic(expected = "what was acknowledged or read is gone")]
+fn damage_before_the_note_loses_the_batch_if_the_leader_is_away_too() {
+    let mut cluster = with_damaged_follower(0);
+    cluster.kill(0, None, 400);
+    cluster.check_history();
+}
+
+#[test]
+fn damage_that_no_copy_can_repair_does_not_hold_up_a_new_one() {
+    let mut cluster = started(calm(0, 4, 1));
+    (0..5).for_each(|_| cluster.get_ack(0));
+    pass(&mut cluster, 5 * SECOND);
+    let batch = cluster.shards[0].shown.values().nth(3).unwrap().clone();
+    (0..3).for_each(|broker| damage_batch(&mut cluster, broker, 0, &batch));
+    let shard = &mut cluster.shards[0];
+    shard.may_have_gaps = true;
+    shard.wanted.pop_last();
+    shard.add_copy(3);
+    cluster.check_history();
+    assert_eq!(
+        cluster.copy(3, 0).unwrap().log.status().offsets.start,
+        batch.next_offset()
+    );
+}
+
+#[test]
+fn a_forced_group_keeps_what_is_left_and_uses_no_offset_again() {
+    for seed in 0..24 {
+        let mut cluster = started(calm(seed, 3, 1));
+        (0..4).for_each(|_| cluster.get_ack(0));
+        pass(&mut cluster, 35);
+        let kept = cluster.shards[0].end();
+        if seed % 3 == 0 {
+            let batch = cluster.shards[0]
+                .shown
+                .values()
+                .nth_back(seed as usize % 2)
+                .unwrap()
+                .clone();
+            damage_batch(&mut cluster, 2, 0, &batch);
+            cluster.shards[0].may_have_gaps = true;
+        }
+        cluster.isolate(2);
+        (0..4).for_each(|_| cluster.get_ack(0));
+        for broker in 0..2 {
+            cluster.kill(broker, None, u64::MAX);
+            (cluster.brokers[broker].machine, cluster.brokers[broker].folders) =
+                (FakeMachine::new(seed), Folders::default());
+        }
+        pass(&mut cluster, 5 * SECOND);
+        let (shard, used) = (&mut cluster.shards[0], Offset(1000));
+        shard.shown.retain(|offset, _| *offset < kept);
+        shard.acks.retain(|offset, _| *offset < kept);
+        (shard.wanted, shard.placed) = Default::default();
+        (0..3).for_each(|broker| shard.add_copy(broker));
+        (shard.forced, shard.producers) = (shard.copy_on(2), [3, 4].map(Producer::new));
+        pass(&mut cluster, seed);
+        cluster.kill(2, Some(Loss::Half), 0);
+        pass(&mut cluster, 5 * SECOND);
+        assert_eq!(
+            cluster
+                .copy(2, 0)
+                .unwrap()
+                .drive(|replica, _| (replica.status().role, replica.serves())),
+            (Role::Leader, None),
+            "seed {seed}"
+        );
+        cluster.network.cut.clear();
+        cluster
+            .brokers
+            .iter_mut()
+            .for_each(|broker| broker.sleeps_until = 0);
+        cluster.check_history();
+        let told = Delivery::from_offset(kept, cluster.shards[0].shown[&kept].clone());
+        assert!(matches!(told, Delivery::Gap(gap) if gap.from == kept && gap.to > Some(used)));
+    }
+}

@@ -1,0 +1,322 @@
+//! Runs in which a seed chooses all: brokers, sizes, the order of the threads, faults and crashes.
+//!
+//! `FELIX_SEEDS=0..20000` runs a range of seeds. `FELIX_SEEDS=7` runs one, and prints every message and operation on a disk.
+
+use std::{env, panic, time::Instant};
+
+use felix_quorum::Replica;
+use felix_wire::{Batch, HEADER_LEN, Nanos};
+use memchr::memmem;
+
+use crate::{
+    broker::Folders,
+    clients,
+    cluster::Cluster,
+    dice::Dice,
+    file_system::Loss,
+    machine::{FakeMachine, Fault, FaultKind, VOLUME},
+    model::Counts,
+};
+
+const BEATS: usize = 1000;
+
+#[test]
+fn copies_and_logs_agree_with_the_model() {
+    let number = |text: &str| -> u64 {
+        text.parse()
+            .expect("FELIX_SEEDS is a seed such as 7 or a range such as 0..20000")
+    };
+    let seeds = env::var("FELIX_SEEDS").map_or(0..50, |text| match text.split_once("..") {
+        Some((from, to)) => number(from)..number(to),
+        None => number(&text)..number(&text) + 1,
+    });
+    let (began, runs, mut counts) = (Instant::now(), seeds.end - seeds.start, Counts::default());
+    let fails = |seed: &u64| {
+        let before = counts;
+        panic::catch_unwind(|| run(*seed, runs == 1, before))
+            .map(|after| counts = after)
+            .is_err()
+    };
+    let failed: Vec<u64> = seeds.filter(fails).take(5).collect();
+    assert!(
+        failed.is_empty(),
+        "the seeds {failed:?} fail; FELIX_SEEDS={} runs one alone",
+        failed[0]
+    );
+    println!("{runs} seeds in {:.1?}: {counts:?}", began.elapsed());
+}
+
+#[test]
+fn a_seed_can_be_repeated() {
+    for seed in 0..2 {
+        assert_eq!(
+            run(seed, false, Counts::default()),
+            run(seed, false, Counts::default())
+        );
+    }
+}
+
+/// Something that happens to a broker, or to its copy of a shard.
+type Trouble = fn(&mut Cluster, usize, usize);
+
+fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
+    let mut dice = Dice::new(seed);
+    let (brokers, shards) = (dice.pick(&[3, 5]), 1 + dice.index(3));
+    let all: [Trouble; 17] = [
+        use_name,
+        suspect,
+        lag_behind_catalogue,
+        retire,
+        restart,
+        restart_many,
+        plan_fault,
+        plan_fault,
+        hang,
+        fill,
+        pause,
+        cut_links,
+        cut_links,
+        hand_over,
+        move_copies,
+        wipe,
+        damage,
+    ];
+    // Each run does without some of these, so that one kind of trouble does not always hide another.
+    let troubles: Vec<Trouble> = all
+        .into_iter()
+        .flat_map(|trouble| vec![trouble; dice.index(3)])
+        .chain([heal as Trouble; 3])
+        .collect();
+    let (calm, idleness, kills_voters) = (dice.pick(&[10, 25, 60]), dice.pick(&[2, 4, 12]), dice.one_in(4));
+    let mut cluster = Cluster::new(dice, brokers, shards);
+    if cluster.dice.one_in(2) {
+        cluster.shards[0].keep_little();
+    }
+    (cluster.traces, cluster.counts) = (traces, counts);
+    cluster.network.trouble = cluster.dice.pick(&[None, Some(50), Some(15), Some(4)]);
+    for _ in 0..BEATS {
+        let (shard, any) = (cluster.dice.index(shards), cluster.dice.index(brokers));
+        if cluster.dice.one_in(idleness) {
+            (0..cluster.dice.pick(&[1, 1, 4])).for_each(|_| cluster.publish(shard));
+        }
+        if cluster.dice.one_in(calm) {
+            let broker = cluster
+                .leader(shard)
+                .filter(|_| cluster.dice.one_in(2))
+                .unwrap_or(any);
+            cluster.dice.pick(&troubles)(&mut cluster, broker, shard);
+        }
+        cluster.beat();
+        end_processes(&mut cluster, kills_voters);
+    }
+    finish(cluster)
+}
+
+fn end_processes(cluster: &mut Cluster, kills_voters: bool) {
+    for number in 0..cluster.brokers.len() {
+        let broker = &cluster.brokers[number];
+        let state = broker.machine.state();
+        let ends = state.has_crashed
+            || (state.failures > 0 && cluster.dice.one_in(40))
+            || (kills_voters && broker.has_voted && cluster.dice.one_in(4));
+        drop(state);
+        if ends && broker.process.is_some() {
+            restart(cluster, number, 0);
+        }
+    }
+}
+
+/// After a last power loss of all brokers, disks and links are well again. At first one broker stays away.
+fn finish(mut cluster: Cluster) -> Counts {
+    heal(&mut cluster, 0, 0);
+    cluster.network.trouble = None;
+    let away = cluster.dice.index(cluster.brokers.len());
+    for number in 0..cluster.brokers.len() {
+        let loss = cluster.dice.pick(&Loss::EACH);
+        cluster.kill(number, Some(loss), if number == away { u64::MAX } else { 0 });
+        cluster.brokers[number].machine.state().fault = None;
+    }
+    for shard in 0..cluster.shards.len() {
+        if cluster.shards[shard].harmed.is_none() {
+            cluster.get_ack(shard);
+        }
+    }
+    cluster.brokers[away].sleeps_until = 0;
+    cluster.check_history();
+    for shard in &cluster.shards {
+        cluster.counts.acks += shard.acks.len();
+        cluster.counts.leaders += shard.leaders.len();
+    }
+    cluster.counts
+}
+
+fn heal(cluster: &mut Cluster, _: usize, _: usize) {
+    cluster.network.cut.clear();
+    for broker in &cluster.brokers {
+        broker.machine.state().capacity = VOLUME;
+    }
+}
+
+fn restart(cluster: &mut Cluster, broker: usize, _: usize) {
+    let loss = cluster.dice.one_in(2).then(|| cluster.dice.pick(&Loss::EACH));
+    let beats = cluster.dice.pick(&[0, 0, 10, 80]);
+    cluster.kill(broker, loss, beats);
+    let mut state = cluster.brokers[broker].machine.state();
+    state.fault.take_if(|_| !cluster.dice.one_in(3));
+    state.jump_clock(cluster.dice.pick(&[-20, 0, 20]));
+    if cluster.dice.one_in(3) {
+        state.files.evict();
+    }
+}
+
+fn restart_many(cluster: &mut Cluster, first: usize, shard: usize) {
+    let all = cluster.brokers.len();
+    (first..first + cluster.dice.pick(&[2, all])).for_each(|broker| restart(cluster, broker % all, shard));
+}
+
+fn plan_fault(cluster: &mut Cluster, broker: usize, _: usize) {
+    use FaultKind::{Crash, ForGood, NoSpace, Once};
+    let dice = &mut cluster.dice;
+    let (operation, most) = dice.pick(&[
+        ("", 60),
+        ("sync", 6),
+        ("sync file", 3),
+        ("write", 6),
+        ("cut", 2),
+        ("remove", 2),
+    ]);
+    cluster.brokers[broker].machine.state().fault = Some(Fault {
+        operation,
+        path: dice.pick(&["", "", ".log", ".log", "journal", "notes"]),
+        after: dice.below(most),
+        kind: dice.pick(&[Crash, Crash, Crash, Once, Once, NoSpace, ForGood]),
+        loss: dice.pick(&Loss::EACH),
+    });
+}
+
+fn hang(cluster: &mut Cluster, broker: usize, _: usize) {
+    cluster.brokers[broker].disk_hangs_until = cluster.now + cluster.dice.pick(&[10, 40, 100, 300]);
+}
+
+fn fill(cluster: &mut Cluster, broker: usize, _: usize) {
+    let mut state = cluster.brokers[broker].machine.state();
+    state.capacity = state.files.used() + cluster.dice.pick(&[0, 4000, 8000]);
+}
+
+fn pause(cluster: &mut Cluster, broker: usize, _: usize) {
+    cluster.brokers[broker].sleeps_until = cluster.now + cluster.dice.below(120);
+}
+
+fn cut_links(cluster: &mut Cluster, broker: usize, _: usize) {
+    if cluster.dice.one_in(2) {
+        cluster.network.cut.clear();
+    }
+    cluster.isolate(broker);
+    if cluster.dice.one_in(2) {
+        cluster.network.cut.retain(|_| cluster.dice.one_in(2));
+    }
+}
+
+fn hand_over(cluster: &mut Cluster, broker: usize, shard: usize) {
+    let to = cluster.shards[shard].copy_on(cluster.dice.index(cluster.brokers.len()));
+    if let Some(copy) = cluster.copy(broker, shard) {
+        copy.drive(|replica, out| replica.hand_over(to, out));
+    }
+}
+
+fn retire(cluster: &mut Cluster, broker: usize, shard: usize) {
+    if let Some(copy) = cluster.copy(broker, shard) {
+        copy.drive(Replica::retire);
+    }
+}
+
+fn use_name(cluster: &mut Cluster, broker: usize, shard: usize) {
+    if let Some(copy) = cluster
+        .copy(broker, shard)
+        .filter(|copy| copy.state().replica.serves().is_some())
+    {
+        copy.drive(clients::use_name);
+    }
+}
+
+/// The clocks of all brokers race while they hear nothing, so all copies stand at once.
+fn suspect(cluster: &mut Cluster, _: usize, _: usize) {
+    for process in cluster
+        .brokers
+        .iter_mut()
+        .filter_map(|broker| broker.process.as_mut())
+    {
+        (0..cluster.dice.pick(&[12, 45])).for_each(|_| process.tick(Nanos(1), &cluster.shards));
+    }
+}
+
+fn lag_behind_catalogue(cluster: &mut Cluster, broker: usize, _: usize) {
+    cluster.brokers[broker].stale_until = cluster.now + cluster.dice.below(300);
+}
+
+/// One or two copies move, whether or not another move is under way.
+fn move_copies(cluster: &mut Cluster, first: usize, shard: usize) {
+    let (shard, all) = (&mut cluster.shards[shard], cluster.brokers.len());
+    for broker in first..=first + cluster.dice.index(2) {
+        if let Some(free) = (0..all).find(|broker| {
+            shard.copy_on(*broker).is_none()
+                && !cluster.brokers[*broker]
+                    .folders
+                    .lock()
+                    .unwrap()
+                    .contains(&shard.number)
+        }) && shard
+            .copy_on(broker % all)
+            .is_some_and(|id| shard.wanted.remove(&id))
+        {
+            shard.add_copy(free);
+        }
+    }
+}
+
+fn wipe(cluster: &mut Cluster, broker: usize, _: usize) {
+    if cluster.shards.iter().any(|shard| shard.harmed.is_some()) {
+        return;
+    }
+    cluster.kill(broker, None, 10);
+    cluster.brokers[broker].machine = FakeMachine::new(cluster.dice.any());
+    cluster.brokers[broker].folders = Folders::default();
+    cluster.counts.wiped_disks += 1;
+    for shard in &mut cluster.shards {
+        if let Some(id) = shard.copy_on(broker) {
+            shard.harmed = Some(id);
+            shard.replace(id);
+        }
+    }
+}
+
+/// Only batches that a note covers are damaged. Damage to later ones cannot be told from a torn write.
+fn damage(cluster: &mut Cluster, broker: usize, number: usize) {
+    let shard = &cluster.shards[number];
+    let copy = cluster.copy(broker, number).filter(|copy| {
+        shard
+            .copy_on(broker)
+            .is_some_and(|id| id.0 == copy.log.note().copy)
+    });
+    let Some(copy) = copy.filter(|_| shard.harmed.is_none()) else {
+        return;
+    };
+    let covered = shard.shown.range(..copy.log.note().answered);
+    if let Some((_, batch)) = covered.rev().nth(cluster.dice.pick(&[0, 0, 1, 9])) {
+        let batch = batch.clone();
+        damage_batch(cluster, broker, number, &batch);
+    }
+}
+
+/// The broker loses power, and a bit flips wherever its disk has the batch.
+pub(crate) fn damage_batch(cluster: &mut Cluster, broker: usize, shard: usize, batch: &Batch) {
+    cluster.shards[shard].harmed = cluster.shards[shard].copy_on(broker);
+    cluster.kill(broker, Some(Loss::Nothing), 0);
+    let files = &mut cluster.brokers[broker].machine.state().files;
+    for inode in &mut files.inodes {
+        for at in memmem::find_iter(&inode.cached.clone(), &batch.bytes()[..HEADER_LEN]) {
+            inode.flip_stored_bit(at + cluster.dice.index(batch.len()), 0);
+        }
+    }
+    files.evict();
+}
