@@ -1,6 +1,7 @@
 //! The streams and their shards: which there are, what they hold, and the memory that they share.
 
 pub(crate) mod catalogue;
+pub(crate) mod copies;
 pub(crate) mod disk_reads;
 pub(crate) mod log;
 pub(crate) mod memory_account;

@@ -11,7 +11,7 @@ use tokio::time;
 use crate::{
     clients::frames::FrameError,
     process::broker::{Broker, Phase},
-    shards::shard::Ended,
+    shards::shard::{Ended, ShardHandle},
 };
 
 /// How long a client has for the last words of a broker that stops.
@@ -82,6 +82,20 @@ impl From<Ended> for Refused {
             ),
         }
     }
+}
+
+/// Passes on the outcome of a request to a shard. A client that may only have known more than a replaced leader is sent to the next
+/// one, because it would take the refusal as final.
+pub(crate) async fn confirmed<T>(shard: &ShardHandle, outcome: Result<T, impl Into<Refused>>) -> Result<T, Refused> {
+    let refused: Refused = match outcome {
+        Ok(granted) => return Ok(granted),
+        Err(error) => error.into(),
+    };
+    let may_know_more = [ErrorCode::StartBeyondEnd, ErrorCode::UnknownName, ErrorCode::ProtocolViolation].contains(&refused.refusal.code);
+    if shard.has_stepped_down() || (may_know_more && Box::pin(shard.turns_out_replaced()).await) {
+        return Err(Ended::Lead.into());
+    }
+    Err(refused)
 }
 
 /// The close code of streams and connections for an error.

@@ -29,12 +29,12 @@ use crate::{
     clients::door::{Caller, Opened, open_shard},
     clients::frames::{FrameError, FrameReader},
     clients::patience::{Patience, Watched},
-    clients::refusal::{Refused, close_code, encode, refuse, write_frame},
+    clients::refusal::{Refused, close_code, confirmed, encode, refuse, write_frame},
     clients::turns::Line,
     process::broker::{Broker, Phase},
     process::metrics::Limit,
     shards::memory_account::Batches,
-    shards::shard::{Attached, Ended, ShardHandle},
+    shards::shard::{Attached, ShardHandle},
 };
 
 /// Most bytes of batches in one write. While QUIC has no room, the write holds them in addition to the subscription's window.
@@ -169,24 +169,14 @@ impl Subscription {
             in_use,
             grant,
         } = open_shard(broker, &caller, asked, Use::Subscribe).await?;
-        // A shard that has stepped down meanwhile may refuse what its next leader grants.
-        let unless_moved = |refused: Refused| {
-            if shard.has_stepped_down() {
-                Ended::Lead.into()
-            } else {
-                refused
-            }
-        };
-        let (from, policy, window, cursor) = if let Some(named) = named {
+        let begun = match (named, shard.disk_log()) {
             // Boxed, so that the tasks of other subscriptions stay small.
-            let cursor = Box::pin(named.begin(broker, &stream, &shard, request))
-                .await
-                .map_err(unless_moved)?;
-            (cursor.next(), None, 0, Cursor::Log(Box::new(cursor)))
-        } else if let Some(log) = shard.disk_log() {
-            let cursor = LogCursor::begin(broker, &shard, log, request)
-                .await
-                .map_err(unless_moved)?;
+            (Some(named), _) => Some(Box::pin(named.begin(broker, &stream, &shard, request)).await),
+            (None, Some(log)) => Some(LogCursor::begin(broker, &shard, log, request).await),
+            (None, None) => None,
+        };
+        let (from, policy, window, cursor) = if let Some(begun) = begun {
+            let cursor = confirmed(&shard, begun).await?;
             (cursor.next(), None, 0, Cursor::Log(Box::new(cursor)))
         } else {
             let (policy, window) = terms(request, &stream.spec())?;

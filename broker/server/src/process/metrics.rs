@@ -15,6 +15,7 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family},
 };
 
+pub(crate) use cluster::ClusterMetrics;
 pub(crate) use access::AccessMetrics;
 pub(crate) use exposition::{Dropped, LaneTotals, MemoryShare, QuicTotals, Snapshot};
 pub(crate) use histogram::LatencyHistogram;
@@ -26,7 +27,7 @@ pub(crate) use table::TABLE;
 pub(crate) struct Metrics {
     pub(crate) log: Arc<LogMetrics>,
     pub(crate) access: AccessMetrics,
-    pub(crate) cluster: cluster::ClusterMetrics,
+    pub(crate) cluster: Arc<ClusterMetrics>,
     stored: Counter,
     refused: Family<ResultLabel, Counter>,
     publish_records: Counter,

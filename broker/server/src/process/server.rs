@@ -47,6 +47,7 @@ use crate::{
     process::tls::{self, CA_FILE, Certificate, CertificateFiles, TlsError},
     process::upkeep,
     shards::catalogue::{CatalogueError, CatalogueService},
+    shards::copies::{Copies, Outlets, Reads},
     shards::disk_reads::DiskReads,
     shards::memory_account::MemoryAccount,
     shards::names,
@@ -252,7 +253,7 @@ impl Server {
         &self.broker
     }
 
-    /// Stops: not ready, nobody new, publishers told to leave, what is stored delivered, connections closed with a code
+    /// Stops: not ready, leaderships handed over, nobody new, publishers told to leave, what is stored delivered, connections closed with a code
     /// that says so, then HTTP, and the logs last. Takes little longer than the drain time-out at most.
     pub async fn shutdown(self) {
         let broker = &self.broker;
@@ -261,6 +262,9 @@ impl Server {
         }
         let deadline = time::Instant::now() + self.drain_timeout;
         broker.ready.store(false, Relaxed);
+        if let Some(copies) = broker.catalogue.streams().copies() {
+            copies.retire().await;
+        }
         broker.stopping.enter(Phase::Leaving);
         broker.stopping.publisher_tasks.close();
         time::timeout_at(deadline, broker.stopping.publisher_tasks.wait())
@@ -427,22 +431,23 @@ async fn assemble(
     let clock = Clock::start();
     let memory = MemoryAccount::new(budget.rings);
     let in_flight = InFlight::new(budget.in_flight);
-    let wanted = usize::try_from(settings.max_connections).unwrap_or(usize::MAX);
-    let connections = wanted.min(budget.max_connections());
-    if connections < wanted {
-        tracing::info!(
-            max_connections = wanted,
-            memory_allows = connections,
-            "the memory budget allows fewer connections than max_connections"
-        );
-    }
+    let connections = max_connections(settings, &budget);
     let storage = Storage::new(
         prepared.data_dir.path(),
         budget.rings / 4,
         Arc::clone(&metrics.log),
     );
     let key = cluster.as_ref().map_or(0, |cluster| cluster.key);
-    let streams = LiveStreams::new(key, memory.clone(), Arc::new(storage));
+    let pace = Arc::new(Pace::new(settings.catch_up_bytes_per_second.0));
+    let copies = cluster.as_ref().map(|cluster| Copies::start(Outlets {
+        broker: key,
+        traffic: Arc::clone(&cluster.traffic),
+        reads: Reads::new(background.clone(), Arc::clone(&pace), memory.clone()),
+        memory: memory.clone(),
+        metrics: Arc::clone(&metrics.cluster),
+        clock,
+    }));
+    let streams = LiveStreams::new(key, memory.clone(), Arc::new(storage)).with_copies(copies);
     let open_streams = Gauge::new(budget.max_streams());
     Ok(Broker {
         identity: prepared.data_dir.identity().clone(),
@@ -464,7 +469,7 @@ async fn assemble(
         certificate: Arc::clone(&prepared.certificate),
         budget,
         disk_reads: DiskReads::new(background.clone(), memory.clone()),
-        pace: Arc::new(Pace::new(settings.catch_up_bytes_per_second.0)),
+        pace,
         memory,
         in_flight,
         handshakes: Gauge::new(budget.max_handshakes()),
@@ -479,6 +484,19 @@ async fn assemble(
         stopping: Stopping::new(),
         lane_lost: CancellationToken::new(),
     })
+}
+
+fn max_connections(settings: &Settings, budget: &Budget) -> usize {
+    let wanted = usize::try_from(settings.max_connections).unwrap_or(usize::MAX);
+    let connections = wanted.min(budget.max_connections());
+    if connections < wanted {
+        tracing::info!(
+            max_connections = wanted,
+            memory_allows = connections,
+            "the memory budget allows fewer connections than max_connections"
+        );
+    }
+    connections
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ mod attached;
 mod durable;
 mod mailbox;
 mod names;
+mod replicated;
 
 use std::{
     collections::HashMap,
@@ -29,6 +30,7 @@ pub(crate) use attached::Attached;
 pub(crate) use mailbox::Mailbox;
 use mailbox::wake;
 pub(crate) use names::NamesError;
+use replicated::Core;
 
 /// Why a shard is served here no longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +67,7 @@ pub(crate) struct ShardHandle {
 
 #[derive(Debug)]
 struct State {
-    core: Shard,
+    core: Core,
     /// The budget of the stream, beside which the ring may be made smaller for a moment.
     ring_bytes: u64,
     /// What the memory account counts for this shard.
@@ -88,8 +90,12 @@ impl State {
 
 impl ShardHandle {
     pub(crate) fn new(config: ShardConfig, log: Log, memory: MemoryAccount) -> Self {
+        Self::with_core(Core::Own(Shard::new(config)), config, log, memory)
+    }
+
+    fn with_core(core: Core, config: ShardConfig, log: Log, memory: MemoryAccount) -> Self {
         let state = State {
-            core: Shard::new(config),
+            core,
             ring_bytes: config.ring_bytes,
             counted: 0,
             counted_names: 0,
@@ -110,6 +116,11 @@ impl ShardHandle {
             log,
             memory,
         }
+    }
+
+    /// From now on the shard gives way when memory is short. No shard may be locked meanwhile.
+    pub(crate) fn register(self: &Arc<Self>) {
+        self.memory.register(Arc::<Self>::downgrade(self));
     }
 
     /// Says whether a publisher may read its next batch. If not, it waits for [`Self::publishers`]. Once the stream has ended it may:
@@ -260,16 +271,15 @@ impl ShardHandle {
 
     /// The stream's life is over: memory is given back, and whoever waits for the shard is woken to see it.
     pub(crate) fn end(&self) {
-        self.end_with(Ended::Life);
+        self.end_in(self.lock(), Ended::Life);
     }
 
     /// Takes no more batches or commits. Clients open the shard again, and send again what was not answered.
     pub(crate) fn step_down(&self) {
-        self.end_with(Ended::Lead);
+        self.end_in(self.lock(), Ended::Lead);
     }
 
-    fn end_with(&self, reason: Ended) {
-        let mut state = self.lock();
+    fn end_in(&self, mut state: MutexGuard<'_, State>, reason: Ended) {
         self.ended.get_or_init(|| reason);
         state.core.set_ring_bytes(0);
         self.count(&mut state);
@@ -312,8 +322,8 @@ impl ShardHandle {
         if before != held {
             self.memory.change(before, held);
         }
-        if self.disk_log().is_some() {
-            let unsynced = state.core.unsafe_bytes();
+        let unsynced = state.core.unsafe_bytes();
+        if self.disk_log().is_some() && unsynced != state.counted_unsynced {
             self.memory
                 .change_unsynced(std::mem::replace(&mut state.counted_unsynced, unsynced), unsynced);
         }
@@ -328,6 +338,7 @@ impl ShardHandle {
     fn act(&self, mut state: MutexGuard<'_, State>, own: Option<(&Mailbox, &mut Vec<AckEntry>)>) {
         let (mut wake_readers, mut wake_publishers) = (false, false);
         let mut answered = Vec::new();
+        let term_is_over = state.hear_copy();
         let mut own = own;
         if let Some((mailbox, out)) = &mut own {
             // What was released earlier comes first.
@@ -353,6 +364,9 @@ impl ShardHandle {
                 // The log has taken these.
                 Effect::Write(_) => {}
             }
+        }
+        if term_is_over {
+            return self.end_term(state);
         }
         drop(state);
         wake(&answered);

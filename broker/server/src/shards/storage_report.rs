@@ -25,7 +25,7 @@ impl StorageReport {
         };
         for stream in streams.durable() {
             let mut bytes = 0;
-            for status in stream.shards().iter().map(|(_, shard)| shard.status()) {
+            for (_, status) in stream.stored() {
                 bytes += status.bytes;
                 report.shards[status.state as usize] += 1;
                 report.damaged_shards += u64::from(!status.damaged.is_empty());

@@ -7,12 +7,13 @@ use std::{
 
 use arc_swap::ArcSwap;
 use felix_core::{Dropped, Limits, ShardConfig};
-use felix_log::{Retention, ShardKey, Volume};
-use felix_store::{Catalogue, OverloadPolicy, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec};
+use felix_log::{Retention, ShardKey, Status, Volume};
+use felix_store::{Catalogue, CopyReport, ShardRef, OverloadPolicy, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec};
 use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
 
 use crate::{
     process::metrics,
+    shards::copies::{Copies, LocalCopy},
     shards::log::Log,
     shards::memory_account::{Holder, MemoryAccount},
     shards::shard::ShardHandle,
@@ -30,6 +31,8 @@ pub(crate) struct Stream {
     incarnation: Incarnation,
     spec: ArcSwap<StreamSpec>,
     places: RwLock<Vec<Place>>,
+    /// For a quorum stream. They know its leaders, which the catalogue does not.
+    copies: Option<Arc<Copies>>,
     /// What former lives of its shards have dropped here.
     formerly_dropped: Mutex<Dropped>,
     /// Which policies a subscription has had, in the order of [`SlowSubscriberPolicy::ALL`].
@@ -39,7 +42,7 @@ pub(crate) struct Stream {
 /// Where a shard is, and in which life.
 #[derive(Clone, Default)]
 pub(crate) struct Place {
-    /// The key of its owner.
+    /// The key of its owner; 0 for a quorum shard without a leader.
     pub(crate) broker: u64,
     /// See [`ShardEntry::life`].
     pub(crate) life: u64,
@@ -84,7 +87,7 @@ impl Logs<'_> {
     }
 }
 
-fn retention(spec: &StreamSpec) -> Retention {
+pub(super) fn retention(spec: &StreamSpec) -> Retention {
     let asked = spec.retention.unwrap_or_default();
     Retention {
         age: asked.age(),
@@ -93,7 +96,7 @@ fn retention(spec: &StreamSpec) -> Retention {
 }
 
 impl Stream {
-    fn new(name: &StreamName, entry: &StreamEntry) -> Self {
+    fn new(name: &StreamName, entry: &StreamEntry, copies: Option<&Arc<Copies>>) -> Self {
         // The catalogue was checked when it was written; a damaged id only has to differ from every other.
         let incarnation = entry
             .incarnation
@@ -104,6 +107,7 @@ impl Stream {
             incarnation,
             spec: ArcSwap::from_pointee(entry.spec.clone()),
             places: RwLock::new(vec![Place::default(); entry.shards.len()]),
+            copies: copies.filter(|_| entry.spec.class == felix_store::StreamClass::Quorum).cloned(),
             formerly_dropped: Mutex::default(),
             policies_seen: Mutex::default(),
         }
@@ -140,6 +144,9 @@ impl Stream {
 
     /// The shards that this broker serves, with their numbers.
     pub(crate) fn shards(&self) -> Vec<(usize, Arc<ShardHandle>)> {
+        if self.copies.is_some() {
+            return self.copies().filter_map(|copy| Some((copy.key.shard.0 as usize, copy.served()?))).collect();
+        }
         let places = self.places.read().unwrap_or_else(PoisonError::into_inner);
         places
             .iter()
@@ -148,7 +155,27 @@ impl Stream {
             .collect()
     }
 
+    /// The state of each shard that this broker stores, as a leader or as a follower.
+    pub(crate) fn stored(&self) -> Vec<(usize, Status)> {
+        if self.copies.is_some() {
+            return self.copies().map(|copy| (copy.key.shard.0 as usize, copy.log.status())).collect();
+        }
+        self.shards().into_iter().map(|(number, shard)| (number, shard.status())).collect()
+    }
+
+    fn copies(&self) -> impl Iterator<Item = Arc<LocalCopy>> {
+        self.copies.iter().flat_map(|copies| copies.of(self.incarnation))
+    }
+
     pub(crate) fn place(&self, shard: ShardId) -> Option<Place> {
+        if let Some(copies) = &self.copies {
+            let key = ShardKey { incarnation: self.incarnation, shard };
+            return (shard.0 < self.shard_count()).then(|| Place {
+                broker: copies.leader(key).unwrap_or(0),
+                shard: copies.get(key).and_then(|copy| copy.served()),
+                ..Place::default()
+            });
+        }
         self.places
             .read()
             .unwrap_or_else(PoisonError::into_inner)
@@ -159,7 +186,7 @@ impl Stream {
     /// The brokers that own its shards, that of shard 0 first.
     pub(crate) fn owners(&self) -> Vec<u64> {
         let mut owners = Vec::new();
-        for place in self.places.read().unwrap_or_else(PoisonError::into_inner).iter() {
+        for place in (0..self.shard_count()).filter_map(|number| self.place(ShardId(number))) {
             if !owners.contains(&place.broker) {
                 owners.push(place.broker);
             }
@@ -210,12 +237,7 @@ impl Stream {
                     ring_bytes: entry.spec.ring_bytes,
                     limits: Limits::default(),
                 };
-                let holder = Arc::downgrade(place.shard.insert(logs.begin_shard(
-                    config,
-                    &entry.spec,
-                    memory.clone(),
-                )));
-                memory.register(holder);
+                place.shard.insert(logs.begin_shard(config, &entry.spec, memory.clone())).register();
             }
         }
         abandoned
@@ -234,6 +256,7 @@ impl Stream {
     fn change_spec(&self, spec: &StreamSpec) {
         if **self.spec.load() != *spec {
             self.spec.store(Arc::new(spec.clone()));
+            self.copies().for_each(|copy| copy.change_spec(spec));
             for (_, shard) in self.shards() {
                 shard.resize(spec.ring_bytes);
                 if let Some(log) = shard.disk_log() {
@@ -280,6 +303,7 @@ pub(crate) struct LiveStreams {
     /// That of the memory streams which are yet to begin.
     log: Mutex<Log>,
     storage: Arc<Storage>,
+    copies: Option<Arc<Copies>>,
     memory: MemoryAccount,
 }
 
@@ -288,6 +312,7 @@ impl LiveStreams {
         Self {
             broker,
             storage,
+            copies: None,
             live: RwLock::default(),
             former: Mutex::default(),
             log: Mutex::new(Log::usual()),
@@ -295,9 +320,20 @@ impl LiveStreams {
         }
     }
 
-    /// What the copies of quorum shards on this broker say about themselves.
-    pub(crate) fn copy_reports(&self) -> Vec<(felix_store::ShardRef, felix_store::CopyReport)> {
-        Vec::new()
+    /// A broker with peers also has copies of quorum shards.
+    pub(crate) fn with_copies(self, copies: Option<Arc<Copies>>) -> Self {
+        Self { copies, ..self }
+    }
+
+    /// `None` for a broker without peers.
+    pub(crate) fn copies(&self) -> Option<&Copies> {
+        self.copies.as_deref()
+    }
+
+    /// What each copy on this broker says about itself.
+    pub(crate) fn copy_reports(&self) -> Vec<(ShardRef, CopyReport)> {
+        let all = self.copies.iter().flat_map(|copies| copies.all());
+        all.filter_map(|copy| Some((copy.name.clone(), copy.report()?))).collect()
     }
 
     /// Streams that begin from now on have this log.
@@ -333,11 +369,11 @@ impl LiveStreams {
         &self.storage
     }
 
-    /// The durable streams, in any order.
+    /// The durable and quorum streams, in any order.
     pub(crate) fn durable(&self) -> Vec<Arc<Stream>> {
         let live = self.live.read().unwrap_or_else(PoisonError::into_inner);
         live.values()
-            .filter(|stream| stream.class() == StreamClass::Durable)
+            .filter(|stream| stream.class() != StreamClass::Memory)
             .cloned()
             .collect()
     }
@@ -382,7 +418,7 @@ impl LiveStreams {
             };
             let stream = live
                 .entry(name)
-                .or_insert_with_key(|name| Arc::new(Stream::new(name, entry)));
+                .or_insert_with_key(|name| Arc::new(Stream::new(name, entry, self.copies.as_ref())));
             let logs = |shard: &ShardEntry| match entry.spec.class {
                 _ if shard.broker != self.broker => None,
                 felix_store::StreamClass::Quorum => None,
@@ -395,6 +431,10 @@ impl LiveStreams {
             };
             stream.change_spec(&entry.spec);
             abandoned += stream.follow(entry, logs, &self.memory);
+        }
+        drop(live);
+        if let Some((copies, volume)) = self.copies().zip(self.storage.volume()) {
+            copies.follow(catalogue, prepared, volume);
         }
         abandoned
     }
@@ -432,6 +472,7 @@ impl LiveStreams {
         live.values()
             .flat_map(|stream| stream.shards())
             .map(|(_, shard)| shard.bytes_beside_ring())
+            .chain(self.copies().map(Copies::held_bytes))
             .sum()
     }
 

@@ -15,7 +15,7 @@ use crate::{
     clients::door::{find_place, find_shard, find_stream, settle_doubt},
     clients::forward::Relays,
     clients::leader::{ELECTION_TIME, Serving},
-    clients::refusal::Refused,
+    clients::refusal::{Refused, confirmed},
     cluster::protocol::Request,
     process::broker::Broker,
     shards::shard::{NamesError, ShardHandle},
@@ -131,7 +131,7 @@ async fn claim_in_first_shard(
 ) -> Result<Claim, Refused> {
     let first = find_shard(stream, ShardId(0))?;
     first.recovered().await.map_err(|_| NamesError::Failed)?;
-    Ok(first.held_by(name, generation)?)
+    confirmed(&first, first.held_by(name, generation)).await
 }
 
 /// Answers [`Request::Claim`].
@@ -183,7 +183,7 @@ pub(crate) async fn commit(
     }
     if let Some(first) = find_place(&stream, ShardId(0))?.shard {
         first.check_log()?;
-        first.held_by(&commit.name, commit.generation)?;
+        confirmed(&first, first.held_by(&commit.name, commit.generation)).await?;
     }
     let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
     let deadline = Instant::now() + ELECTION_TIME;
@@ -200,7 +200,7 @@ pub(crate) async fn commit(
         }
         let shard = find_shard(&stream, shard)?;
         shard.check_log()?;
-        shard.commit(&commit.name, commit.generation, offset)?;
+        confirmed(&shard, shard.commit(&commit.name, commit.generation, offset)).await?;
     }
     let Some(relays) = relays else { return Ok(()) };
     let parts = elsewhere.into_iter().map(|(owner, positions)| async move {

@@ -51,8 +51,7 @@ impl Troubles {
         let mut troubles = BTreeMap::new();
         for stream in only.map_or_else(|| streams.durable(), |name| Vec::from_iter(streams.get(name))) {
             let mut view = StorageView::<Vec<usize>>::default();
-            for (number, shard) in stream.shards() {
-                let status = shard.status();
+            for (number, status) in stream.stored() {
                 view.full |= is_full || status.state == ShardState::Full;
                 view.failed_shards
                     .extend((status.state == ShardState::Failed).then_some(number));

@@ -6,7 +6,7 @@ use felix_core::{AttachError, Delivery, Effect, LogStart, Publish, PublisherId, 
 use felix_log::{End, Need, NoRoom, Owner, Recalled, ShardLog, ShardState, Status};
 use felix_wire::{Batch, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, Start};
 
-use super::{Ended, ShardHandle, State};
+use super::{Core, Ended, ShardHandle, State};
 use crate::shards::log::Log;
 
 /// Offers a batch to the core once the log has room for it, and gives the log what the core has taken.
@@ -17,6 +17,9 @@ pub(super) fn publish(
     batch: IncomingBatch,
     now: Nanos,
 ) -> Publish {
+    if let Core::OfCopy(member) = core {
+        return member.replica.publish(publisher, batch, now, &mut member.out);
+    }
     match log.reserve(batch.len(), Need::Records) {
         Ok(slot) => {
             let published = core.publish(publisher, batch, now, effects);
@@ -55,7 +58,12 @@ impl ShardHandle {
     /// What the shard keeps: in its log, or else in its ring.
     pub(crate) fn status(&self) -> Status {
         if let Some(log) = self.disk_log() {
-            return log.status();
+            let mut status = log.status();
+            if let core @ Core::OfCopy(_) = &self.lock().core {
+                // The log of a copy may have more than is committed.
+                status.offsets.end = core.tail().max(status.offsets.start);
+            }
+            return status;
         }
         let core = &self.lock().core;
         Status {

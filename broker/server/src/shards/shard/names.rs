@@ -6,7 +6,7 @@ use felix_core::{Claim, NAME_BYTES, NameRefusal, Names, Shard};
 use felix_log::{Need, NoRoom, ShardState};
 use felix_wire::{ErrorCode, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
-use super::{Ended, ShardHandle, State};
+use super::{Core, Ended, ShardHandle, State};
 
 /// Why something was not done under a name.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -181,15 +181,19 @@ impl ShardHandle {
         if !state.core.has_room_for_control() {
             return Ok(false);
         }
-        match log.reserve(batch.len(), Need::Control) {
-            Ok(slot) => slot.append(state.core.append_control(batch, now)),
-            Err(NoRoom::Coming) => return Ok(false),
-            Err(NoRoom::Full) => return Err(NamesError::Full),
-            Err(NoRoom::Failed) => return Err(NamesError::Failed),
-        }
+        let appended = match &mut state.core {
+            Core::Own(core) => log.reserve(batch.len(), Need::Control).map(|slot| slot.append(core.append_control(batch, now))),
+            Core::OfCopy(member) => member.replica.append_control(batch, now, &mut member.out),
+        };
         self.count_names(&mut state);
         self.count(&mut state);
-        Ok(true)
+        self.act(state, None);
+        match appended {
+            Ok(()) => Ok(true),
+            Err(NoRoom::Coming) => Ok(false),
+            Err(NoRoom::Full) => Err(NamesError::Full),
+            Err(NoRoom::Failed) => Err(NamesError::Failed),
+        }
     }
 
     /// Repeats an attempt whenever the log has news, until it succeeds.

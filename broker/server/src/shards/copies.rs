@@ -1,0 +1,147 @@
+//! This broker's copies of quorum shards: it has those that the catalogue names, and gives them messages and ticks.
+
+mod homing;
+mod local;
+mod outlets;
+mod reads;
+mod roster;
+mod stopping;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        atomic::{AtomicBool, AtomicU64, Ordering::{Relaxed, SeqCst}},
+    },
+};
+
+use bytes::Bytes;
+use felix_log::{ShardKey, Volume};
+use felix_quorum::{Commons, Limits, Message};
+use felix_store::{Catalogue, ShardRef};
+use felix_wire::{Incarnation, ShardId};
+
+use crate::{cluster::traffic::Listener, shards::storage::parse};
+use homing::Turns;
+pub(crate) use local::{LocalCopy, Member};
+pub(crate) use outlets::Outlets;
+pub(crate) use reads::Reads;
+use roster::Roster;
+
+/// Followers' batches, and those that are kept for slow followers, may take one of so many parts of the shards' memory. They never
+/// wait for it: rings give way, and publishers wait.
+const REPLICATION_PART: u64 = 3;
+
+type Table = BTreeMap<ShardKey, Arc<LocalCopy>>;
+
+pub(crate) struct Copies {
+    table: RwLock<Table>,
+    outlets: Arc<Outlets>,
+    commons: Arc<Commons>,
+    /// What the memory account counts for the commons.
+    counted: AtomicU64,
+    is_stopping: AtomicBool,
+}
+
+impl Copies {
+    /// Begins to listen to the peers, without any copies yet.
+    pub(crate) fn start(outlets: Outlets) -> Arc<Self> {
+        let copies = Arc::new(Self {
+            table: RwLock::default(),
+            commons: Commons::new(Limits::new(outlets.memory.budget() / REPLICATION_PART)),
+            outlets: Arc::new(outlets),
+            counted: AtomicU64::new(0),
+            is_stopping: AtomicBool::new(false),
+        });
+        copies.outlets.traffic.listen(Arc::<Self>::downgrade(&copies));
+        copies
+    }
+
+    pub(crate) fn get(&self, key: ShardKey) -> Option<Arc<LocalCopy>> {
+        self.table().get(&key).cloned()
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<LocalCopy>> {
+        self.table().values().cloned().collect()
+    }
+
+    /// The copies of one stream, in the order of their shards.
+    pub(crate) fn of(&self, incarnation: Incarnation) -> Vec<Arc<LocalCopy>> {
+        let key = |number| ShardKey { incarnation, shard: ShardId(number) };
+        self.table().range(key(0)..=key(u32::MAX)).map(|(_, copy)| Arc::clone(copy)).collect()
+    }
+
+    /// The broker that leads a shard, as far as this one knows.
+    pub(crate) fn leader(&self, key: ShardKey) -> Option<u64> {
+        self.outlets.traffic.leaders.of(key).map(|leader| leader.broker)
+    }
+
+    /// The bytes that replication holds beside the shards.
+    pub(crate) fn held_bytes(&self) -> u64 {
+        self.counted.load(Relaxed)
+    }
+
+    /// Opens, changes and closes copies. One that was placed after the version `prepared` waits for its folder.
+    pub(crate) fn follow(&self, catalogue: &Catalogue, prepared: u64, volume: &Volume) {
+        let (broker, mut named) = (self.outlets.broker, BTreeSet::new());
+        for (name, stream) in catalogue.durable_streams() {
+            let Ok(incarnation) = parse(&stream.incarnation) else { continue };
+            for (number, shard) in (0..).zip(&stream.shards) {
+                let Some(roster) = Roster::of(catalogue, shard, broker) else { continue };
+                let key = ShardKey { incarnation, shard: ShardId(number) };
+                named.insert(key);
+                if shard.placed_on(broker) > Some(prepared) {
+                    continue;
+                }
+                match self.get(key) {
+                    Some(copy) => copy.place(roster),
+                    None => {
+                        let shard = (key, ShardRef::new(name, stream, number));
+                        self.add(LocalCopy::open(self, volume, shard, &stream.spec, roster));
+                    }
+                }
+            }
+        }
+        let gone: Vec<_> = self.table_mut().extract_if(.., |key, _| !named.contains(key)).collect();
+        gone.iter().for_each(|(_, copy)| copy.close());
+    }
+
+    fn add(&self, copy: Arc<LocalCopy>) {
+        self.table_mut().insert(copy.key, Arc::clone(&copy));
+        if self.is_stopping.load(SeqCst) {
+            copy.retire();
+        }
+    }
+
+    fn table(&self) -> RwLockReadGuard<'_, Table> {
+        self.table.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn table_mut(&self) -> RwLockWriteGuard<'_, Table> {
+        self.table.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Listener for Copies {
+    fn receive(&self, from: u64, messages: &mut dyn Iterator<Item = Bytes>) -> anyhow::Result<()> {
+        for mut bytes in messages {
+            let message = Message::decode(&mut bytes)?;
+            // The sender's catalogue may be ahead or behind. It repeats what matters.
+            if let Some(copy) = self.get(message.group()) {
+                copy.receive(from, message);
+            }
+        }
+        Ok(())
+    }
+
+    fn tick(&self) {
+        let Outlets { clock, memory, .. } = &*self.outlets;
+        let (now, mut turns) = (clock.now(), Turns::new());
+        for copy in self.table().values() {
+            copy.tick(now, &mut turns);
+        }
+        let held = self.commons.held_bytes();
+        memory.change(self.counted.swap(held, Relaxed), held);
+        memory.reclaim();
+    }
+}

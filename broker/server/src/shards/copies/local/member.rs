@@ -1,0 +1,132 @@
+//! The part of a copy that lives under the shard's lock: its replica, and the doing of what that asks for.
+
+use std::{
+    collections::BTreeSet,
+    fmt,
+    sync::{Arc, Weak},
+};
+
+use felix_core::ShardConfig;
+use felix_log::ShardKey;
+use felix_quorum::{CopyId, Event, Message, Output, Replica, Role};
+use felix_store::{CopyReport, Lead};
+use felix_wire::{Nanos, Offset};
+
+use super::LocalCopy;
+use crate::shards::{
+    copies::{Outlets, Roster, homing::{Homing, Turns}},
+    shard::ShardHandle,
+};
+
+pub(crate) struct Member {
+    pub(crate) replica: Replica,
+    /// It is emptied before the lock is given up, so that messages and answers keep their order.
+    pub(crate) out: Output,
+    pub(crate) config: ShardConfig,
+    pub(super) roster: Roster,
+    homing: Homing,
+    is_closed: bool,
+    copy: Weak<LocalCopy>,
+    outlets: Arc<Outlets>,
+}
+
+impl Member {
+    pub(super) fn new(replica: Replica, config: ShardConfig, roster: Roster, copy: Weak<LocalCopy>, outlets: Arc<Outlets>) -> Self {
+        Self { replica, out: Output::default(), config, roster, homing: Homing::new(), is_closed: false, copy, outlets }
+    }
+
+    pub(super) fn place(&mut self, roster: Roster) {
+        if self.roster != roster {
+            self.replica.place(roster.placement(), &mut self.out);
+            self.roster = roster;
+        }
+    }
+
+    pub(super) fn receive(&mut self, from: u64, message: Message) {
+        if self.roster.broker_of(message.sender()) == Some(from) {
+            self.replica.receive(message, &mut self.out);
+        }
+    }
+
+    pub(super) fn tick(&mut self, key: ShardKey, now: Nanos, turns: &mut Turns) {
+        let contact = |copy| self.outlets.contact(self.roster.broker_of(copy)?, key);
+        self.replica.tick(now, contact, &mut self.out);
+        if let Some(better) = self.replica.serves().and(self.roster.better_leader()) {
+            self.homing.tick(contact(better).is_some(), turns, || self.replica.hand_over(Some(better), &mut self.out));
+        }
+    }
+
+    pub(super) const fn close(&mut self) {
+        self.is_closed = true;
+    }
+
+    pub(super) fn report(&self, end: Offset) -> CopyReport {
+        let status = self.replica.status();
+        let ids = |copies: &BTreeSet<CopyId>| copies.iter().map(|copy| copy.0).collect();
+        CopyReport {
+            id: self.roster.own.0,
+            changed: self.roster.copies.changed,
+            is_lost: status.role == Role::Lost,
+            next_offset: end.0,
+            lead: self.replica.serves().map(|_| Lead {
+                voters: ids(&status.members.voters),
+                outgoing: ids(&status.members.outgoing),
+                learners: ids(&status.members.learners),
+                caught_up: status.copies.iter().filter(|copy| copy.has_caught_up).map(|copy| copy.id.0).collect(),
+                is_settled: status.is_settled,
+                lag_records: status.copies.iter().map(|copy| copy.lag).max().unwrap_or(0),
+            }),
+        }
+    }
+
+    /// Sends the messages, begins the reads and tells of a new lead. Returns whether the clients of its handle have to go; then
+    /// [`Self::move_on`] comes next.
+    pub(crate) fn carry_out(&mut self) -> bool {
+        for message in self.out.messages.drain(..) {
+            if let Some(broker) = self.roster.broker_of(message.receiver()) {
+                self.outlets.send(broker, &message);
+            }
+        }
+        for read in self.out.reads.drain(..) {
+            self.outlets.reads.begin(read, self.copy.clone());
+        }
+        while !self.out.events.is_empty() && let Some(copy) = self.copy.upgrade() {
+            match self.out.events.remove(0) {
+                Event::Serves { term, cause } => {
+                    tracing::debug!(shard = %copy.name, term = term.0, ?cause, "this broker leads");
+                    self.homing = Homing::new();
+                    self.outlets.count_new_leader(cause);
+                    copy.served.store(Some(copy.handle()));
+                    self.outlets.traffic.claim(copy.key, term);
+                }
+                Event::Resigned { term } => {
+                    tracing::debug!(shard = %copy.name, term = term.0, "this broker steps down");
+                    // Later events are for the next handle.
+                    return true;
+                }
+                Event::Lost => tracing::warn!(shard = %copy.name, "this broker's copy has lost records or votes; it will be filled anew from the other copies"),
+            }
+        }
+        self.is_closed
+    }
+
+    /// Gives up the claim, and returns the next handle unless the copy is closed.
+    pub(crate) fn move_on(self: Box<Self>) -> Option<Arc<ShardHandle>> {
+        let copy = self.copy.upgrade()?;
+        self.outlets.traffic.release(copy.key);
+        copy.served.store(None);
+        if self.is_closed {
+            return None;
+        }
+        let memory = self.outlets.memory.clone();
+        let next = Arc::new(ShardHandle::of_copy(self, Arc::clone(&copy.log), memory));
+        copy.handle.store(Arc::clone(&next));
+        Some(next)
+    }
+}
+
+impl fmt::Debug for Member {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.replica.fmt(out)
+    }
+}

@@ -1,0 +1,53 @@
+//! What a copy hears from its log.
+
+use felix_log::{End, Owner, Recalled};
+use felix_quorum::Replica;
+use felix_wire::Offset;
+
+use super::LocalCopy;
+
+impl Owner for LocalCopy {
+    fn recall(&self, recalled: Recalled<'_>) {
+        self.drive(|replica, _| replica.recall(recalled));
+    }
+
+    fn opened(&self, end: End) {
+        self.drive(|replica, out| replica.opened(end, out));
+    }
+
+    fn synced_to(&self, offset: Offset) {
+        self.drive(|replica, out| replica.synced_to(offset, out));
+    }
+
+    fn noted(&self, serial: u64) {
+        self.drive(|replica, out| replica.noted(serial, out));
+    }
+
+    fn failed(&self) {
+        self.drive(Replica::failed);
+    }
+
+    fn room_changed(&self) {
+        self.drive(Replica::room_changed);
+    }
+
+    fn summary(&self) -> Vec<u8> {
+        self.drive(|replica, _| replica.summary()).unwrap_or_default()
+    }
+
+    fn may_remove_below(&self, offset: Offset) -> bool {
+        self.drive(|replica, _| replica.may_remove_below(offset)) == Some(true)
+    }
+
+    fn removed_below(&self, offset: Offset) {
+        self.drive(|replica, _| replica.removed_below(offset));
+    }
+
+    fn is_replicated(&self) -> bool {
+        true
+    }
+
+    fn is_committed(&self, end: End) -> bool {
+        self.drive(|replica, _| replica.is_committed(end)) == Some(true)
+    }
+}

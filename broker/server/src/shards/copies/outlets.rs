@@ -1,0 +1,54 @@
+//! The parts of the broker that all its copies use.
+
+use std::sync::Arc;
+
+use felix_log::ShardKey;
+use felix_quorum::{Cause, Contact, Message};
+
+use super::Reads;
+use crate::{
+    cluster::traffic::{TICK, Traffic},
+    process::{clock::Clock, metrics::ClusterMetrics},
+    shards::memory_account::MemoryAccount,
+};
+
+pub(crate) struct Outlets {
+    /// This broker's key.
+    pub(crate) broker: u64,
+    pub(crate) traffic: Arc<Traffic>,
+    pub(crate) reads: Arc<Reads>,
+    pub(crate) memory: MemoryAccount,
+    pub(crate) metrics: Arc<ClusterMetrics>,
+    pub(crate) clock: Clock,
+}
+
+impl Outlets {
+    /// Drops the message if there is no link or no room. Its group repeats what matters.
+    pub(super) fn send(&self, to: u64, message: &Message) {
+        if message.is_urgent() {
+            self.traffic.send_urgent(to, |head| {
+                message.encode(head);
+            });
+        } else {
+            self.traffic.send_data(to, |head| message.encode(head).iter().map(|batch| batch.bytes().clone()));
+        }
+    }
+
+    /// `None` unless the peer is alive.
+    pub(super) fn contact(&self, peer: u64, shard: ShardKey) -> Option<Contact> {
+        Some(Contact { process: self.traffic.process(peer)?, leads: self.traffic.leaders.claim_of(peer, shard) })
+    }
+
+    pub(super) fn count_new_leader(&self, cause: Cause) {
+        match cause {
+            Cause::Start => {}
+            Cause::HandOver => {
+                self.metrics.handovers.inc();
+            }
+            Cause::Failover { ticks } => {
+                self.metrics.failovers.inc();
+                self.metrics.failover_seconds.observe(u64::from(ticks) * TICK.as_nanos() as u64);
+            }
+        }
+    }
+}

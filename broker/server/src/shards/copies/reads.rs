@@ -1,0 +1,45 @@
+//! Reads logs for followers that are behind, on threads that may wait for the disk.
+
+use std::sync::{Arc, Weak};
+
+use felix_quorum::LogRead;
+use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
+
+use super::LocalCopy;
+use crate::shards::{memory_account::MemoryAccount, pace::Pace};
+
+/// So many reads of each kind run at the same time.
+const AT_ONCE: usize = 3;
+
+/// Subscriptions have permits of their own, so they cannot hold up replication.
+pub(crate) struct Reads {
+    paced: Semaphore,
+    /// For reads that a majority waits for, or that only make up for what is newly published.
+    prompt: Semaphore,
+    pace: Arc<Pace>,
+    memory: MemoryAccount,
+    threads: Handle,
+}
+
+impl Reads {
+    pub(crate) fn new(threads: Handle, pace: Arc<Pace>, memory: MemoryAccount) -> Arc<Self> {
+        Arc::new(Self { paced: Semaphore::new(AT_ONCE), prompt: Semaphore::new(AT_ONCE), pace, memory, threads })
+    }
+
+    /// A copy asks for one read for each follower at a time, which bounds the tasks.
+    pub(super) fn begin(self: &Arc<Self>, read: LogRead, copy: Weak<LocalCopy>) {
+        self.threads.spawn(Arc::clone(self).run(read, copy));
+    }
+
+    async fn run(self: Arc<Self>, read: LogRead, copy: Weak<LocalCopy>) -> Option<()> {
+        let is_paced = read.is_paced();
+        let permits = if is_paced { &self.paced } else { &self.prompt };
+        let _permit = permits.acquire().await.ok()?;
+        let finished = spawn_blocking(|| read.run()).await.ok()?;
+        if is_paced {
+            let _counted = self.memory.hold(finished.bytes());
+            self.pace.take(finished.bytes()).await;
+        }
+        copy.upgrade()?.drive(|replica, out| replica.finish_read(finished, out))
+    }
+}

@@ -1,0 +1,44 @@
+//! How a broker that stops gives its leaderships away.
+
+use std::{sync::atomic::Ordering::SeqCst, time::Duration};
+
+use futures::{StreamExt, future::join_all, stream};
+use tokio::time::timeout;
+
+use super::{Copies, LocalCopy};
+
+/// So many shards are handed over at a time. The others go on serving, so no pause grows with the number of shards.
+const AT_ONCE: usize = 16;
+/// A hand-over that takes longer lets the next one begin.
+const TURN: Duration = Duration::from_millis(200);
+/// After this time, all shards that have not had their turn are handed over together.
+const ALL_TURNS: Duration = Duration::from_secs(4);
+/// The wait for the last ones. A shard that still has no other leader then elects one when this broker is gone.
+const LAST_WAIT: Duration = Duration::from_secs(3);
+
+impl Copies {
+    /// Hands over every shard that another copy can take. The copies go on following and voting, but never lead again.
+    pub(crate) async fn retire(&self) {
+        self.is_stopping.store(true, SeqCst);
+        let (leaders, followers): (Vec<_>, Vec<_>) = self.all().into_iter().partition(|copy| copy.served().is_some());
+        followers.iter().for_each(|copy| copy.retire());
+        let turns = stream::iter(0..leaders.len()).for_each_concurrent(AT_ONCE, async |index| {
+            timeout(TURN, self.hand_over(&leaders[index])).await.ok();
+        });
+        timeout(ALL_TURNS, turns).await.ok();
+        timeout(LAST_WAIT, join_all(leaders.iter().map(|copy| self.hand_over(copy)))).await.ok();
+        if !leaders.is_empty() {
+            let kept = leaders.iter().filter(|copy| copy.served().is_some()).count();
+            tracing::info!(shards = leaders.len() - kept, kept, "the broker has handed over its quorum shards");
+        }
+    }
+
+    /// Waits until another broker serves the shard, unless none can.
+    async fn hand_over(&self, copy: &LocalCopy) {
+        copy.retire();
+        if copy.drive(|replica, out| replica.serves().is_none() || replica.hand_over(None, out)) == Some(true) {
+            let mut leaders = self.outlets.traffic.leaders.watch(copy.key);
+            leaders.wait_for(|leader| leader.is_some_and(|leader| leader.broker != self.outlets.broker)).await.ok();
+        }
+    }
+}
