@@ -9,9 +9,11 @@ mod support;
 
 mod bad_peers;
 mod checked_load;
+mod copies;
 mod failures;
 mod growing;
 mod lost_copies;
+mod leaders;
 mod moving;
 mod passing_on;
 mod records;

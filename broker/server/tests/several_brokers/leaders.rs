@@ -1,0 +1,111 @@
+//! Quorum shards get other leaders, and their clients go on.
+
+use felix_client::{Reached, Record};
+use hyper::Method;
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::{
+    records::{from_the_start, publisher, receive_all, send},
+    site::{Site, Syncs, until},
+    support::{STREAM, next_number, numbered, wire, within},
+};
+
+impl Site {
+    /// Waits until each of three brokers leads so many shards.
+    async fn until_each_leads(&self, shards: u64) {
+        for broker in 0..3 {
+            until(async || self.metric(broker, "felix_quorum_leaders").await, |led| *led == shards).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn producers_and_names_outlive_their_leader() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3})).await;
+    let leader = site.leaders(0, STREAM).await[0];
+    let other = (leader + 1) % 3;
+    let client = site[other].client().await;
+    let billing = async || within(client.subscribe(STREAM).name("billing").open()).await.unwrap();
+    let (mut named, orders) = (billing().await, publisher(&client, STREAM).await);
+
+    let (_endpoint, connection, _send, _recv) = wire::greeted(&site[other]).await;
+    let first_try = async |(mut send, mut recv): (quinn::SendStream, quinn::RecvStream)| {
+        within(send.write_all(&wire::batch(7, 0, &numbered(0, 8)))).await.unwrap();
+        wire::answers(&mut recv, 1).await[0].unwrap()
+    };
+    let offset = first_try(wire::publisher(&connection).await).await;
+    let mut stored = send(&orders, 1..50, 8).await;
+    stored.insert(0, (0, offset));
+    receive_all(&mut named, stored.clone()).await;
+
+    site.kill(leader).await;
+    let later = send(&orders, 50..100, 8).await;
+    assert_eq!(first_try(wire::publisher_again(&connection, 7).await).await, offset);
+    receive_all(&mut named, later.clone()).await;
+    within(named.commit()).await.unwrap();
+    drop(named);
+    stored.extend(later);
+    receive_all(&mut from_the_start(&client, STREAM).await, stored).await;
+
+    // A hand-over takes the positions along.
+    site.start(leader).await;
+    site.until_each_leads(1).await;
+    let ack = within(orders.send(Record::new(numbered(100, 8)))).await.unwrap();
+    assert_eq!(within(ack).await.unwrap().reached, Reached::Quorum);
+    assert_eq!(next_number(&mut billing().await).await, 100);
+    assert_eq!(site.change(other, Method::DELETE, "streams/orders/subscriptions/billing", None).await.0, 200);
+}
+
+#[tokio::test]
+async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
+    let mut site = Site::new().with_three_brokers().await;
+    let load = site.load(STREAM, json!({"class": "quorum", "shards": 12})).await;
+    let handovers = async |site: &Site| site.metric(0, "felix_handovers_total").await + site.metric(1, "felix_handovers_total").await;
+    let longest_pause = async || {
+        load.until_acks().await.unwrap();
+        load.take_pauses().into_values().max().unwrap()
+    };
+    site.until_all_copies().await;
+    site.until_each_leads(4).await;
+    let (before, usual) = (handovers(&site).await, longest_pause().await);
+    site.stop(2).await;
+    let away = longest_pause().await;
+    assert!(handovers(&site).await >= before + 4);
+    site.start(2).await;
+    site.until_each_leads(4).await;
+    println!("longest time between two acks: {usual:.0?} before, {away:.0?} at a stop, {:.0?} at the return", longest_pause().await);
+    load.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_leader_whose_disk_fails_hands_over() {
+    let site = Site::new().with_faulty_disks().with_three_brokers().await;
+    let load = site.load(STREAM, json!({"class": "quorum", "shards": 3})).await;
+    site.until_each_leads(1).await;
+    site.set_syncs(2, Syncs::Fail);
+    until(async || site.leaders(0, STREAM).await, |leaders| !leaders.contains(&2)).await;
+    load.until_acks().await.unwrap();
+    load.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_leader_without_followers_neither_acks_nor_delivers() {
+    let site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "quorum"})).await;
+    site.until_all_copies().await;
+    let leader = site.leaders(0, STREAM).await[0];
+    let client = site[leader].client().await;
+    let (orders, mut all) = (publisher(&client, STREAM).await, from_the_start(&client, STREAM).await);
+    let signal_followers = |signal| [1, 2].map(|step| site.signal((leader + step) % 3, signal));
+    signal_followers(Signal::STOP);
+    let mut sending = std::pin::pin!(send(&orders, 0..10, 8));
+    tokio::select! {
+        _ = &mut sending => panic!("one copy has acknowledged records"),
+        _ = all.next() => panic!("one copy has delivered a record"),
+        _ = until(async || site.metric(leader, "felix_quorum_leaders").await, |led| *led == 0) => {}
+    }
+    signal_followers(Signal::CONT);
+    receive_all(&mut all, sending.await).await;
+}
