@@ -86,12 +86,20 @@ impl From<Ended> for Refused {
 
 /// Passes on the outcome of a request to a shard. A client that may only have known more than a replaced leader is sent to the next
 /// one, because it would take the refusal as final.
-pub(crate) async fn confirmed<T>(shard: &ShardHandle, outcome: Result<T, impl Into<Refused>>) -> Result<T, Refused> {
+pub(crate) async fn confirmed<T>(
+    shard: &ShardHandle,
+    outcome: Result<T, impl Into<Refused>>,
+) -> Result<T, Refused> {
     let refused: Refused = match outcome {
         Ok(granted) => return Ok(granted),
         Err(error) => error.into(),
     };
-    let may_know_more = [ErrorCode::StartBeyondEnd, ErrorCode::UnknownName, ErrorCode::ProtocolViolation].contains(&refused.refusal.code);
+    let may_know_more = [
+        ErrorCode::StartBeyondEnd,
+        ErrorCode::UnknownName,
+        ErrorCode::ProtocolViolation,
+    ]
+    .contains(&refused.refusal.code);
     if shard.has_stepped_down() || (may_know_more && Box::pin(shard.turns_out_replaced()).await) {
         return Err(Ended::Lead.into());
     }

@@ -47,13 +47,13 @@ pub(crate) trait Listener: Send + Sync {
     /// A [`TICK`] or more has passed.
     fn tick(&self);
     /// A link to or from the peer is new, or the peer is heard again. Messages may have been lost.
-    fn linked(&self, peer: u64);
+    fn linked(&self, _peer: u64) {}
     /// The peer has fallen silent, has restarted, or has said goodbye.
-    fn lost(&self, peer: u64);
+    fn lost(&self, _peer: u64) {}
     /// Data for the peer was refused, and is taken again.
-    fn room(&self, peer: u64);
+    fn room(&self, _peer: u64) {}
     /// The peer no longer claims the shard.
-    fn released(&self, peer: u64, shard: ShardKey);
+    fn released(&self, _peer: u64, _shard: ShardKey) {}
     /// Whether data has to wait at its senders.
     fn is_full(&self) -> bool {
         false

@@ -15,8 +15,8 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family},
 };
 
-pub(crate) use cluster::ClusterMetrics;
 pub(crate) use access::AccessMetrics;
+pub(crate) use cluster::ClusterMetrics;
 pub(crate) use exposition::{Dropped, LaneTotals, MemoryShare, QuicTotals, Snapshot};
 pub(crate) use histogram::LatencyHistogram;
 pub(crate) use log::LogMetrics;

@@ -439,14 +439,16 @@ async fn assemble(
     );
     let key = cluster.as_ref().map_or(0, |cluster| cluster.key);
     let pace = Arc::new(Pace::new(settings.catch_up_bytes_per_second.0));
-    let copies = cluster.as_ref().map(|cluster| Copies::start(Outlets {
-        broker: key,
-        traffic: Arc::clone(&cluster.traffic),
-        reads: Reads::new(background.clone(), Arc::clone(&pace), memory.clone()),
-        memory: memory.clone(),
-        metrics: Arc::clone(&metrics.cluster),
-        clock,
-    }));
+    let copies = cluster.as_ref().map(|cluster| {
+        Copies::start(Outlets {
+            broker: key,
+            traffic: Arc::clone(&cluster.traffic),
+            reads: Reads::new(background.clone(), Arc::clone(&pace), memory.clone()),
+            memory: memory.clone(),
+            metrics: Arc::clone(&metrics.cluster),
+            clock,
+        })
+    });
     let streams = LiveStreams::new(key, memory.clone(), Arc::new(storage)).with_copies(copies);
     let open_streams = Gauge::new(budget.max_streams());
     Ok(Broker {

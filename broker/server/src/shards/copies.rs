@@ -11,7 +11,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
-        atomic::{AtomicBool, AtomicU64, Ordering::{Relaxed, SeqCst}},
+        atomic::{
+            AtomicBool, AtomicU64,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
 };
 
@@ -67,8 +70,14 @@ impl Copies {
 
     /// The copies of one stream, in the order of their shards.
     pub(crate) fn of(&self, incarnation: Incarnation) -> Vec<Arc<LocalCopy>> {
-        let key = |number| ShardKey { incarnation, shard: ShardId(number) };
-        self.table().range(key(0)..=key(u32::MAX)).map(|(_, copy)| Arc::clone(copy)).collect()
+        let key = |number| ShardKey {
+            incarnation,
+            shard: ShardId(number),
+        };
+        self.table()
+            .range(key(0)..=key(u32::MAX))
+            .map(|(_, copy)| Arc::clone(copy))
+            .collect()
     }
 
     /// The broker that leads a shard, as far as this one knows.
@@ -85,10 +94,17 @@ impl Copies {
     pub(crate) fn follow(&self, catalogue: &Catalogue, prepared: u64, volume: &Volume) {
         let (broker, mut named) = (self.outlets.broker, BTreeSet::new());
         for (name, stream) in catalogue.durable_streams() {
-            let Ok(incarnation) = parse(&stream.incarnation) else { continue };
+            let Ok(incarnation) = parse(&stream.incarnation) else {
+                continue;
+            };
             for (number, shard) in (0..).zip(&stream.shards) {
-                let Some(roster) = Roster::of(catalogue, shard, broker) else { continue };
-                let key = ShardKey { incarnation, shard: ShardId(number) };
+                let Some(roster) = Roster::of(catalogue, shard, broker) else {
+                    continue;
+                };
+                let key = ShardKey {
+                    incarnation,
+                    shard: ShardId(number),
+                };
                 named.insert(key);
                 if shard.placed_on(broker) > Some(prepared) {
                     continue;
@@ -102,7 +118,10 @@ impl Copies {
                 }
             }
         }
-        let gone: Vec<_> = self.table_mut().extract_if(.., |key, _| !named.contains(key)).collect();
+        let gone: Vec<_> = self
+            .table_mut()
+            .extract_if(.., |key, _| !named.contains(key))
+            .collect();
         gone.iter().for_each(|(_, copy)| copy.close());
     }
 

@@ -8,7 +8,10 @@ use std::{
 use arc_swap::ArcSwap;
 use felix_core::{Dropped, Limits, ShardConfig};
 use felix_log::{Retention, ShardKey, Status, Volume};
-use felix_store::{Catalogue, CopyReport, ShardRef, OverloadPolicy, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec};
+use felix_store::{
+    Catalogue, CopyReport, OverloadPolicy, ShardEntry, ShardRef, SlowSubscriberPolicy, StreamEntry,
+    StreamSpec,
+};
 use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
 
 use crate::{
@@ -107,7 +110,9 @@ impl Stream {
             incarnation,
             spec: ArcSwap::from_pointee(entry.spec.clone()),
             places: RwLock::new(vec![Place::default(); entry.shards.len()]),
-            copies: copies.filter(|_| entry.spec.class == felix_store::StreamClass::Quorum).cloned(),
+            copies: copies
+                .filter(|_| entry.spec.class == felix_store::StreamClass::Quorum)
+                .cloned(),
             formerly_dropped: Mutex::default(),
             policies_seen: Mutex::default(),
         }
@@ -145,7 +150,10 @@ impl Stream {
     /// The shards that this broker serves, with their numbers.
     pub(crate) fn shards(&self) -> Vec<(usize, Arc<ShardHandle>)> {
         if self.copies.is_some() {
-            return self.copies().filter_map(|copy| Some((copy.key.shard.0 as usize, copy.served()?))).collect();
+            return self
+                .copies()
+                .filter_map(|copy| Some((copy.key.shard.0 as usize, copy.served()?)))
+                .collect();
         }
         let places = self.places.read().unwrap_or_else(PoisonError::into_inner);
         places
@@ -158,9 +166,15 @@ impl Stream {
     /// The state of each shard that this broker stores, as a leader or as a follower.
     pub(crate) fn stored(&self) -> Vec<(usize, Status)> {
         if self.copies.is_some() {
-            return self.copies().map(|copy| (copy.key.shard.0 as usize, copy.log.status())).collect();
+            return self
+                .copies()
+                .map(|copy| (copy.key.shard.0 as usize, copy.log.status()))
+                .collect();
         }
-        self.shards().into_iter().map(|(number, shard)| (number, shard.status())).collect()
+        self.shards()
+            .into_iter()
+            .map(|(number, shard)| (number, shard.status()))
+            .collect()
     }
 
     fn copies(&self) -> impl Iterator<Item = Arc<LocalCopy>> {
@@ -169,7 +183,10 @@ impl Stream {
 
     pub(crate) fn place(&self, shard: ShardId) -> Option<Place> {
         if let Some(copies) = &self.copies {
-            let key = ShardKey { incarnation: self.incarnation, shard };
+            let key = ShardKey {
+                incarnation: self.incarnation,
+                shard,
+            };
             return (shard.0 < self.shard_count()).then(|| Place {
                 broker: copies.leader(key).unwrap_or(0),
                 shard: copies.get(key).and_then(|copy| copy.served()),
@@ -237,7 +254,10 @@ impl Stream {
                     ring_bytes: entry.spec.ring_bytes,
                     limits: Limits::default(),
                 };
-                place.shard.insert(logs.begin_shard(config, &entry.spec, memory.clone())).register();
+                place
+                    .shard
+                    .insert(logs.begin_shard(config, &entry.spec, memory.clone()))
+                    .register();
             }
         }
         abandoned
@@ -333,7 +353,8 @@ impl LiveStreams {
     /// What each copy on this broker says about itself.
     pub(crate) fn copy_reports(&self) -> Vec<(ShardRef, CopyReport)> {
         let all = self.copies.iter().flat_map(|copies| copies.all());
-        all.filter_map(|copy| Some((copy.name.clone(), copy.report()?))).collect()
+        all.filter_map(|copy| Some((copy.name.clone(), copy.report()?)))
+            .collect()
     }
 
     /// Streams that begin from now on have this log.

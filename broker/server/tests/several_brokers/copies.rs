@@ -16,12 +16,16 @@ use crate::{
 
 fn folders(site: &Site, broker: u8) -> Vec<PathBuf> {
     let entries = fs::read_dir(site.volume(broker).join("logs")).unwrap();
-    entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()).collect()
+    entries
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.is_dir())
+        .collect()
 }
 
 /// Makes a stream of one shard, and returns its leader and then its followers.
 async fn one_shard(site: &Site, retention: serde_json::Value) -> [u8; 3] {
-    site.put_stream(0, STREAM, json!({"class": "quorum", "retention": retention})).await;
+    site.put_stream(0, STREAM, json!({"class": "quorum", "retention": retention}))
+        .await;
     site.until_all_copies().await;
     let leader = site.leaders(0, STREAM).await[0];
     [0, 1, 2].map(|step| (leader + step) % 3)
@@ -38,14 +42,22 @@ async fn a_founder_without_its_files_does_not_vote_acknowledged_records_away() {
     fs::remove_dir_all(site.volume(wiped).join("logs")).unwrap();
     site.start(wiped).await;
     site.start(behind).await;
-    site.until_view(behind, |view| view["shardsMoving"] == 1 && view["shardsWithoutLeader"] == 1).await;
+    site.until_view(behind, |view| {
+        view["shardsMoving"] == 1 && view["shardsWithoutLeader"] == 1
+    })
+    .await;
 
     site.start(leader).await;
     site.until_all_copies().await;
     site.stop(leader).await;
-    receive_all(&mut from_the_start(&site[wiped].client().await, STREAM).await, stored).await;
+    receive_all(
+        &mut from_the_start(&site[wiped].client().await, STREAM).await,
+        stored,
+    )
+    .await;
 
-    site.change(wiped, Method::DELETE, "streams/orders?owner=test", None).await;
+    site.change(wiped, Method::DELETE, "streams/orders?owner=test", None)
+        .await;
     site.start(leader).await;
     for broker in 0..3 {
         until(async || folders(&site, broker), Vec::is_empty).await;
@@ -75,7 +87,10 @@ async fn a_copy_catches_up_at_its_rate_although_more_is_published() {
         () = twice_the_rate => {}
         () = site.until_all_copies() => {}
     }
-    println!("a copy has made up 12 MiB at 2 MiB/s in {:.1?}, while 4 MiB/s were published", begun.elapsed());
+    println!(
+        "a copy has made up 12 MiB at 2 MiB/s in {:.1?}, while 4 MiB/s were published",
+        begun.elapsed()
+    );
     assert!(begun.elapsed() > Duration::from_secs(2));
 }
 
@@ -85,12 +100,20 @@ async fn a_copy_goes_on_behind_what_retention_has_removed() {
     let [leader, _, behind] = one_shard(&site, json!({"bytes": 1 << 20})).await;
     site.stop(behind).await;
     let client = site[leader].client().await;
-    drop(within(client.subscribe(STREAM).name("billing").open()).await.unwrap());
+    drop(
+        within(client.subscribe(STREAM).name("billing").open())
+            .await
+            .unwrap(),
+    );
     let orders = publisher(&client, STREAM).await;
     for number in 0..24 {
         send(&orders, number..number + 1, 256 << 10).await;
     }
-    until(async || site.get(leader, "streams/orders/shards").await, |view| view["shards"][0]["firstOffset"].as_u64() > Some(8)).await;
+    until(
+        async || site.get(leader, "streams/orders/shards").await,
+        |view| view["shards"][0]["firstOffset"].as_u64() > Some(8),
+    )
+    .await;
     site.start(behind).await;
     site.until_all_copies().await;
 
@@ -100,9 +123,15 @@ async fn a_copy_goes_on_behind_what_retention_has_removed() {
     let last = send(&orders, 24..25, 8).await;
     site.kill(leader).await;
     site.start(other).await;
-    until(async || site.leaders(behind, STREAM).await, |leaders| *leaders == [behind]).await;
+    until(
+        async || site.leaders(behind, STREAM).await,
+        |leaders| *leaders == [behind],
+    )
+    .await;
     let client = site[behind].client().await;
-    let mut named = within(client.subscribe(STREAM).name("billing").open()).await.unwrap();
+    let mut named = within(client.subscribe(STREAM).name("billing").open())
+        .await
+        .unwrap();
     assert!(matches!(next(&mut named).await, Delivery::Gap(gap) if gap.reason == GapReason::NotKept));
     let from_last = client.subscribe(STREAM).start(Start::Offset(last[&24].1));
     receive_all(&mut within(from_last.open()).await.unwrap(), last).await;
@@ -115,10 +144,19 @@ async fn a_copy_goes_on_behind_what_retention_has_removed() {
 async fn a_thousand_idle_quorum_shards_cost_little() {
     let site = Site::new().with_three_brokers().await;
     for number in 0..20 {
-        site.put_stream(0, &format!("idle-{number}"), json!({"class": "quorum", "shards": 50})).await;
+        site.put_stream(
+            0,
+            &format!("idle-{number}"),
+            json!({"class": "quorum", "shards": 50}),
+        )
+        .await;
     }
     site.until_all_copies().await;
     let bound = std::env::var_os("BROKER").map_or(f64::MAX, |_| 3.0);
-    let percent = until(async || percent_used(&site).await, |percent| percent.iter().all(|percent| *percent < bound)).await;
+    let percent = until(
+        async || percent_used(&site).await,
+        |percent| percent.iter().all(|percent| *percent < bound),
+    )
+    .await;
     println!("1000 idle quorum shards: the brokers take {percent:.1?} % of a core");
 }

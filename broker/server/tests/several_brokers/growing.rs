@@ -89,15 +89,23 @@ async fn ten_thousand_idle_shards_cost_little() {
         )
         .await;
     }
-    let percent = until(async || percent_used(site).await, |percent| percent.iter().all(|percent| *percent < 2.0)).await;
+    let percent = until(
+        async || percent_used(site).await,
+        |percent| percent.iter().all(|percent| *percent < 2.0),
+    )
+    .await;
     println!("10000 idle memory shards: the brokers take {percent:.1?} % of a core");
 }
 
 /// How much of a core each of three brokers takes in the next seconds.
 pub(crate) async fn percent_used(site: &Site) -> [f64; 3] {
-    let (begun, before) = (Instant::now(), [0, 1, 2].map(|broker| (broker, hundredths_used(site[broker].id()))));
+    let (begun, before) = (
+        Instant::now(),
+        [0, 1, 2].map(|broker| (broker, hundredths_used(site[broker].id()))),
+    );
     sleep(Duration::from_secs(5)).await;
-    before.map(|(broker, before)| (hundredths_used(site[broker].id()) - before) / begun.elapsed().as_secs_f64())
+    before
+        .map(|(broker, before)| (hundredths_used(site[broker].id()) - before) / begun.elapsed().as_secs_f64())
 }
 
 /// The processor time of a process in hundredths of a second.

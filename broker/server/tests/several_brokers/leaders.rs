@@ -15,7 +15,11 @@ impl Site {
     /// Waits until each of three brokers leads so many shards.
     async fn until_each_leads(&self, shards: u64) {
         for broker in 0..3 {
-            until(async || self.metric(broker, "felix_quorum_leaders").await, |led| *led == shards).await;
+            until(
+                async || self.metric(broker, "felix_quorum_leaders").await,
+                |led| *led == shards,
+            )
+            .await;
         }
     }
 }
@@ -23,16 +27,23 @@ impl Site {
 #[tokio::test]
 async fn producers_and_names_outlive_their_leader() {
     let mut site = Site::new().with_three_brokers().await;
-    site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3})).await;
+    site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
+        .await;
     let leader = site.leaders(0, STREAM).await[0];
     let other = (leader + 1) % 3;
     let client = site[other].client().await;
-    let billing = async || within(client.subscribe(STREAM).name("billing").open()).await.unwrap();
+    let billing = async || {
+        within(client.subscribe(STREAM).name("billing").open())
+            .await
+            .unwrap()
+    };
     let (mut named, orders) = (billing().await, publisher(&client, STREAM).await);
 
     let (_endpoint, connection, _send, _recv) = wire::greeted(&site[other]).await;
     let first_try = async |(mut send, mut recv): (quinn::SendStream, quinn::RecvStream)| {
-        within(send.write_all(&wire::batch(7, 0, &numbered(0, 8)))).await.unwrap();
+        within(send.write_all(&wire::batch(7, 0, &numbered(0, 8))))
+            .await
+            .unwrap();
         wire::answers(&mut recv, 1).await[0].unwrap()
     };
     let offset = first_try(wire::publisher(&connection).await).await;
@@ -42,7 +53,10 @@ async fn producers_and_names_outlive_their_leader() {
 
     site.kill(leader).await;
     let later = send(&orders, 50..100, 8).await;
-    assert_eq!(first_try(wire::publisher_again(&connection, 7).await).await, offset);
+    assert_eq!(
+        first_try(wire::publisher_again(&connection, 7).await).await,
+        offset
+    );
     receive_all(&mut named, later.clone()).await;
     within(named.commit()).await.unwrap();
     drop(named);
@@ -55,14 +69,26 @@ async fn producers_and_names_outlive_their_leader() {
     let ack = within(orders.send(Record::new(numbered(100, 8)))).await.unwrap();
     assert_eq!(within(ack).await.unwrap().reached, Reached::Quorum);
     assert_eq!(next_number(&mut billing().await).await, 100);
-    assert_eq!(site.change(other, Method::DELETE, "streams/orders/subscriptions/billing", None).await.0, 200);
+    assert_eq!(
+        site.change(
+            other,
+            Method::DELETE,
+            "streams/orders/subscriptions/billing",
+            None
+        )
+        .await
+        .0,
+        200
+    );
 }
 
 #[tokio::test]
 async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
     let mut site = Site::new().with_three_brokers().await;
     let load = site.load(STREAM, json!({"class": "quorum", "shards": 12})).await;
-    let handovers = async |site: &Site| site.metric(0, "felix_handovers_total").await + site.metric(1, "felix_handovers_total").await;
+    let handovers = async |site: &Site| {
+        site.metric(0, "felix_handovers_total").await + site.metric(1, "felix_handovers_total").await
+    };
     let longest_pause = async || {
         load.until_acks().await.unwrap();
         load.take_pauses().into_values().max().unwrap()
@@ -75,7 +101,10 @@ async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
     assert!(handovers(&site).await >= before + 4);
     site.start(2).await;
     site.until_each_leads(4).await;
-    println!("longest time between two acks: {usual:.0?} before, {away:.0?} at a stop, {:.0?} at the return", longest_pause().await);
+    println!(
+        "longest time between two acks: {usual:.0?} before, {away:.0?} at a stop, {:.0?} at the return",
+        longest_pause().await
+    );
     load.finish().await.unwrap();
 }
 
@@ -85,7 +114,11 @@ async fn a_leader_whose_disk_fails_hands_over() {
     let load = site.load(STREAM, json!({"class": "quorum", "shards": 3})).await;
     site.until_each_leads(1).await;
     site.set_syncs(2, Syncs::Fail);
-    until(async || site.leaders(0, STREAM).await, |leaders| !leaders.contains(&2)).await;
+    until(
+        async || site.leaders(0, STREAM).await,
+        |leaders| !leaders.contains(&2),
+    )
+    .await;
     load.until_acks().await.unwrap();
     load.finish().await.unwrap();
 }
@@ -97,7 +130,10 @@ async fn a_leader_without_followers_neither_acks_nor_delivers() {
     site.until_all_copies().await;
     let leader = site.leaders(0, STREAM).await[0];
     let client = site[leader].client().await;
-    let (orders, mut all) = (publisher(&client, STREAM).await, from_the_start(&client, STREAM).await);
+    let (orders, mut all) = (
+        publisher(&client, STREAM).await,
+        from_the_start(&client, STREAM).await,
+    );
     let signal_followers = |signal| [1, 2].map(|step| site.signal((leader + step) % 3, signal));
     signal_followers(Signal::STOP);
     let mut sending = std::pin::pin!(send(&orders, 0..10, 8));

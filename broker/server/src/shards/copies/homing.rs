@@ -8,7 +8,7 @@ const UNFIT_TICKS: u32 = 5;
 /// The pause after a hand-over that did not succeed. Publishers have waited for it in vain.
 const FAILED_TICKS: u32 = 300;
 /// So many hand-overs a broker begins in one tick.
-const PER_TICK: u32 = 4;
+const PER_TICK: u32 = 8;
 
 /// The hand-overs that may still begin in this tick.
 pub(super) struct Turns(u32);
@@ -30,7 +30,11 @@ impl Homing {
 
     /// `hand_over` says whether the preferred copy is fit, so that the hand-over has begun.
     pub(super) fn tick(&mut self, is_alive: bool, turns: &mut Turns, hand_over: impl FnOnce() -> bool) {
-        self.0 = if is_alive { self.0.saturating_sub(1) } else { STEADY_TICKS };
+        self.0 = if is_alive {
+            self.0.saturating_sub(1)
+        } else {
+            STEADY_TICKS
+        };
         if self.0 > 0 || turns.0 == 0 {
             return;
         }
@@ -44,9 +48,9 @@ impl Homing {
 mod tests {
     use super::*;
 
-    /// The tick of each hand-over that ten leaders begin.
+    /// The tick of each hand-over that twenty leaders begin.
     fn begun(is_alive: fn(u32) -> bool, is_fit: fn(usize) -> bool) -> Vec<u32> {
-        let (mut leaders, mut begun) = ([(); 10].map(|()| Homing::new()), Vec::new());
+        let (mut leaders, mut begun) = ([(); 20].map(|()| Homing::new()), Vec::new());
         for tick in 1..100 {
             let mut turns = Turns::new();
             for (shard, leader) in leaders.iter_mut().enumerate() {
@@ -61,7 +65,10 @@ mod tests {
 
     #[test]
     fn a_few_go_at_a_time_and_the_unfit_hold_up_nobody() {
-        assert_eq!(begun(|_| true, |shard| shard >= 4), [20, 20, 20, 20, 21, 21]);
+        assert_eq!(
+            begun(|_| true, |shard| shard >= 10),
+            [20, 20, 20, 20, 20, 20, 20, 20, 21, 21]
+        );
     }
 
     #[test]

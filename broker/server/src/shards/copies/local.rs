@@ -30,7 +30,13 @@ pub(crate) struct LocalCopy {
 }
 
 impl LocalCopy {
-    pub(super) fn open(copies: &Copies, volume: &Volume, (key, name): (ShardKey, ShardRef), spec: &StreamSpec, roster: Roster) -> Arc<Self> {
+    pub(super) fn open(
+        copies: &Copies,
+        volume: &Volume,
+        (key, name): (ShardKey, ShardRef),
+        spec: &StreamSpec,
+        roster: Roster,
+    ) -> Arc<Self> {
         let outlets = &copies.outlets;
         let shard = ShardConfig {
             incarnation: key.incarnation,
@@ -49,9 +55,21 @@ impl LocalCopy {
         };
         let copy = Arc::new_cyclic(|copy: &Weak<Self>| {
             let log = volume.log(key, retention(spec), copy.clone());
-            let member = Member::new(Replica::new(config, Arc::clone(&log)), shard, roster, copy.clone(), Arc::clone(outlets));
+            let member = Member::new(
+                Replica::new(config, Arc::clone(&log)),
+                shard,
+                roster,
+                copy.clone(),
+                Arc::clone(outlets),
+            );
             let handle = ShardHandle::of_copy(Box::new(member), Arc::clone(&log), outlets.memory.clone());
-            Self { key, name, log, handle: ArcSwap::from_pointee(handle), served: ArcSwapOption::empty() }
+            Self {
+                key,
+                name,
+                log,
+                handle: ArcSwap::from_pointee(handle),
+                served: ArcSwapOption::empty(),
+            }
         });
         copy.handle().register();
         volume.open(&copy.log);
@@ -74,14 +92,22 @@ impl LocalCopy {
 
     /// The brokers that have the other copies.
     pub(crate) fn other_brokers(&self) -> Vec<u64> {
-        let others = |roster: &Roster| roster.copies.all().filter(|copy| copy.id != roster.own.0).map(|copy| copy.broker).collect();
-        self.with_member(|member| others(&member.roster)).unwrap_or_default()
+        let others = |roster: &Roster| {
+            roster
+                .copies
+                .all()
+                .filter(|copy| copy.id != roster.own.0)
+                .map(|copy| copy.broker)
+                .collect()
+        };
+        self.with_member(|member| others(&member.roster))
+            .unwrap_or_default()
     }
 
-    /// `None` once it is closed.
+    /// `None` while its log is being opened, and once it is closed.
     pub(crate) fn report(&self) -> Option<CopyReport> {
         let end = self.log.status().offsets.end;
-        self.with_member(|member| member.report(end))
+        self.with_member(|member| member.report(end))?
     }
 
     pub(crate) fn change_spec(&self, spec: &StreamSpec) {

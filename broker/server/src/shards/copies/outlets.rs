@@ -30,13 +30,18 @@ impl Outlets {
                 message.encode(head);
             });
         } else {
-            self.traffic.send_data(to, |head| message.encode(head).iter().map(|batch| batch.bytes().clone()));
+            self.traffic.send_data(to, |head| {
+                message.encode(head).iter().map(|batch| batch.bytes().clone())
+            });
         }
     }
 
     /// `None` unless the peer is alive.
     pub(super) fn contact(&self, peer: u64, shard: ShardKey) -> Option<Contact> {
-        Some(Contact { process: self.traffic.process(peer)?, leads: self.traffic.leaders.claim_of(peer, shard) })
+        Some(Contact {
+            process: self.traffic.process(peer)?,
+            leads: self.traffic.leaders.claim_of(peer, shard),
+        })
     }
 
     pub(super) fn count_new_leader(&self, cause: Cause) {
@@ -47,7 +52,9 @@ impl Outlets {
             }
             Cause::Failover { ticks } => {
                 self.metrics.failovers.inc();
-                self.metrics.failover_seconds.observe(u64::from(ticks) * TICK.as_nanos() as u64);
+                self.metrics
+                    .failover_seconds
+                    .observe(u64::from(ticks) * TICK.as_nanos() as u64);
             }
         }
     }

@@ -23,7 +23,13 @@ pub(crate) struct Reads {
 
 impl Reads {
     pub(crate) fn new(threads: Handle, pace: Arc<Pace>, memory: MemoryAccount) -> Arc<Self> {
-        Arc::new(Self { paced: Semaphore::new(AT_ONCE), prompt: Semaphore::new(AT_ONCE), pace, memory, threads })
+        Arc::new(Self {
+            paced: Semaphore::new(AT_ONCE),
+            prompt: Semaphore::new(AT_ONCE),
+            pace,
+            memory,
+            threads,
+        })
     }
 
     /// A copy asks for one read for each follower at a time, which bounds the tasks.
@@ -40,6 +46,7 @@ impl Reads {
             let _counted = self.memory.hold(finished.bytes());
             self.pace.take(finished.bytes()).await;
         }
-        copy.upgrade()?.drive(|replica, out| replica.finish_read(finished, out))
+        copy.upgrade()?
+            .drive(|replica, out| replica.finish_read(finished, out))
     }
 }

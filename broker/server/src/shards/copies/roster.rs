@@ -18,7 +18,10 @@ impl Roster {
         Some(Self {
             own: CopyId(copies.on(broker)?.id),
             preferred: CopyId(copies.on(shard.broker).unwrap_or(copies.wanted[0]).id),
-            preferred_drains: catalogue.members().get(&shard.broker).is_none_or(|member| member.draining),
+            preferred_drains: catalogue
+                .members()
+                .get(&shard.broker)
+                .is_none_or(|member| member.draining),
             copies: copies.clone(),
         })
     }

@@ -20,25 +20,39 @@ impl Copies {
     /// Hands over every shard that another copy can take. The copies go on following and voting, but never lead again.
     pub(crate) async fn retire(&self) {
         self.is_stopping.store(true, SeqCst);
-        let (leaders, followers): (Vec<_>, Vec<_>) = self.all().into_iter().partition(|copy| copy.served().is_some());
+        let (leaders, followers): (Vec<_>, Vec<_>) =
+            self.all().into_iter().partition(|copy| copy.served().is_some());
         followers.iter().for_each(|copy| copy.retire());
         let turns = stream::iter(0..leaders.len()).for_each_concurrent(AT_ONCE, async |index| {
             timeout(TURN, self.hand_over(&leaders[index])).await.ok();
         });
         timeout(ALL_TURNS, turns).await.ok();
-        timeout(LAST_WAIT, join_all(leaders.iter().map(|copy| self.hand_over(copy)))).await.ok();
+        timeout(
+            LAST_WAIT,
+            join_all(leaders.iter().map(|copy| self.hand_over(copy))),
+        )
+        .await
+        .ok();
         if !leaders.is_empty() {
             let kept = leaders.iter().filter(|copy| copy.served().is_some()).count();
-            tracing::info!(shards = leaders.len() - kept, kept, "the broker has handed over its quorum shards");
+            tracing::info!(
+                shards = leaders.len() - kept,
+                kept,
+                "the broker has handed over its quorum shards"
+            );
         }
     }
 
     /// Waits until another broker serves the shard, unless none can.
     async fn hand_over(&self, copy: &LocalCopy) {
         copy.retire();
-        if copy.drive(|replica, out| replica.serves().is_none() || replica.hand_over(None, out)) == Some(true) {
+        if copy.drive(|replica, out| replica.serves().is_none() || replica.hand_over(None, out)) == Some(true)
+        {
             let mut leaders = self.outlets.traffic.leaders.watch(copy.key);
-            leaders.wait_for(|leader| leader.is_some_and(|leader| leader.broker != self.outlets.broker)).await.ok();
+            leaders
+                .wait_for(|leader| leader.is_some_and(|leader| leader.broker != self.outlets.broker))
+                .await
+                .ok();
         }
     }
 }

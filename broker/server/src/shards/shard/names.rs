@@ -182,7 +182,9 @@ impl ShardHandle {
             return Ok(false);
         }
         let appended = match &mut state.core {
-            Core::Own(core) => log.reserve(batch.len(), Need::Control).map(|slot| slot.append(core.append_control(batch, now))),
+            Core::Own(core) => log
+                .reserve(batch.len(), Need::Control)
+                .map(|slot| slot.append(core.append_control(batch, now))),
             Core::OfCopy(member) => member.replica.append_control(batch, now, &mut member.out),
         };
         self.count_names(&mut state);

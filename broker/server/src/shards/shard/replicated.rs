@@ -18,7 +18,10 @@ const DOUBT: Duration = Duration::from_millis(1500);
 
 /// Who owns the core.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "most shards own theirs, and need no pointer to it")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "most shards own theirs, and need no pointer to it"
+)]
 pub(super) enum Core {
     Own(Shard),
     OfCopy(Box<Member>),
@@ -64,7 +67,9 @@ impl DerefMut for Core {
 impl State {
     /// Takes the effects of a copy, and has it do the rest. Returns whether its term is over.
     pub(super) fn hear_copy(&mut self) -> bool {
-        let Core::OfCopy(member) = &mut self.core else { return false };
+        let Core::OfCopy(member) = &mut self.core else {
+            return false;
+        };
         self.effects.append(&mut member.out.effects);
         member.carry_out()
     }
@@ -80,7 +85,9 @@ impl ShardHandle {
     /// Gives the copy an input and acts on it. Returns the input if the copy has left this handle.
     pub(crate) fn with_member<T, F: FnOnce(&mut Member) -> T>(&self, input: F) -> Result<T, F> {
         let mut state = self.lock();
-        let Core::OfCopy(member) = &mut state.core else { return Err(input) };
+        let Core::OfCopy(member) = &mut state.core else {
+            return Err(input);
+        };
         let outcome = input(member);
         if !member.out.events.is_empty() {
             self.count_names(&mut state);
@@ -104,7 +111,9 @@ impl ShardHandle {
     pub(super) fn end_term(&self, mut state: MutexGuard<'_, State>) {
         let Core::OfCopy(member) = &state.core else { return };
         let empty = Core::Own(Shard::new(member.config));
-        let Core::OfCopy(member) = std::mem::replace(&mut state.core, empty) else { return };
+        let Core::OfCopy(member) = std::mem::replace(&mut state.core, empty) else {
+            return;
+        };
         let next = member.move_on();
         self.count_names(&mut state);
         self.end_in(state, Ended::Lead);

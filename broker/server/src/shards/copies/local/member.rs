@@ -14,7 +14,10 @@ use felix_wire::{Nanos, Offset};
 
 use super::LocalCopy;
 use crate::shards::{
-    copies::{Outlets, Roster, homing::{Homing, Turns}},
+    copies::{
+        Outlets, Roster,
+        homing::{Homing, Turns},
+    },
     shard::ShardHandle,
 };
 
@@ -31,8 +34,23 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(replica: Replica, config: ShardConfig, roster: Roster, copy: Weak<LocalCopy>, outlets: Arc<Outlets>) -> Self {
-        Self { replica, out: Output::default(), config, roster, homing: Homing::new(), is_closed: false, copy, outlets }
+    pub(super) fn new(
+        replica: Replica,
+        config: ShardConfig,
+        roster: Roster,
+        copy: Weak<LocalCopy>,
+        outlets: Arc<Outlets>,
+    ) -> Self {
+        Self {
+            replica,
+            out: Output::default(),
+            config,
+            roster,
+            homing: Homing::new(),
+            is_closed: false,
+            copy,
+            outlets,
+        }
     }
 
     pub(super) fn place(&mut self, roster: Roster) {
@@ -52,7 +70,9 @@ impl Member {
         let contact = |copy| self.outlets.contact(self.roster.broker_of(copy)?, key);
         self.replica.tick(now, contact, &mut self.out);
         if let Some(better) = self.replica.serves().and(self.roster.better_leader()) {
-            self.homing.tick(contact(better).is_some(), turns, || self.replica.hand_over(Some(better), &mut self.out));
+            self.homing.tick(contact(better).is_some(), turns, || {
+                self.replica.hand_over(Some(better), &mut self.out)
+            });
         }
     }
 
@@ -60,10 +80,10 @@ impl Member {
         self.is_closed = true;
     }
 
-    pub(super) fn report(&self, end: Offset) -> CopyReport {
+    pub(super) fn report(&self, end: Offset) -> Option<CopyReport> {
         let status = self.replica.status();
         let ids = |copies: &BTreeSet<CopyId>| copies.iter().map(|copy| copy.0).collect();
-        CopyReport {
+        (status.role != Role::Opening).then(|| CopyReport {
             id: self.roster.own.0,
             changed: self.roster.copies.changed,
             is_lost: status.role == Role::Lost,
@@ -72,11 +92,16 @@ impl Member {
                 voters: ids(&status.members.voters),
                 outgoing: ids(&status.members.outgoing),
                 learners: ids(&status.members.learners),
-                caught_up: status.copies.iter().filter(|copy| copy.has_caught_up).map(|copy| copy.id.0).collect(),
+                caught_up: status
+                    .copies
+                    .iter()
+                    .filter(|copy| copy.has_caught_up)
+                    .map(|copy| copy.id.0)
+                    .collect(),
                 is_settled: status.is_settled,
                 lag_records: status.copies.iter().map(|copy| copy.lag).max().unwrap_or(0),
             }),
-        }
+        })
     }
 
     /// Sends the messages, begins the reads and tells of a new lead. Returns whether the clients of its handle have to go; then
@@ -90,7 +115,9 @@ impl Member {
         for read in self.out.reads.drain(..) {
             self.outlets.reads.begin(read, self.copy.clone());
         }
-        while !self.out.events.is_empty() && let Some(copy) = self.copy.upgrade() {
+        while !self.out.events.is_empty()
+            && let Some(copy) = self.copy.upgrade()
+        {
             match self.out.events.remove(0) {
                 Event::Serves { term, cause } => {
                     tracing::debug!(shard = %copy.name, term = term.0, ?cause, "this broker leads");
@@ -104,7 +131,9 @@ impl Member {
                     // Later events are for the next handle.
                     return true;
                 }
-                Event::Lost => tracing::warn!(shard = %copy.name, "this broker's copy has lost records or votes; it will be filled anew from the other copies"),
+                Event::Lost => {
+                    tracing::warn!(shard = %copy.name, "this broker's copy has lost records or votes; it will be filled anew from the other copies")
+                }
             }
         }
         self.is_closed
