@@ -15,6 +15,8 @@ pub(crate) enum Fault {
     NeverSent { id: Id, offset: u64 },
     #[error("a reader saw {id} at offset {offset}, where it is no longer")]
     Gone { id: Id, offset: u64 },
+    #[error("{id} is at offset {offset}, which another reader has passed without it")]
+    Skipped { id: Id, offset: u64 },
     #[error("a reader got offset {offset} when {expected} was next")]
     Jump { expected: u64, offset: u64 },
 }
@@ -23,8 +25,8 @@ pub(crate) enum Fault {
 pub(crate) struct History {
     /// For each client, the offsets that its records were acknowledged with.
     acked: Vec<Vec<u64>>,
-    /// For each offset, what the first reader saw there.
-    seen: Vec<Id>,
+    /// For each offset, what the first reader saw there. The brokers' own batches take offsets too, and are not delivered.
+    seen: Vec<Option<Id>>,
     /// For each client, how many of its records are in `seen`.
     seen_of: Vec<u32>,
     /// The next offset of each reader.
@@ -49,24 +51,27 @@ impl History {
     /// Notes a delivery. What it contradicts is told at once, so that the cause is near in the brokers' logs.
     pub(crate) fn read(&mut self, reader: usize, offset: u64, id: Id) -> Result<(), Fault> {
         let expected = self.readers[reader];
-        if offset != expected {
+        let mut passed = self.seen.iter().take(offset as usize).skip(expected as usize);
+        if offset < expected || passed.any(Option::is_some) {
             return Err(Fault::Jump { expected, offset });
         }
         match (
             self.seen.get(offset as usize),
             self.seen_of.get_mut(id.client as usize),
         ) {
-            (Some(seen), _) if *seen == id => {}
-            (Some(seen), _) => return Err(Fault::Gone { id: *seen, offset }),
+            (Some(None), _) => return Err(Fault::Skipped { id, offset }),
+            (Some(Some(seen)), _) if *seen == id => {}
+            (Some(Some(seen)), _) => return Err(Fault::Gone { id: *seen, offset }),
             (None, None) => return Err(Fault::NeverSent { id, offset }),
             (None, Some(next)) if id.number < *next => return Err(Fault::Twice { id, offset }),
             (None, Some(next)) if id.number > *next => return Err(Fault::OutOfOrder { id, offset }),
             (None, Some(next)) => {
                 *next += 1;
-                self.seen.push(id);
+                self.seen.resize(offset as usize, None);
+                self.seen.push(Some(id));
             }
         }
-        self.readers[reader] += 1;
+        self.readers[reader] = offset + 1;
         Ok(())
     }
 
@@ -89,24 +94,27 @@ impl History {
         for (client, offsets) in (0..).zip(&self.acked) {
             for (number, &offset) in (0..).zip(offsets) {
                 let id = Id { client, number };
-                if stored.get(offset as usize) != Some(&id) {
+                if stored.get(offset as usize) != Some(&Some(id)) {
                     return Err(Fault::Lost { id, offset });
                 }
             }
         }
-        for (offset, &id) in (0..).zip(stored) {
+        for (offset, id) in records(0, stored) {
             if id.number as usize >= self.acked[id.client as usize].len() {
                 return Err(Fault::NeverSent { id, offset });
             }
         }
-        match gone.first() {
-            Some(&id) => Err(Fault::Gone {
-                id,
-                offset: stored.len() as u64,
-            }),
-            None => Ok(stored.len()),
+        match records(stored.len() as u64, gone).next() {
+            Some((offset, id)) => Err(Fault::Gone { id, offset }),
+            None => Ok(records(0, stored).count()),
         }
     }
+}
+
+fn records(first: u64, seen: &[Option<Id>]) -> impl Iterator<Item = (u64, Id)> {
+    (first..)
+        .zip(seen)
+        .filter_map(|(offset, id)| Some((offset, (*id)?)))
 }
 
 #[cfg(test)]
@@ -178,9 +186,12 @@ mod tests {
 
     #[test]
     fn skipped_and_repeated_deliveries_are_found() {
-        let mut history = History::new(2, 1);
-        history.read(0, 0, A0).unwrap();
-        for (offset, id) in [(0, A0), (2, A1)] {
+        let mut history = History::new(2, 2);
+        for (reader, offset, id) in [(0, 0, A0), (1, 0, A0), (1, 2, B0)] {
+            history.read(reader, offset, id).unwrap();
+        }
+        assert_eq!(history.read(0, 1, A1), Err(Fault::Skipped { id: A1, offset: 1 }));
+        for (offset, id) in [(0, A0), (3, A1)] {
             assert_eq!(
                 history.read(0, offset, id),
                 Err(Fault::Jump { expected: 1, offset })
