@@ -78,7 +78,7 @@ async fn producers_and_names_outlive_their_leader() {
         )
         .await
         .0,
-        200
+        204
     );
 }
 
