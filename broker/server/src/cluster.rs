@@ -9,6 +9,7 @@ mod follow;
 mod keeper;
 pub(crate) mod leaders;
 mod listen;
+mod moves;
 mod peers;
 pub(crate) mod port;
 pub(crate) mod protocol;
@@ -142,6 +143,7 @@ impl Cluster {
                 dial::run(&self),
                 self.port.run(Arc::clone(&self.traffic).keep_time()),
                 follow::run(&self, &broker),
+                moves::run(&self, &broker),
                 duties::keep_own_entry(&self, &broker),
                 duties::watch_others(&self, &broker),
                 steward::run(&self, &broker),

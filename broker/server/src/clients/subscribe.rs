@@ -1,6 +1,7 @@
 //! Serves one subscription: asks its cursor what comes next, hands the bytes to QUIC as they are stored, and waits for more.
 
 mod log_cursor;
+mod lost_names;
 mod named;
 mod write;
 
@@ -20,6 +21,7 @@ use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, SlowPolicy, Subscribe, Sub
 use tokio::time;
 
 use log_cursor::LogCursor;
+pub(crate) use lost_names::traces;
 pub(crate) use named::{Named, commit, creator_for_peer};
 use write::{MAX_HEADS_BYTES, Write};
 

@@ -1,25 +1,31 @@
 //! Connections over which brokers copy files. Each transfer has its own, so that it holds up neither replication nor another one.
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use anyhow::{Context, ensure};
 use felix_group::Mark;
 use felix_quic::{Connection, RecvStream, SendStream};
 use serde::{Deserialize, Serialize};
-use tokio::time;
+use tokio::{task::spawn_blocking, time};
 
 use super::{
     Cluster, Standing,
+    moves::{self, MoveId},
     protocol::{self, Opening, PATIENTLY},
 };
 use crate::{clients::connections::STREAM_WINDOW, process::broker::Broker};
 
 /// A broker serves so many transfers at once.
 pub(super) const MAX_TRANSFERS: usize = 8;
+/// A transfer holds so many bytes of a log at a time, and up to one batch more.
+pub(super) const PIECE_BYTES: usize = 256 << 10;
 
 /// What a transfer is for.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Transfer {}
+pub(crate) enum Transfer {
+    /// The sender gives away a durable shard, whose log has about so many bytes.
+    Move { id: MoveId, bytes: u64 },
+}
 
 async fn dispatch(
     broker: &Arc<Broker>,
@@ -28,7 +34,17 @@ async fn dispatch(
     send: SendStream,
     recv: RecvStream,
 ) -> anyhow::Result<()> {
-    match transfer {}
+    match transfer {
+        Transfer::Move { id, bytes } => moves::receive(broker, from, &id, bytes, (send, recv)).await,
+    }
+}
+
+/// Lends `tool` to a thread that may wait for the disk.
+pub(super) async fn on_disk<T: Send + 'static, R: Send + 'static>(
+    mut tool: T,
+    work: impl FnOnce(&mut T) -> io::Result<R> + Send + 'static,
+) -> io::Result<(T, R)> {
+    spawn_blocking(move || work(&mut tool).map(|done| (tool, done))).await?
 }
 
 /// The first frame of a transfer.

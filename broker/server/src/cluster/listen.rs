@@ -305,6 +305,17 @@ impl Host {
                 return Ok(json!(self.cluster.statement(&self.broker)));
             }
             Request::WholeShards => return Ok(self.cluster.statement(&self.broker).whole_shards().into()),
+            Request::Traces {
+                stream,
+                incarnation,
+                name,
+            } => {
+                return Ok(json!(subscribe::traces(
+                    &self.broker,
+                    (&stream, &incarnation),
+                    &name
+                )));
+            }
             Request::Admin(question) => return admin::answer_peer(&self.broker, &question).await,
         }
         Ok(Value::Null)

@@ -90,6 +90,12 @@ pub(crate) enum Request {
         name: String,
         generation: u64,
     },
+    /// Asks what a broker's shards know of a name that shard 0 may have lost.
+    Traces {
+        stream: String,
+        incarnation: String,
+        name: String,
+    },
     Admin(Question),
     /// Asks a broker about its copies. It is answered when this version of the catalogue is in force.
     Statement {

@@ -1,16 +1,21 @@
 //! The broker's volume of logs. Its folder, journal and threads are made with the first durable stream.
 
+mod arrival;
+
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     io,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
 use felix_log::{Machine, ShardKey, Sizes, Space, ThisMachine, Volume, VolumeConfig};
 use felix_store::{Catalogue, ShardEntry, StreamEntry};
 use felix_wire::{Incarnation, ShardId};
-use tokio::{sync::oneshot, task::spawn_blocking};
+use tokio::{
+    sync::{oneshot, watch},
+    task::spawn_blocking,
+};
 
 use crate::process::{
     data_dir::{LOGS, NAMES_LOGGED},
@@ -23,6 +28,9 @@ pub(crate) struct Storage {
     journal_memory: u64,
     metrics: Arc<LogMetrics>,
     volume: OnceLock<(Volume, Sizes)>,
+    /// Held while the volume is made, so that there are never two.
+    opening: Mutex<()>,
+    arriving: watch::Sender<BTreeSet<ShardKey>>,
 }
 
 impl Storage {
@@ -32,6 +40,8 @@ impl Storage {
             journal_memory,
             metrics,
             volume: OnceLock::new(),
+            opening: Mutex::default(),
+            arriving: watch::Sender::default(),
         }
     }
 
@@ -94,12 +104,30 @@ impl Storage {
     ) -> io::Result<()> {
         let (this, incarnation) = (Arc::clone(self), parse(&entry.incarnation)?);
         let own = (0..).zip(&entry.shards).filter(|(_, shard)| is_new(shard));
-        let shards: Vec<u32> = own.map(|(number, _)| number).collect();
-        spawn_blocking(move || this.open()?.create(incarnation, shards)).await?
+        // The copies of a quorum shard skip offsets together, with a batch.
+        let losses = |shard: &ShardEntry| if shard.copies.is_none() { shard.losses } else { 0 };
+        let shards: Vec<(u32, u32)> = own.map(|(number, shard)| (number, losses(shard))).collect();
+        spawn_blocking(move || {
+            let volume = this.open()?;
+            volume.create(incarnation, shards.iter().map(|(number, _)| *number))?;
+            let mut lost = shards.into_iter().filter(|(_, losses)| *losses > 0);
+            lost.try_for_each(|(number, losses)| {
+                volume.begin_life(
+                    ShardKey {
+                        incarnation,
+                        shard: ShardId(number),
+                    },
+                    losses,
+                )
+            })
+        })
+        .await?
     }
 
     /// Closes the logs of a stream and removes their folders.
     pub(crate) async fn remove(&self, incarnation: &str) -> io::Result<()> {
+        self.until_none_arrives(|key| key.incarnation.to_string() == incarnation)
+            .await;
         let Some(volume) = self.volume() else {
             return Ok(());
         };
@@ -110,20 +138,22 @@ impl Storage {
 
     /// Does the same for one shard, which has left this broker.
     pub(crate) async fn remove_shard(&self, incarnation: &str, shard: u32) -> io::Result<()> {
-        let Some(volume) = self.volume() else {
-            return Ok(());
-        };
-        let (tell, removed) = oneshot::channel();
         let key = ShardKey {
             incarnation: parse(incarnation)?,
             shard: ShardId(shard),
         };
+        self.until_none_arrives(|arriving| *arriving == key).await;
+        let Some(volume) = self.volume() else {
+            return Ok(());
+        };
+        let (tell, removed) = oneshot::channel();
         volume.remove_shard(key, |result| drop(tell.send(result)));
         removed.await.map_err(io::Error::other)?
     }
 
-    /// Blocks. Only the one who follows the catalogue calls this, so there are never two volumes.
+    /// Blocks.
     fn open(&self) -> io::Result<&Volume> {
+        let _alone = self.opening.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(volume) = self.volume() {
             return Ok(volume);
         }

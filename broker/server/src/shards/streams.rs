@@ -228,7 +228,9 @@ impl Stream {
         let mut abandoned = 0;
         for ((number, wanted), place) in (0..).zip(&entry.shards).zip(places.iter_mut()) {
             if (place.broker, place.life) != (wanted.broker, wanted.life) {
-                if let Some(shard) = &place.shard {
+                if let Some(moved) = place.shard.as_ref().filter(|shard| shard.disk_log().is_some()) {
+                    moved.step_down();
+                } else if let Some(shard) = &place.shard {
                     shard.end();
                     abandoned += shard.tail().0.saturating_sub(place.tail_when_cut_off);
                     add(

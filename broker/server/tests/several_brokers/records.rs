@@ -19,6 +19,10 @@ pub(crate) async fn from_the_start(client: &Client, stream: &str) -> Subscriptio
         .unwrap()
 }
 
+pub(crate) async fn named(client: &Client, stream: &str, name: &str) -> Subscription {
+    within(client.subscribe(stream).name(name).open()).await.unwrap()
+}
+
 pub(crate) async fn send(publisher: &Publisher, numbers: Range<u64>, bytes: usize) -> Stored {
     let (mut acks, mut stored) = (Vec::new(), Stored::new());
     for number in numbers {

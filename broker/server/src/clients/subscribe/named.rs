@@ -3,13 +3,17 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use felix_core::{Claim, NameRefusal};
+use felix_log::start_of_life;
 use felix_wire::{
     Commit, ErrorCode, Frame, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName,
 };
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use super::log_cursor::LogCursor;
+use super::{
+    log_cursor::LogCursor,
+    lost_names::{self, forgotten_below},
+};
 use crate::{
     access::{policy::Action, session::Session},
     clients::door::{find_place, find_shard, find_stream, settle_doubt},
@@ -41,12 +45,18 @@ impl Named {
         let granted = self.granted(broker, stream, request).await?;
         let name = &self.name;
         let log = shard.disk_log().ok_or(NamesError::NotDurable)?;
+        if granted.is_none() {
+            lost_names::restore(broker, stream, shard, name, self.generation).await?;
+        }
         let held = shard.with_names(|names, _| names.claim(name));
         // A position may lie behind a control batch that is not safe yet.
         let position = |claim| shard.with_names(|names, tail| Some(names.position(name, claim)?.min(tail)));
+        // A name that is older than this subscription may have had a position in a log that was lost.
+        let is_old = granted.is_some_and(|claim| claim.created != claim.generation);
+        let lost_position = (is_old && start_of_life(shard.tail()) > Offset::ZERO).then_some(Offset::ZERO);
         let mut request = request.clone();
         if self.committed.is_none()
-            && let Some(position) = granted.or(held).and_then(position)
+            && let Some(position) = granted.or(held).and_then(position).or(lost_position)
         {
             request.start = Start::Offset(position);
         }
@@ -93,7 +103,7 @@ impl Named {
         let generation = self.generation;
         let is_elsewhere = find_place(stream, ShardId(0))?.shard.is_none();
         let Some(cluster) = broker.cluster.as_ref().filter(|_| is_elsewhere) else {
-            return claim_in_first_shard(stream, &self.name, generation).await;
+            return claim_in_first_shard(broker, stream, &self.name, generation).await;
         };
         // One that holds the name here can go on while shard 0 is away. A newer one will take this shard too.
         if let Ok(claim) = find_shard(stream, request.shard)?.held_by(&self.name, generation) {
@@ -108,7 +118,7 @@ impl Named {
         let (owner, answer) = loop {
             let mut owner = Serving::find(broker, stream, ShardId(0), Instant::now() + ELECTION_TIME).await?;
             if owner.broker == cluster.key {
-                return claim_in_first_shard(stream, &self.name, generation).await;
+                return claim_in_first_shard(broker, stream, &self.name, generation).await;
             }
             tokio::select! {
                 answer = cluster.peers.ask(owner.broker, &question) => break (owner.broker, answer),
@@ -125,12 +135,14 @@ impl Named {
 }
 
 async fn claim_in_first_shard(
+    broker: &Broker,
     stream: &Stream,
     name: &SubscriptionName,
     generation: Generation,
 ) -> Result<Claim, Refused> {
     let first = find_shard(stream, ShardId(0))?;
     first.recovered().await.map_err(|_| NamesError::Failed)?;
+    lost_names::restore(broker, stream, &first, name, generation).await?;
     confirmed(&first, first.held_by(name, generation)).await
 }
 
@@ -149,10 +161,12 @@ pub(crate) async fn creator_for_peer(
     let (stream, name) = stream
         .zip(SubscriptionName::new(name).ok())
         .ok_or(NameRefusal::Unknown)?;
-    Ok(claim_in_first_shard(&stream, &name, Generation(generation))
-        .await?
-        .created
-        .0)
+    Ok(
+        claim_in_first_shard(broker, &stream, &name, Generation(generation))
+            .await?
+            .created
+            .0,
+    )
 }
 
 /// Ends when a subscription has lost its name, so never if it has none.
@@ -183,7 +197,9 @@ pub(crate) async fn commit(
     }
     if let Some(first) = find_place(&stream, ShardId(0))?.shard {
         first.check_log()?;
-        confirmed(&first, first.held_by(&commit.name, commit.generation)).await?;
+        if commit.generation.0 >= forgotten_below(&first, &commit.name).0 {
+            confirmed(&first, first.held_by(&commit.name, commit.generation)).await?;
+        }
     }
     let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
     let deadline = Instant::now() + ELECTION_TIME;
@@ -200,7 +216,10 @@ pub(crate) async fn commit(
         }
         let shard = find_shard(&stream, shard)?;
         shard.check_log()?;
-        confirmed(&shard, shard.commit(&commit.name, commit.generation, offset)).await?;
+        // A position in a lost log changes nothing: the name goes on with a gap.
+        if offset >= forgotten_below(&shard, &commit.name) {
+            confirmed(&shard, shard.commit(&commit.name, commit.generation, offset)).await?;
+        }
     }
     let Some(relays) = relays else { return Ok(()) };
     let parts = elsewhere.into_iter().map(|(owner, positions)| async move {

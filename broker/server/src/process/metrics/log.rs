@@ -47,6 +47,7 @@ impl LogMetrics {
             Read::Batches(batches) => self
                 .read_bytes
                 .inc_by(batches.iter().map(|batch| batch.len() as u64).sum()),
+            Read::Gap(gap) if gap.lost == felix_wire::Lost::Unknown => 0,
             Read::Gap(gap) => {
                 let skipped = if gap.reason == GapReason::Damaged {
                     &self.damaged

@@ -115,7 +115,12 @@ impl ShardHandle {
         generation: Generation,
         offset: Offset,
     ) -> Result<(), NamesError> {
-        Ok(self.lock_as_leader()?.core.commit(name, generation, offset)?)
+        self.lock_as_leader()?.core.commit(name, generation, offset)?;
+        // This is asked afterwards, since the positions may have left for another broker a moment before.
+        if self.disk_log().is_some_and(|log| log.is_sealed()) {
+            return Err(NamesError::NotLeader);
+        }
+        Ok(())
     }
 
     /// Gives the log the positions that it needs. Returns false if it has to make room first.

@@ -1,0 +1,210 @@
+//! Moves durable shards to the brokers that the catalogue names. A shard's own broker takes every step:
+//!
+//! 1. It sends the log while it serves the shard.
+//! 2. It notes in the catalogue that the move is sealed, holds the publishers, and sends the rest.
+//! 3. When the target has synced all, it gives the shard to it in the catalogue. That also has its own folder removed.
+//!
+//! Whatever goes wrong cancels the move. A broker serves nothing before its start is noted, and that cancels its moves too. So of a
+//! finish that a dead process has proposed and a record that the next one takes, only one can happen.
+
+mod receive;
+mod send;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use anyhow::Context;
+use felix_log::ShardLog;
+use felix_store::{Catalogue, Move, ShardRef, Store as _};
+use felix_wire::ShardId;
+use serde::{Deserialize, Serialize};
+use tokio::time::{self, Instant};
+
+use super::{Cluster, Standing, protocol::BRIEFLY};
+use crate::process::broker::Broker;
+pub(super) use receive::receive;
+use send::Sender;
+
+/// The wait before a shard is tried again doubles up to this time.
+const LONGEST_REST: Duration = Duration::from_secs(64);
+/// For so long at most publishers are held for a target that lives but does not finish. That takes four syncs.
+const LONGEST_SEAL: Duration = Duration::from_secs(10);
+
+/// One move, as the two brokers name it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct MoveId {
+    at: ShardRef,
+    since: u64,
+}
+
+impl MoveId {
+    fn find(&self, catalogue: &Catalogue) -> Option<Move> {
+        catalogue
+            .shard(&self.at)?
+            .moving
+            .filter(|moving| moving.since == self.since)
+    }
+
+    /// Does some work, unless the move ends first.
+    async fn while_it_lasts<T>(
+        &self,
+        cluster: &Cluster,
+        work: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
+        let mut newest = cluster.watch();
+        tokio::select! {
+            biased;
+            _ = newest.wait_for(|catalogue| self.find(catalogue).is_none()) => anyhow::bail!("the move was cancelled"),
+            done = work => done,
+        }
+    }
+}
+
+/// Sends this broker's shards away, one at a time: they would share one rate anyway.
+pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
+    let mut followed = cluster.followed.subscribe();
+    // When each shard may be tried again, and how long it has had to wait for that.
+    let mut rests = BTreeMap::<ShardRef, (Instant, Duration)>::new();
+    loop {
+        followed.mark_unchanged();
+        let now = Instant::now();
+        rests.retain(|_, (end, _)| now < *end + LONGEST_REST);
+        let Some(id) = next_move(cluster, |at| rests.get(at).is_some_and(|(end, _)| now < *end)) else {
+            tokio::select! {
+                _ = followed.changed() => {}
+                () = time::sleep(BRIEFLY), if !rests.is_empty() => {}
+            }
+            continue;
+        };
+        if let Err(error) = carry_out(cluster, broker, &id).await {
+            tracing::warn!(shard = %id.at, error = format!("{error:#}"), "a durable shard could not be moved, and stays here for now");
+            let rest = rests
+                .get(&id.at)
+                .map_or(BRIEFLY, |(_, rest)| LONGEST_REST.min(2 * *rest));
+            rests.insert(id.at, (Instant::now() + rest, rest));
+        }
+    }
+}
+
+fn next_move(cluster: &Cluster, rests: impl Fn(&ShardRef) -> bool) -> Option<MoveId> {
+    // Until then the catalogue may name the moves of the former process.
+    let catalogue = (cluster.standing() == Standing::Serving).then(|| cluster.catalogue())?;
+    let own = catalogue
+        .stored_shards()
+        .filter(|(at, shard)| shard.broker == cluster.key && !rests(at));
+    own.filter_map(|(at, shard)| {
+        Some(MoveId {
+            at,
+            since: shard.moving?.since,
+        })
+    })
+    .min_by_key(|id| id.since)
+}
+
+/// Returns when the catalogue has finished or cancelled the move.
+async fn carry_out(cluster: &Cluster, broker: &Broker, id: &MoveId) -> anyhow::Result<()> {
+    let seal = match id.while_it_lasts(cluster, copy(cluster, broker, id)).await {
+        Ok(seal) => seal,
+        Err(error) => {
+            conclude(cluster, broker, id, |next| next.cancel_move(&id.at, id.since)).await;
+            return Err(error);
+        }
+    };
+    // From the first proposal on, only the catalogue can tell whether this log may take another batch.
+    let log = seal.keep();
+    conclude(cluster, broker, id, |next| {
+        let term = next.shard(&id.at).map_or(0, |shard| shard.term);
+        next.finish_move(&id.at, id.since, term);
+    })
+    .await;
+    if cluster
+        .catalogue()
+        .shard(&id.at)
+        .is_some_and(|shard| shard.broker == cluster.key)
+    {
+        log.unseal();
+        anyhow::bail!("the move was cancelled");
+    }
+    tracing::info!(shard = %id.at, "a durable shard has moved to another broker");
+    Ok(())
+}
+
+/// Returns when the target has synced the whole log.
+async fn copy(cluster: &Cluster, broker: &Broker, id: &MoveId) -> anyhow::Result<Seal> {
+    cluster
+        .until_followed(id.since)
+        .await
+        .context("this broker does not keep up with the catalogue")?;
+    let stream = broker
+        .catalogue
+        .streams()
+        .get(&id.at.stream)
+        .filter(|stream| stream.incarnation().to_string() == id.at.incarnation);
+    let shard = stream
+        .and_then(|stream| stream.place(ShardId(id.at.shard))?.shard)
+        .context("the shard is not served")?;
+    shard.recovered().await.map_err(anyhow::Error::msg)?;
+    let log = shard.disk_log().context("the shard has no log")?;
+    let to = id
+        .find(&cluster.catalogue())
+        .context("the move was cancelled")?
+        .to;
+    let sender = Sender::open(cluster, to, id, log)
+        .await?
+        .catch_up(&broker.pace)
+        .await?;
+    // This also shows that there is a majority, without which the publishers would be held for long.
+    let sealed = broker.catalogue.change(|next| {
+        next.seal_move(&id.at, id.since);
+        Ok(())
+    });
+    sealed.await?;
+    let sender = sender.catch_up(&broker.pace).await?;
+    let seal = Seal::of(log);
+    time::timeout(LONGEST_SEAL, sender.finish())
+        .await
+        .context("the other broker has not synced the end of the log in time")??;
+    Ok(seal)
+}
+
+/// Proposes an end of the move until it has one.
+async fn conclude(cluster: &Cluster, broker: &Broker, id: &MoveId, end: impl Fn(&mut Catalogue)) {
+    while id.find(&cluster.catalogue()).is_some() {
+        let changed = broker.catalogue.change(|next| {
+            end(next);
+            Ok(())
+        });
+        if !changed.await.is_ok_and(|((), after)| id.find(&after).is_none()) {
+            time::sleep(BRIEFLY).await;
+        }
+    }
+}
+
+/// Keeps a log sealed until this is dropped.
+struct Seal {
+    log: Arc<ShardLog>,
+    is_kept: bool,
+}
+
+impl Seal {
+    fn of(log: &Arc<ShardLog>) -> Self {
+        log.seal();
+        Self {
+            log: Arc::clone(log),
+            is_kept: false,
+        }
+    }
+
+    /// Leaves the log sealed.
+    fn keep(mut self) -> Arc<ShardLog> {
+        self.is_kept = true;
+        Arc::clone(&self.log)
+    }
+}
+
+impl Drop for Seal {
+    fn drop(&mut self) {
+        if !self.is_kept {
+            self.log.unseal();
+        }
+    }
+}

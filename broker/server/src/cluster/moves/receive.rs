@@ -1,0 +1,61 @@
+//! Takes the log of a shard that moves here. It is opened like any other once the catalogue gives the shard to this broker.
+
+use anyhow::{Context, ensure};
+use felix_log::ShardKey;
+use felix_quic::{RecvStream, SendStream};
+use felix_wire::ShardId;
+
+use super::MoveId;
+use crate::{
+    cluster::{bulk::on_disk, protocol},
+    process::broker::Broker,
+    shards::storage,
+};
+
+/// Takes a log of about `bytes` from the broker `from`.
+pub(crate) async fn receive(
+    broker: &Broker,
+    from: u64,
+    id: &MoveId,
+    bytes: u64,
+    (mut send, mut recv): (SendStream, RecvStream),
+) -> anyhow::Result<()> {
+    let cluster = broker.cluster.as_ref().context("the target has no peers")?;
+    cluster
+        .until_followed(id.since)
+        .await
+        .context("the target has not heard of the move")?;
+    let key = ShardKey {
+        incarnation: storage::parse(&id.at.incarnation)?,
+        shard: ShardId(id.at.shard),
+    };
+    // This comes before the look at the catalogue: if the move is cancelled later, the removal of the folder waits for the last write.
+    let arrival = broker
+        .catalogue
+        .streams()
+        .storage()
+        .expect_log(key)
+        .context("the target gets this log already")?;
+    let catalogue = cluster.catalogue();
+    let is_from_owner = catalogue.shard(&id.at).is_some_and(|shard| shard.broker == from);
+    let is_wanted = id
+        .find(&catalogue)
+        .is_some_and(|moving| moving.to == cluster.key && !moving.sealed);
+    ensure!(is_from_owner && is_wanted, "the target expects no such log");
+    let take_all = async {
+        let mut arriving = on_disk(arrival, move |arrival| arrival.begin(bytes)).await?;
+        loop {
+            let piece = protocol::read_frame(&mut recv, protocol::MAX_FRAME_BYTES).await?;
+            if !piece.is_empty() {
+                (arriving, ()) = on_disk(arriving, move |(_, import)| import.take(&piece)).await?;
+            } else if arriving.1.is_complete() {
+                return protocol::write(&mut send, &true).await;
+            } else {
+                (arriving, ()) = on_disk(arriving, |(_, import)| import.sync()).await?;
+                protocol::write(&mut send, &false).await?;
+            }
+        }
+    };
+    let taken = id.while_it_lasts(cluster, take_all).await;
+    taken.inspect_err(|error| tracing::warn!(shard = %id.at, error = format!("{error:#}"), "a durable shard could not be moved here"))
+}

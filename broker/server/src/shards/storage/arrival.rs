@@ -1,0 +1,50 @@
+//! The logs that arrive from other brokers. The volume does not know them yet, so their folders are guarded here.
+
+use std::{io, sync::Arc};
+
+use felix_log::{Import, ShardKey};
+
+use super::Storage;
+
+/// The right to write the folder of a log that arrives.
+pub(crate) struct Arrival {
+    storage: Arc<Storage>,
+    key: ShardKey,
+}
+
+impl Storage {
+    /// `None` if that log is arriving already.
+    pub(crate) fn expect_log(self: &Arc<Self>, key: ShardKey) -> Option<Arrival> {
+        self.arriving
+            .send_if_modified(|arriving| arriving.insert(key))
+            .then(|| Arrival {
+                storage: Arc::clone(self),
+                key,
+            })
+    }
+
+    /// Waits until nothing more is written to these folders. Their moves have to be over.
+    pub(super) async fn until_none_arrives(&self, is_meant: impl Fn(&ShardKey) -> bool) {
+        // The sender is a field of `self`, so the watch does not end.
+        self.arriving
+            .subscribe()
+            .wait_for(|arriving| !arriving.iter().any(&is_meant))
+            .await
+            .ok();
+    }
+}
+
+impl Arrival {
+    /// See [`Import::begin`]. Blocks.
+    pub(crate) fn begin(&self, bytes: u64) -> io::Result<Import> {
+        Import::begin(self.storage.open()?, self.key, bytes)
+    }
+}
+
+impl Drop for Arrival {
+    fn drop(&mut self) {
+        self.storage
+            .arriving
+            .send_if_modified(|arriving| arriving.remove(&self.key));
+    }
+}

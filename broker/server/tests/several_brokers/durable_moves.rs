@@ -1,0 +1,163 @@
+//! Durable shards change their broker under load.
+
+use std::{env, fs, path::PathBuf, time::Duration};
+
+use felix_load::Times;
+use hyper::Method;
+use serde_json::json;
+
+use crate::{
+    records::{named, publisher, receive_all, send},
+    site::{Site, Syncs, until},
+    support::{STREAM, within},
+};
+
+fn log_folders(site: &Site, broker: u8) -> Vec<PathBuf> {
+    let entries = fs::read_dir(site.volume(broker).join("logs"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    entries
+        .map(|entry| entry.path())
+        .filter(|path| path.is_dir())
+        .collect()
+}
+
+/// Waits until the brokers have so many logs, and none moves.
+async fn until_logs(site: &Site, counts: [usize; 4]) {
+    until(
+        async || [0, 1, 2, 3].map(|broker| log_folders(site, broker).len()),
+        |found| *found == counts,
+    )
+    .await;
+    site.until_all_copies().await;
+}
+
+/// `PUT` begins to drain a broker, and `DELETE` takes that back.
+async fn drain(site: &Site, broker: u8, method: Method) {
+    let id = &site.get(broker, "cluster").await["brokerId"];
+    let path = format!("cluster/brokers/{}/drain", id.as_str().unwrap());
+    until(
+        async || site.call(broker, method.clone(), &path).await,
+        |(status, _)| *status == 200,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn shards_go_to_a_new_broker_and_back_with_their_records_and_names() {
+    let mut site = Site::new().with_three_brokers().await;
+    let spec = json!({"class": "durable", "shards": 12});
+    let load = site.load(STREAM, spec.clone()).await;
+    site.put_stream(0, "bills", spec).await;
+    let client = site[0].client().await;
+    let (bills, mut reader) = (
+        publisher(&client, "bills").await,
+        named(&client, "bills", "audit").await,
+    );
+    receive_all(&mut reader, send(&bills, 0..100, 8).await).await;
+    within(reader.commit()).await.unwrap();
+    drop(reader);
+    let unread = send(&bills, 100..300, 80_000).await;
+    load.until_acks().await.unwrap();
+    load.take_pauses();
+    site.start(3).await;
+    until_logs(&site, [6; 4]).await;
+    let owners = site.owners(0, STREAM).await;
+    let mut reader = named(&client, "bills", "audit").await;
+    receive_all(&mut reader, unread).await;
+    drain(&site, 3, Method::PUT).await;
+    until_logs(&site, [8, 8, 8, 0]).await;
+    receive_all(&mut reader, send(&bills, 300..400, 8).await).await;
+    within(reader.commit()).await.unwrap();
+    load.until_acks().await.unwrap();
+    let [mut stayed, mut moved] = [Times::default(), Times::default()];
+    for ((_, shard), pause) in load.take_pauses() {
+        let times = if owners[shard as usize] == 3 {
+            &mut moved
+        } else {
+            &mut stayed
+        };
+        times.extend([pause]);
+    }
+    let records = load.finish().await.unwrap();
+    println!(
+        "durable shards moved there and back with all {records} records; longest time without acks: {moved}; shards that stayed: {stayed}"
+    );
+}
+
+/// How far a move has come.
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Begun,
+    Sealed,
+    Copied,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    SourceDies,
+    TargetDies,
+    TargetHangs,
+}
+
+/// The target of the only move, once that has come so far.
+fn target_at(site: &Site, source: u8, step: Step) -> Option<u8> {
+    (0..4).filter(|broker| *broker != source).find(|broker| {
+        let catalogue = fs::read(site.volume(*broker).join("cluster/group")).unwrap();
+        log_folders(site, *broker)
+            .first()
+            .is_some_and(|folder| match step {
+                Step::Begun => true,
+                Step::Sealed if String::from_utf8_lossy(&catalogue).contains(r#""sealed":true"#) => true,
+                Step::Sealed | Step::Copied => folder.join("state").exists(),
+            })
+    })
+}
+
+/// `ROUNDS=9` tries each fault at each step.
+#[tokio::test]
+async fn either_broker_may_fail_at_any_step_of_a_move() {
+    let mut site = Site::new().with_faulty_disks().with_three_brokers().await;
+    site.start(3).await;
+    let load = site.load(STREAM, json!({"class": "durable"})).await;
+    site.until_all_copies().await;
+    let rounds = env::var("ROUNDS").map_or(2, |rounds| rounds.parse().unwrap());
+    for round in 0..rounds {
+        let step = [Step::Copied, Step::Sealed, Step::Begun][(round + round / 3) % 3];
+        let fault = [Fault::SourceDies, Fault::TargetDies, Fault::TargetHangs][round % 3];
+        let source = site.owners(0, STREAM).await[0];
+        drain(&site, source, Method::PUT).await;
+        // So each step lasts long enough to be seen.
+        (0..4).for_each(|broker| site.set_syncs(broker, Syncs::Slow(Duration::from_millis(100))));
+        let target = until(async || target_at(&site, source, step), Option::is_some)
+            .await
+            .unwrap();
+        let victim = match fault {
+            Fault::SourceDies => source,
+            Fault::TargetDies => target,
+            Fault::TargetHangs => {
+                site.set_syncs(target, Syncs::Hang);
+                tokio::time::sleep(Duration::from_secs(12)).await;
+                target
+            }
+        };
+        site.kill(victim).await;
+        (0..4).for_each(|broker| site.set_syncs(broker, Syncs::Normal));
+        site.start(victim).await;
+        site.until_all_copies().await;
+        let holders =
+            async || Vec::from_iter((0..4).filter(|broker| !log_folders(&site, *broker).is_empty()));
+        until(holders, |holders| holders.len() == 1 && holders[0] != source).await;
+        drain(&site, source, Method::DELETE).await;
+        load.until_acks().await.unwrap();
+        println!(
+            "{fault:?} when {step:?}: no acks for {:.1?}",
+            load.take_pauses().into_values().max().unwrap()
+        );
+    }
+    println!(
+        "{rounds} broken moves: all {} records are there, once and in order",
+        load.finish().await.unwrap()
+    );
+}

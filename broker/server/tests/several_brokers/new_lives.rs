@@ -1,0 +1,124 @@
+//! Durable shards go on after their only copy was lost.
+
+use std::fs;
+
+use felix_client::{Delivery, GapReason, Lost};
+use hyper::Method;
+use serde_json::json;
+
+use crate::{
+    records::{Stored, from_the_start, named, publisher, receive, receive_all, send, shards_of},
+    site::{Site, until},
+    support::{STREAM, next, within},
+};
+
+const SECOND_LIFE: u64 = 1_000_000_000_000_000;
+
+async fn lose_volume(site: &mut Site, broker: u8) {
+    let id = &site.get(broker, "cluster").await["brokerId"];
+    site.kill(broker).await;
+    fs::remove_dir_all(site.volume(broker)).unwrap();
+    site.start(broker).await;
+    let path = format!("cluster/brokers/{}?volumeLost=true", id.as_str().unwrap());
+    until(
+        async || site.call(broker, Method::DELETE, &path).await,
+        |(status, _)| *status == 200,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn every_subscriber_is_told_of_a_lost_volume_and_skips_nothing_else() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 6}))
+        .await;
+    site.put_stream(0, "single", json!({"class": "durable"})).await;
+    let owners = site.owners(0, STREAM).await;
+    let (victim, lost) = (owners[0], shards_of(&owners, owners[0]));
+    assert_eq!((lost.len(), site.owners(0, "single").await[0]), (2, victim));
+    let client = site[(victim + 1) % 3].client().await;
+    let (orders, single) = (
+        publisher(&client, STREAM).await,
+        publisher(&client, "single").await,
+    );
+    let mut plain = from_the_start(&client, STREAM).await;
+    let (mut running, mut resting) = (
+        named(&client, STREAM, "running").await,
+        named(&client, STREAM, "resting").await,
+    );
+    let (mut alone, _) = (
+        named(&client, "single", "running").await,
+        named(&client, "single", "resting").await,
+    );
+    let read = send(&orders, 0..100, 8).await;
+    for subscription in [&mut plain, &mut running, &mut resting] {
+        receive_all(subscription, read.clone()).await;
+    }
+    within(resting.commit()).await.unwrap();
+    drop(resting);
+    let position = plain.position();
+    let mut unread = send(&orders, 100..200, 8).await;
+    for subscription in [&mut plain, &mut running] {
+        receive_all(subscription, unread.clone()).await;
+    }
+    receive_all(&mut alone, send(&single, 0..10, 8).await).await;
+
+    lose_volume(&mut site, victim).await;
+    // The first client may not know yet that its connection is dead, and what it sends there has an unknown outcome.
+    let later = send(
+        &publisher(&site[victim].client().await, STREAM).await,
+        200..300,
+        8,
+    )
+    .await;
+    assert!(
+        later
+            .values()
+            .all(|(shard, offset)| lost.contains(shard) == (*offset >= SECOND_LIFE))
+    );
+    within(running.commit()).await.unwrap();
+    for subscription in [&mut plain, &mut running] {
+        assert_eq!(receive(subscription, later.clone()).await, lost);
+    }
+    within(running.commit()).await.unwrap();
+    unread.retain(|_, (shard, _)| !lost.contains(shard));
+    unread.extend(later);
+    let resumed = within(client.subscribe(STREAM).resume(position).open())
+        .await
+        .unwrap();
+    for mut subscription in [resumed, named(&client, STREAM, "resting").await] {
+        assert_eq!(receive(&mut subscription, unread.clone()).await, lost);
+    }
+    let names = site.get(victim, &format!("streams/{STREAM}/subscriptions")).await;
+    assert!(
+        names["subscriptions"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|name| name["lag"].as_u64().unwrap() < 1000),
+        "{names}"
+    );
+
+    // A name that has committed the gap is not told again, and a new one is not told at all.
+    let untold = [
+        named(&client, STREAM, "running").await,
+        named(&client, STREAM, "new").await,
+    ];
+    let last: Stored = send(&orders, 300..400, 8).await;
+    for mut subscription in untold {
+        receive_all(&mut subscription, last.clone()).await;
+    }
+
+    // No shard of this stream is left that knows its names.
+    let later = send(&single, 10..20, 8).await;
+    for mut subscription in [alone, named(&client, "single", "resting").await] {
+        let Delivery::Gap(gap) = next(&mut subscription).await else {
+            panic!("the loss is not told")
+        };
+        assert_eq!(
+            (gap.to, gap.reason, gap.lost),
+            (Some(SECOND_LIFE), GapReason::Damaged, Lost::Unknown)
+        );
+        receive_all(&mut subscription, later.clone()).await;
+    }
+}
