@@ -13,6 +13,7 @@ mod moves;
 mod peers;
 pub(crate) mod port;
 pub(crate) mod protocol;
+mod repair;
 pub(crate) mod report;
 mod steward;
 mod store;
@@ -144,6 +145,7 @@ impl Cluster {
                 self.port.run(Arc::clone(&self.traffic).keep_time()),
                 follow::run(&self, &broker),
                 moves::run(&self, &broker),
+                repair::run(&self, &broker),
                 duties::keep_own_entry(&self, &broker),
                 duties::watch_others(&self, &broker),
                 steward::run(&self, &broker),

@@ -8,6 +8,11 @@ use super::ShardLog;
 use crate::{lock, segments::Segments};
 
 impl ShardLog {
+    /// Whether there are other copies from which it can be repaired.
+    pub fn is_replicated(&self) -> bool {
+        self.owner.upgrade().is_some_and(|owner| owner.is_replicated())
+    }
+
     /// The first offset from `from` on that was found damaged, and that another copy may have.
     pub fn awaits_repair_from(&self, from: Offset) -> Option<Offset> {
         self.segments(|segments| segments.awaits_repair_from(from))

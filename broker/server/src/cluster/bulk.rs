@@ -12,6 +12,7 @@ use super::{
     Cluster, Standing,
     moves::{self, MoveId},
     protocol::{self, Opening, PATIENTLY},
+    repair,
 };
 use crate::{clients::connections::STREAM_WINDOW, process::broker::Broker};
 
@@ -25,6 +26,8 @@ pub(super) const PIECE_BYTES: usize = 256 << 10;
 pub(crate) enum Transfer {
     /// The sender gives away a durable shard, whose log has about so many bytes.
     Move { id: MoveId, bytes: u64 },
+    /// The sender asks for batches that its copy of a quorum shard has lost.
+    Repair { incarnation: String, shard: u32 },
 }
 
 async fn dispatch(
@@ -36,6 +39,9 @@ async fn dispatch(
 ) -> anyhow::Result<()> {
     match transfer {
         Transfer::Move { id, bytes } => moves::receive(broker, from, &id, bytes, (send, recv)).await,
+        Transfer::Repair { incarnation, shard } => {
+            repair::donate(broker, &incarnation, shard, (send, recv)).await
+        }
     }
 }
 

@@ -19,6 +19,7 @@ mod moving;
 mod new_lives;
 mod passing_on;
 mod records;
+mod repairs;
 mod scaling;
 mod site;
 mod volumes;

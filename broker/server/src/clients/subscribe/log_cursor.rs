@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use felix_core::{Delivery, LogStart, Source};
 use felix_log::{Read, Reader, ShardLog};
-use felix_wire::{ErrorCode, Gap, Offset, Subscribe};
+use felix_wire::{ErrorCode, Gap, GapReason, Lost, Offset, Subscribe};
 
 use crate::{
     clients::refusal::Refused,
@@ -84,6 +84,11 @@ impl LogCursor {
         credit: u64,
         out: &mut Vec<Delivery>,
     ) -> Result<(), Refused> {
+        // Damage in one copy is no gap. Its repair wakes the shard's readers.
+        let copy = self.shard.disk_log().filter(|log| log.is_replicated());
+        if copy.is_some_and(|log| log.awaits_repair_from(self.next) == Some(self.next)) {
+            return Ok(());
+        }
         let read = tokio::select! {
             biased;
             // The records will still be there for the next process.
@@ -91,7 +96,16 @@ impl LogCursor {
             read = broker.disk_reads.read(&mut self.reader, self.next, credit) => read,
         };
         self.shard.check_served()?;
-        let read = read.map_err(unreadable)?;
+        let mut read = read.map_err(unreadable)?;
+        if let (Some(log), Read::Gap(gap)) = (copy, &mut read)
+            && gap.reason == GapReason::Damaged
+            && gap.lost != Lost::Unknown
+        {
+            let Some(to) = gap.to.min(log.lost_until(gap.from)) else {
+                return Ok(());
+            };
+            (gap.to, gap.lost) = (Some(to), Lost::AtMost(gap.from.distance_to(to)));
+        }
         broker.metrics.log.observe_read(&read);
         match read {
             Read::Batches(batches) => out.extend(self.shard.deliveries_of(self.next, batches)),

@@ -10,6 +10,7 @@ pub(crate) struct ClusterMetrics {
     pub(crate) forwarded_bytes: Counter,
     pub(crate) peers_refused: Counter,
     pub(crate) abandoned_records: Counter,
+    pub(crate) repaired_batches: Counter,
     pub(crate) failovers: Counter,
     pub(crate) handovers: Counter,
     pub(crate) failover_seconds: LatencyHistogram,

@@ -76,6 +76,7 @@ metrics! {
     FAILOVERS = "counter" "felix_failovers_total" [""] "Quorum shards that this broker took over from a leader that was gone";
     FAILOVER_TIME = "histogram" "felix_failover_seconds" [""] "Time from the last sign of a leader until its successor served";
     HANDOVERS = "counter" "felix_handovers_total" [""] "Quorum shards that a leader handed over to this broker";
+    REPAIRED = "counter" "felix_repaired_batches_total" [""] "Damaged batches that this broker has fetched from another copy";
     RING_BYTES = "gauge" "felix_ring_bytes" [""] "Bytes of batches kept in the rings of all shards";
     SYNC_TIME = "histogram" "felix_log_sync_seconds" [""] "Time of a sync that acknowledgements wait for";
     SYNCS = "counter" "felix_log_syncs_total" ["file"] "Syncs that acknowledgements waited for: of the journal or of a segment";

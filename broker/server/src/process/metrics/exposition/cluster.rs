@@ -30,6 +30,7 @@ pub(super) fn register_cluster(registry: &mut Registry, counted: &ClusterMetrics
     register(registry, &FORWARDED_BYTES, counted.forwarded_bytes.clone());
     register(registry, &PEERS_REFUSED, counted.peers_refused.clone());
     register(registry, &ABANDONED, counted.abandoned_records.clone());
+    register(registry, &REPAIRED, counted.repaired_batches.clone());
     register(registry, &FAILOVERS, counted.failovers.clone());
     register(registry, &HANDOVERS, counted.handovers.clone());
     register(registry, &FAILOVER_TIME, counted.failover_seconds.clone());

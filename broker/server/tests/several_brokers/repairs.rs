@@ -1,0 +1,107 @@
+//! Damaged batches of a quorum shard come back from its other copies.
+
+use std::{fs, os::unix::fs::FileExt};
+
+use serde_json::json;
+
+use crate::{
+    records::{Stored, from_the_start, publisher, receive, receive_all, send},
+    site::{Site, until},
+    support::STREAM,
+};
+
+/// Each record has a batch of its own, which is too large for the journal.
+const RECORD_BYTES: usize = 70_000;
+
+/// Changes a byte in the middle of a record in a broker's first segment, as soon as that has it.
+async fn damage(site: &Site, broker: u8, record: u64) {
+    let mut entries = fs::read_dir(site.volume(broker).join("logs"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let path = entries
+        .find(|path| path.is_dir())
+        .unwrap()
+        .join(format!("{:020}.log", 0));
+    let at = (2 * record + 1) * RECORD_BYTES as u64 / 2;
+    until(
+        async || fs::metadata(&path).map_or(0, |file| file.len()),
+        |length| *length > at + RECORD_BYTES as u64,
+    )
+    .await;
+    fs::OpenOptions::new()
+        .write(true)
+        .open(path)
+        .unwrap()
+        .write_all_at(b"damage", at)
+        .unwrap();
+}
+
+async fn fill(site: &Site, broker: u8) -> Stored {
+    let (orders, mut stored) = (
+        publisher(&site[broker].client().await, STREAM).await,
+        Stored::new(),
+    );
+    for number in 0..20 {
+        stored.extend(send(&orders, number..number + 1, RECORD_BYTES).await);
+    }
+    stored
+}
+
+/// A stream whose ring is too small for its first records. The leader comes first among the brokers.
+async fn one_shard() -> (Site, [u8; 3]) {
+    let site = Site::new().with_three_brokers().await;
+    site.put_stream(
+        0,
+        STREAM,
+        json!({"class": "quorum", "ringBytes": 256 << 10, "slowSubscriber": {"windowBytes": 64 << 10}}),
+    )
+    .await;
+    site.until_all_copies().await;
+    let leader = site.leaders(0, STREAM).await[0];
+    (site, [0, 1, 2].map(|next| (leader + next) % 3))
+}
+
+#[tokio::test]
+async fn a_subscriber_is_told_a_gap_only_for_what_no_copy_has() {
+    let (mut site, brokers @ [leader, _, last]) = one_shard().await;
+    let mut stored = fill(&site, leader).await;
+    for (record, copies) in [(1, 1), (3, 2), (5, 3), (6, 2)] {
+        for broker in &brokers[..copies] {
+            damage(&site, *broker, record).await;
+        }
+    }
+    site.stop(last).await;
+    let mut reader = from_the_start(&site[leader].client().await, STREAM).await;
+    let mut rest = stored.split_off(&3);
+    receive_all(&mut reader, stored).await;
+    // The second copy learns of its damage when it is asked. By then the leader has all the answers that it can get.
+    until(
+        async || site.metric(brokers[1], "felix_log_damaged_shards").await,
+        |shards| *shards == 1,
+    )
+    .await;
+    site.start(last).await;
+    rest.remove(&5);
+    assert_eq!(receive(&mut reader, rest).await, [0]);
+    assert_eq!(site.metric(leader, "felix_repaired_batches_total").await, 3);
+}
+
+#[tokio::test]
+async fn a_leader_repairs_what_it_cannot_read_for_a_follower() {
+    let (mut site, [leader, _, behind]) = one_shard().await;
+    site.stop(behind).await;
+    let stored = fill(&site, leader).await;
+    damage(&site, leader, 2).await;
+    site.start(behind).await;
+    site.until_all_copies().await;
+    until(
+        async || site.metric(leader, "felix_repaired_batches_total").await,
+        |batches| *batches == 1,
+    )
+    .await;
+    receive_all(
+        &mut from_the_start(&site[leader].client().await, STREAM).await,
+        stored,
+    )
+    .await;
+}
