@@ -53,7 +53,7 @@ pub(crate) struct Disk {
     /// The memory of the batches that wait to be written to their segments.
     pub(crate) unwritten_bytes: Arc<AtomicU64>,
     pub(crate) notes: Notes,
-    /// Rises whenever the disk has done something that batches or notes wait for.
+    /// Rises with each sync of a commit or a folder.
     pub(crate) progress: AtomicU64,
     observer: Observer,
     /// The last segments of some shards.
@@ -111,12 +111,14 @@ impl Disk {
         self.machine
             .sync_folder(&shard.folder(&self.root))
             .map_err(failed_sync)
+            .map(|()| self.note_progress())
     }
 
     /// Syncs a file to which `batches` were written.
     pub(crate) fn commit(&self, file: &dyn File, kind: CommitFile, batches: &[Framed]) -> io::Result<()> {
         let began = self.machine.steady_time();
         file.sync()?;
+        self.note_progress();
         (self.observer)(Commit {
             file: kind,
             batches: batches.len() as u64,
@@ -126,7 +128,7 @@ impl Disk {
         Ok(())
     }
 
-    pub(crate) fn note_progress(&self) {
+    fn note_progress(&self) {
         self.progress.fetch_add(1, Relaxed);
     }
 
@@ -162,6 +164,7 @@ impl Disk {
         self.machine
             .sync_folder(path.parent().unwrap_or(&self.root))
             .map_err(failed_sync)
+            .map(|()| self.note_progress())
     }
 }
 

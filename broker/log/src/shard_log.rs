@@ -201,7 +201,7 @@ impl ShardLog {
         self.disk.notes.of(self.key)
     }
 
-    /// A number that rises while the volume gets work done, however long this log waits for its turn. It is never 0.
+    /// A number that rises while the volume finishes syncs, however long this log waits for its turn. It is never 0.
     pub fn volume_progress(&self) -> u64 {
         self.disk.progress.load(Relaxed)
     }

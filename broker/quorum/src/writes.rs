@@ -10,10 +10,10 @@ use felix_wire::{Batch, Offset};
 
 use crate::{Commons, status::Fitness};
 
-/// The disk hangs if a write waits for so many ticks while the volume gets nothing done.
+/// The disk hangs if a write waits for so many ticks while the volume finishes no sync.
 const HANG_TICKS: u32 = 50;
-/// A single file hangs if a write waits for so many ticks.
-const FILE_HANG_TICKS: u32 = 3000;
+/// A single file hangs if a write waits for so many ticks. On a slow disk, a thousand logs take minutes for one turn each.
+const FILE_HANG_TICKS: u32 = 9000;
 
 pub(crate) enum Write {
     Append(Batch),
@@ -173,7 +173,7 @@ impl Writes {
                 0
             };
             self.progress = progress;
-            if self.stood_still >= HANG_TICKS {
+            if self.stood_still >= HANG_TICKS && self.fitness() == Fitness::Fit {
                 commons.hung_at.store(progress, Relaxed);
             }
         }

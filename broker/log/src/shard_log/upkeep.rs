@@ -86,7 +86,6 @@ impl ShardLog {
         shared.saved_to = saved_to;
         shared.unsaved_for = (!is_saved).then_some(0);
         drop(shared);
-        self.disk.note_progress();
         owner.room_changed();
         Ok(())
     }

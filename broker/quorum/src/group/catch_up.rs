@@ -21,7 +21,8 @@ const UNPACED_MESSAGES: u64 = 16;
 #[derive(Default)]
 pub(super) struct CatchUp {
     reader: Option<Reader>,
-    is_reading: bool,
+    /// Whether a read is under way that is not paced, and one that is.
+    is_reading: [bool; 2],
     retry_at: u64,
     /// The published bytes that reads have made up for. If these were paced too, a busy shard would outrun its follower.
     made_up: u64,
@@ -44,13 +45,18 @@ impl Group {
         Some(&mut self.lead.as_mut()?.followers.get_mut(&id)?.catch_up)
     }
 
+    fn can_wait_for(&self, follower: CopyId) -> bool {
+        self.may_serve().is_some() && self.has_majority(|id, _| id != follower && self.has_caught_up(id))
+    }
+
     fn next_read(&self) -> Option<(CopyId, u64)> {
         self.followers().find_map(|(id, follower)| {
             let progress = self.node.raft.prs().get(id.0)?;
             let is_due = progress.next_idx < self.node.store().first_recent()
                 && !progress.is_paused()
                 && progress.ins.count() < READS_IN_FLIGHT
-                && !follower.catch_up.is_reading
+                && !follower.catch_up.is_reading[0]
+                && !(follower.catch_up.is_reading[1] && self.can_wait_for(id))
                 && self.ticks >= follower.catch_up.retry_at
                 && follower.is_present();
             is_due.then_some((id, progress.next_idx))
@@ -64,12 +70,11 @@ impl Group {
                 self.node.store().pushed_bytes,
                 local.commons.limits.message_bytes,
             );
-            let can_wait = self.may_serve().is_some()
-                && self.has_majority(|id, _| id != follower && self.has_caught_up(id));
+            let can_wait = self.can_wait_for(follower);
             let Some(catch_up) = self.catch_up(follower) else {
                 return;
             };
-            catch_up.is_reading = true;
+
             catch_up.made_up = catch_up
                 .made_up
                 .max(published.saturating_sub(UNPACED_MESSAGES * bytes as u64));
@@ -79,6 +84,7 @@ impl Group {
                 .take()
                 .unwrap_or_else(|| Reader::new(Arc::clone(&log)));
             let is_paced = can_wait && catch_up.made_up + bytes as u64 > published;
+            catch_up.is_reading[usize::from(is_paced)] = true;
             out.reads.push(LogRead {
                 log,
                 reader,
@@ -109,7 +115,7 @@ impl Group {
         let Some(catch_up) = self.catch_up(id).filter(|_| read.term == term) else {
             return;
         };
-        (catch_up.is_reading, catch_up.reader) = (false, Some(read.reader));
+        (catch_up.is_reading[usize::from(read.is_paced)], catch_up.reader) = (false, Some(read.reader));
         if !read.is_paced {
             catch_up.made_up = published.min(catch_up.made_up + bytes);
         }

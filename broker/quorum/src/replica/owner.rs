@@ -21,11 +21,11 @@ impl Replica {
             }
             Recalled::Batch(batch) => {
                 let note = self.local.writes.log.note();
-                if batch.is_loss()
+                if self.has_hole
+                    && batch.is_loss()
                     && self.local.placement.forced.is_some_and(|id| id.0 == note.copy)
                     && let Some(Ok(mut record)) = batch.records().next()
                     && let Ok(number) = record.value.try_get_u64_le()
-                    && (self.has_hole || self.outline().members.all().all(|id| id.0 != note.copy))
                 {
                     // This copy has founded the group anew here, whatever it lacked.
                     self.outline_mut().leap_to(End {
