@@ -113,6 +113,22 @@ fn three_copies_acknowledge(target: &str) {
 }
 
 #[test]
+fn three_brokers_acknowledge() {
+    three_copies_acknowledge(&format!("felix --publishers 2 --broker {}", broker()));
+}
+
+#[test]
+fn latency_starts_three_brokers_for_a_quorum_stream() {
+    let row = "payload=1024,fanout=2,batch=64,total=1000,warmup=0";
+    let line = run(&format!(
+        "latency --class quorum --print-json --row {row} --broker {}",
+        broker()
+    ));
+    assert_eq!(line["workload"]["class"], "quorum");
+    assert_eq!(line["workload"]["policy"], "none");
+}
+
+#[test]
 fn the_sink_acknowledges() {
     three_copies_acknowledge("sink");
 }

@@ -115,4 +115,17 @@ mod tests {
         assert!(journal.starts_with(&[4, 0].map(batch).concat()));
         assert_eq!(journal.len() as u64, JOURNAL_BYTES);
     }
+
+    #[test]
+    fn the_oldest_segment_is_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut files = Files::create(folder.path()).unwrap();
+        (files.segment_number, files.segment_length) = (SEGMENTS_KEPT, SEGMENT_BYTES);
+        files.make_room(SMALL_COMMIT_BYTES + 1).unwrap();
+        let began = std::time::Instant::now();
+        while segment_path(folder.path(), 0).exists() {
+            assert!(began.elapsed() < crate::quorum::PATIENCE);
+            std::thread::yield_now();
+        }
+    }
 }
