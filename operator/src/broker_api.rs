@@ -268,7 +268,7 @@ impl BrokerApi {
         self.change_member(Method::DELETE, id, "").await
     }
 
-    /// Removes a silent member and gives up its logs.
+    /// Removes a silent member and gives up its logs. An older broker refuses that.
     ///
     /// # Errors
     /// See [`BrokerApiError`].

@@ -99,7 +99,7 @@ impl Member {
 }
 
 impl ClusterView {
-    /// Whether all brokers know quorum streams, draining and lost volumes.
+    /// Whether all brokers know quorum streams and draining.
     pub(crate) fn can_move_shards(&self) -> bool {
         self.level >= 2
     }

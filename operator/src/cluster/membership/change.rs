@@ -36,7 +36,7 @@ pub(super) fn due<'a>(cluster: &ValidatedCluster, views: &'a Views) -> Vec<(Chan
     for member in view.replaced() {
         if !member.has_logs() {
             changes.push((Change::Forget, member));
-        } else if view.can_move_shards() && !view.has_lost_most() && is_lost(member, cluster, views) {
+        } else if !view.has_lost_most() && is_lost(member, cluster, views) {
             changes.push((Change::Replace, member));
         }
     }

@@ -184,9 +184,7 @@ fn with_majority(cluster: &ValidatedCluster, view: &ClusterView, views: &Views) 
 /// What becomes of the shards of a lost volume.
 fn after_loss(view: &ClusterView, views: &Views) -> String {
     let remedy = "Bring the former volume back, or see \"Several brokers\" in the manual";
-    if !view.can_move_shards() {
-        "Durable shards wait for its former one. Bring that back, or set spec.image to a newer one, with which they begin anew".to_owned()
-    } else if view.has_lost_most() {
+    if view.has_lost_most() {
         format!("So have half of the pods or more, and the operator does not give up that much. {remedy}")
     } else if let Some(refusal) = views.refusal(Change::Replace) {
         format!("Its former broker is not replaced yet: {refusal}. {remedy}")

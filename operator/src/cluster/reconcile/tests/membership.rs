@@ -69,6 +69,9 @@ async fn growing() -> Three {
     let (said, changed) = (views.clone(), changes.clone());
     let broker = FakeBroker::start(move |asked| {
         let view = &mut said.lock().unwrap()[asked.ordinal % 3];
+        if asked.path.ends_with("volumeLost=true") {
+            return (422, json!({ "message": "it has durable shards" }));
+        }
         if asked.method != "GET" {
             changed
                 .lock()
