@@ -12,6 +12,7 @@ mod checked_load;
 mod copies;
 mod durable_moves;
 mod failures;
+mod following;
 mod growing;
 mod leaders;
 mod lost_copies;

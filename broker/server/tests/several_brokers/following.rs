@@ -1,0 +1,143 @@
+//! Clients follow a quorum shard to its next leader. The former one is paused, so it neither answers nor says goodbye.
+
+use std::time::Instant;
+
+use felix_wire::{ErrorCode, FEATURE_LEADERS, Frame, MetadataRequest, StreamName};
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::{
+    records::{publisher, receive_all, send},
+    site::Site,
+    support::{STREAM, wire, within},
+};
+
+/// Makes a stream, and returns the leader of shard 0 and another broker.
+async fn with_stream(site: &Site, shards: u32) -> (u8, u8) {
+    site.until_view(0, |view| view["level"] == 2).await;
+    site.put_stream(0, STREAM, json!({"class": "quorum", "shards": shards}))
+        .await;
+    site.until_all_copies().await;
+    let leader = site.leaders(0, STREAM).await[0];
+    (leader, (leader + 1) % 3)
+}
+
+#[tokio::test]
+async fn a_client_without_features_is_reset_and_its_openings_wait_for_the_election() {
+    let site = Site::new().with_three_brokers().await;
+    let (leader, other) = with_stream(&site, 1).await;
+    let (_endpoint, connection, _requests, _answers) = wire::greeted(&site[other]).await;
+    let (mut send, mut recv) = wire::publisher(&connection).await;
+    within(send.write_all(&wire::batch(7, 0, b"value")))
+        .await
+        .unwrap();
+    let stored = wire::answers(&mut recv, 1).await;
+    assert!(stored[0].is_ok());
+
+    site.signal(leader, Signal::STOP);
+    let paused = Instant::now();
+    let (mut again, mut answers) = wire::publisher_again(&connection, 7).await;
+    let reset = within(recv.received_reset()).await.unwrap();
+    assert_eq!(reset, Some(ErrorCode::NotLeader.to_wire().into()));
+    within(again.write_all(&wire::batch(7, 0, b"value")))
+        .await
+        .unwrap();
+    assert_eq!(wire::answers(&mut answers, 1).await, stored);
+    println!(
+        "without features: reset, opened and answered after {:?}",
+        paused.elapsed()
+    );
+}
+
+#[tokio::test]
+async fn a_broker_tells_who_leads_and_whom_it_hears() {
+    let site = Site::new().with_three_brokers().await;
+    let (leader, other) = with_stream(&site, 1).await;
+    let (_endpoint, connection) = wire::connect(&site[other]).await;
+    let (mut send, mut news) = within(connection.open_bi()).await.unwrap();
+    let mut hello = wire::hello();
+    if let Frame::Hello(hello) = &mut hello {
+        hello.features = FEATURE_LEADERS;
+    }
+    let stream = StreamName::new(STREAM).unwrap();
+    for frame in [hello, Frame::MetadataRequest(MetadataRequest { stream })] {
+        within(send.write_all(&wire::encoded(&frame))).await.unwrap();
+    }
+    let (mut living, mut term) = (0, 0);
+    let mut until_told = async |brokers: usize, above: u64| {
+        while living != brokers || term <= above {
+            let frame = wire::read_frame(&mut news).await;
+            if let Frame::Brokers(told) = frame {
+                living = told.living.len();
+            } else if let Frame::Leaders(told) = frame {
+                term = told.shards[0].1.0;
+            }
+        }
+        term
+    };
+    let first = until_told(3, 0).await;
+    site.signal(leader, Signal::STOP);
+    until_told(2, first).await;
+    site.signal(3 - leader - other, Signal::STOP);
+    until_told(0, 0).await;
+
+    // The links are made anew once they were given up.
+    site.until_view(other, |view| {
+        view["brokers"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|broker| broker["up"] == true)
+            .count()
+            == 1
+    })
+    .await;
+    (0..3).for_each(|broker| site.signal(broker, Signal::CONT));
+    let resumed = Instant::now();
+    until_told(3, 0).await;
+    println!("all are heard again after {:?}", resumed.elapsed());
+}
+
+/// Pauses `leader` under a client of the broker `first`, which then does all that a client can do.
+async fn goes_on(site: &Site, leader: u8, first: u8, what: &str) {
+    let client = site[first].client().await;
+    let old = publisher(&client, STREAM).await;
+    let mut named = within(client.subscribe(STREAM).name("billing").open())
+        .await
+        .unwrap();
+    receive_all(&mut named, send(&old, 0..100, 100).await).await;
+
+    site.signal(leader, Signal::STOP);
+    let paused = Instant::now();
+    let (committed, mut stored, new) = tokio::join!(
+        within(named.commit()),
+        send(&old, 100..200, 100),
+        publisher(&client, STREAM)
+    );
+    committed.unwrap();
+    stored.extend(send(&new, 200..300, 100).await);
+    receive_all(&mut named, stored.clone()).await;
+    println!(
+        "{what}: committed, opened, published and read after {:?}",
+        paused.elapsed()
+    );
+
+    let mut next = within(client.subscribe(STREAM).name("billing").open())
+        .await
+        .unwrap();
+    receive_all(&mut next, stored).await;
+}
+
+#[tokio::test]
+async fn a_client_goes_on_without_the_broker_at_its_address() {
+    let site = Site::new().with_three_brokers().await;
+    let (leader, _) = with_stream(&site, 6).await;
+    goes_on(&site, leader, leader, "without its first broker").await;
+}
+
+#[tokio::test]
+async fn a_client_from_outside_goes_on_through_its_one_broker() {
+    let site = Site::new().without_direct_routes().with_three_brokers().await;
+    let (leader, other) = with_stream(&site, 6).await;
+    goes_on(&site, leader, other, "from outside").await;
+}
