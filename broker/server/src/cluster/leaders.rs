@@ -54,17 +54,6 @@ impl Leaders {
         self.lock().claimants.get(&broker)?.term(shard)
     }
 
-    /// How many shards a broker leads.
-    pub(crate) fn count(&self, broker: u64) -> usize {
-        let leads = |entry: &&Entry| {
-            entry
-                .leader
-                .borrow()
-                .is_some_and(|leader| leader.broker == broker)
-        };
-        self.lock().shards.values().filter(leads).count()
-    }
-
     pub(crate) fn watch(&self, shard: ShardKey) -> watch::Receiver<Option<Leader>> {
         self.lock().shards.entry(shard).or_default().leader.subscribe()
     }
@@ -108,19 +97,14 @@ impl Leaders {
         former != term
     }
 
-    /// Replaces all claims of a broker, and returns the shards that it no longer claims.
-    pub(super) fn replace(&self, broker: u64, claims: Claims) -> Vec<ShardKey> {
+    /// Replaces all claims of a broker.
+    pub(super) fn replace(&self, broker: u64, claims: Claims) {
         let mut state = self.lock();
         let former = std::mem::replace(
             &mut state.claimants.entry(broker).or_default().claims,
             claims.clone(),
         );
-        let released: Vec<_> = former
-            .into_keys()
-            .filter(|shard| !claims.contains_key(shard))
-            .collect();
-        state.decide(claims.into_keys().chain(released.iter().copied()));
-        released
+        state.decide(claims.into_keys().chain(former.into_keys()));
     }
 
     pub(super) fn set_lost(&self, broker: u64, is_lost: bool) {
@@ -212,7 +196,8 @@ mod tests {
         let claims = |shards: [u32; 2]| shards.map(|number| (shard(number), Term(1))).into();
         leaders.replace(1, claims([0, 1]));
         let before = *leaders.changes().borrow();
-        assert_eq!(leaders.replace(1, claims([1, 2])), [shard(0)]);
+        leaders.replace(1, claims([1, 2]));
+        assert_eq!(leaders.of(shard(0)), None);
         let leader = Leader {
             term: Term(1),
             broker: 1,

@@ -1,7 +1,7 @@
 //! What brokers say to each other about quorum shards: the messages of their copies, pulses, and claims to lead.
 //!
-//! A link has two streams for this, and the urgent one overtakes the one for data. A message that was accepted arrives in the order of
-//! its stream, or else [`Listener::linked`] is called later. No method blocks or calls the listener, so they may be used under a lock.
+//! A link has two streams for this, and the urgent one overtakes the one for data. Messages are dropped while there is no
+//! link or no room, and copies repeat what matters. No method blocks or calls the listener, so they may be used under a lock.
 
 mod frames;
 mod lives;
@@ -23,7 +23,6 @@ use tokio::time;
 
 use super::{leaders::Leaders, peers::Peers};
 use frames::Frame;
-pub(crate) use lives::SILENT_TICKS;
 use lives::{Life, Lives};
 pub(super) use receiving::Inlet;
 use sending::Outlet;
@@ -46,18 +45,6 @@ pub(crate) trait Listener: Send + Sync {
     fn receive(&self, from: u64, messages: &mut dyn Iterator<Item = Bytes>) -> anyhow::Result<()>;
     /// A [`TICK`] or more has passed.
     fn tick(&self);
-    /// A link to or from the peer is new, or the peer is heard again. Messages may have been lost.
-    fn linked(&self, _peer: u64) {}
-    /// The peer has fallen silent, has restarted, or has said goodbye.
-    fn lost(&self, _peer: u64) {}
-    /// Data for the peer was refused, and is taken again.
-    fn room(&self, _peer: u64) {}
-    /// The peer no longer claims the shard.
-    fn released(&self, _peer: u64, _shard: ShardKey) {}
-    /// Whether data has to wait at its senders.
-    fn is_full(&self) -> bool {
-        false
-    }
 }
 
 pub(crate) struct Traffic {
@@ -89,36 +76,37 @@ impl Traffic {
         self.listener.set(listener).ok();
     }
 
-    /// Sends the message that `encode` appends, ahead of all data. Returns false if there is no link.
-    pub(crate) fn send_urgent(&self, to: u64, encode: impl FnOnce(&mut Vec<u8>)) -> bool {
-        self.outlets().get(&to).is_some_and(|outlet| {
+    /// Sends the message that `encode` appends, ahead of all data.
+    pub(crate) fn send_urgent(&self, to: u64, encode: impl FnOnce(&mut Vec<u8>)) {
+        if let Some(outlet) = self.outlets().get(&to) {
             outlet.add_urgent(|outbox| {
                 outbox.push_message(|out| {
                     encode(out);
                     None
                 });
-            })
-        })
+            });
+        }
     }
 
-    /// Sends the head that `encode` appends, with the batches that it returns. Returns false if there is no link or no room.
+    /// Sends the head that `encode` appends, with the batches that it returns.
     pub(crate) fn send_data<B: IntoIterator<Item = Bytes>>(
         &self,
         to: u64,
         encode: impl FnOnce(&mut Vec<u8>) -> B,
-    ) -> bool {
-        let limit = self.data_limit();
-        self.outlets()
-            .get(&to)
-            .is_some_and(|outlet| outlet.data.add(limit, |outbox| outbox.push_message(encode)))
+    ) {
+        let outlets = self.outlets();
+        if let Some(outlet) = outlets.get(&to) {
+            outlet.data.add(self.data_limit(outlets.len()), |outbox| {
+                outbox.push_message(encode)
+            });
+        }
     }
 
-    /// Whether data would be taken now. If not, the listener is told when that changes.
-    pub(crate) fn has_room(&self, to: u64) -> bool {
-        let limit = self.data_limit();
-        self.outlets()
-            .get(&to)
-            .is_some_and(|outlet| outlet.data.outbox().ask_for_room(limit))
+    /// Whether the link to any of these brokers keeps up with its data. Most of an outbox is left for batches that are being read.
+    pub(crate) fn any_keeps_up(&self, brokers: impl IntoIterator<Item = u64>) -> bool {
+        let outlets = self.outlets();
+        let mut links = brokers.into_iter().filter_map(|broker| outlets.get(&broker));
+        links.any(|outlet| outlet.data.outbox().bytes() < self.data_limit(outlets.len()) / 4)
     }
 
     /// The bytes that wait in all outboxes.
@@ -151,16 +139,8 @@ impl Traffic {
         }
     }
 
-    /// The ticks since a broker was heard; `u32::MAX` if its process has ended or was never heard.
-    pub(crate) fn silence(&self, broker: u64) -> u32 {
-        if broker == self.key {
-            return 0;
-        }
-        self.lives().get(broker).map_or(lives::ENDED, |life| life.silence)
-    }
-
     pub(crate) fn is_alive(&self, broker: u64) -> bool {
-        self.silence(broker) < SILENT_TICKS
+        broker == self.key || self.process(broker).is_some()
     }
 
     /// Ends when a peer is not alive.
@@ -192,15 +172,14 @@ impl Traffic {
 
     fn lose(&self, peer: u64) {
         self.leaders.set_lost(peer, true);
-        self.tell(|listener| listener.lost(peer));
     }
 
     fn tell<T>(&self, call: impl FnOnce(&dyn Listener) -> T) -> Option<T> {
         Some(call(&*self.listener.get()?.upgrade()?))
     }
 
-    fn data_limit(&self) -> usize {
-        self.memory / self.outlets().len().max(2)
+    fn data_limit(&self, links: usize) -> usize {
+        self.memory / links.max(2)
     }
 
     fn outlets(&self) -> RwLockReadGuard<'_, BTreeMap<u64, Arc<Outlet>>> {

@@ -131,7 +131,7 @@ impl ShardHandle {
             return Room::Open;
         }
         // Only a shard that has a sync to come waits, because that sync wakes its publishers.
-        if state.counted_unsynced > 0 && self.memory.disk_is_behind() {
+        if state.counted_unsynced > 0 && (self.memory.disk_is_behind() || state.core.links_are_behind()) {
             return Room::Wait;
         }
         let room = state.core.ask_for_room();

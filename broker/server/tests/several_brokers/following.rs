@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::{
     records::{publisher, receive_all, send},
-    site::Site,
+    site::{Site, until},
     support::{STREAM, wire, within},
 };
 
@@ -36,6 +36,13 @@ async fn a_client_without_features_is_reset_and_its_openings_wait_for_the_electi
 
     site.signal(leader, Signal::STOP);
     let paused = Instant::now();
+    // On a busy machine a process runs on for a moment, and would answer the next opening.
+    let status = format!("/proc/{}/status", site[leader].id());
+    until(
+        async || std::fs::read_to_string(&status).unwrap(),
+        |status| status.contains("(stopped)"),
+    )
+    .await;
     let (mut again, mut answers) = wire::publisher_again(&connection, 7).await;
     let reset = within(recv.received_reset()).await.unwrap();
     assert_eq!(reset, Some(ErrorCode::NotLeader.to_wire().into()));

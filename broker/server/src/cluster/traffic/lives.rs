@@ -4,16 +4,16 @@
 use std::collections::BTreeMap;
 
 /// A peer that is silent for so many ticks counts as dead.
-pub(crate) const SILENT_TICKS: u32 = 9;
+const SILENT_TICKS: u32 = 9;
 /// The silence of a process that is known to have ended.
-pub(super) const ENDED: u32 = u32::MAX;
+const ENDED: u32 = u32::MAX;
 
 #[derive(Clone, Copy)]
 pub(super) struct Life {
     pub(super) run: u64,
     /// Names the only link of the peer that is listened to.
     pub(super) link: usize,
-    pub(super) silence: u32,
+    silence: u32,
 }
 
 impl Life {

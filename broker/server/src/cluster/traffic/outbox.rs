@@ -15,7 +15,6 @@ pub(super) struct Outbox {
     open: Vec<u8>,
     /// This includes what was taken and is not written yet.
     bytes: usize,
-    has_refused: bool,
 }
 
 impl Outbox {
@@ -26,12 +25,6 @@ impl Outbox {
     /// Whether nothing waits to be taken.
     pub(super) const fn is_empty(&self) -> bool {
         self.closed.is_empty() && self.open.is_empty()
-    }
-
-    /// Whether one more message may be added, of any size. A refusal is remembered for [`Self::note_written`].
-    pub(super) const fn ask_for_room(&mut self, limit: usize) -> bool {
-        self.has_refused |= self.bytes >= limit;
-        self.bytes < limit
     }
 
     pub(super) fn push(&mut self, frame: &Frame) {
@@ -82,10 +75,8 @@ impl Outbox {
         chunks
     }
 
-    /// Returns whether those who were refused are to try again. They wait for half of the room, so that they are seldom woken.
-    pub(super) fn note_written(&mut self, bytes: usize, limit: usize) -> bool {
+    pub(super) const fn note_written(&mut self, bytes: usize) {
         self.bytes -= bytes;
-        self.bytes <= limit / 2 && std::mem::take(&mut self.has_refused)
     }
 }
 
@@ -119,18 +110,5 @@ mod tests {
         Splitter::default().take(&chunks.concat(), &mut read).unwrap();
         assert_eq!(read, sent);
         assert_eq!(outbox.bytes(), chunks.concat().len());
-    }
-
-    #[test]
-    fn room_is_told_once_after_a_refusal() {
-        let mut outbox = Outbox::default();
-        assert!(outbox.ask_for_room(1000));
-        outbox.push_message(|_| [vec![0; 1000].into()]);
-        outbox.take(&PULSE);
-        assert!(!outbox.ask_for_room(1000));
-        assert_eq!(
-            [300; 3].map(|bytes| outbox.note_written(bytes, 1000)),
-            [false, true, false]
-        );
     }
 }

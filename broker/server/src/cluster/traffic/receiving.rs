@@ -1,13 +1,13 @@
 //! Reads what a peer sends over the link that it has dialled.
 
-use std::{future::poll_fn, sync::Arc, time::Duration};
+use std::{future::poll_fn, sync::Arc};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use felix_group::Mark;
 use felix_quic::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
 use felix_wire::ErrorCode;
-use tokio::{task, time};
+use tokio::task;
 
 use super::{
     Kind, Traffic,
@@ -17,8 +17,6 @@ use crate::{clients::refusal::close_code, cluster::protocol};
 
 /// After so many bytes the other streams have their turn.
 const READ_BYTES: usize = 512 << 10;
-/// A listener that is full is asked again after this time.
-const PAUSE: Duration = Duration::from_millis(2);
 
 /// The receiving end of one stream.
 pub(in crate::cluster) struct Inlet {
@@ -62,10 +60,6 @@ impl Inlet {
         let (mut splitter, mut chunks, mut frames) = (Splitter::default(), Vec::new(), Vec::new());
         let mut has_claims = false;
         loop {
-            while self.kind == Kind::Data && traffic.tell(|listener| listener.is_full()) == Some(true) {
-                ensure!(self.connection.close_reason().is_none(), "the link has ended");
-                time::sleep(PAUSE).await;
-            }
             let mut wanted = READ_BYTES;
             let read = poll_fn(|cx| {
                 recv.poll_read(cx, wanted, |chunk| {
@@ -100,38 +94,24 @@ impl Inlet {
             link == Some(self.connection.stable_id()),
             "a newer link has taken this one's place"
         );
-        let (mut messages, mut released) = (Vec::<Bytes>::new(), Vec::new());
-        let mut is_new = false;
+        let mut messages = Vec::<Bytes>::new();
         for frame in frames.drain(..) {
             match frame {
                 Frame::Message(message) => messages.push(message),
-                Frame::Pulse { syncs } => {
-                    self.hear(syncs)?;
-                }
+                Frame::Pulse { syncs } => self.hear(syncs)?,
                 Frame::Claim(shard, term) => {
                     traffic.leaders.set(peer, shard, term);
-                    released.extend(term.is_none().then_some(shard));
                 }
-                Frame::AllClaims(claims) => {
-                    released.extend(traffic.leaders.replace(peer, claims));
-                    is_new = true;
-                }
+                Frame::AllClaims(claims) => traffic.leaders.replace(peer, claims),
             }
         }
-        if (self.kind == Kind::Urgent && traffic.lives().hear(peer)) || is_new {
+        if self.kind == Kind::Urgent && traffic.lives().hear(peer) {
             traffic.leaders.set_lost(peer, false);
-            traffic.tell(|listener| listener.linked(peer));
         }
         if !messages.is_empty() {
             traffic
                 .tell(|listener| listener.receive(peer, &mut messages.into_iter()))
                 .transpose()?;
-        }
-        // These come last, so that a hand-over is not taken for the loss of a leader.
-        for shard in released {
-            if traffic.leaders.claim_of(peer, shard).is_none() {
-                traffic.tell(|listener| listener.released(peer, shard));
-            }
         }
         Ok(())
     }

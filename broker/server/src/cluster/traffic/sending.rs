@@ -35,20 +35,19 @@ pub(super) struct Queue {
 
 impl Outlet {
     /// Nothing urgent is dropped from a link that goes on, so a full outbox ends the link.
-    pub(super) fn add_urgent(&self, fill: impl FnOnce(&mut Outbox)) -> bool {
-        let is_added = self.urgent.add(MAX_URGENT_BYTES, fill);
-        if !is_added {
+    pub(super) fn add_urgent(&self, fill: impl FnOnce(&mut Outbox)) {
+        if !self.urgent.add(MAX_URGENT_BYTES, fill) {
             self.connection
                 .close(VarInt::default(), b"urgent messages are not read");
         }
-        is_added
     }
 }
 
 impl Queue {
+    /// Adds something of any size unless the limit is reached, and returns whether it did.
     pub(super) fn add(&self, limit: usize, fill: impl FnOnce(&mut Outbox)) -> bool {
         let mut outbox = self.outbox();
-        if !outbox.ask_for_room(limit) {
+        if outbox.bytes() >= limit {
             return false;
         }
         let is_first = outbox.is_empty();
@@ -100,11 +99,10 @@ impl Traffic {
         urgent.set_priority(1);
         data.set_priority(-1);
         let in_use = self.take_into_use(peer, connection.clone());
-        self.tell(|listener| listener.linked(peer));
         tokio::select! {
             biased;
-            ended = self.write(peer, &in_use.outlet.urgent, urgent) => ended,
-            ended = self.write(peer, &in_use.outlet.data, data) => ended,
+            ended = self.write(&in_use.outlet.urgent, urgent) => ended,
+            ended = self.write(&in_use.outlet.data, data) => ended,
             () = until_deaf(&connection) => Err(anyhow!("the peer does not answer")),
         }
     }
@@ -132,7 +130,7 @@ impl Traffic {
         }
     }
 
-    async fn write(&self, peer: u64, queue: &Queue, mut stream: SendStream) -> anyhow::Result<()> {
+    async fn write(&self, queue: &Queue, mut stream: SendStream) -> anyhow::Result<()> {
         loop {
             queue.filled.notified().await;
             // The number is read under the lock, so it is no older than any message behind it.
@@ -143,10 +141,7 @@ impl Traffic {
             while !rest.is_empty() {
                 let written = stream.write_chunks(rest).await?;
                 rest = &mut rest[written.chunks..];
-                let limit = self.data_limit();
-                if queue.outbox().note_written(written.bytes, limit) {
-                    self.tell(|listener| listener.room(peer));
-                }
+                queue.outbox().note_written(written.bytes);
             }
         }
     }
@@ -158,5 +153,21 @@ async fn until_deaf(connection: &Connection) {
         time::sleep(ROUND).await;
         let before = std::mem::replace(&mut received, connection.stats().udp_rx.datagrams);
         rounds = if received == before { rounds + 1 } else { 0 };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_queue_is_full_until_what_was_taken_is_written() {
+        let queue = Queue::default();
+        let add = || queue.add(1000, |outbox| outbox.push_message(|_| [vec![0; 2000].into()]));
+        assert_eq!([add(), add()], [true, false]);
+        let taken = queue.outbox().take(&Frame::Pulse { syncs: 0 });
+        assert!(!add());
+        queue.outbox().note_written(taken.concat().len());
+        assert!(add());
     }
 }

@@ -36,6 +36,14 @@ impl Core {
         }
     }
 
+    /// Whether further batches would only fill the outboxes for all followers, which then drop them.
+    pub(super) fn links_are_behind(&self) -> bool {
+        match self {
+            Self::Own(_) => false,
+            Self::OfCopy(member) => !member.any_link_keeps_up(),
+        }
+    }
+
     pub(super) fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
         match self {
             Self::Own(core) => core.forget_producers(gone_before, bytes),

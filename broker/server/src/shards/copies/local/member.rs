@@ -53,6 +53,12 @@ impl Member {
         }
     }
 
+    pub(crate) fn any_link_keeps_up(&self) -> bool {
+        self.outlets
+            .traffic
+            .any_keeps_up(self.roster.copies.all().map(|copy| copy.broker))
+    }
+
     pub(super) fn place(&mut self, roster: Roster) {
         if self.roster != roster {
             self.replica.place(roster.placement(), &mut self.out);
