@@ -80,7 +80,10 @@ impl Journal {
                 with_batches: BTreeSet::new(),
             });
         }
-        if note_bytes > current.as_ref().map_or(0, |current| current.file.room()) {
+        // The first notes make the file, while there is space for it.
+        if (note_bytes > 0 && disk.notes.are_none_safe())
+            || note_bytes > current.as_ref().map_or(0, |current| current.file.room())
+        {
             disk.notes.learn(notes.iter().map(|(note, _)| *note));
             tell_of_notes(&mem::take(&mut notes), disk.notes.save(disk).as_ref().err());
         }

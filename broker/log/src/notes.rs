@@ -111,6 +111,10 @@ impl Notes {
         lock(&self.state).serial > 0
     }
 
+    pub(crate) fn are_none_safe(&self) -> bool {
+        lock(&self.state).safe.is_empty()
+    }
+
     pub(crate) fn of(&self, shard: ShardKey) -> Note {
         lock(&self.state)
             .safe

@@ -225,3 +225,76 @@ fn take(bytes: &mut Bytes, length: u64) -> Result<Bytes, MessageError> {
 fn checksum(bytes: &[u8]) -> u32 {
     crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, bytes) as u32
 }
+
+#[cfg(test)]
+mod tests {
+    use felix_wire::{IncomingBatch, Nanos, Stamp};
+
+    use super::*;
+
+    /// An append of two batches, of which the second has this stamp.
+    fn append(second: Stamp) -> Vec<u8> {
+        let message = Message {
+            group: ShardKey {
+                incarnation: Incarnation(0),
+                shard: ShardId(0),
+            },
+            head: eraftpb::Message {
+                msg_type: MessageType::MsgAppend,
+                term: 1,
+                ..Default::default()
+            },
+            batches: [Stamp::default(), second]
+                .map(|stamp| {
+                    IncomingBatch::control(Nanos(1), b"any", &[])
+                        .unwrap()
+                        .stamp(&stamp)
+                })
+                .into(),
+            fitness: Fitness::Fit,
+            copied: Offset::ZERO,
+            summary: Vec::new(),
+        };
+        let mut bytes = Vec::new();
+        for batch in message.encode(&mut bytes) {
+            bytes.extend(batch.bytes());
+        }
+        bytes
+    }
+
+    #[test]
+    fn only_whole_messages_with_batches_in_a_row_are_taken() {
+        let decode = |bytes: &[u8]| Message::decode(&mut Bytes::copy_from_slice(bytes)).map(drop);
+        let next = Stamp {
+            base_offset: Offset(1),
+            ..Stamp::default()
+        };
+        let good = append(next);
+        assert_eq!(decode(&good), Ok(()));
+        for at in 0..good.len() {
+            let mut flipped = good.clone();
+            flipped[at] ^= 1;
+            assert!(
+                decode(&flipped).is_err() && decode(&good[..at]).is_err(),
+                "byte {at}"
+            );
+        }
+        for wrong in [
+            Stamp::default(),
+            Stamp {
+                shard: ShardId(1),
+                ..next
+            },
+            Stamp {
+                term: Term(2),
+                ..next
+            },
+            Stamp {
+                previous_term: Term(1),
+                ..next
+            },
+        ] {
+            assert_eq!(decode(&append(wrong)), Err(MessageError::Order));
+        }
+    }
+}

@@ -131,3 +131,46 @@ impl Shard {
         self.synced_by_all = offset;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use felix_wire::{ErrorCode, ProducerId};
+
+    use super::*;
+    use crate::producers::Verdict;
+
+    #[test]
+    fn only_a_forgotten_producer_is_unknown_to_the_next_leader() {
+        let origin = |id| Origin {
+            producer: ProducerId(id),
+            ..Origin::default()
+        };
+        let limits = Limits {
+            max_producers: 1,
+            ..Limits::default()
+        };
+        let (mut tables, mut summary) = (Tables::from_summary(&[], limits), Vec::new());
+        for id in [1, 2] {
+            tables.learn(&Fact::Stored {
+                origin: origin(id),
+                records: 1,
+                offset: Offset(id as u64),
+                time: Nanos(1),
+            });
+        }
+        tables.summarize(&mut summary);
+        let mut producers = Tables::from_summary(&summary, limits).producers;
+        let verdicts = [1, 2, 3].map(origin).map(|origin| {
+            producers.enter(origin.producer, origin.epoch, true);
+            producers.judge(origin, 1)
+        });
+        assert_eq!(
+            verdicts,
+            [
+                Verdict::Refuse(ErrorCode::UnknownProducer.into()),
+                Verdict::Duplicate(Offset(2)),
+                Verdict::Next
+            ]
+        );
+    }
+}

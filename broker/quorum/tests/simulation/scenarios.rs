@@ -210,6 +210,19 @@ fn full_disks_refuse_records_until_they_have_space() {
 }
 
 #[test]
+fn a_log_with_notes_opens_on_a_disk_without_a_free_byte() {
+    let mut cluster = three();
+    cluster.kill(1, None, 0);
+    let used = cluster.brokers[1].machine.state().files.used();
+    cluster.brokers[1].machine.state().capacity = used;
+    pass(&mut cluster, 2 * SECOND);
+    assert_eq!(
+        cluster.copy(1, 0).unwrap().state().read_to,
+        cluster.shards[0].end()
+    );
+}
+
+#[test]
 fn a_hand_over_finishes_acks_and_stores_positions() {
     let mut cluster = three();
     let old = cluster.copy(0, 0).unwrap();
