@@ -142,6 +142,14 @@ fn a_follower_that_hangs_slows_nobody_and_takes_bounded_memory() {
             .map(|copy| status.can_spare(copy.id))
             .eq([false, true, false])
     );
+    let synced = cluster.shards[0]
+        .shown
+        .values()
+        .next_back()
+        .unwrap()
+        .stamp()
+        .synced;
+    assert_eq!(synced, cluster.copy(1, 0).unwrap().log.status().offsets.end);
     cluster.brokers[1].disk_hangs_until = 0;
     cluster.check_history();
 }
