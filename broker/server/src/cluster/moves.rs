@@ -105,7 +105,7 @@ async fn carry_out(cluster: &Cluster, broker: &Broker, id: &MoveId) -> anyhow::R
     let seal = match id.while_it_lasts(cluster, copy(cluster, broker, id)).await {
         Ok(seal) => seal,
         Err(error) => {
-            conclude(cluster, broker, id, |next| next.cancel_move(&id.at, id.since)).await;
+            conclude(cluster, broker, id, |next| next.fail_move(&id.at, id.since)).await;
             return Err(error);
         }
     };

@@ -138,6 +138,7 @@ async fn either_broker_may_fail_at_any_step_of_a_move() {
             Fault::TargetDies => target,
             Fault::TargetHangs => {
                 site.set_syncs(target, Syncs::Hang);
+                // This outlasts the time for which a shard is held for its target.
                 tokio::time::sleep(Duration::from_secs(12)).await;
                 target
             }

@@ -1,6 +1,6 @@
 //! Damaged batches of a quorum shard come back from its other copies.
 
-use std::{fs, os::unix::fs::FileExt};
+use std::{fs, os::unix::fs::FileExt, path::PathBuf};
 
 use serde_json::json;
 
@@ -13,15 +13,19 @@ use crate::{
 /// Each record has a batch of its own, which is too large for the journal.
 const RECORD_BYTES: usize = 70_000;
 
-/// Changes a byte in the middle of a record in a broker's first segment, as soon as that has it.
-async fn damage(site: &Site, broker: u8, record: u64) {
+fn first_segment(site: &Site, broker: u8) -> PathBuf {
     let mut entries = fs::read_dir(site.volume(broker).join("logs"))
         .unwrap()
         .map(|entry| entry.unwrap().path());
-    let path = entries
+    entries
         .find(|path| path.is_dir())
         .unwrap()
-        .join(format!("{:020}.log", 0));
+        .join(format!("{:020}.log", 0))
+}
+
+/// Changes bytes in the middle of a record in a broker's first segment, as soon as that has it.
+async fn damage(site: &Site, broker: u8, record: u64) {
+    let path = first_segment(site, broker);
     let at = (2 * record + 1) * RECORD_BYTES as u64 / 2;
     until(
         async || fs::metadata(&path).map_or(0, |file| file.len()),
@@ -104,4 +108,26 @@ async fn a_leader_repairs_what_it_cannot_read_for_a_follower() {
         stored,
     )
     .await;
+}
+
+#[tokio::test]
+async fn a_copy_that_starts_with_damage_gets_its_records_back() {
+    let (mut site, [leader, damaged, last]) = one_shard().await;
+    site.stop(last).await;
+    fill(&site, leader).await;
+    site.start(last).await;
+    site.stop(damaged).await;
+    damage(&site, damaged, 2).await;
+    // So the start reads the whole log.
+    let segment = first_segment(&site, damaged);
+    fs::remove_file(segment.with_file_name("state")).ok();
+    site.start(damaged).await;
+    let first_records = |path| Some(fs::read(path).ok()?.get(..4 * RECORD_BYTES)?.to_vec());
+    let good = first_records(first_segment(&site, leader)).unwrap();
+    until(
+        async || first_records(segment.clone()).as_ref() == Some(&good),
+        |is_whole| *is_whole,
+    )
+    .await;
+    site.until_all_copies().await;
 }

@@ -82,6 +82,29 @@ impl Catalogue {
         });
     }
 
+    /// Cancels a move that has failed. The shard of a draining broker is offered to the next broker, so that one full volume does not
+    /// stop the drain.
+    pub fn fail_move(&mut self, at: &ShardRef, since: u64) {
+        let failed = self.shard(at).and_then(|shard| {
+            Some((
+                shard.broker,
+                shard.moving.filter(|moving| moving.since == since)?.to,
+            ))
+        });
+        let Some((from, refused_by)) = failed else { return };
+        self.cancel_move(at, since);
+        let members = self.members();
+        let mut in_turn = members.range(refused_by..).chain(members.range(..refused_by));
+        let next = in_turn.find(|(key, member)| {
+            member.takes_shards() && self.is_free_of(**key, &self.streams[&at.stream], at.shard)
+        });
+        if let Some((&to, _)) = next
+            && members.get(&from).is_some_and(|member| member.draining)
+        {
+            self.begin_move(at, from, to);
+        }
+    }
+
     /// Cancels the moves of durable shards from and to a broker.
     pub(super) fn cancel_moves_of(&mut self, broker: u64) {
         let held = self.stored_shards().filter(|(_, shard)| shard.is_held_by(broker));

@@ -214,3 +214,19 @@ fn nothing_new_is_written_while_a_broker_is_older() {
         "needs 3 brokers, and the cluster has 2",
     );
 }
+
+#[test]
+fn a_draining_broker_tries_each_target_in_turn() {
+    let mut world = World::new(4);
+    world.put(Durable, 1).unwrap();
+    let (at, shard) = world.shards().remove(0);
+    world.0.set_draining(shard.broker, true).unwrap();
+    let mut tried = BTreeSet::new();
+    for _ in 0..3 {
+        world.plan();
+        let moving = world.0.shard(&at).unwrap().moving.unwrap();
+        assert!(tried.insert(moving.to));
+        world.0.fail_move(&at, moving.since);
+        world.remove_folders();
+    }
+}

@@ -136,6 +136,7 @@ impl ShardHandle {
         if matches!(self.lock().core, Core::OfCopy(_)) {
             tokio::time::timeout(DOUBT, over).await.ok();
         }
-        self.has_stepped_down()
+        // The target of a move may have heard of its end first.
+        self.has_stepped_down() || self.disk_log().is_some_and(|log| log.is_sealed())
     }
 }
