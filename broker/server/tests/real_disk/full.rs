@@ -23,7 +23,7 @@ use crate::{
 /// A stream that is there to be deleted.
 const OTHER: &str = "other";
 /// The name of the foreign file.
-const FOREIGN: &str = "foreign";
+pub(crate) const FOREIGN: &str = "foreign";
 
 /// A broker whose two streams have some 4 MB each.
 async fn broker() -> (Image, Process) {
@@ -71,7 +71,7 @@ async fn fill_with_records(broker: &Process, end: &mut u64) {
 }
 
 /// Takes every block that is left.
-fn fill_with_foreign_file(image: &Image) {
+pub(crate) fn fill_with_foreign_file(image: &Image) {
     let file = File::options()
         .create(true)
         .append(true)

@@ -1,4 +1,4 @@
-//! Durable streams of a broker process on an ext4 file system of its own, which loses power and fills up. Needs root, to mount it.
+//! Broker processes on ext4 file systems of their own, which lose power and fill up. Needs root, to mount them and to cut links.
 
 #![allow(
     clippy::unwrap_used,
@@ -10,5 +10,11 @@ mod admin;
 mod crashes;
 mod full;
 mod image;
+mod machines;
+mod network;
+mod quorum;
+#[path = "../several_brokers/site.rs"]
+#[allow(dead_code, reason = "only a part of it is used")]
+mod site;
 #[path = "../support/mod.rs"]
 mod support;

@@ -7,6 +7,7 @@ mod known;
 #[path = "../support/mod.rs"]
 mod support;
 
+mod bad_disks;
 mod bad_peers;
 mod checked_load;
 mod copies;

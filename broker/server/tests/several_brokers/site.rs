@@ -286,6 +286,20 @@ impl Site {
         }
     }
 
+    /// Also waits until each running broker leads its part of the only stream.
+    pub(crate) async fn until_balanced(&self, stream: &str) {
+        let is_even = |leaders: &Vec<u8>| {
+            let led_by = |number| leaders.iter().filter(|leader| *leader == number).count();
+            self.brokers
+                .keys()
+                .all(|number| led_by(number) >= leaders.len() / self.brokers.len())
+        };
+        for number in self.brokers.keys() {
+            until(async || self.leaders(*number, stream).await, is_even).await;
+        }
+        self.until_all_copies().await;
+    }
+
     pub(crate) async fn metric(&self, number: u8, series: &str) -> u64 {
         metric(&self[number].metrics_text().await, series).unwrap()
     }

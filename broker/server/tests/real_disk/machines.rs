@@ -1,0 +1,96 @@
+//! Three brokers, each with a disk of its own, and the faults that can hit one of them.
+
+use std::{
+    fs,
+    net::{IpAddr, Ipv4Addr},
+    os::unix::fs::symlink,
+    time::Duration,
+};
+
+use rustix::process::Signal;
+use tokio::time::sleep;
+
+use crate::{image::Image, network::Network, site::Site};
+
+/// The address that clients send from.
+const CLIENTS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fault {
+    Kill,
+    Pause,
+    PowerLoss,
+    CutFromAll,
+    /// Clients still reach the broker.
+    CutFromPeers,
+    CutFromOnePeer,
+    HearsNoPeer,
+    NoPeerHearsIt,
+    OnePeerDoesNotHearIt,
+}
+
+pub(crate) struct Machines {
+    pub(crate) site: Site,
+    pub(crate) disks: [Image; 3],
+    network: Network,
+}
+
+impl Machines {
+    pub(crate) async fn start(disk_bytes: u64) -> Self {
+        let (network, site) = (Network::enter(), Site::new());
+        let disks = [0, 1, 2].map(|broker| {
+            let disk = Image::new(disk_bytes);
+            fs::create_dir(disk.data_dir()).unwrap();
+            symlink(disk.data_dir(), site.volume(broker)).unwrap();
+            disk
+        });
+        Self {
+            site: site.with_three_brokers().await,
+            disks,
+            network,
+        }
+    }
+
+    /// Lets a fault hit each of these brokers, as nearly at once as possible.
+    pub(crate) async fn hit(&mut self, faults: &[(u8, Fault)]) {
+        for &(broker, fault) in faults {
+            let [own, next, last] = [0, 1, 2].map(|step| self.site.address((broker + step) % 3, 0).ip());
+            let cut = |unheard: &[IpAddr], unreached: &[IpAddr]| {
+                unheard.iter().for_each(|other| self.network.cut(*other, own));
+                unreached.iter().for_each(|other| self.network.cut(own, *other));
+            };
+            match fault {
+                Fault::Kill => self.site.signal(broker, Signal::KILL),
+                Fault::Pause => self.site.signal(broker, Signal::STOP),
+                Fault::PowerLoss => self.disks[usize::from(broker)].lose_power(),
+                Fault::CutFromAll => cut(&[next, last, CLIENTS], &[next, last, CLIENTS]),
+                Fault::CutFromPeers => cut(&[next, last], &[next, last]),
+                Fault::CutFromOnePeer => cut(&[next], &[next]),
+                Fault::HearsNoPeer => cut(&[next, last], &[]),
+                Fault::NoPeerHearsIt => cut(&[], &[next, last]),
+                Fault::OnePeerDoesNotHearIt => cut(&[], &[next]),
+            }
+        }
+        // A broker outlives its disk for a moment, so that an answer that does not wait for its sync gets out.
+        sleep(Duration::from_millis(50)).await;
+        for &(broker, fault) in faults {
+            if matches!(fault, Fault::Kill | Fault::PowerLoss) {
+                self.site.kill(broker).await;
+            }
+        }
+    }
+
+    pub(crate) async fn mend(&mut self, faults: &[(u8, Fault)]) {
+        self.network.mend();
+        for &(broker, fault) in faults {
+            if fault == Fault::PowerLoss {
+                self.disks[usize::from(broker)].mount_again();
+            }
+            if matches!(fault, Fault::Kill | Fault::PowerLoss) {
+                self.site.start(broker).await;
+            } else {
+                self.site.signal(broker, Signal::CONT);
+            }
+        }
+    }
+}

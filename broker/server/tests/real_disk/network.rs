@@ -1,0 +1,39 @@
+//! A network namespace for one test, in which links between loopback addresses can be cut.
+
+use std::{io, marker::PhantomData, net::IpAddr, process::Command};
+
+/// It cannot leave its thread, because on any other one it would change the rules of the machine.
+pub(crate) struct Network(PhantomData<*const ()>);
+
+impl Network {
+    /// Moves this thread into a new namespace, and with it all threads and processes that it starts from now on.
+    #[allow(unsafe_code, reason = "no library has a safe form of this call")]
+    pub(crate) fn enter() -> Self {
+        // SAFETY: this flag changes neither memory nor descriptors.
+        let result = unsafe { libc::unshare(libc::CLONE_NEWNET) };
+        assert_eq!(result, 0, "{}", io::Error::last_os_error());
+        let network = Self(PhantomData);
+        network.run("ip", "link set lo up");
+        network
+    }
+
+    /// Drops the datagrams of one direction without telling their sender. The admin API uses TCP, and goes on.
+    pub(crate) fn cut(&self, from: IpAddr, to: IpAddr) {
+        self.run(
+            "iptables",
+            &format!("-w -A INPUT -p udp -s {from} -d {to} -j DROP"),
+        );
+    }
+
+    pub(crate) fn mend(&self) {
+        self.run("iptables", "-w -F INPUT");
+    }
+
+    fn run(&self, program: &str, arguments: &str) {
+        let status = Command::new(program).args(arguments.split(' ')).status();
+        assert!(
+            status.as_ref().is_ok_and(|status| status.success()),
+            "{program} {arguments}: {status:?}"
+        );
+    }
+}

@@ -1,0 +1,157 @@
+//! A quorum stream under load while one, two or all brokers are killed, paused, cut off or lose power, and while a disk is full.
+//! `QUORUM_ROUNDS` is the number of random rounds, and `SEED` repeats the faults of an earlier run.
+
+use std::{collections::BTreeMap, env, fs, time::Duration};
+
+use felix_load::{Load, Pace, Times};
+use rand::{prelude::*, rngs::StdRng};
+use serde_json::json;
+use tokio::time::sleep;
+
+use crate::{
+    full::{FOREIGN, fill_with_foreign_file},
+    machines::{Fault, Machines},
+    site::until,
+    support::STREAM,
+};
+
+/// Faults are dealt from this deck, so that even the short form has each of them.
+const DECK: [Fault; 12] = [
+    Fault::Kill,
+    Fault::Kill,
+    Fault::Pause,
+    Fault::PowerLoss,
+    Fault::PowerLoss,
+    Fault::PowerLoss,
+    Fault::CutFromAll,
+    Fault::CutFromPeers,
+    Fault::CutFromOnePeer,
+    Fault::HearsNoPeer,
+    Fault::NoPeerHearsIt,
+    Fault::OnePeerDoesNotHearIt,
+];
+/// A cluster is checked and replaced after so many rounds, before its disks are full.
+const ROUNDS_PER_CLUSTER: usize = 50;
+
+#[derive(Debug)]
+struct Round {
+    faults: Vec<(u8, Fault)>,
+    /// The faults end after this time, perhaps within an election. Otherwise acks have to come while they last.
+    lasts: Option<Duration>,
+    /// Otherwise the next faults come while copies still catch up.
+    settles: bool,
+}
+
+impl Round {
+    fn draw(fault: Fault, random: &mut StdRng) -> Self {
+        let mut faults = vec![(0, fault), (1, fault), (2, fault)];
+        faults.shuffle(random);
+        if random.random_bool(0.3) {
+            faults[1].1 = *DECK.choose(random).unwrap();
+        }
+        faults.truncate(*[1, 1, 2, 3].choose(random).unwrap());
+        let ends_by_time = faults.len() > 1 || random.random_bool(0.25);
+        Self {
+            faults,
+            lasts: ends_by_time.then(|| Duration::from_millis(random.random_range(0..2000))),
+            settles: random.random_bool(0.5),
+        }
+    }
+
+    /// Returns the longest time for which a shard gave no acks.
+    async fn play(&self, machines: &mut Machines, load: &Load) -> Duration {
+        machines.hit(&self.faults).await;
+        if let Some(time) = self.lasts {
+            sleep(time).await;
+        } else {
+            load.until_acks().await.unwrap();
+            load.until_read().await.unwrap();
+        }
+        machines.mend(&self.faults).await;
+        if self.settles {
+            machines.site.until_balanced(STREAM).await;
+        }
+        load.until_acks().await.unwrap();
+        load.take_pauses().into_values().max().unwrap()
+    }
+}
+
+fn number(variable: &str) -> Option<u64> {
+    let text = env::var(variable).ok()?;
+    Some(
+        text.parse()
+            .unwrap_or_else(|_| panic!("{variable} is '{text}'; set it to a number")),
+    )
+}
+
+#[tokio::test]
+async fn random_faults_take_back_nothing_that_clients_were_told() {
+    let seed = number("SEED").unwrap_or_else(rand::random);
+    let count = number("QUORUM_ROUNDS").map_or(DECK.len(), |count| count as usize);
+    println!("SEED={seed}");
+    let (mut random, mut deck, mut rounds) = (StdRng::seed_from_u64(seed), DECK, Vec::new());
+    while rounds.len() < count {
+        deck.shuffle(&mut random);
+        rounds.extend(deck.map(|fault| Round::draw(fault, &mut random)));
+    }
+    let (mut played, mut records, mut pauses) = (0, 0, BTreeMap::<_, Times>::new());
+    for rounds in rounds[..count].chunks(ROUNDS_PER_CLUSTER) {
+        let mut machines = Machines::start(128 << 20).await;
+        let load = machines
+            .site
+            .load(STREAM, json!({"class": "quorum", "shards": 9}))
+            .await;
+        for round in rounds {
+            played += 1;
+            println!("round {played}: {round:?}");
+            let pause = round.play(&mut machines, &load).await;
+            println!("round {played}: {pause:.2?} without acks");
+            if round.lasts.is_none() {
+                pauses.entry(round.faults[0].1).or_default().extend([pause]);
+            }
+        }
+        machines.site.until_balanced(STREAM).await;
+        records += load.finish().await.unwrap();
+        println!("{played} rounds: each of {records} records is there once, at its offset and in order");
+    }
+    for (fault, times) in pauses {
+        println!("{fault:?} of one broker, the slowest shard without acks: {times}");
+    }
+}
+
+#[tokio::test]
+async fn a_leader_whose_disk_is_full_hands_over_and_catches_up_later() {
+    let mut machines = Machines::start(96 << 20).await;
+    let (site, disk) = (&mut machines.site, &machines.disks[0]);
+    site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
+        .await;
+    let clients = [site[0].client().await, site[1].client().await];
+    let load = Load::start(
+        &clients,
+        &[STREAM],
+        Pace {
+            bytes: 2000,
+            ..Pace::default()
+        },
+    )
+    .await
+    .unwrap();
+    site.until_balanced(STREAM).await;
+
+    fill_with_foreign_file(disk);
+    until(
+        async || site.leaders(1, STREAM).await,
+        |leaders| !leaders.contains(&0),
+    )
+    .await;
+    load.until_acks().await.unwrap();
+    load.until_read().await.unwrap();
+    let pause = load.take_pauses().into_values().max().unwrap();
+    println!("the disk of a leader is full: {pause:.2?} without acks");
+
+    fs::remove_file(disk.top().join(FOREIGN)).unwrap();
+    site.until_balanced(STREAM).await;
+    // Now each ack needs the disk that was full.
+    site.kill(2).await;
+    load.finish().await.unwrap();
+}
