@@ -36,5 +36,5 @@ pub use process::{OperatorProcess, run};
 pub use prometheus::Prometheus;
 pub use proxied_operator::ProxiedOperator;
 pub use resync::resync_often;
-pub use space::{Space, scenario};
+pub use space::{Space, scenario, scenario_within};
 pub use wait::{QUICK, SLOW, USUAL, await_list, await_object, poll};

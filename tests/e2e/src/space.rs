@@ -45,6 +45,18 @@ pub struct Space {
 /// # Errors
 /// If the body fails or panics, or if what it left behind cannot be taken away.
 pub fn scenario(name: &str, body: impl for<'a> AsyncFnOnce(&'a Space) -> Result<()>) -> Result<()> {
+    scenario_within(name, LIMIT, body)
+}
+
+/// The same for a scenario that may take longer than others.
+///
+/// # Errors
+/// Also after `limit`.
+pub fn scenario_within(
+    name: &str,
+    limit: Duration,
+    body: impl for<'a> AsyncFnOnce(&'a Space) -> Result<()>,
+) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -53,12 +65,12 @@ pub fn scenario(name: &str, body: impl for<'a> AsyncFnOnce(&'a Space) -> Result<
         let begun = std::time::Instant::now();
         let space = Space::create(name).await?;
         eprintln!("{name}: in namespace {}", space.name);
-        let body = AssertUnwindSafe(tokio::time::timeout(LIMIT, body(&space)))
+        let body = AssertUnwindSafe(tokio::time::timeout(limit, body(&space)))
             .catch_unwind()
             .await;
         let outcome = match body {
             Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) => Err(anyhow!("not done in {LIMIT:?}")),
+            Ok(Err(_)) => Err(anyhow!("not done in {limit:?}")),
             Err(_) => Err(anyhow!("panicked")),
         };
         if outcome.is_err() {

@@ -6,6 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 mod api_server;
 mod children;
 mod every_namespace;
+mod failover;
 mod kube_proxy;
 mod node_tuner;
 

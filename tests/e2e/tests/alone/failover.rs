@@ -1,0 +1,220 @@
+//! Quorum shards under load go on when a broker is killed, a node is killed, or a node is cut off, also without operator and API
+//! server. Needs `dev/kube` (FELIX_KUBE names it).
+//!
+//! The short form has each case once, with 48 shards. The long form has 1,000 shards and holds the brokers to the promised time:
+//! `dev/failover` sets FAILOVER_ROUNDS, and names its cases in FAILOVER_CASES.
+
+mod brokers;
+
+use std::{
+    env,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use felix_e2e::{SLOW, Space, cluster, run, scenario_within, stream};
+use felix_load::{Load, Pace, Times};
+use k8s_openapi::api::core::v1::Pod;
+use serde_json::json;
+
+use brokers::{Brokers, kube};
+
+/// The p99 of the time without acks stays below this.
+const PROMISE: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    BrokerKilled,
+    NodeKilled,
+    CutOff,
+}
+
+/// What becomes of the API server. Unless it runs, the operator is away too.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Api {
+    Runs,
+    /// It answers between the rounds, because a node that starts has to ask for its pods.
+    Paused,
+    Stopped,
+}
+
+type Case = (&'static str, Fault, Api);
+
+/// What is away stays away. In this order the short form kills no broker that the kubelet would then hold back.
+const CASES: [Case; 6] = [
+    ("broker-killed", Fault::BrokerKilled, Api::Runs),
+    ("cut-off", Fault::CutOff, Api::Runs),
+    ("node-killed", Fault::NodeKilled, Api::Runs),
+    ("node-killed-alone", Fault::NodeKilled, Api::Paused),
+    ("broker-killed-alone", Fault::BrokerKilled, Api::Stopped),
+    ("cut-off-alone", Fault::CutOff, Api::Stopped),
+];
+
+#[test]
+fn quorum_shards_go_on_without_a_broker_or_its_node() -> Result<()> {
+    let _alone = super::alone();
+    let long = env::var("FAILOVER_ROUNDS")
+        .ok()
+        .map(|text| text.parse())
+        .transpose()
+        .context("set FAILOVER_ROUNDS to a number")?;
+    let (rounds, streams, shards) = long.map_or((1, 1, 48), |rounds: u32| (rounds, 20, 50));
+    let cases = chosen_cases()?;
+    scenario_within("failover", SLOW * (rounds + 1), async |space| {
+        let load = start_load(space, streams, shards).await?;
+        let brokers = Brokers::find(space, streams * shards).await?;
+        let mut trial = Trial {
+            space,
+            load,
+            brokers,
+            api: Api::Runs,
+            node: 0,
+        };
+        let mut too_slow = Vec::new();
+        let played = async {
+            for case in cases {
+                if trial.play(case, rounds).await.context(case.0)? >= PROMISE {
+                    too_slow.push(case.0);
+                }
+            }
+            anyhow::Ok(())
+        }
+        .await;
+        if trial.api == Api::Stopped {
+            kube(&["restart", "kube-apiserver"]).await?;
+        }
+        played?;
+        let records = trial.load.finish().await?;
+        eprintln!("failover: each of {records} records is there once, at its offset and in order");
+        ensure!(
+            long.is_none() || too_slow.is_empty(),
+            "p99 is not below {PROMISE:?} in {too_slow:?}"
+        );
+        Ok(())
+    })
+}
+
+fn chosen_cases() -> Result<Vec<Case>> {
+    let Ok(names) = env::var("FAILOVER_CASES") else {
+        return Ok(CASES.to_vec());
+    };
+    let (names, all) = (Vec::from_iter(names.split(',')), CASES.map(|case| case.0));
+    ensure!(
+        names.iter().all(|name| all.contains(name)),
+        "FAILOVER_CASES has {names:?}; choose from {all:?}"
+    );
+    Ok(CASES.into_iter().filter(|case| names.contains(&case.0)).collect())
+}
+
+/// The client knows only the address of the Service.
+async fn start_load(space: &Space, streams: usize, shards: usize) -> Result<Load> {
+    space.install_operator(&[]).await?;
+    let three = json!({ "replicas": 3, "storage": { "size": "1Gi" }, "resources": { "limits": { "memory": "1Gi" } } });
+    let spec = json!({ "class": "quorum", "shards": shards, "ringBytes": "1Mi" });
+    let names: Vec<_> = (0..streams).map(|number| format!("orders-{number}")).collect();
+    let objects: Vec<_> = names.iter().map(|name| stream(name, "demo", &spec)).collect();
+    space.ready_cluster(&cluster("demo", &three), &objects).await?;
+    let pace = Pace {
+        interval: Duration::from_millis(250),
+        bytes: 16,
+    };
+    Load::start(
+        &[space.connect("demo").await?],
+        &Vec::from_iter(names.iter().map(String::as_str)),
+        pace,
+    )
+    .await
+}
+
+struct Trial<'a> {
+    space: &'a Space,
+    load: Load,
+    brokers: Brokers<'a>,
+    api: Api,
+    /// The number of the node that was hit last. The nodes take turns.
+    node: usize,
+}
+
+impl Trial<'_> {
+    /// Returns the p99 of the time without acks, of the shards that lost their leader.
+    async fn play(&mut self, (name, fault, api): Case, rounds: u32) -> Result<Duration> {
+        self.take_away(api).await?;
+        let [mut hit, mut slowest, mut returns] = <[Times; 3]>::default();
+        let (mut leaders, began) = (self.brokers.until_balanced().await?, Instant::now());
+        for round in 1..=rounds {
+            self.node = self.node % 3 + 1;
+            let pauses = self.pauses_under(fault).await;
+            self.mend(fault).await?;
+            let mut pauses = pauses?;
+            // The other shards would only thin out the figures. Taking the longest pauses errs on the safe side.
+            pauses.sort_unstable();
+            slowest.extend(pauses.last().copied());
+            hit.extend(pauses.into_iter().rev().take(leaders[self.node - 1]));
+            leaders = self.brokers.until_balanced().await?;
+            self.load.until_acks().await?;
+            self.load.until_read().await?;
+            returns.extend(self.load.take_pauses().into_values().max());
+            eprintln!(
+                "failover: {name}, round {round} after {:.0?}: time without acks {hit}",
+                began.elapsed()
+            );
+        }
+        eprintln!("failover: {name}: the slowest shard of each round: {slowest}");
+        eprintln!("failover: {name}: the slowest shard while the broker came back: {returns}");
+        Ok(hit.percentile(99))
+    }
+
+    async fn take_away(&mut self, api: Api) -> Result<()> {
+        let before = std::mem::replace(&mut self.api, api);
+        if before == Api::Runs && api != Api::Runs {
+            let (space, operator) = (self.space, self.space.operator_pod().await?);
+            run(
+                "kubectl",
+                &[
+                    "scale",
+                    "deployment/felix-operator",
+                    "--replicas=0",
+                    "-n",
+                    &space.name,
+                ],
+            )
+            .await?;
+            space.delete_and_await(&space.api::<Pod>(), &operator).await?;
+        }
+        if api == Api::Stopped {
+            kube(&["stop", "kube-apiserver"]).await?;
+        }
+        Ok(())
+    }
+
+    async fn pauses_under(&self, fault: Fault) -> Result<Vec<Duration>> {
+        let node = self.node.to_string();
+        if self.api == Api::Paused {
+            kube(&["pause", "kube-apiserver"]).await?;
+        }
+        self.load.take_pauses();
+        match fault {
+            Fault::BrokerKilled => self.brokers.kill(&node).await?,
+            Fault::NodeKilled => kube(&["kill-node", &node]).await?,
+            Fault::CutOff => kube(&["cut-node", &node]).await?,
+        }
+        self.load.until_acks().await?;
+        self.load.until_read().await?;
+        Ok(self.load.take_pauses().into_values().collect())
+    }
+
+    async fn mend(&mut self, fault: Fault) -> Result<()> {
+        let node = self.node.to_string();
+        if self.api == Api::Paused {
+            kube(&["resume", "kube-apiserver"]).await?;
+        }
+        match fault {
+            Fault::BrokerKilled => Ok(()),
+            Fault::NodeKilled => {
+                kube(&["start-node", &node]).await?;
+                self.brokers.find_addresses().await
+            }
+            Fault::CutOff => kube(&["join-node", &node]).await,
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Three brokers on the three nodes of `dev/kube`, which are watched and killed without the API server.
+
+use anyhow::{Context, Result, ensure};
+use felix_e2e::{Samples, Space, USUAL, poll, run};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+
+pub(super) async fn kube(arguments: &[&str]) -> Result<()> {
+    let script =
+        std::env::var("FELIX_KUBE").context("FELIX_KUBE must name dev/kube, which can kill nodes")?;
+    run(&script, arguments).await.map(drop)
+}
+
+pub(super) struct Brokers<'a> {
+    space: &'a Space,
+    shards: usize,
+    /// In the order of the nodes.
+    addresses: [String; 3],
+}
+
+impl<'a> Brokers<'a> {
+    pub(super) async fn find(space: &'a Space, shards: usize) -> Result<Self> {
+        let mut brokers = Self {
+            space,
+            shards,
+            addresses: Default::default(),
+        };
+        brokers.find_addresses().await?;
+        Ok(brokers)
+    }
+
+    /// Asks the API server. A pod gets another address when its node starts again.
+    pub(super) async fn find_addresses(&mut self) -> Result<()> {
+        let pods = self.space.api::<Pod>();
+        for (node, known) in (1..).zip(&mut self.addresses) {
+            let there = ListParams::default()
+                .labels("felix.dev/cluster=demo")
+                .fields(&format!("spec.nodeName=node-{node}"));
+            *known = poll(&format!("a broker answers on node {node}"), USUAL, async || {
+                let pod = pods.list(&there).await?.items.pop();
+                let address = pod
+                    .and_then(|pod| pod.status?.pod_ip)
+                    .context("no pod has an address there")?;
+                scrape(&address).await?;
+                Ok(Some(address))
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until all copies have caught up and each broker leads its third. Returns how many shards each leads.
+    pub(super) async fn until_balanced(&self) -> Result<Vec<usize>> {
+        poll("the brokers share the shards", USUAL, async || {
+            let mut leaders = Vec::new();
+            for address in &self.addresses {
+                let samples = scrape(address).await?;
+                for lack in [
+                    "felix_quorum_shards_short_of_copies",
+                    "felix_quorum_shards_without_leader",
+                ] {
+                    let shards = samples.value(lack, &[]);
+                    ensure!(shards == Some(0.0), "{lack} is {shards:?} at {address}");
+                }
+                leaders.push(samples.sum("felix_quorum_leaders") as usize);
+            }
+            let is_even = leaders.iter().all(|led| *led >= self.shards / 3);
+            ensure!(
+                is_even && leaders.iter().sum::<usize>() == self.shards,
+                "they lead {leaders:?}"
+            );
+            Ok(Some(leaders))
+        })
+        .await
+    }
+
+    /// Sends SIGKILL to the broker on a node.
+    pub(super) async fn kill(&self, node: &str) -> Result<()> {
+        let ctr = format!("ctr -a /run/felix-kube/node-{node}/containerd.sock -n k8s.io");
+        let filter = format!(
+            r#"labels."io.kubernetes.pod.namespace"=={},labels."io.kubernetes.container.name"==broker"#,
+            self.space.name
+        );
+        // Containers that have ended are still listed, but have no task.
+        let script = format!(
+            r#"ids=$({ctr} containers list -q '{filter}'); {ctr} tasks kill -s SIGKILL "$({ctr} tasks list -q | grep -Fx "$ids")""#
+        );
+        kube(&["exec-node", node, "sh", "-euc", &script]).await
+    }
+}
+
+async fn scrape(address: &str) -> Result<Samples> {
+    let url = format!("http://{address}:8080/metrics");
+    Samples::parse(
+        &run(
+            "curl",
+            &[
+                "-fsS",
+                "--noproxy",
+                "*",
+                "--connect-timeout",
+                "0.5",
+                "--max-time",
+                "10",
+                &url,
+            ],
+        )
+        .await?,
+    )
+}
