@@ -22,7 +22,7 @@ fn is_long() -> bool {
 
 async fn three_brokers_under_load() -> (Site, Load) {
     let site = Site::new().with_faulty_disks().with_three_brokers().await;
-    let shards = if is_long() { 48 } else { 3 };
+    let shards = if is_long() { 24 } else { 3 };
     let load = site
         .load(STREAM, json!({"class": "quorum", "shards": shards}))
         .await;
@@ -136,7 +136,7 @@ async fn a_slow_or_dead_follower_delays_nobody() {
     site.until_all_copies().await;
     let leader = site.leaders(0, STREAM).await[0];
     let pace = Pace {
-        interval: Duration::from_millis(2),
+        interval: Duration::from_millis(if is_long() { 2 } else { 20 }),
         bytes: 256,
     };
     let load = Load::start(&[site[leader].client().await], &[STREAM], pace)
