@@ -36,6 +36,7 @@ pub(super) struct Follower {
 
 /// What a leader wants its followers to have.
 pub(super) struct Aim {
+    pub(super) first_in_memory: u64,
     pub(super) last: u64,
     pub(super) committed: u64,
     pub(super) noted: u64,
@@ -94,6 +95,10 @@ impl Follower {
             .chain(&mut self.unanswered)
         {
             *ticks = ticks.saturating_add(1);
+        }
+        // The library finds lost messages by sending the next one, which is not read while others are on their way.
+        if progress.next_idx < aim.first_in_memory && progress.ins.count() > 0 && self.stalled >= CALM_TICKS {
+            progress.become_probe();
         }
         if !self.is_present() || self.fitness.is_some_and(|fitness| !fitness.can_write()) {
             if progress.state == ProgressState::Replicate {

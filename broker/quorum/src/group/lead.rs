@@ -114,6 +114,7 @@ impl Group {
         self.election.count_tick();
         let (outline, term) = (self.outline(), self.term());
         let aim = Aim {
+            first_in_memory: self.node.store().first_recent(),
             last: outline.end().number,
             committed: self.node.raft.raft_log.committed,
             noted: outline.members_at,

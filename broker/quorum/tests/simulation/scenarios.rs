@@ -154,6 +154,23 @@ fn a_follower_that_hangs_slows_nobody_and_takes_bounded_memory() {
     cluster.check_history();
 }
 
+#[test]
+fn a_follower_catches_up_although_all_that_was_on_its_way_is_lost() {
+    let mut cluster = calm(0, 3, 1);
+    (cluster.limits.message_bytes, cluster.limits.messages_in_flight) = (1, 128);
+    let mut cluster = started(cluster);
+    cluster.isolate(2);
+    (0..40).for_each(|_| cluster.get_ack(0));
+    cluster.network.cut.clear();
+    cluster.run_until("some batches", |cluster| {
+        cluster.copy(2, 0).unwrap().state().read_to > Offset(10)
+    });
+    cluster.network.cut.insert((0, 2));
+    pass(&mut cluster, SECOND / 2);
+    cluster.network.cut.clear();
+    cluster.check_history();
+}
+
 fn fill(cluster: &mut Cluster, broker: usize) {
     let mut state = cluster.brokers[broker].machine.state();
     state.capacity = state.files.used() + cluster.sizes.margin;
