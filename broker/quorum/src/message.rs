@@ -39,6 +39,7 @@ const COUNTS_AT: usize = 3 + 16 + 4 + 9 * 8;
 pub struct Message {
     pub(crate) group: ShardKey,
     /// It has no entries: `batches` stands for them. In the answer to a heartbeat, `index` is what the sender has noted as committed.
+    /// In a snapshot, `reject` says that it leads over damage.
     pub(crate) head: eraftpb::Message,
     pub(crate) batches: Vec<Batch>,
     pub(crate) fitness: Fitness,

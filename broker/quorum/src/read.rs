@@ -29,8 +29,10 @@ pub struct FinishedRead {
 #[derive(Debug)]
 pub(crate) enum Found {
     Batches(Vec<Batch>),
-    /// The batches up to this end were removed, or no copy has them.
-    Gone(End),
+    /// Retention has removed the batches up to this end.
+    Removed(End),
+    /// No copy has the batches up to this end.
+    Lost(End),
     /// The batches up to this end await repair.
     Damaged(End),
     /// It is worth another try.
@@ -56,9 +58,10 @@ impl LogRead {
                         .log
                         .awaits_repair_from(Offset::ZERO)
                         .is_none_or(|offset| offset >= end.offset);
-                let is_gone = is_beyond_repair || end.offset <= self.log.status().offsets.start;
+                let is_removed = end.offset <= self.log.status().offsets.start;
                 match self.log.state() {
-                    ShardState::Open | ShardState::Full if is_gone => Found::Gone(end),
+                    ShardState::Open | ShardState::Full if is_removed => Found::Removed(end),
+                    ShardState::Open | ShardState::Full if is_beyond_repair => Found::Lost(end),
                     ShardState::Open | ShardState::Full => Found::Damaged(end),
                     ShardState::Opening | ShardState::Failed | ShardState::Unreadable => Found::Nothing,
                 }

@@ -150,7 +150,7 @@ impl Writes {
                     self.log.cut(cut.clone());
                     self.under_way.push_back(Sign::Opened(match cut {
                         Cut::From(offset) => Some(*offset),
-                        Cut::All(..) => None,
+                        Cut::All(..) | Cut::Skip(..) => None,
                     }));
                 }
             }

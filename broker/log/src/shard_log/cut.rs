@@ -18,6 +18,8 @@ pub enum Cut {
     From(Offset),
     /// All batches. The log then has this end, and recalls this summary for what lies before it.
     All(End, Vec<u8>),
+    /// No batch. Otherwise it is like `All`, and what lies between the old end and the new one counts as damaged.
+    Skip(End, Vec<u8>),
 }
 
 impl ShardLog {
@@ -37,6 +39,16 @@ impl ShardLog {
         self.disk.close_last_segment(self.key);
         let done = match cut {
             Cut::From(offset) => self.cut_files(offset),
+            Cut::Skip(end, summary) => {
+                let damaged = self.status().damaged;
+                StateFile {
+                    end,
+                    place: Place::start_of(end.offset),
+                    damaged,
+                    summary,
+                }
+                .save(&self.disk, self.key)
+            }
             Cut::All(end, summary) => self.disown_files(end, summary),
         };
         if let Err(error) = done {

@@ -111,6 +111,12 @@ impl Group {
             .prs()
             .get(id.0)
             .is_some_and(|progress| progress.next_idx == read.number);
+        let is_sending = self
+            .node
+            .raft
+            .prs()
+            .get(id.0)
+            .is_some_and(|progress| progress.ins.count() > 0);
         let settled = self.outline().settled.number;
         let Some(catch_up) = self.catch_up(id).filter(|_| read.term == term) else {
             return;
@@ -130,18 +136,19 @@ impl Group {
                 self.node.mut_store().fetched = None;
             }
             // Nobody repairs what is not committed, and nothing is committed without it.
-            Found::Damaged(end) if end.number > settled => self.is_lost = true,
-            Found::Nothing | Found::Damaged(_) => catch_up.retry_at = ticks + RETRY_TICKS,
-            Found::Gone(base) => self.send_snapshot(id, base, out),
+            Found::Damaged(end) | Found::Lost(end) if end.number > settled => self.is_lost = true,
+            Found::Removed(base) => self.send_snapshot(id, base, false, out),
+            Found::Lost(base) if !is_sending => self.send_snapshot(id, base, true, out),
+            Found::Nothing | Found::Damaged(_) | Found::Lost(_) => catch_up.retry_at = ticks + RETRY_TICKS,
         }
     }
 
     /// It has no answer. If it is lost, the follower refuses the next batches and gets another.
-    fn send_snapshot(&mut self, to: CopyId, base: End, out: &mut Output) {
-        out.messages.push(Message {
-            summary: self.outline().snapshot(base),
-            ..self.message_to(to, MessageType::MsgSnapshot)
-        });
+    fn send_snapshot(&mut self, to: CopyId, base: End, skips_damage: bool, out: &mut Output) {
+        let mut message = self.heartbeat(to);
+        (message.head.msg_type, message.head.reject) = (MessageType::MsgSnapshot, skips_damage);
+        message.summary = self.outline().snapshot(base);
+        out.messages.push(message);
         if let Some(progress) = self.node.raft.mut_prs().get_mut(to.0) {
             progress.become_probe();
             progress.next_idx = base.number + 1;

@@ -80,8 +80,8 @@ impl Replica {
                     committed: LOST,
                     ..former
                 },
-                End::default(),
-                Vec::new(),
+                Offset::ZERO,
+                Cut::All(End::default(), Vec::new()),
             );
             self.local.writes.push(Write::Note(Note {
                 copy,
@@ -96,19 +96,27 @@ impl Replica {
                 .group()
                 .is_some_and(|group| group.needs_snapshot(message.head.term, outline.settled))
         {
-            self.begin_log(self.local.writes.last_note, outline.settled, message.summary);
+            let own = self.outline();
+            let keeps_all =
+                message.head.reject && own.end().number <= own.settled.number.max(message.head.commit);
+            let cut = if keeps_all { Cut::Skip } else { Cut::All };
+            self.begin_log(
+                self.local.writes.last_note,
+                outline.settled.offset,
+                cut(outline.settled, message.summary),
+            );
         }
     }
 
-    fn begin_log(&mut self, note: Note, base: End, summary: Vec<u8>) {
+    fn begin_log(&mut self, note: Note, base: Offset, cut: Cut) {
         self.leave(Role::Opening);
         let writes = &mut self.local.writes;
         writes.drop_waiting();
         writes.push(Write::Note(Note {
-            answered: note.answered.min(base.offset),
+            answered: note.answered.min(base),
             ..note
         }));
-        writes.push(Write::Cut(Cut::All(base, summary)));
+        writes.push(Write::Cut(cut));
     }
 
     /// Takes the whole log for committed, and makes this copy the only voter. After a crash before the note, it is done once more.

@@ -351,9 +351,13 @@ fn damage_that_no_copy_can_repair_does_not_hold_up_a_new_one() {
     shard.wanted.pop_last();
     shard.add_copy(3);
     cluster.check_history();
-    assert_eq!(
-        cluster.copy(3, 0).unwrap().log.status().offsets.start,
-        batch.next_offset()
+    let status = cluster.copy(3, 0).unwrap().log.status();
+    assert_eq!(status.offsets.start, Offset::ZERO);
+    assert!(
+        status
+            .damaged
+            .into_iter()
+            .eq(Some(batch.base_offset()..batch.next_offset()))
     );
 }
 
