@@ -243,6 +243,10 @@ impl Turn<'_> {
     /// No commit is under way during a turn, so the owner's summary and the end of the log belong together.
     pub(super) fn prepare_state_file(&self) {
         self.log.tell(|owner| {
+            // One that waits to be committed stays. Under steady load, the newest would never be.
+            if owner.is_replicated() && self.log.shared().to_save.is_some() {
+                return;
+            }
             let summary = owner.summary();
             let mut shared = self.log.shared();
             let segments = &shared.segments;

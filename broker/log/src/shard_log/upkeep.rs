@@ -129,7 +129,10 @@ impl ShardLog {
             .upgrade()
             .is_some_and(|owner| owner.is_committed(state.end))
         {
-            self.shared().to_save.get_or_insert(state);
+            let mut shared = self.shared();
+            if shared.to_save.replace(state).is_some() {
+                shared.unsaved_for.get_or_insert(0);
+            }
             return Ok(());
         }
         match state.save(&self.disk, self.key) {
