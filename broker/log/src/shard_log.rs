@@ -206,6 +206,11 @@ impl ShardLog {
         self.disk.progress.load(Relaxed)
     }
 
+    /// Whether a thread is writing or syncing batches of this log.
+    pub fn is_committing(&self) -> bool {
+        self.shared().inbox.is_committing
+    }
+
     /// Changes what is kept, from the next tick on.
     pub fn set_retention(&self, retention: Retention) {
         self.shared().retention = retention;

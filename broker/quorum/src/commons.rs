@@ -55,11 +55,6 @@ impl Commons {
     pub fn held_bytes(&self) -> u64 {
         self.unsynced.load(Relaxed) + self.kept.load(Relaxed)
     }
-
-    /// Whether followers drop the records that come now. It is cheaper not to read them from the network.
-    pub fn is_full(&self) -> bool {
-        self.unsynced.load(Relaxed) > self.limits.unsynced_bytes
-    }
 }
 
 /// What one copy holds. It counts until this is dropped.
@@ -76,6 +71,11 @@ impl Share {
             unsynced: 0,
             kept: 0,
         }
+    }
+
+    /// One follower gets half at most, so that a file which hangs does not stop the others.
+    pub(crate) fn has_room(&self) -> bool {
+        self.commons.unsynced.load(Relaxed) + self.unsynced <= self.commons.limits.unsynced_bytes
     }
 
     pub(crate) fn may_keep(&self) -> u64 {

@@ -157,6 +157,14 @@ impl Group {
         if !self.hear_of_election(&mut message, local) || !self.takes_batches(&message, local) {
             return;
         }
+        // The library remembers each input until the writes before it are safe, which may be never.
+        if !local.fitness.can_write() && !local.writes.are_done() && self.says_nothing_new(&message) {
+            if message.head.msg_type == MessageType::MsgHeartbeat {
+                out.messages
+                    .push(self.message_to(message.sender(), MessageType::MsgHeartbeatResponse));
+            }
+            return;
+        }
         let Message {
             mut head, batches, ..
         } = message;
@@ -169,6 +177,14 @@ impl Group {
         if !batches.is_empty() {
             self.take_ready(&batches, local, out);
         }
+    }
+
+    fn says_nothing_new(&self, message: &Message) -> bool {
+        let (raft, head) = (&self.node.raft, &message.head);
+        message.is_from_leader()
+            && message.batches.is_empty()
+            && (head.from, head.term) == (raft.leader_id, raft.term)
+            && head.commit <= raft.raft_log.committed
     }
 
     fn takes_batches(
@@ -189,7 +205,7 @@ impl Group {
         // A leader that takes no more records has to commit those that it has taken, before it can tell anybody.
         let are_the_last = (*fitness, local.fitness) == (Fitness::Full, Fitness::Full)
             && head.commit < head.index + batches.len() as u64;
-        let has_room = (local.fitness.can_write() || are_the_last) && !local.commons.is_full();
+        let has_room = (local.fitness.can_write() || are_the_last) && self.share.has_room();
         // A new leader cannot even serve readers before its first batch is committed.
         !is_misplaced
             && (has_room || (local.writes.are_done() && batches.iter().all(|batch| batch.is_control())))

@@ -10,9 +10,9 @@ use felix_wire::{Batch, Offset};
 
 use crate::{Commons, status::Fitness};
 
-/// The disk hangs if a write waits for so many ticks while the volume finishes no sync.
+/// The disk hangs if a write waits for so many ticks while the volume finishes no sync, or if one commit takes so long.
 const HANG_TICKS: u32 = 50;
-/// A single file hangs if a write waits for so many ticks. On a slow disk, a thousand logs take minutes for one turn each.
+/// Something else hangs if a write waits for so many ticks. On a slow disk, a thousand logs take minutes for one turn each.
 const FILE_HANG_TICKS: u32 = 9000;
 
 pub(crate) enum Write {
@@ -48,6 +48,8 @@ pub(crate) struct Writes {
     waited: u32,
     stood_still: u32,
     progress: u64,
+    /// For how many ticks the commit behind this offset has been under way.
+    committing: (Offset, u32),
 }
 
 impl Writes {
@@ -64,6 +66,7 @@ impl Writes {
             waited: 0,
             stood_still: 0,
             progress: 0,
+            committing: (Offset::ZERO, 0),
         }
     }
 
@@ -177,7 +180,21 @@ impl Writes {
                 commons.hung_at.store(progress, Relaxed);
             }
         }
-        self.waited >= FILE_HANG_TICKS || commons.hung_at.load(Relaxed) == progress
+        let goes_on = !self.are_done() && self.committing.0 == self.synced && self.log.is_committing();
+        self.committing = (
+            self.synced,
+            if goes_on {
+                self.committing.1.saturating_add(1)
+            } else {
+                0
+            },
+        );
+        let volume_hangs = commons.hung_at.load(Relaxed) == progress;
+        if volume_hangs && self.are_done() {
+            // Only a sync can show that it works again.
+            self.push(Write::Note(self.last_note));
+        }
+        volume_hangs || self.committing.1 >= HANG_TICKS || self.waited >= FILE_HANG_TICKS
     }
 
     pub(crate) fn fitness(&self) -> Fitness {

@@ -54,6 +54,8 @@ pub(super) struct Inbox {
     pub(super) low_room: u64,
     /// So many bytes were reserved ahead the last time. It doubles while the shard is busy.
     pub(super) step: u64,
+    /// Whether batches were taken that are not yet safe.
+    pub(super) is_committing: bool,
     requests: [Request; 3],
     pub(super) chores: Chores,
 }
@@ -90,6 +92,7 @@ impl Inbox {
 
     pub(super) fn take_batches(&mut self) -> Vec<Batch> {
         self.journal_bytes = 0;
+        self.is_committing = !self.batches.is_empty();
         std::mem::take(&mut self.batches)
     }
 

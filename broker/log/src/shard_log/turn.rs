@@ -143,6 +143,7 @@ impl Turn<'_> {
         if file == CommitFile::Journal {
             shared.unwritten.extend(written);
         }
+        shared.inbox.is_committing = false;
         shared.unsaved_for = Some(0);
         drop(shared);
         self.log.tell(|owner| owner.synced_to(end.offset));
