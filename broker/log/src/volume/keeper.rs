@@ -181,7 +181,14 @@ impl Keeper {
         let Disk { machine, root, .. } = &*self.disk;
         if_found(machine.remove_folder(&key.folder(root)))?;
         machine.sync_folder(root)?;
-        self.take_out_of_journal(key, true)?;
+        match self.take_out_of_journal(key, true) {
+            // A broker with a failed log can still be drained. A copy that returns gets no segment before the next start.
+            Err(error) if self.disk.notes.of(key).copy > 0 => {
+                self.unreplayed.insert(key, error);
+                return Ok(());
+            }
+            taken => taken?,
+        }
         self.logs.remove(&key);
         self.disk.notes.forget(&self.disk, |shard| shard == key)
     }
