@@ -189,7 +189,10 @@ impl Replica {
     /// See [`Shard::forget_producers`].
     pub fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
         self.core.forget_producers(gone_before, bytes);
-        self.outline_mut().tables.forget_producers(gone_before, bytes);
+        // The tables cannot tell who is still connected, so they forget only when anybody may be forgotten.
+        if gone_before == Nanos(u64::MAX) {
+            self.outline_mut().tables.forget_producers(gone_before, bytes);
+        }
     }
 
     fn group(&self) -> Option<&Group> {

@@ -7,7 +7,7 @@ use felix_wire::Offset;
 use raft::eraftpb::MessageType;
 
 use super::{Group, Local};
-use crate::{CopyId, FinishedRead, LogRead, Message, Output, read::Found};
+use crate::{CopyId, FinishedRead, LogRead, Output, read::Found};
 
 /// So many messages that were read may be on their way to a follower.
 const READS_IN_FLIGHT: usize = 4;
