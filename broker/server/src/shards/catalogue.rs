@@ -131,12 +131,15 @@ impl CatalogueService {
     /// Waits until there are deleted streams, removes their logs, and has the catalogue forget those whose logs are gone.
     pub(crate) async fn finish_deletions(&self) -> Result<(), CatalogueError> {
         let broker = self.streams.broker();
-        // The store outlives this service, so the watch does not end.
-        self.newest
-            .clone()
+        let mut newest = self.newest.clone();
+        if newest
             .wait_for(|catalogue| !catalogue.deleted(broker).is_empty())
             .await
-            .ok();
+            .is_err()
+        {
+            // The broker has left its cluster.
+            return std::future::pending().await;
+        }
         let catalogue = {
             // Between two changes, the streams that the document calls deleted have ended.
             let _changing = self.changing.lock().await;

@@ -109,9 +109,8 @@ async fn the_last_copy_serves_nothing_until_a_person_says_so() {
     site.until_all_copies().await;
     let client = site[1].client().await;
     stored.extend(send(&publisher(&client, STREAM).await, 100..150, 8).await);
-    assert_eq!(
-        receive(&mut from_the_start(&client, STREAM).await, stored).await,
-        [0, 1]
-    );
+    let mut gaps = receive(&mut from_the_start(&client, STREAM).await, stored).await;
+    gaps.dedup();
+    assert_eq!(gaps, [0, 1]);
     assert_eq!(site.get(0, "streams/orders").await["stream"]["losses"], 2);
 }

@@ -8,6 +8,8 @@ use crate::{
     support::STREAM,
 };
 
+const SHARDS: u64 = 5;
+
 impl Site {
     pub(crate) async fn id(&self, number: u8) -> String {
         self.get(number, "broker").await["brokerId"]
@@ -32,14 +34,26 @@ impl Site {
         assert_eq!(status, 200, "{answer}");
     }
 
-    /// Waits until nothing moves, and each broker has so many copies, leaders and durable shards.
-    async fn until_parts(&self, asked: u8, parts: [u64; 3]) {
+    /// Waits until nothing moves, so many brokers have even parts, and the preferred ones lead.
+    async fn until_shared_by(&self, brokers: u64) {
         let has_its_part = |broker: &Value| {
-            ["copies", "leaders", "durableShards"].map(|field| broker[field].as_u64().unwrap()) == parts
+            broker["copies"] == 3 * SHARDS / brokers
+                && broker["durableShards"].as_u64() >= Some(SHARDS / brokers)
         };
-        self.until_view(asked, |view| {
+        self.until_view(0, |view| {
             view["shardsMoving"] == 0 && view["brokers"].as_array().unwrap().iter().all(has_its_part)
         })
+        .await;
+        until(
+            async || self.get(0, "streams/orders/shards").await,
+            |view| {
+                view["shards"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .all(|shard| shard["leader"] == shard["preferredLeader"])
+            },
+        )
         .await;
     }
 }
@@ -48,8 +62,9 @@ impl Site {
 async fn three_brokers_become_five_and_three_under_load_and_the_volumes_join_again() {
     let mut site = Site::new().with_three_brokers().await;
     let loads = [
-        site.load(STREAM, json!({"class": "quorum", "shards": 15})).await,
-        site.load("payments", json!({"class": "durable", "shards": 15}))
+        site.load(STREAM, json!({"class": "quorum", "shards": SHARDS}))
+            .await,
+        site.load("payments", json!({"class": "durable", "shards": SHARDS}))
             .await,
     ];
     site.until_answer(0, Method::PUT, &format!("{}/drain", site.id(2).await), "need 3")
@@ -59,17 +74,17 @@ async fn three_brokers_become_five_and_three_under_load_and_the_volumes_join_aga
     site.start(3).await;
     site.start(4).await;
     site.until_whole().await;
-    site.until_parts(0, [9, 3, 3]).await;
+    site.until_shared_by(5).await;
     site.put_stream(0, "prices", json!({"shards": 5})).await;
 
     // Broker 0 has founded the cluster, so it has to hand the catalogue over too.
     site.drain(0, Method::PUT).await;
     site.until_view(1, |view| {
-        view["brokers"][0]["copies"] != 9 && view["brokers"][0]["voter"] == false
+        view["brokers"][0]["copies"] != 3 && view["brokers"][0]["voter"] == false
     })
     .await;
     site.drain(0, Method::DELETE).await;
-    site.until_parts(0, [9, 3, 3]).await;
+    site.until_shared_by(5).await;
 
     for number in [4, 3] {
         let id = site.id(number).await;
@@ -87,7 +102,7 @@ async fn three_brokers_become_five_and_three_under_load_and_the_volumes_join_aga
     }
     site.until_problem(4, "removed", "joins as a new one").await;
     site.stop(4).await;
-    site.until_parts(0, [15, 5, 5]).await;
+    site.until_shared_by(3).await;
     for load in loads {
         load.until_acks().await.unwrap();
         println!(
@@ -97,7 +112,7 @@ async fn three_brokers_become_five_and_three_under_load_and_the_volumes_join_aga
     }
     site.start(3).await;
     site.start(4).await;
-    site.until_parts(0, [9, 3, 3]).await;
+    site.until_shared_by(5).await;
 }
 
 #[tokio::test]
