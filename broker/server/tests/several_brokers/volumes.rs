@@ -114,10 +114,22 @@ async fn after_the_loss_of_two_volumes_a_person_decides() {
     .await;
 }
 
-/// The sample has three volumes with the durable stream `orders` of three shards and the records 0 to 8, and the memory stream `prices`.
 #[tokio::test]
 async fn the_first_format_opens() {
-    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/cluster-1");
+    sample_opens("cluster-1").await;
+}
+
+/// Here `orders` is a quorum stream, and one copy of each shard has moved.
+#[tokio::test]
+async fn the_format_of_level_two_opens() {
+    sample_opens("cluster-2").await;
+}
+
+/// A sample has three volumes with the stream `orders` of three shards and the records 0 to 8, and the memory stream `prices`.
+async fn sample_opens(name: &str) {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../tests/released")
+        .join(name);
     let mut site = Site::new();
     for broker in 0..3 {
         copy_volume(&sample.join(broker.to_string()), &site.volume(broker));
