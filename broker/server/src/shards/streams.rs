@@ -1,320 +1,29 @@
 //! The live streams: what the catalogue names, with their shards, ready to publish to and to subscribe to.
 
+mod stream;
+
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, PoisonError, RwLock, Weak},
+    sync::{Arc, Mutex, PoisonError, RwLock},
 };
 
-use arc_swap::ArcSwap;
-use felix_core::{Dropped, Limits, ShardConfig};
-use felix_log::{Retention, ShardKey, Status, Volume};
-use felix_store::{
-    Catalogue, CopyReport, OverloadPolicy, ShardEntry, ShardRef, SlowSubscriberPolicy, StreamEntry,
-    StreamSpec,
-};
-use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
+use felix_store::{Catalogue, CopyReport, ShardEntry, ShardRef, SlowSubscriberPolicy};
+use felix_wire::{StreamClass, StreamName};
 
 use crate::{
     process::metrics,
-    shards::copies::{Copies, LocalCopy},
+    shards::copies::Copies,
     shards::log::Log,
     shards::memory_account::{Holder, MemoryAccount},
-    shards::shard::ShardHandle,
     shards::storage::Storage,
 };
+use stream::Logs;
+pub(crate) use stream::{Place, Stream, retention};
 
 /// Series of their own that streams have in the metrics; further ones are counted together as [`OTHERS`].
 pub(crate) const MAX_SERIES: usize = 1000;
 /// No stream can have this name.
 pub(crate) const OTHERS: &str = "_others";
-
-/// One life of a stream.
-pub(crate) struct Stream {
-    name: StreamName,
-    incarnation: Incarnation,
-    spec: ArcSwap<StreamSpec>,
-    places: RwLock<Vec<Place>>,
-    /// For a quorum stream. They know its leaders, which the catalogue does not.
-    copies: Option<Arc<Copies>>,
-    /// What former lives of its shards have dropped here.
-    formerly_dropped: Mutex<Dropped>,
-    /// Which policies a subscription has had, in the order of [`SlowSubscriberPolicy::ALL`].
-    policies_seen: Mutex<[bool; 3]>,
-}
-
-/// Where a shard is, and in which life.
-#[derive(Clone, Default)]
-pub(crate) struct Place {
-    /// The key of its owner; 0 for a quorum shard without a leader.
-    pub(crate) broker: u64,
-    /// See [`ShardEntry::life`].
-    pub(crate) life: u64,
-    /// `None` unless this broker serves it.
-    pub(crate) shard: Option<Arc<ShardHandle>>,
-    /// Where it ended when this broker last lost touch with the catalogue.
-    tail_when_cut_off: u64,
-}
-
-/// Where the shards of a stream get their logs.
-#[derive(Clone, Copy)]
-enum Logs<'a> {
-    InMemory(&'a Log),
-    On(&'a Volume),
-}
-
-impl Logs<'_> {
-    const fn reached(self) -> Reached {
-        match self {
-            Self::InMemory(_) => Reached::InMemory,
-            Self::On(_) => Reached::Synced,
-        }
-    }
-
-    fn begin_shard(self, config: ShardConfig, spec: &StreamSpec, memory: MemoryAccount) -> Arc<ShardHandle> {
-        let volume = match self {
-            Self::InMemory(log) => return Arc::new(ShardHandle::new(config, log.clone(), memory)),
-            Self::On(volume) => volume,
-        };
-        let key = ShardKey {
-            incarnation: config.incarnation,
-            shard: config.shard,
-        };
-        let shard = Arc::new_cyclic(|owner: &Weak<ShardHandle>| {
-            let log = volume.log(key, retention(spec), owner.clone());
-            ShardHandle::new(config, Log::Disk(log), memory)
-        });
-        if let Some(log) = shard.disk_log() {
-            volume.open(log);
-        }
-        shard
-    }
-}
-
-pub(super) fn retention(spec: &StreamSpec) -> Retention {
-    let asked = spec.retention.unwrap_or_default();
-    Retention {
-        age: asked.age(),
-        bytes: asked.bytes,
-    }
-}
-
-impl Stream {
-    fn new(name: &StreamName, entry: &StreamEntry, copies: Option<&Arc<Copies>>) -> Self {
-        // The catalogue was checked when it was written; a damaged id only has to differ from every other.
-        let incarnation = entry
-            .incarnation
-            .parse()
-            .unwrap_or_else(|_| Incarnation(rand::random()));
-        Self {
-            name: name.clone(),
-            incarnation,
-            spec: ArcSwap::from_pointee(entry.spec.clone()),
-            places: RwLock::new(vec![Place::default(); entry.shards.len()]),
-            copies: copies
-                .filter(|_| entry.spec.class == felix_store::StreamClass::Quorum)
-                .cloned(),
-            formerly_dropped: Mutex::default(),
-            policies_seen: Mutex::default(),
-        }
-    }
-
-    pub(crate) fn name(&self) -> &StreamName {
-        &self.name
-    }
-
-    pub(crate) fn incarnation(&self) -> Incarnation {
-        self.incarnation
-    }
-
-    pub(crate) fn class(&self) -> StreamClass {
-        match self.spec.load().class {
-            felix_store::StreamClass::Memory => StreamClass::Memory,
-            felix_store::StreamClass::Durable => StreamClass::Durable,
-            felix_store::StreamClass::Quorum => StreamClass::Quorum,
-        }
-    }
-
-    pub(crate) fn spec(&self) -> Arc<StreamSpec> {
-        self.spec.load_full()
-    }
-
-    /// Whether batches are refused rather than paced when memory is used up.
-    pub(crate) fn sheds(&self) -> bool {
-        self.spec.load().overload == OverloadPolicy::Shed
-    }
-
-    pub(crate) fn shard_count(&self) -> u32 {
-        self.spec.load().shards.into()
-    }
-
-    /// The shards that this broker serves, with their numbers.
-    pub(crate) fn shards(&self) -> Vec<(usize, Arc<ShardHandle>)> {
-        if self.copies.is_some() {
-            return self
-                .copies()
-                .filter_map(|copy| Some((copy.key.shard.0 as usize, copy.served()?)))
-                .collect();
-        }
-        let places = self.places.read().unwrap_or_else(PoisonError::into_inner);
-        places
-            .iter()
-            .enumerate()
-            .filter_map(|(number, place)| Some((number, place.shard.clone()?)))
-            .collect()
-    }
-
-    /// The state of each shard that this broker stores, as a leader or as a follower.
-    pub(crate) fn stored(&self) -> Vec<(usize, Status)> {
-        if self.copies.is_some() {
-            return self
-                .copies()
-                .map(|copy| (copy.key.shard.0 as usize, copy.log.status()))
-                .collect();
-        }
-        self.shards()
-            .into_iter()
-            .map(|(number, shard)| (number, shard.status()))
-            .collect()
-    }
-
-    fn copies(&self) -> impl Iterator<Item = Arc<LocalCopy>> {
-        self.copies.iter().flat_map(|copies| copies.of(self.incarnation))
-    }
-
-    pub(crate) fn place(&self, shard: ShardId) -> Option<Place> {
-        if let Some(copies) = &self.copies {
-            let key = ShardKey {
-                incarnation: self.incarnation,
-                shard,
-            };
-            return (shard.0 < self.shard_count()).then(|| Place {
-                broker: copies.leader(key).unwrap_or(0),
-                shard: copies.get(key).and_then(|copy| copy.served()),
-                ..Place::default()
-            });
-        }
-        self.places
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(shard.0 as usize)
-            .cloned()
-    }
-
-    /// The brokers that own its shards, that of shard 0 first.
-    pub(crate) fn owners(&self) -> Vec<u64> {
-        let mut owners = Vec::new();
-        for place in (0..self.shard_count()).filter_map(|number| self.place(ShardId(number))) {
-            if !owners.contains(&place.broker) {
-                owners.push(place.broker);
-            }
-        }
-        owners
-    }
-
-    /// The incarnation of its shards in a life.
-    pub(crate) fn incarnation_of(&self, life: u64) -> Incarnation {
-        Incarnation(self.incarnation.0 ^ u128::from(life))
-    }
-
-    /// Ends the lives that are over and begins the shards for which there are `logs`. Returns how many records the ended lives took
-    /// while this broker was cut off.
-    fn follow<'a>(
-        &self,
-        entry: &StreamEntry,
-        logs: impl Fn(&ShardEntry) -> Option<Logs<'a>>,
-        memory: &MemoryAccount,
-    ) -> u64 {
-        let mut places = self.places.write().unwrap_or_else(PoisonError::into_inner);
-        let mut abandoned = 0;
-        for ((number, wanted), place) in (0..).zip(&entry.shards).zip(places.iter_mut()) {
-            if (place.broker, place.life) != (wanted.broker, wanted.life) {
-                if let Some(moved) = place.shard.as_ref().filter(|shard| shard.disk_log().is_some()) {
-                    moved.step_down();
-                } else if let Some(shard) = &place.shard {
-                    shard.end();
-                    abandoned += shard.tail().0.saturating_sub(place.tail_when_cut_off);
-                    add(
-                        &mut self
-                            .formerly_dropped
-                            .lock()
-                            .unwrap_or_else(PoisonError::into_inner),
-                        shard,
-                    );
-                }
-                *place = Place {
-                    broker: wanted.broker,
-                    life: wanted.life,
-                    ..Place::default()
-                };
-            }
-            if let (None, Some(logs)) = (&place.shard, logs(wanted)) {
-                let config = ShardConfig {
-                    incarnation: self.incarnation_of(wanted.life),
-                    shard: ShardId(number),
-                    term: Term(u64::from(wanted.term)),
-                    reached: logs.reached(),
-                    ring_bytes: entry.spec.ring_bytes,
-                    limits: Limits::default(),
-                };
-                place
-                    .shard
-                    .insert(logs.begin_shard(config, &entry.spec, memory.clone()))
-                    .register();
-            }
-        }
-        abandoned
-    }
-
-    /// From now on the metrics show what this policy drops, be it nothing.
-    pub(crate) fn note_policy(&self, policy: SlowPolicy) {
-        let index = match policy {
-            SlowPolicy::DropNew => 0,
-            SlowPolicy::DropOld => 1,
-            SlowPolicy::Block => 2,
-        };
-        self.policies_seen.lock().unwrap_or_else(PoisonError::into_inner)[index] = true;
-    }
-
-    fn change_spec(&self, spec: &StreamSpec) {
-        if **self.spec.load() != *spec {
-            self.spec.store(Arc::new(spec.clone()));
-            self.copies().for_each(|copy| copy.change_spec(spec));
-            for (_, shard) in self.shards() {
-                shard.resize(spec.ring_bytes);
-                if let Some(log) = shard.disk_log() {
-                    log.set_retention(retention(spec));
-                }
-            }
-        }
-    }
-
-    fn end(&self) {
-        for (_, shard) in self.shards() {
-            shard.end();
-        }
-    }
-
-    /// What was dropped under each policy that a subscription has had.
-    fn dropped(&self) -> impl Iterator<Item = (SlowSubscriberPolicy, u64)> + use<> {
-        let mut sum = *self
-            .formerly_dropped
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        for (_, shard) in self.shards() {
-            add(&mut sum, &shard);
-        }
-        let seen = *self.policies_seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let records = [sum.drop_new, sum.drop_old, 0];
-        let all = SlowSubscriberPolicy::ALL.into_iter().zip(records).zip(seen);
-        all.filter_map(|(counted, seen)| seen.then_some(counted))
-    }
-}
-
-fn add(sum: &mut Dropped, shard: &ShardHandle) {
-    let dropped = shard.dropped();
-    sum.drop_new += dropped.drop_new;
-    sum.drop_old += dropped.drop_old;
-}
 
 /// All live streams by name.
 pub(crate) struct LiveStreams {
@@ -377,14 +86,7 @@ impl LiveStreams {
     /// Notes where the shards end, since other brokers may give them a new life from now on without this one knowing.
     pub(crate) fn note_cut_off(&self) {
         for stream in self.live.read().unwrap_or_else(PoisonError::into_inner).values() {
-            for place in stream
-                .places
-                .write()
-                .unwrap_or_else(PoisonError::into_inner)
-                .iter_mut()
-            {
-                place.tail_when_cut_off = place.shard.as_ref().map_or(0, |shard| shard.tail().0);
-            }
+            stream.note_cut_off();
         }
     }
 
@@ -421,11 +123,11 @@ impl LiveStreams {
         let mut live = self.live.write().unwrap_or_else(PoisonError::into_inner);
         let ended: Vec<StreamName> = live
             .values()
-            .filter(|stream| match catalogue.streams().get(stream.name.as_str()) {
-                Some(entry) => entry.incarnation != stream.incarnation.to_string(),
+            .filter(|stream| match catalogue.streams().get(stream.name().as_str()) {
+                Some(entry) => entry.incarnation != stream.incarnation().to_string(),
                 None => true,
             })
-            .map(|stream| stream.name.clone())
+            .map(|stream| stream.name().clone())
             .collect();
         for name in ended {
             if let Some(stream) = live.remove(&name) {
@@ -470,8 +172,8 @@ impl LiveStreams {
         for stream in live.values() {
             for (policy, records) in stream.dropped() {
                 // Its series is kept from now on.
-                former.add(&stream.name, policy, 0);
-                present.push((&stream.name, policy, records));
+                former.add(stream.name(), policy, 0);
+                present.push((stream.name(), policy, records));
             }
         }
         let mut sums = former.clone();
@@ -503,7 +205,7 @@ impl LiveStreams {
         stream.end();
         let mut former = self.former.lock().unwrap_or_else(PoisonError::into_inner);
         for (policy, records) in stream.dropped() {
-            former.add(&stream.name, policy, records);
+            former.add(stream.name(), policy, records);
         }
     }
 }

@@ -1,7 +1,8 @@
 //! What is counted of streams and lives that have ended.
 
 use felix_core::PublisherId;
-use felix_store::{Contact, PutStream};
+use felix_store::{Contact, PutStream, StreamSpec};
+use felix_wire::{Incarnation, SlowPolicy};
 
 use super::*;
 use crate::shards::shard::tests::{of, publish};

@@ -1,0 +1,176 @@
+//! Tests of a shard behind its lock, and the shards that other tests use.
+
+use std::{
+    pin::pin,
+    task::{Context, Waker},
+};
+
+use bytes::BytesMut;
+use felix_core::Limits;
+use felix_wire::{
+    BatchBuilder, Incarnation, Origin, ProducerEpoch, Reached, Sequence, ShardId, SlowPolicy, Start,
+    StreamName, Term,
+};
+
+use super::*;
+
+pub(super) fn config() -> ShardConfig {
+    ShardConfig {
+        incarnation: Incarnation(1),
+        shard: ShardId(0),
+        term: Term(1),
+        reached: Reached::InMemory,
+        ring_bytes: 1 << 20,
+        limits: Limits::default(),
+    }
+}
+
+/// A shard with a publisher.
+pub(crate) fn shard(memory: &MemoryAccount) -> Arc<ShardHandle> {
+    let shard = Arc::new(ShardHandle::new(config(), Log::Memory, memory.clone()));
+    let holder = Arc::downgrade(&shard);
+    memory.register(holder);
+    shard.enter_publisher(PublisherId(1), &of(1));
+    shard
+}
+
+/// The first frame of a producer.
+pub(crate) fn of(producer: u128) -> OpenPublish {
+    OpenPublish {
+        stream: StreamName::new("s").unwrap(),
+        shard: ShardId(0),
+        producer: ProducerId(producer),
+        epoch: ProducerEpoch(0),
+        sent_before: false,
+    }
+}
+
+/// Offers the first record of a producer, and gives the answers that come at once.
+pub(super) fn offer(shard: &Arc<ShardHandle>) -> (Publish, Vec<AckEntry>) {
+    let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 10);
+    builder.push(Nanos(1), None, [].into_iter(), b"value").unwrap();
+    let origin = Origin {
+        producer: ProducerId(1),
+        epoch: ProducerEpoch(0),
+        sequence: Sequence(0),
+    };
+    let sealed = builder.seal(origin).unwrap();
+    let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 10).unwrap();
+    let mut answers = Vec::new();
+    let published = shard.publish(&Mailbox::new(PublisherId(1)), batch, Nanos(1), &mut answers);
+    (published, answers)
+}
+
+/// Stores the first record of a producer.
+pub(crate) fn publish(shard: &Arc<ShardHandle>) {
+    let (published, answers) = offer(shard);
+    assert!(matches!(published, Publish::Taken));
+    assert!(matches!(answers[..], [Ok(_)]));
+}
+
+/// A shard with a batch that a subscription has not read.
+pub(crate) fn unread(memory: &MemoryAccount, policy: SlowPolicy) -> (Arc<ShardHandle>, Attached) {
+    let shard = shard(memory);
+    let attach = Attach {
+        start: Start::Latest,
+        incarnation: Incarnation(0),
+        policy,
+        window: 1,
+    };
+    let (attached, _) = shard.attach(attach).unwrap();
+    publish(&shard);
+    (shard, attached)
+}
+
+#[test]
+fn nobody_waits_for_a_stream_that_has_ended() {
+    let (shard, attached) = unread(&MemoryAccount::new(1 << 20), SlowPolicy::Block);
+    assert_eq!(shard.ask_for_room(), Room::Wait);
+    assert!(!shard.has_ended());
+    shard.end();
+    assert_eq!(shard.ask_for_room(), Room::Open);
+    // A subscription without credit looks at this alone.
+    assert!(shard.has_ended());
+    assert!(attached.poll(1, &mut Vec::new()).is_err());
+}
+
+#[test]
+fn a_publisher_is_told_that_its_stream_has_ended() {
+    let mut context = Context::from_waker(Waker::noop());
+    let shard = shard(&MemoryAccount::new(1 << 20));
+    let before = shard.enter_publisher(PublisherId(1), &of(1));
+    let mut told = pin!(before.woken.notified());
+    assert!(told.as_mut().poll(&mut context).is_pending());
+    shard.end();
+    assert!(told.poll(&mut context).is_ready());
+    // It found the stream while that was there.
+    let after = shard.enter_publisher(PublisherId(2), &of(2));
+    assert!(pin!(after.woken.notified()).poll(&mut context).is_ready());
+}
+
+#[test]
+fn a_subscription_is_looked_at_only_once_publishers_wait() {
+    let mut context = Context::from_waker(Waker::noop());
+    let memory = MemoryAccount::new(1 << 20);
+    let (shard, attached) = unread(&memory, SlowPolicy::Block);
+    let mut waiting = pin!(attached.publishers_wait());
+    assert!(waiting.as_mut().poll(&mut context).is_pending());
+    assert_eq!(shard.ask_for_room(), Room::Wait);
+    assert!(waiting.poll(&mut context).is_ready());
+
+    let (_other, attached) = unread(&memory, SlowPolicy::Block);
+    // Each time that memory is short, not only the first.
+    for _ in 0..2 {
+        let mut waiting = pin!(attached.publishers_wait());
+        assert!(waiting.as_mut().poll(&mut context).is_pending());
+        let _write = memory.hold(1 << 20);
+        let request = memory.ask_for_room();
+        assert!(!request.look(), "a publisher finds no memory");
+        assert!(waiting.poll(&mut context).is_ready());
+        assert!(pin!(attached.publishers_wait()).poll(&mut context).is_ready());
+    }
+}
+
+#[test]
+fn what_is_remembered_of_who_left_is_counted() {
+    let memory = MemoryAccount::new(1 << 20);
+    let shard = shard(&memory);
+    publish(&shard);
+    shard.shrink_ring(1 << 20);
+    assert_eq!(memory.used(), 0);
+    shard.leave_publisher(PublisherId(1), ProducerId(1), Nanos(0));
+    assert!(memory.used() > 0);
+}
+
+#[test]
+fn a_publisher_that_has_left_waits_for_nobody() {
+    let (shard, attached) = unread(&MemoryAccount::new(1 << 20), SlowPolicy::Block);
+    shard.enter_publisher(PublisherId(2), &of(2));
+    assert_eq!(shard.ask_for_room(), Room::Wait);
+    let mut seen = 0;
+    assert!(attached.holds_back(&mut seen));
+    shard.leave_publisher(PublisherId(2), ProducerId(2), Nanos(0));
+    assert!(!attached.holds_back(&mut seen));
+}
+
+#[test]
+fn memory_that_no_publisher_wants_is_in_nobodys_way() {
+    let memory = MemoryAccount::new(1 << 20);
+    let (shard, attached) = unread(&memory, SlowPolicy::Block);
+    // Now it is held for the subscription alone.
+    shard.shrink_ring(1 << 20);
+    let _write = memory.hold(1 << 20);
+    let mut seen = 0;
+    assert!(memory.is_full() && !attached.holds_back(&mut seen));
+    let request = memory.ask_for_room();
+    assert!(!request.look() && attached.holds_back(&mut seen));
+    request.give_up();
+    assert!(attached.holds_back(&mut seen), "publishers are refused");
+    let mut other_waits = pin!(memory.freed());
+    drop(memory.ask_for_room());
+    assert!(!attached.holds_back(&mut seen), "the only one has left");
+    assert!(
+        other_waits.as_mut().enable(),
+        "who still waits is to say so again"
+    );
+}
