@@ -77,6 +77,11 @@ impl Replica {
         has_begun
     }
 
+    /// Whether a hand-over is under way. It has written the positions of names, and writes no later ones.
+    pub fn hands_over(&self) -> bool {
+        self.group().is_some_and(Group::hands_over)
+    }
+
     fn begin_hand_over(&mut self, to: Option<CopyId>, out: &mut Output) -> bool {
         let Stage::Member(group) = &mut self.stage else {
             return false;

@@ -4,7 +4,7 @@ use std::{io::Write, path::Path, sync::Arc};
 
 use anyhow::Context;
 use felix_log::{Finding, ShardKey, ThisMachine};
-use felix_store::{Catalogue, FileStore, OpenError};
+use felix_store::{Catalogue, FileStore, OpenError, StreamClass};
 use felix_wire::ShardId;
 
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     shards::storage::parse,
 };
 
-/// Writes a line for each durable shard in a data directory, and one for each finding. Says whether all records can be read.
+/// Writes a line for each durable shard and each copy in a data directory, and one for each finding. Says whether all records can be read.
 ///
 /// # Errors
 /// The directory is in use, or its catalogue or its journal cannot be read.
@@ -35,14 +35,19 @@ pub fn check(data_dir: &Path, out: &mut impl Write) -> anyhow::Result<bool> {
             incarnation,
             shard: ShardId(shard),
         });
-        shards.extend(keys.map(|key| (name, key)));
+        shards.extend(keys.map(|key| (name, entry.spec.class, key)));
     }
     let root = data_dir.join(LOGS);
-    let results = felix_log::check(&ThisMachine, &root, shards.iter().map(|(_, key)| *key))
+    let results = felix_log::check(&ThisMachine, &root, shards.iter().map(|(.., key)| *key))
         .context("reading the journal")?;
     let mut damaged = 0;
-    for ((name, key), result) in shards.iter().zip(results) {
-        write!(out, "{name}, shard {} ({LOGS}/{key}): ", key.shard)?;
+    for ((name, class, key), result) in shards.iter().zip(results) {
+        let what = if *class == StreamClass::Quorum {
+            "copy of shard"
+        } else {
+            "shard"
+        };
+        write!(out, "{name}, {what} {} ({LOGS}/{key}): ", key.shard)?;
         match result {
             Ok(log) => {
                 writeln!(

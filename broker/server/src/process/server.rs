@@ -262,8 +262,10 @@ impl Server {
         }
         let deadline = time::Instant::now() + self.drain_timeout;
         broker.ready.store(false, Relaxed);
-        if let Some(copies) = broker.catalogue.streams().copies() {
-            copies.retire().await;
+        if let Some(copies) = broker.catalogue.streams().copies()
+            && broker.may_serve()
+        {
+            time::timeout_at(deadline, copies.retire()).await.ok();
         }
         broker.stopping.enter(Phase::Leaving);
         broker.stopping.publisher_tasks.close();

@@ -115,9 +115,11 @@ impl ShardHandle {
         generation: Generation,
         offset: Offset,
     ) -> Result<(), NamesError> {
-        self.lock_as_leader()?.core.commit(name, generation, offset)?;
+        let core = &mut self.lock_as_leader()?.core;
+        core.commit(name, generation, offset)?;
+        let hands_over = matches!(core, Core::OfCopy(member) if member.replica.hands_over());
         // This is asked afterwards, since the positions may have left for another broker a moment before.
-        if self.disk_log().is_some_and(|log| log.is_sealed()) {
+        if hands_over || self.disk_log().is_some_and(|log| log.is_sealed()) {
             return Err(NamesError::NotLeader);
         }
         Ok(())

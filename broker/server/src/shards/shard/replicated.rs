@@ -3,7 +3,6 @@
 use std::{
     ops::{Deref, DerefMut},
     sync::{Arc, MutexGuard},
-    time::Duration,
 };
 
 use felix_core::{Effect, Shard};
@@ -11,10 +10,13 @@ use felix_log::ShardLog;
 use felix_wire::Nanos;
 
 use super::{Ended, ShardHandle, State};
-use crate::shards::{copies::Member, log::Log, memory_account::MemoryAccount};
+use crate::{
+    cluster::traffic::TICK,
+    shards::{copies::Member, log::Log, memory_account::MemoryAccount},
+};
 
-/// Within this time a leader that was replaced hears of it, or finds that it has no majority.
-const DOUBT: Duration = Duration::from_millis(1500);
+/// Within so many ticks a leader that was replaced hears of it, or finds that it has no majority.
+const DOUBTFUL_TICKS: u32 = 18;
 
 /// Who owns the core.
 #[derive(Debug)]
@@ -132,9 +134,12 @@ impl ShardHandle {
 
     /// Whether another broker leads the shard by now. A copy takes a moment to be sure that none does.
     pub(crate) async fn turns_out_replaced(&self) -> bool {
-        let over = self.over.notified();
-        if matches!(self.lock().core, Core::OfCopy(_)) {
-            tokio::time::timeout(DOUBT, over).await.ok();
+        // A pause of the process counts as one tick, as it does for the copy.
+        for _ in 0..DOUBTFUL_TICKS {
+            if matches!(self.lock().core, Core::Own(_)) {
+                break;
+            }
+            tokio::time::sleep(TICK).await;
         }
         // The target of a move may have heard of its end first.
         self.has_stepped_down() || self.disk_log().is_some_and(|log| log.is_sealed())
