@@ -3,7 +3,9 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use felix_client::{Delivery, GapReason, Start};
+use felix_wire::SlowPolicy;
 use hyper::Method;
+use rustix::process::Signal;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -11,7 +13,7 @@ use crate::{
     growing::percent_used,
     records::{from_the_start, publisher, receive_all, send},
     site::{Site, until},
-    support::{STREAM, next, within},
+    support::{STREAM, next, wire, within},
 };
 
 fn folders(site: &Site, broker: u8) -> Vec<PathBuf> {
@@ -139,11 +141,59 @@ async fn a_copy_goes_on_behind_what_retention_has_removed() {
     assert!(felix_broker::check(&site.volume(behind), &mut std::io::stdout()).unwrap());
 }
 
-/// The bound holds for an optimised broker, which the variable `BROKER` names.
 #[tokio::test]
-async fn a_thousand_idle_quorum_shards_cost_little() {
+async fn a_broker_whose_memory_is_held_by_clients_still_follows() {
+    let mut site = Site::new();
+    site.flags.insert("memory-budget", "64MiB".to_owned());
+    let site = site.with_three_brokers().await;
+    site.put_stream(
+        0,
+        STREAM,
+        json!({"slowSubscriber": {"allowBlock": true, "windowBytes": 64 << 20}}),
+    )
+    .await;
+    site.put_stream(0, "ledger", json!({"class": "quorum", "shards": 3}))
+        .await;
+    site.until_all_copies().await;
+    let shards = send(&publisher(&site[0].client().await, "ledger").await, 0..30, 8).await;
+    let full = site.owners(0, STREAM).await[0];
+    let (_endpoint, connection, _send, _recv) = wire::greeted(&site[full]).await;
+    let (mut request, mut unread) = connection.open_bi().await.unwrap();
+    request
+        .write_all(&wire::encoded(&wire::subscribe(Some(SlowPolicy::Block), 1)))
+        .await
+        .unwrap();
+    wire::read_frame(&mut unread).await;
+    let rings = async |what| {
+        site.metric(full, &format!("felix_memory_{what}_bytes{{share=\"rings\"}}"))
+            .await
+    };
+    let (budget, orders) = (
+        rings("budget").await,
+        publisher(&site[full].client().await, STREAM).await,
+    );
+    while rings("used").await <= budget {
+        send(&orders, 0..1, 1000 << 10).await;
+    }
+
+    // The leader has no majority without the broker that is full.
+    let leaders = site.leaders(0, "ledger").await;
+    let mut led = shards
+        .iter()
+        .map(|(number, (shard, _))| (*number, leaders[*shard as usize]));
+    let (number, leader) = led.find(|(_, leader)| *leader != full).unwrap();
+    let ledger = publisher(&site[leader].client().await, "ledger").await;
+    site.signal(3 - full - leader, Signal::STOP);
+    send(&ledger, number..number + 1, 100 << 10).await;
+    assert!(rings("used").await > budget);
+}
+
+/// With an optimised broker, which the variable `BROKER` names, there are 1,000 shards and a bound.
+#[tokio::test]
+async fn idle_quorum_shards_cost_little() {
+    let (shards, bound) = std::env::var_os("BROKER").map_or((100, f64::MAX), |_| (1000, 3.0));
     let site = Site::new().with_three_brokers().await;
-    for number in 0..20 {
+    for number in 0..shards / 50 {
         site.put_stream(
             0,
             &format!("idle-{number}"),
@@ -152,11 +202,10 @@ async fn a_thousand_idle_quorum_shards_cost_little() {
         .await;
     }
     site.until_all_copies().await;
-    let bound = std::env::var_os("BROKER").map_or(f64::MAX, |_| 3.0);
     let percent = until(
         async || percent_used(&site).await,
         |percent| percent.iter().all(|percent| *percent < bound),
     )
     .await;
-    println!("1000 idle quorum shards: the brokers take {percent:.1?} % of a core");
+    println!("{shards} idle quorum shards: the brokers take {percent:.1?} % of a core");
 }

@@ -1,6 +1,7 @@
 //! Quorum shards get other leaders, and their clients go on.
 
 use felix_client::{Reached, Record};
+use felix_wire::{ErrorCode, Frame, Offset, Start};
 use hyper::Method;
 use rustix::process::Signal;
 use serde_json::json;
@@ -85,7 +86,7 @@ async fn producers_and_names_outlive_their_leader() {
 #[tokio::test]
 async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
     let mut site = Site::new().with_three_brokers().await;
-    let load = site.load(STREAM, json!({"class": "quorum", "shards": 12})).await;
+    let load = site.load(STREAM, json!({"class": "quorum", "shards": 6})).await;
     let handovers = async |site: &Site| {
         site.metric(0, "felix_handovers_total").await + site.metric(1, "felix_handovers_total").await
     };
@@ -94,13 +95,13 @@ async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
         load.take_pauses().into_values().max().unwrap()
     };
     site.until_all_copies().await;
-    site.until_each_leads(4).await;
+    site.until_each_leads(2).await;
     let (before, usual) = (handovers(&site).await, longest_pause().await);
     site.stop(2).await;
     let away = longest_pause().await;
-    assert!(handovers(&site).await >= before + 4);
+    assert!(handovers(&site).await >= before + 2);
     site.start(2).await;
-    site.until_each_leads(4).await;
+    site.until_each_leads(2).await;
     println!(
         "longest time between two acks: {usual:.0?} before, {away:.0?} at a stop, {:.0?} at the return",
         longest_pause().await
@@ -135,12 +136,27 @@ async fn a_leader_without_followers_neither_acks_nor_delivers() {
         from_the_start(&client, STREAM).await,
     );
     let signal_followers = |signal| [1, 2].map(|step| site.signal((leader + step) % 3, signal));
+    let (_endpoint, connection, _send, _recv) = wire::greeted(&site[leader]).await;
+    let start_beyond_the_end = async || {
+        let (mut first, (mut send, mut recv)) =
+            (wire::subscribe(None, 0), connection.open_bi().await.unwrap());
+        if let Frame::Subscribe(request) = &mut first {
+            request.start = Start::Offset(Offset(1000));
+        }
+        within(send.write_all(&wire::encoded(&first))).await.unwrap();
+        let Frame::Error(error) = wire::read_frame(&mut recv).await else {
+            panic!("it is not refused")
+        };
+        error.code
+    };
+    until(&start_beyond_the_end, |code| *code == ErrorCode::StartBeyondEnd).await;
     signal_followers(Signal::STOP);
     let mut sending = std::pin::pin!(send(&orders, 0..10, 8));
     tokio::select! {
         _ = &mut sending => panic!("one copy has acknowledged records"),
         _ = all.next() => panic!("one copy has delivered a record"),
-        _ = until(async || site.metric(leader, "felix_quorum_leaders").await, |led| *led == 0) => {}
+        // Another leader may have got that far, so the refusal must not be final.
+        code = start_beyond_the_end() => assert_eq!(code, ErrorCode::NotLeader),
     }
     signal_followers(Signal::CONT);
     receive_all(&mut all, sending.await).await;

@@ -75,7 +75,9 @@ impl Member {
     pub(super) fn tick(&mut self, key: ShardKey, now: Nanos, turns: &mut Turns) {
         let contact = |copy| self.outlets.contact(self.roster.broker_of(copy)?, key);
         self.replica.tick(now, contact, &mut self.out);
-        if let Some(better) = self.replica.serves().and(self.roster.better_leader()) {
+        if self.replica.serves().is_some()
+            && let Some(better) = self.roster.better_leader()
+        {
             self.homing.tick(contact(better).is_some(), turns, || {
                 self.replica.hand_over(Some(better), &mut self.out)
             });
