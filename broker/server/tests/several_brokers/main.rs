@@ -24,4 +24,5 @@ mod records;
 mod repairs;
 mod scaling;
 mod site;
+mod stored_copies;
 mod volumes;

@@ -1,0 +1,47 @@
+//! Every version opens the volumes in `tests/released/quorum-1`. Their shard has had several leaders and a copy that was replaced. It
+//! holds five records of producer 7, and a name that has committed the first. The brokers were killed with the last record in their
+//! journals.
+
+use std::path::Path;
+
+use crate::{
+    records::from_the_start,
+    site::{Site, copy_volume},
+    support::{STREAM, next_number, numbered, wire, within},
+};
+
+#[tokio::test]
+async fn the_first_format_opens() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/quorum-1");
+    let mut site = Site::new();
+    for broker in 0..3 {
+        let mut said = Vec::new();
+        copy_volume(&sample.join(broker.to_string()), &site.volume(broker));
+        assert!(felix_broker::check(&site.volume(broker), &mut said).unwrap());
+        assert!(said.starts_with(b"orders, copy of shard 0"));
+    }
+    // Broker 2 has the copy that is no founder. With two brokers, both copies have to be good.
+    site.start(0).await;
+    site.start(2).await;
+    let leader = site.leaders(0, STREAM).await[0];
+    let (_endpoint, connection, _send, _recv) = wire::greeted(&site[leader]).await;
+    let (mut send, mut recv) = wire::publisher_again(&connection, 7).await;
+    // The first two are retries.
+    for number in [0, 4, 5] {
+        within(send.write_all(&wire::batch(7, number, &numbered(90 + number, 20))))
+            .await
+            .unwrap();
+    }
+    assert!(wire::answers(&mut recv, 3).await.iter().all(Result::is_ok));
+    let client = site[0].client().await;
+    let named = within(client.subscribe(STREAM).name("billing").open())
+        .await
+        .unwrap();
+    for (mut subscription, first) in [(from_the_start(&client, STREAM).await, 0), (named, 1)] {
+        for number in (first..5).chain([95]) {
+            assert_eq!(next_number(&mut subscription).await, number);
+        }
+    }
+    site.start(1).await;
+    site.until_all_copies().await;
+}
