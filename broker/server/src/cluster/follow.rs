@@ -65,9 +65,13 @@ pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
 async fn prepare(
     cluster: &Cluster,
     storage: &Arc<Storage>,
-    catalogue: &Catalogue,
+    catalogue: &Arc<Catalogue>,
     prepared: u64,
 ) -> io::Result<u64> {
+    // The catalogue at the start may have lacked its last change. If all logs are lost too, nothing has opened the volume.
+    if prepared > 0 && storage.volume().is_none() {
+        storage.start(Arc::clone(catalogue), cluster.key).await?;
+    }
     let mut version = prepared;
     for (_, entry) in catalogue.durable_streams() {
         if entry

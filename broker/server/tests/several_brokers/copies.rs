@@ -68,6 +68,21 @@ async fn a_founder_without_its_files_does_not_vote_acknowledged_records_away() {
 }
 
 #[tokio::test]
+async fn the_loss_of_all_logs_is_noticed_right_after_the_first_stream_was_made() {
+    let mut site = Site::new().with_three_brokers().await;
+    one_shard(&site, json!({})).await;
+    site.kill(2).await;
+    fs::remove_dir_all(site.volume(2).join("logs")).unwrap();
+    site.start(2).await;
+    until(
+        async || site.metric(2, "felix_quorum_copies").await,
+        |copies| *copies == 1,
+    )
+    .await;
+    site.until_all_copies().await;
+}
+
+#[tokio::test]
 async fn a_copy_catches_up_at_its_rate_although_more_is_published() {
     const RECORD: usize = 256 << 10;
     let mut site = Site::new();
