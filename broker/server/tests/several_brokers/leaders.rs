@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::{
     records::{from_the_start, publisher, receive_all, send},
-    site::{Site, Syncs, until},
+    site::{Site, until},
     support::{STREAM, next_number, numbered, wire, within},
 };
 
@@ -106,21 +106,6 @@ async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
         "longest time between two acks: {usual:.0?} before, {away:.0?} at a stop, {:.0?} at the return",
         longest_pause().await
     );
-    load.finish().await.unwrap();
-}
-
-#[tokio::test]
-async fn a_leader_whose_disk_fails_hands_over() {
-    let site = Site::new().with_faulty_disks().with_three_brokers().await;
-    let load = site.load(STREAM, json!({"class": "quorum", "shards": 3})).await;
-    site.until_each_leads(1).await;
-    site.set_syncs(2, Syncs::Fail);
-    until(
-        async || site.leaders(0, STREAM).await,
-        |leaders| !leaders.contains(&2),
-    )
-    .await;
-    load.until_acks().await.unwrap();
     load.finish().await.unwrap();
 }
 

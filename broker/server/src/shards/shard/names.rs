@@ -137,11 +137,14 @@ impl ShardHandle {
 
     /// Fails unless the shard has a log that is open and works.
     pub(crate) fn check_log(&self) -> Result<(), NamesError> {
-        match self.disk_log().ok_or(NamesError::NotDurable)?.state() {
+        let log = self.disk_log().ok_or(NamesError::NotDurable)?;
+        match log.state() {
             _ if self.check_served() == Err(Ended::Life) => Err(NameRefusal::Unknown.into()),
             _ if self.has_ended() => Err(NamesError::NotLeader),
             ShardState::Opening => Err(NamesError::Opening),
             ShardState::Open | ShardState::Full => Ok(()),
+            // Its copy is about to hand over.
+            ShardState::Failed if log.is_replicated() => Err(NamesError::NotLeader),
             ShardState::Failed | ShardState::Unreadable => Err(NamesError::Failed),
         }
     }
