@@ -61,6 +61,12 @@ async fn one_shard() -> (Site, [u8; 3]) {
     )
     .await;
     site.until_all_copies().await;
+    // Any other leader would hand the shard over in the middle of the test.
+    until(
+        async || site.get(0, "streams/orders/shards").await["shards"][0].take(),
+        |shard| shard["leader"].is_string() && shard["leader"] == shard["preferredLeader"],
+    )
+    .await;
     let leader = site.leaders(0, STREAM).await[0];
     (site, [0, 1, 2].map(|next| (leader + next) % 3))
 }
