@@ -173,6 +173,7 @@ impl Replica {
                 Stage::Member(group) => group.role(),
             },
             term: self.local.writes.last_note.term,
+            last_term: self.outline().end().term,
             leader: group.and_then(Group::leader),
             can_write: self.local.fitness.can_write(),
             copies: group.map(Group::progress).unwrap_or_default(),

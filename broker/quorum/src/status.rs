@@ -11,6 +11,8 @@ pub struct Status {
     pub role: Role,
     /// The highest term that it has heard of.
     pub term: Term,
+    /// The term of the last batch in its log.
+    pub last_term: Term,
     /// The copy that it takes for the leader.
     pub leader: Option<CopyId>,
     /// Whether its disk has space and answers.

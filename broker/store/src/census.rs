@@ -18,6 +18,10 @@ pub struct CopyReport {
     pub changed: u64,
     /// Whether it has lost something, and waits for a new id.
     pub is_lost: bool,
+    /// Whether its log has failed, which lasts until its broker is restarted.
+    pub has_failed: bool,
+    /// The term of the last batch in its log.
+    pub last_term: u64,
     /// The offset at which its log ends.
     pub next_offset: u64,
     /// Its group, if it leads and serves.
@@ -96,7 +100,7 @@ impl Census {
     }
 
     /// Says what would have no majority that has caught up if a broker stopped: the catalogue with its `voters`, or a quorum shard
-    /// of which that broker has a copy.
+    /// of which that broker has a working copy.
     pub fn objection_to_stop(&self, catalogue: &Catalogue, voters: &[u64], broker: u64) -> Option<String> {
         let stays = |key: u64| key != broker && self.running.contains(&key);
         let objection = |what: &dyn Display, missing: Vec<u64>| {
@@ -123,6 +127,12 @@ impl Census {
             .filter(|(_, shard)| shard.is_held_by(broker))
         {
             let Some(copies) = &shard.copies else { continue };
+            if self
+                .reports(&at)
+                .any(|(key, own)| *key == broker && (own.has_failed || own.is_lost))
+            {
+                continue;
+            }
             if self.leads(&at).next().is_none() {
                 return Some(format!(
                     "{at} has no leader; wait for its election, and start the brokers that are down"
@@ -148,7 +158,7 @@ impl Census {
         None
     }
 
-    /// The quorum shards that have neither a leader nor a majority, each with the broker of its longest log if there is one.
+    /// The quorum shards that have neither a leader nor a majority, each with the broker of its newest log if there is one.
     ///
     /// # Errors
     /// A broker that is not among the `lost` ones has not told of its copy of such a shard, which may be the best one.
@@ -163,13 +173,7 @@ impl Census {
             .filter(|(at, _)| self.leads(at).next().is_none())
         {
             let Some(copies) = &shard.copies else { continue };
-            let reports = || {
-                self.reports
-                    .get(&at)
-                    .into_iter()
-                    .flatten()
-                    .filter(|(key, _)| shard.is_held_by(*key))
-            };
+            let reports = || self.reports(&at).filter(|(key, _)| shard.is_held_by(*key));
             let is_sound = |id| reports().any(|(_, report)| report.id == id && !report.is_lost);
             let voters = copies
                 .wanted
@@ -193,19 +197,19 @@ impl Census {
                 .into());
             }
             let best = reports()
-                .max_by_key(|(_, report)| (report.next_offset, !report.is_lost))
+                .max_by_key(|(_, report)| (report.last_term, report.next_offset, !report.is_lost))
                 .map(|(key, _)| *key);
             seeds.insert(at, best);
         }
         Ok(seeds)
     }
 
+    fn reports(&self, at: &ShardRef) -> impl Iterator<Item = &(u64, CopyReport)> {
+        self.reports.get(at).into_iter().flatten()
+    }
+
     fn leads(&self, at: &ShardRef) -> impl Iterator<Item = &Lead> {
-        self.reports
-            .get(at)
-            .into_iter()
-            .flatten()
-            .filter_map(|(_, report)| report.lead.as_ref())
+        self.reports(at).filter_map(|(_, report)| report.lead.as_ref())
     }
 }
 

@@ -49,6 +49,22 @@ impl Catalogue {
         });
     }
 
+    /// Wants a leaving copy again in the place of the new one on `target`, if one of the `takers` has such a copy.
+    pub(super) fn turn_back(&mut self, at: &ShardRef, target: u64, takers: &[u64]) {
+        self.change_shard(at, |shard, version| {
+            let staying = *shard
+                .copies
+                .as_ref()?
+                .leaving
+                .iter()
+                .find(|copy| takers.contains(&copy.broker))?;
+            // The new copy may vote already, so it goes on until the group has settled.
+            let new = shard.replace_copy(target, staying, version)?;
+            shard.copies.as_mut()?.leaving.push(new);
+            Some(())
+        });
+    }
+
     /// Has a durable shard stop, so that the rest of its log can be copied.
     pub fn seal_move(&mut self, at: &ShardRef, since: u64) {
         self.change_shard(at, |shard, _| {

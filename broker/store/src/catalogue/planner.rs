@@ -3,7 +3,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use super::{Catalogue, LEVEL, ShardEntry, ShardRef, placement::Tally};
+use super::{Catalogue, CopyEntry, LEVEL, ShardEntry, ShardRef, placement::Tally};
 use crate::StreamClass;
 
 /// So many shards of each class move at a time. Their bytes share one rate, so this only bounds the memory and the files in use.
@@ -67,7 +67,7 @@ impl Catalogue {
         }
     }
 
-    /// Gives up the moves of durable shards to draining brokers, and finds other brokers for new copies on silent ones.
+    /// Gives up the moves of durable shards to draining brokers, and finds other brokers for new copies on silent or draining ones.
     fn mend_moves(&mut self, brokers: &Brokers<'_>) {
         let silent: Vec<u64> = self
             .members()
@@ -87,12 +87,14 @@ impl Catalogue {
             let Some(copies) = shard.copies.filter(|copies| copies.seed == 0) else {
                 continue;
             };
-            for copy in copies.wanted {
-                if !copies.has_voted(copy)
-                    && silent.contains(&copy.broker)
-                    && let Some(to) = self.choose_taker(&at, &brokers.takers, &mut tally)
-                {
-                    self.begin_move(&at, copy.broker, to);
+            let is_astray = |copy: &&CopyEntry| {
+                !copies.has_voted(**copy)
+                    && (silent.contains(&copy.broker) || brokers.draining.contains(&copy.broker))
+            };
+            for copy in copies.wanted.iter().filter(is_astray) {
+                match self.choose_taker(&at, &brokers.takers, &mut tally) {
+                    Some(to) => self.begin_move(&at, copy.broker, to),
+                    None => self.turn_back(&at, copy.broker, &brokers.takers),
                 }
             }
         }

@@ -42,15 +42,17 @@ fn a_copy_stays_if_the_target_of_its_move_is_lost() {
 }
 
 #[test]
-fn a_shard_without_a_majority_goes_on_from_its_longest_log_once() {
+fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
     let (mut world, at) = World::with_one_shard();
     let census = |copies: &[(u64, u64, u64)]| {
-        Census::new(copies.iter().map(|&(broker, id, next_offset)| {
+        Census::new(copies.iter().map(|&(broker, id, last_term)| {
             let copies = vec![(
                 at.clone(),
                 CopyReport {
                     id,
-                    next_offset,
+                    last_term,
+                    // A deposed leader may have the longest log.
+                    next_offset: 100 - last_term,
                     ..CopyReport::default()
                 },
             )];

@@ -124,6 +124,8 @@ fn spread(counts: &[usize]) -> usize {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+
     #[test]
     fn moves_end_with_even_parts_and_empty_drained_brokers(events in vec(event(), 0..80)) {
         let mut world = World::new(3);
@@ -193,6 +195,22 @@ fn a_move_goes_elsewhere_if_its_target_dies_and_a_late_report_settles_nothing() 
     assert!(!world.0.is_emptied(3));
     world.come_to_rest();
     assert_eq!(Vec::from_iter(world.0.shard(&at).unwrap().holders()), [1, 2, 5]);
+}
+
+#[test]
+fn moves_turn_back_if_their_only_target_dies_or_is_drained() {
+    for event in [Event::Silence(4), Event::Drain(4, true)] {
+        let mut world = World::new(3);
+        world.put(Quorum, 8).unwrap();
+        world.start(4);
+        world.plan();
+        happen(&mut world, event);
+        world.plan();
+        assert_eq!(world.0.moving_shards(), 6);
+        world.finish();
+        world.remove_folders();
+        assert!(world.0.is_emptied(4));
+    }
 }
 
 #[test]

@@ -73,3 +73,28 @@ fn a_broker_that_stops_counts_neither_for_shards_nor_for_the_catalogue() {
     assert_eq!(may_stop(Some([OLD, &[], OLD]), ALL, 2), [2, 4, 5]);
     assert_eq!(may_stop(Some([OLD, &[], OLD]), &[1, 4, 5], 5), [2, 3, 5]);
 }
+
+#[test]
+fn a_failed_copy_does_not_hold_up_the_restart_that_cures_it() {
+    let (world, at) = World::with_one_shard();
+    let census = Census::new((1..=3).map(|key| {
+        let copies = vec![(
+            at.clone(),
+            CopyReport {
+                has_failed: key < 3,
+                ..CopyReport::default()
+            },
+        )];
+        (
+            key,
+            Statement {
+                copies,
+                ..Statement::default()
+            },
+        )
+    }));
+    assert_eq!(
+        [1, 2, 3].map(|key| census.objection_to_stop(&world.0, OLD, key).is_none()),
+        [true, true, false]
+    );
+}

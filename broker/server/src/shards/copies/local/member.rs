@@ -95,6 +95,8 @@ impl Member {
             id: self.roster.own.0,
             changed: self.roster.copies.changed,
             is_lost: status.role == Role::Lost,
+            has_failed: status.role == Role::Failed,
+            last_term: status.last_term.0,
             next_offset: end.0,
             lead: self.replica.serves().map(|_| Lead {
                 voters: ids(&status.members.voters),
