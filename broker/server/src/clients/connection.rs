@@ -167,7 +167,7 @@ impl StreamTask {
         let Some(wish) = Wish::of(first).filter(|_| self.broker.cluster.is_some()) else {
             return Ok(false);
         };
-        // Each further round needs another election.
+        // Each further round needs another change of the leader.
         loop {
             let owner = tokio::select! {
                 biased;

@@ -16,7 +16,7 @@ use crate::{
     clients::{
         connections::{Entered, Use},
         door::Wish,
-        leader::{ELECTION_TIME, Serving},
+        leader::Serving,
         refusal::{Refused, close_code},
         turns::Line,
     },
@@ -35,11 +35,13 @@ const SMALL_PIECE_BYTES: usize = 2 << 10;
 const PARKED_AFTER: Duration = Duration::from_millis(250);
 /// How long the last answers may take to arrive before the client is told to stop.
 const LAST_ANSWERS: Duration = Duration::from_secs(1);
+/// For so long a refusal is held back, because the news that its sender has stepped down comes over another connection.
+const NEWS_TIME: Duration = Duration::from_millis(250);
 
 /// How far a stream was passed on.
 pub(crate) enum Passed {
     ToItsEnd,
-    /// Another broker was elected before the answer came. The client has noticed nothing, so that one can be asked.
+    /// The leader was gone before it had opened the stream. The client has noticed nothing, so the next one can be asked.
     ToFormerLeader,
 }
 
@@ -96,14 +98,14 @@ pub(crate) async fn pass_on(
 
 type Upstream = (Arc<Relay>, SendStream, RecvStream);
 
-/// Opens the stream at the owner. From an elected one it also reads the answer, and gives `None` if a successor is known first.
+/// Opens the stream at the owner. From an elected one it also reads the answer, and gives `None` if that one is gone first.
 async fn open(
     relays: &Relays,
     owner: &mut Serving,
     what: &str,
     first: Bytes,
 ) -> Result<Option<(Upstream, Option<Bytes>)>, Refused> {
-    let (key, deadline) = (owner.broker, time::Instant::now() + ELECTION_TIME);
+    let key = owner.broker;
     if !owner.is_elected() {
         return Ok(Some((relays.open(key, what, first).await?, None)));
     }
@@ -125,7 +127,7 @@ async fn open(
     };
     match outcome {
         Err(refused) if refused.refusal.code == ErrorCode::NotLeader => {
-            time::timeout_at(deadline, owner.deposed())
+            time::timeout(NEWS_TIME, owner.gone())
                 .await
                 .map(|()| None)
                 .map_err(|_| refused)

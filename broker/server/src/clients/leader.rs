@@ -67,9 +67,18 @@ impl Serving {
 
     /// Ends when a newer leader is known, so never for a shard with one copy.
     pub(super) async fn deposed(&mut self) {
+        self.until(|own, known| known > Some(own)).await;
+    }
+
+    /// Also ends when the leader has stepped down or is silent, and has no successor yet.
+    pub(super) async fn gone(&mut self) {
+        self.until(|own, known| known != Some(own)).await;
+    }
+
+    async fn until(&mut self, holds: fn(Term, Option<Term>) -> bool) {
         if let Some((term, news)) = &mut self.elected
             && news
-                .wait_for(|leader| leader.is_some_and(|leader| leader.term > *term))
+                .wait_for(|leader| holds(*term, leader.map(|leader| leader.term)))
                 .await
                 .is_ok()
         {

@@ -174,4 +174,17 @@ async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
         known::code(known::answer(&mut recv).await),
         Some(ErrorCode::Forbidden)
     );
+
+    // What is only tolerated is counted by the owner alone.
+    let audit = json!({"spec": known::document("audit")});
+    site.change(near, Method::PUT, "authentication", Some(audit))
+        .await;
+    site.get(owner, "streams").await;
+    let counts = async || {
+        let series = "felix_forbidden_total{action=\"publish\"}";
+        (site.metric(near, series).await, site.metric(owner, series).await)
+    };
+    let before = counts().await;
+    client.open(wire::open_publish(9)).await.unwrap();
+    assert_eq!(counts().await, (before.0, before.1 + 1));
 }
