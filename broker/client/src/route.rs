@@ -205,6 +205,7 @@ impl Route {
             let is_news = (&known.owner, known.term) == (&before.owner, before.term) && known.owner != owner;
             if is_news {
                 known.owner.clone_from(&owner);
+                known.is_elected = false;
             }
             is_news
         });
@@ -226,6 +227,17 @@ impl Route {
                     sleep_until(until).await;
                 }
             };
+            // Brokers tell of the successor of a leader that they have named. Until then it may only be cut off from one of them.
+            let mut elected = named.clone();
+            let dead = async {
+                let is_told = |known: &Known| way.is_direct && known.is_elected;
+                while elected.wait_for(|known| !is_told(known)).await.is_ok() {
+                    links.until_avoided(way.doubt.clone()).await;
+                    if !is_told(&elected.borrow()) {
+                        break;
+                    }
+                }
+            };
             if !is_quorum {
                 stay().await;
             }
@@ -234,7 +246,7 @@ impl Route {
                 _ = named.wait_for(|known| known.owner.as_ref() != Some(&way.owner)) => {
                     if is_quorum { Change::Failover } else { Change::Owner }
                 }
-                () = links.until_avoided(way.doubt), if is_quorum && !way.is_direct => Change::Failover,
+                () = dead, if is_quorum => Change::Failover,
                 () = stay().then(|()| links.reach(&way.owner)), if way.seeks_shortcut => Change::Shortcut,
             }
         })

@@ -334,5 +334,29 @@ async fn a_thousand_shards_fail_over_at_once() {
     broker.elect(2, &[two]);
     publisher.flush().await.unwrap();
     assert!((0..1000).all(|shard| broker.stored(shard).len() == 1));
-    assert_eq!(broker.connections(), 2);
+    // While the second connection is slow to come, the first address is tried for it too.
+    assert!(broker.connections() < 10);
+}
+
+#[tokio::test]
+async fn a_former_leader_that_has_named_itself_is_left_when_it_falls_silent() {
+    let broker = Broker::start(1).await;
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let living = [
+        (0, broker.address),
+        (1, broker.new_member(1)),
+        (2, silent.local_addr().unwrap()),
+    ];
+    broker.elect(1, &living[..2]);
+    let publisher = broker.client().await.publisher(STREAM).open().await.unwrap();
+    broker.asked(1).await;
+    broker.elect(2, &[living[2], living[1], living[0]]);
+    broker.name_in_answers(0, living[0]);
+    broker.openings(2).await;
+    send(&publisher, 0..1).await;
+    publisher.flush().await.unwrap();
+    broker.mute(0);
+    broker.elect(2, &[living[2], living[1]]);
+    send(&publisher, 1..2).await;
+    publisher.close().await.unwrap();
 }

@@ -17,6 +17,8 @@ pub(super) struct Known {
     pub(super) quorum: Option<Incarnation>,
     /// The highest term that was named in that life.
     pub(super) term: Term,
+    /// Whether the owner is the leader of that term. One that an answer has named since may be newer or older.
+    pub(super) is_elected: bool,
 }
 
 pub(super) type Named = watch::Sender<Known>;
@@ -115,6 +117,7 @@ impl RouteTable {
                 let is_newer = known.quorum == Some(leaders.incarnation) && term > known.term;
                 if is_newer {
                     (known.owner, known.term) = (Some(leaders.owner.clone()), term);
+                    known.is_elected = true;
                 }
                 is_newer
             });

@@ -130,6 +130,18 @@ impl Broker {
             .send_replace(Some(member));
     }
 
+    /// Names the owner of a shard in the answers to openings alone.
+    pub(crate) fn name_in_answers(&self, shard: u32, (member, address): (Member, SocketAddr)) {
+        self.change(|world| {
+            drop(
+                world
+                    .cluster
+                    .owners
+                    .insert(ShardId(shard), owner(member, address)),
+            )
+        });
+    }
+
     /// Plays a balancer at the first address.
     pub(crate) fn balance_to(&self, member: Member) {
         self.change(|world| world.cluster.behind_first = member);
