@@ -25,7 +25,8 @@ pub(super) struct CatchUp {
     is_reading: [bool; 2],
     retry_at: u64,
     /// The published bytes that reads have made up for. If these were paced too, a busy shard would outrun its follower.
-    made_up: u64,
+    /// `None` until the first read after an absence, so that all which was missed before is paced.
+    pub(super) made_up: Option<u64>,
 }
 
 impl Group {
@@ -75,15 +76,17 @@ impl Group {
                 return;
             };
 
-            catch_up.made_up = catch_up
+            let made_up = catch_up
                 .made_up
+                .unwrap_or(published)
                 .max(published.saturating_sub(UNPACED_MESSAGES * bytes as u64));
+            catch_up.made_up = Some(made_up);
             let log = Arc::clone(&local.writes.log);
             let reader = catch_up
                 .reader
                 .take()
                 .unwrap_or_else(|| Reader::new(Arc::clone(&log)));
-            let is_paced = can_wait && catch_up.made_up + bytes as u64 > published;
+            let is_paced = can_wait && made_up + bytes as u64 > published;
             catch_up.is_reading[usize::from(is_paced)] = true;
             out.reads.push(LogRead {
                 log,
@@ -123,7 +126,7 @@ impl Group {
         };
         (catch_up.is_reading[usize::from(read.is_paced)], catch_up.reader) = (false, Some(read.reader));
         if !read.is_paced {
-            catch_up.made_up = published.min(catch_up.made_up + bytes);
+            catch_up.made_up = catch_up.made_up.map(|made_up| published.min(made_up + bytes));
         }
         if !is_wanted {
             return;

@@ -83,6 +83,7 @@ impl Follower {
         if self.process != process {
             self.fitness.take_if(|_| self.process.is_some());
             (self.process, self.unanswered, self.stalled) = (process, None, 0);
+            self.catch_up.made_up = None;
         }
         let is_behind = progress.matched < aim.last || self.noted < aim.noted || self.fitness.is_none();
         self.stalled = if is_behind {
