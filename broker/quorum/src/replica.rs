@@ -147,6 +147,12 @@ impl Replica {
         self.advance(out);
     }
 
+    /// Whether it is an idle follower. After a second of that it can do with one tick a second, until it gets another input or a
+    /// [`Contact`] changes.
+    pub fn rests(&self) -> bool {
+        self.group().is_some_and(Group::follows_claim) && !self.hangs && self.local.writes.are_done()
+    }
+
     /// The term for which it was elected, while it leads.
     pub fn leads(&self) -> Option<Term> {
         self.group()

@@ -79,6 +79,11 @@ impl Group {
         self.election.cause
     }
 
+    /// Whether it follows a leader of which only the claim is left to watch.
+    pub(crate) fn follows_claim(&self) -> bool {
+        self.lead.is_none() && self.election.trust == 0 && self.leader().is_some()
+    }
+
     pub(super) fn tick_election(&mut self, contacts: Contacts<'_>, local: &Local) {
         if let Some(leader) = self.leader() {
             if self.keeps_leader(leader, contacts) {

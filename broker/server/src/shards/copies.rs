@@ -4,6 +4,7 @@ mod homing;
 mod local;
 mod outlets;
 mod reads;
+mod rest;
 mod roster;
 mod stopping;
 
@@ -29,6 +30,7 @@ use homing::Turns;
 pub(crate) use local::{LocalCopy, Member};
 pub(crate) use outlets::Outlets;
 pub(crate) use reads::Reads;
+use rest::Alarm;
 use roster::Roster;
 
 /// Followers' batches, and those that are kept for slow followers, may take one of so many parts of the shards' memory. They never
@@ -43,6 +45,7 @@ pub(crate) struct Copies {
     commons: Arc<Commons>,
     /// What the memory account counts for the commons.
     counted: AtomicU64,
+    alarm: Alarm,
     is_stopping: AtomicBool,
 }
 
@@ -54,6 +57,7 @@ impl Copies {
             commons: Commons::new(Limits::new(outlets.memory.budget() / REPLICATION_PART)),
             outlets: Arc::new(outlets),
             counted: AtomicU64::new(0),
+            alarm: Alarm::default(),
             is_stopping: AtomicBool::new(false),
         });
         copies.outlets.traffic.listen(Arc::<Self>::downgrade(&copies));
@@ -154,9 +158,19 @@ impl Listener for Copies {
     }
 
     fn tick(&self) {
-        let Outlets { clock, memory, .. } = &*self.outlets;
+        let Outlets {
+            clock,
+            memory,
+            traffic,
+            ..
+        } = &*self.outlets;
         let (now, mut turns) = (clock.now(), Turns::new());
-        for copy in self.table().values() {
+        let is_for_all = self.alarm.tick(*traffic.leaders.changes().borrow());
+        for copy in self
+            .table()
+            .values()
+            .filter(|copy| is_for_all || !copy.rest.is_deep())
+        {
             copy.tick(now, &mut turns);
         }
         let held = self.commons.held_bytes();

@@ -15,7 +15,7 @@ use felix_quorum::{Message, Output, Replica, ReplicaConfig};
 use felix_store::{CopyReport, ShardRef, StreamSpec};
 use felix_wire::{Nanos, Offset, Reached, Term};
 
-use super::{Copies, Roster, homing::Turns};
+use super::{Copies, Roster, homing::Turns, rest::Rest};
 use crate::shards::{shard::ShardHandle, streams::retention};
 pub(crate) use member::Member;
 
@@ -23,6 +23,7 @@ pub(crate) struct LocalCopy {
     pub(crate) key: ShardKey,
     pub(crate) name: ShardRef,
     pub(crate) log: Arc<ShardLog>,
+    pub(super) rest: Rest,
     /// The handle that has the member. It is replaced under its own lock.
     handle: ArcSwap<ShardHandle>,
     /// The same handle while the copy serves.
@@ -67,6 +68,7 @@ impl LocalCopy {
                 key,
                 name,
                 log,
+                rest: Rest::default(),
                 handle: ArcSwap::from_pointee(handle),
                 served: ArcSwapOption::empty(),
             }
@@ -87,7 +89,8 @@ impl LocalCopy {
 
     /// The offset below which its log has only committed batches.
     pub(crate) fn settled(&self) -> Offset {
-        self.drive(|replica, _| replica.settled()).unwrap_or_default()
+        self.with_member(|member| member.replica.settled())
+            .unwrap_or_default()
     }
 
     /// The brokers that have the other copies.
@@ -118,15 +121,18 @@ impl LocalCopy {
     }
 
     pub(super) fn place(&self, roster: Roster) {
-        self.with_member(|member| member.place(roster));
+        self.rouse(|member| member.place(roster));
     }
 
     pub(super) fn receive(&self, from: u64, message: Message) {
-        self.with_member(|member| member.receive(from, message));
+        self.rouse(|member| member.receive(from, message));
     }
 
     pub(super) fn tick(&self, now: Nanos, turns: &mut Turns) {
-        self.with_member(|member| member.tick(self.key, now, turns));
+        self.with_member(|member| {
+            member.tick(self.key, now, turns);
+            self.rest.count_tick(member.replica.rests());
+        });
     }
 
     pub(super) fn retire(&self) {
@@ -140,7 +146,14 @@ impl LocalCopy {
 
     /// Gives the replica an input, and does what it asks for. `None` once the copy is closed.
     pub(super) fn drive<T>(&self, input: impl FnOnce(&mut Replica, &mut Output) -> T) -> Option<T> {
-        self.with_member(|member| input(&mut member.replica, &mut member.out))
+        self.rouse(|member| input(&mut member.replica, &mut member.out))
+    }
+
+    fn rouse<T>(&self, input: impl FnOnce(&mut Member) -> T) -> Option<T> {
+        self.with_member(|member| {
+            self.rest.end();
+            input(member)
+        })
     }
 
     fn with_member<T>(&self, mut input: impl FnOnce(&mut Member) -> T) -> Option<T> {
