@@ -28,5 +28,5 @@ pub use message::{MAX_MESSAGE_BYTES, Message, MessageError};
 pub use output::{Cause, Event, Output};
 pub use placement::{Contact, CopyId, Placement};
 pub use read::{FinishedRead, LogRead};
-pub use replica::{Replica, ReplicaConfig};
+pub use replica::{Replica, ReplicaConfig, life::behind_lost_copies};
 pub use status::{Progress, Role, Status};

@@ -1,6 +1,6 @@
 //! One copy of a quorum shard, as its broker drives it.
 
-mod life;
+pub(crate) mod life;
 mod owner;
 mod serve;
 

@@ -16,6 +16,12 @@ pub(super) const LOST: u64 = u64::MAX;
 const SKIPPED_TERMS: u64 = 1 << 20;
 const LOSS_BATCHES: usize = 16;
 
+/// For a log that was forced and ends at `tail`: an offset behind all that its lost copies had. It lies among the skipped ones until
+/// the log has grown by billions of records.
+pub const fn behind_lost_copies(tail: Offset) -> Offset {
+    Offset(tail.0 - tail.0 % ((LOSS_BATCHES as u64 / 2) << 32))
+}
+
 impl Replica {
     pub(super) fn advance_life(&mut self, out: &mut Output) {
         let has_failed = self.log_fitness == Fitness::Failed;

@@ -6,7 +6,7 @@ use hyper::Method;
 use serde_json::json;
 
 use crate::{
-    records::{from_the_start, publisher, receive, receive_all, send},
+    records::{from_the_start, named, publisher, receive, receive_all, send},
     site::{Site, copy_volume, until},
     support::STREAM,
 };
@@ -109,8 +109,14 @@ async fn the_last_copy_serves_nothing_until_a_person_says_so() {
     site.until_all_copies().await;
     let client = site[1].client().await;
     stored.extend(send(&publisher(&client, STREAM).await, 100..150, 8).await);
-    let mut gaps = receive(&mut from_the_start(&client, STREAM).await, stored).await;
-    gaps.dedup();
-    assert_eq!(gaps, [0, 1]);
+    // Only the lost copies may have known this name.
+    for mut subscription in [
+        from_the_start(&client, STREAM).await,
+        named(&client, STREAM, "audit").await,
+    ] {
+        let mut gaps = receive(&mut subscription, stored.clone()).await;
+        gaps.dedup();
+        assert_eq!(gaps, [0, 1]);
+    }
     assert_eq!(site.get(0, "streams/orders").await["stream"]["losses"], 2);
 }

@@ -32,23 +32,15 @@ async fn every_subscriber_is_told_of_a_lost_volume_and_skips_nothing_else() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "durable", "shards": 6}))
         .await;
-    site.put_stream(0, "single", json!({"class": "durable"})).await;
     let owners = site.owners(0, STREAM).await;
     let (victim, lost) = (owners[0], shards_of(&owners, owners[0]));
-    assert_eq!((lost.len(), site.owners(0, "single").await[0]), (2, victim));
+    assert_eq!(lost.len(), 2);
     let client = site[(victim + 1) % 3].client().await;
-    let (orders, single) = (
-        publisher(&client, STREAM).await,
-        publisher(&client, "single").await,
-    );
+    let orders = publisher(&client, STREAM).await;
     let mut plain = from_the_start(&client, STREAM).await;
     let (mut running, mut resting) = (
         named(&client, STREAM, "running").await,
         named(&client, STREAM, "resting").await,
-    );
-    let (mut alone, _) = (
-        named(&client, "single", "running").await,
-        named(&client, "single", "resting").await,
     );
     let read = send(&orders, 0..100, 8).await;
     for subscription in [&mut plain, &mut running, &mut resting] {
@@ -61,7 +53,6 @@ async fn every_subscriber_is_told_of_a_lost_volume_and_skips_nothing_else() {
     for subscription in [&mut plain, &mut running] {
         receive_all(subscription, unread.clone()).await;
     }
-    receive_all(&mut alone, send(&single, 0..10, 8).await).await;
 
     lose_volume(&mut site, victim).await;
     // The first client may not know yet that its connection is dead, and what it sends there has an unknown outcome.
@@ -108,10 +99,24 @@ async fn every_subscriber_is_told_of_a_lost_volume_and_skips_nothing_else() {
     for mut subscription in untold {
         receive_all(&mut subscription, last.clone()).await;
     }
+}
 
-    // No shard of this stream is left that knows its names.
-    let later = send(&single, 10..20, 8).await;
-    for mut subscription in [alone, named(&client, "single", "resting").await] {
+#[tokio::test]
+async fn names_are_told_although_no_shard_is_left_that_knows_them() {
+    let mut site = Site::new().without_direct_routes().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable"})).await;
+    let victim = site.owners(0, STREAM).await[0];
+    let client = site[(victim + 1) % 3].client().await;
+    let mut running = named(&client, STREAM, "running").await;
+    drop(named(&client, STREAM, "resting").await);
+    receive_all(
+        &mut running,
+        send(&publisher(&client, STREAM).await, 0..10, 8).await,
+    )
+    .await;
+    lose_volume(&mut site, victim).await;
+    let later = send(&publisher(&client, STREAM).await, 10..20, 8).await;
+    for mut subscription in [running, named(&client, STREAM, "resting").await] {
         let Delivery::Gap(gap) = next(&mut subscription).await else {
             panic!("the loss is not told")
         };

@@ -1,11 +1,12 @@
-//! Brings back the names that shard 0 of a durable stream has lost with its volume. The positions in the other shards count only under
+//! Brings back the names that shard 0 has lost with volumes. The positions in the other shards count only under
 //! the generation that has created the name, so shard 0 asks them for it. Its own position is 0, where a gap is told.
 
 use std::collections::BTreeMap;
 
 use felix_core::{Claim, NameRefusal};
 use felix_log::{ShardState, start_of_life};
-use felix_wire::{ErrorCode, Generation, Offset, SubscriptionName};
+use felix_quorum::behind_lost_copies;
+use felix_wire::{Commit, ErrorCode, Generation, Offset, ShardId, SubscriptionName};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -32,17 +33,43 @@ pub(crate) enum Trace {
         generation: u64,
     },
     Absent,
-    /// The shard does not have it, but has lost its log too.
+    /// The shard does not have it, but has lost something too.
     Unknown,
 }
 
-/// If a shard does not know a name, the end of the logs that it has lost. Else, and without a loss, 0.
-pub(super) fn forgotten_below(shard: &ShardHandle, name: &SubscriptionName) -> Offset {
-    shard.with_names(|names, tail| {
-        names
-            .claim(name)
-            .map_or_else(|| start_of_life(tail), |_| Offset::ZERO)
-    })
+/// An offset behind all that a shard has lost with volumes; 0 if it has lost nothing.
+pub(super) fn lost_below(
+    broker: &Broker,
+    stream: &Stream,
+    (number, shard): (ShardId, &ShardHandle),
+) -> Offset {
+    let catalogue = broker.catalogue.current();
+    let entry = catalogue
+        .streams()
+        .get(stream.name().as_str())
+        .and_then(|entry| entry.shards.get(number.0 as usize));
+    match entry.filter(|entry| entry.losses > 0) {
+        Some(entry) if entry.copies.is_some() => behind_lost_copies(shard.tail()),
+        Some(_) => start_of_life(shard.tail()),
+        None => Offset::ZERO,
+    }
+}
+
+/// The same if the shard does not know the sender of a commit, and otherwise 0.
+pub(super) fn forgotten_below(
+    broker: &Broker,
+    stream: &Stream,
+    (number, shard): (ShardId, &ShardHandle),
+    commit: &Commit,
+) -> Offset {
+    if matches!(
+        shard.held_by(&commit.name, commit.generation),
+        Err(NamesError::Refused(NameRefusal::Unknown))
+    ) {
+        lost_below(broker, stream, (number, shard))
+    } else {
+        Offset::ZERO
+    }
 }
 
 /// Gives shard 0 a name back that it may have lost, before a subscription of `generation` uses it.
@@ -53,14 +80,14 @@ pub(super) async fn restore(
     name: &SubscriptionName,
     generation: Generation,
 ) -> Result<(), Refused> {
-    let (held, start) = first.with_names(|names, tail| (names.claim(name), start_of_life(tail)));
+    let start = lost_below(broker, stream, (ShardId(0), first));
     // Generations are offsets of shard 0, so this one was not given by a lost log.
     if generation.0 >= start.0 {
         return Ok(());
     }
-    let claim = match held {
+    let claim = match first.with_names(|names, _| names.claim(name)) {
         Some(held) if held.generation >= generation => None,
-        // A superseded subscription has come back first.
+        // Only the last takeover was lost, or a superseded subscription has come back first.
         Some(held) => Some(held),
         None => former_claim(&gather(broker, stream, name).await?, start),
     };
@@ -131,13 +158,14 @@ pub(crate) fn traces(
     let Some((stream, name)) = stream.zip(SubscriptionName::new(name).ok()) else {
         return BTreeMap::new();
     };
-    let trace = |shard: &ShardHandle| {
-        shard.with_names(|names, tail| match names.claim(&name) {
+    let trace = |number: usize, shard: &ShardHandle| {
+        let is_whole = lost_below(broker, &stream, (ShardId(number as u32), shard)) == Offset::ZERO;
+        shard.with_names(|names, _| match names.claim(&name) {
             Some(claim) => Trace::Held {
                 created: claim.created.0,
                 generation: claim.generation.0,
             },
-            None if start_of_life(tail) == Offset::ZERO => Trace::Absent,
+            None if is_whole => Trace::Absent,
             None => Trace::Unknown,
         })
     };
@@ -145,7 +173,10 @@ pub(crate) fn traces(
         .shards()
         .into_iter()
         .filter(|(_, shard)| !matches!(shard.status().state, ShardState::Opening | ShardState::Unreadable));
-    recovered.map(|(number, shard)| (number, trace(&shard))).collect()
+    // A copy that has stepped down meanwhile has shown no names.
+    recovered
+        .filter_map(|(number, shard)| Some((number, trace(number, &shard))).filter(|_| !shard.has_ended()))
+        .collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use felix_core::{Claim, NameRefusal};
-use felix_log::start_of_life;
 use felix_wire::{
     Commit, ErrorCode, Frame, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName,
 };
@@ -12,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{
     log_cursor::LogCursor,
-    lost_names::{self, forgotten_below},
+    lost_names::{self, forgotten_below, lost_below},
 };
 use crate::{
     access::{policy::Action, session::Session},
@@ -53,7 +52,8 @@ impl Named {
         let position = |claim| shard.with_names(|names, tail| Some(names.position(name, claim)?.min(tail)));
         // A name that is older than this subscription may have had a position in a log that was lost.
         let is_old = granted.is_some_and(|claim| claim.created != claim.generation);
-        let lost_position = (is_old && start_of_life(shard.tail()) > Offset::ZERO).then_some(Offset::ZERO);
+        let lost_position = (is_old && lost_below(broker, stream, (request.shard, shard)) > Offset::ZERO)
+            .then_some(Offset::ZERO);
         let mut request = request.clone();
         if self.committed.is_none()
             && let Some(position) = granted.or(held).and_then(position).or(lost_position)
@@ -197,7 +197,7 @@ pub(crate) async fn commit(
     }
     if let Some(first) = find_place(&stream, ShardId(0))?.shard {
         first.check_log()?;
-        if commit.generation.0 >= forgotten_below(&first, &commit.name).0 {
+        if commit.generation.0 >= forgotten_below(broker, &stream, (ShardId(0), &first), commit).0 {
             confirmed(&first, first.held_by(&commit.name, commit.generation)).await?;
         }
     }
@@ -214,10 +214,10 @@ pub(crate) async fn commit(
                 continue;
             }
         }
-        let shard = find_shard(&stream, shard)?;
+        let (number, shard) = (shard, find_shard(&stream, shard)?);
         shard.check_log()?;
         // A position in a lost log changes nothing: the name goes on with a gap.
-        if offset >= forgotten_below(&shard, &commit.name) {
+        if offset >= forgotten_below(broker, &stream, (number, &shard), commit) {
             confirmed(&shard, shard.commit(&commit.name, commit.generation, offset)).await?;
         }
     }
