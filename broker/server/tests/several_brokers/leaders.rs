@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::{
-    records::{from_the_start, publisher, receive_all, send},
+    records::{from_the_start, publisher, receive_all, send, shards_of},
     site::{Site, until},
     support::{STREAM, next_number, numbered, wire, within},
 };
@@ -97,7 +97,17 @@ async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
     site.until_all_copies().await;
     site.until_each_leads(2).await;
     let (before, usual) = (handovers(&site).await, longest_pause().await);
-    site.stop(2).await;
+    let (_endpoint, connection, _send, _recv) = wire::greeted(&site[2]).await;
+    let mut first = wire::open_publish(7);
+    if let Frame::OpenPublish(open) = &mut first {
+        open.shard.0 = shards_of(&site.leaders(2, STREAM).await, 2)[0];
+    }
+    let (_batches, mut answers) = wire::opened_by(&connection, first).await;
+    let ((), last) = tokio::join!(site.stop(2), wire::read_frame(&mut answers));
+    assert!(
+        matches!(&last, Frame::Error(error) if error.code == ErrorCode::NotLeader),
+        "it closes before it hands over: {last:?}"
+    );
     let away = longest_pause().await;
     assert!(handovers(&site).await >= before + 2);
     site.start(2).await;
