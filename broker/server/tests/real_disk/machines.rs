@@ -71,8 +71,10 @@ impl Machines {
                 Fault::OnePeerDoesNotHearIt => cut(&[], &[next]),
             }
         }
-        // A broker outlives its disk for a moment, so that an answer that does not wait for its sync gets out.
-        sleep(Duration::from_millis(50)).await;
+        // A broker may outlive its disk for a moment, so that an answer that does not wait for its sync gets out.
+        if rand::random() {
+            sleep(Duration::from_millis(50)).await;
+        }
         for &(broker, fault) in faults {
             if matches!(fault, Fault::Kill | Fault::PowerLoss) {
                 self.site.kill(broker).await;

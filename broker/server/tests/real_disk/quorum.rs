@@ -1,7 +1,7 @@
 //! A quorum stream under load while one, two or all brokers are killed, paused, cut off or lose power, and while a disk is full.
 //! `QUORUM_ROUNDS` is the number of random rounds, and `SEED` repeats the faults of an earlier run.
 
-use std::{collections::BTreeMap, env, fs, time::Duration};
+use std::{collections::BTreeMap, env, fs, mem, time::Duration};
 
 use felix_load::{Load, Pace, Times};
 use rand::{prelude::*, rngs::StdRng};
@@ -36,8 +36,9 @@ const ROUNDS_PER_CLUSTER: usize = 50;
 #[derive(Debug)]
 struct Round {
     faults: Vec<(u8, Fault)>,
-    /// The faults end after this time, perhaps within an election. Otherwise acks have to come while they last.
-    lasts: Option<Duration>,
+    lasts: Duration,
+    /// Whether records have to go through after that time, before the faults end. Otherwise they may end within an election.
+    needs_acks: bool,
     /// Otherwise the next faults come while copies still catch up.
     settles: bool,
 }
@@ -50,10 +51,10 @@ impl Round {
             faults[1].1 = *DECK.choose(random).unwrap();
         }
         faults.truncate(*[1, 1, 2, 3].choose(random).unwrap());
-        let ends_by_time = faults.len() > 1 || random.random_bool(0.25);
         Self {
+            needs_acks: faults.len() == 1 && random.random_bool(0.75),
             faults,
-            lasts: ends_by_time.then(|| Duration::from_millis(random.random_range(0..2000))),
+            lasts: Duration::from_millis(random.random_range(0..3000)),
             settles: random.random_bool(0.5),
         }
     }
@@ -61,9 +62,8 @@ impl Round {
     /// Returns the longest time for which a shard gave no acks.
     async fn play(&self, machines: &mut Machines, load: &Load) -> Duration {
         machines.hit(&self.faults).await;
-        if let Some(time) = self.lasts {
-            sleep(time).await;
-        } else {
+        sleep(self.lasts).await;
+        if self.needs_acks {
             load.until_acks().await.unwrap();
             load.until_read().await.unwrap();
         }
@@ -101,12 +101,13 @@ async fn random_faults_take_back_nothing_that_clients_were_told() {
             .site
             .load(STREAM, json!({"class": "quorum", "shards": 9}))
             .await;
+        let mut was_whole = true;
         for round in rounds {
             played += 1;
             println!("round {played}: {round:?}");
             let pause = round.play(&mut machines, &load).await;
             println!("round {played}: {pause:.2?} without acks");
-            if round.lasts.is_none() {
+            if mem::replace(&mut was_whole, round.settles) && round.needs_acks {
                 pauses.entry(round.faults[0].1).or_default().extend([pause]);
             }
         }
@@ -115,7 +116,7 @@ async fn random_faults_take_back_nothing_that_clients_were_told() {
         println!("{played} rounds: each of {records} records is there once, at its offset and in order");
     }
     for (fault, times) in pauses {
-        println!("{fault:?} of one broker, the slowest shard without acks: {times}");
+        println!("{fault:?} of one broker in a whole cluster, the slowest shard without acks: {times}");
     }
 }
 
