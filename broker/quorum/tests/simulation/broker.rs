@@ -31,6 +31,8 @@ pub(crate) struct Process {
     pub(crate) commons: Arc<Commons>,
     pub(crate) copies: BTreeMap<usize, Arc<Copy>>,
     pub(crate) pulses: BTreeMap<usize, Pulse>,
+    /// The living processes and their claims at the last tick.
+    known: Vec<(u64, Arc<BTreeMap<usize, Term>>)>,
     removing: BTreeSet<usize>,
 }
 
@@ -50,6 +52,7 @@ impl Process {
             commons: Commons::new(limits),
             copies: BTreeMap::new(),
             pulses: BTreeMap::new(),
+            known: Vec::new(),
             removing: BTreeSet::new(),
         })
     }
@@ -114,6 +117,12 @@ impl Process {
             pulse.age += 1;
             pulse.age <= SILENT_TICKS
         });
+        let known = self
+            .pulses
+            .values()
+            .map(|pulse| (pulse.process, pulse.claims.clone()))
+            .collect();
+        let has_news = std::mem::replace(&mut self.known, known) != self.known;
         for (number, copy) in &self.copies {
             let contact = |id| {
                 let pulse = self.pulses.get(shards[*number].placed.get(&id)?)?;
@@ -122,7 +131,7 @@ impl Process {
                     leads: pulse.claims.get(number).copied(),
                 })
             };
-            copy.drive(|replica, out| replica.tick(now, contact, out));
+            copy.tick(now, has_news, contact);
         }
     }
 }

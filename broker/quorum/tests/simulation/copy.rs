@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use felix_log::{End, Owner, Read, Reader, Recalled, ShardLog, ShardState, Volume};
-use felix_quorum::{Output, Placement, Replica, ReplicaConfig, Role};
-use felix_wire::{GapReason, Offset};
+use felix_quorum::{Contact, CopyId, Output, Placement, Replica, ReplicaConfig, Role};
+use felix_wire::{GapReason, Nanos, Offset};
 
 use crate::model::Shard;
 
@@ -20,6 +20,8 @@ pub(crate) struct State {
     pub(crate) read_to: Offset,
     reader: Reader,
     is_open: bool,
+    /// The ticks since it began to rest.
+    rested: u64,
     /// How often the log was cut, and how often it began anew behind its end.
     pub(crate) cuts: usize,
     pub(crate) snapshots: usize,
@@ -37,6 +39,7 @@ impl Copy {
                 read_to: Offset::ZERO,
                 reader: Reader::new(log.clone()),
                 is_open: false,
+                rested: 0,
                 cuts: 0,
                 snapshots: 0,
             };
@@ -52,8 +55,22 @@ impl Copy {
     }
 
     pub(crate) fn drive<T>(&self, input: impl FnOnce(&mut Replica, &mut Output) -> T) -> T {
-        let State { replica, out, .. } = &mut *self.state();
+        let State {
+            replica, out, rested, ..
+        } = &mut *self.state();
+        *rested = 0;
         input(replica, out)
+    }
+
+    /// Leaves out the ticks that [`Replica::rests`] says it can do without, as a broker does.
+    pub(crate) fn tick(&self, now: Nanos, has_news: bool, contact: impl Fn(CopyId) -> Option<Contact>) {
+        let State {
+            replica, out, rested, ..
+        } = &mut *self.state();
+        if has_news || *rested < 10 || rested.is_multiple_of(10) {
+            replica.tick(now, contact, out);
+        }
+        *rested = if replica.rests() { *rested + 1 } else { 0 };
     }
 
     /// Reads from the log what is newly settled.

@@ -116,6 +116,16 @@ impl Shard {
         self.placed.insert(CopyId(self.ids), broker);
     }
 
+    /// Wants a leaving copy again, in the place of the newest one.
+    pub(crate) fn turn_move_back(&mut self) {
+        if let Some(leaving) = self.placed.keys().find(|id| !self.wanted.contains(id)) {
+            // Ids are versions of the catalogue, so each change takes one.
+            self.ids += 1;
+            self.wanted.pop_last();
+            self.wanted.insert(*leaving);
+        }
+    }
+
     pub(crate) fn replace(&mut self, lost: CopyId) {
         assert_eq!(
             self.harmed,

@@ -62,7 +62,7 @@ type Trouble = fn(&mut Cluster, usize, usize);
 fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
     let mut dice = Dice::new(seed);
     let (brokers, shards) = (dice.pick(&[3, 5]), 1 + dice.index(3));
-    let all: [Trouble; 17] = [
+    let all: [Trouble; 18] = [
         use_name,
         suspect,
         lag_behind_catalogue,
@@ -78,6 +78,7 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         cut_links,
         hand_over,
         move_copies,
+        turn_move_back,
         wipe,
         damage,
     ];
@@ -272,6 +273,10 @@ fn move_copies(cluster: &mut Cluster, first: usize, shard: usize) {
             shard.add_copy(free);
         }
     }
+}
+
+fn turn_move_back(cluster: &mut Cluster, _: usize, shard: usize) {
+    cluster.shards[shard].turn_move_back();
 }
 
 fn wipe(cluster: &mut Cluster, broker: usize, _: usize) {
