@@ -215,7 +215,29 @@ fn min_replicas(observed: &Observed) -> Option<i32> {
         .and_then(|ca| ca.annotations().get(MIN_REPLICAS)?.parse().ok());
     let status = observed.cluster.status.as_ref();
     let noted = status.and_then(|status| status.min_replicas).or(on_ca);
-    noted.map(|count| count.clamp(SMALLEST_CLUSTER, LARGEST_CLUSTER))
+    noted.map(|count| {
+        count
+            .max(unasked_pods(observed))
+            .clamp(SMALLEST_CLUSTER, LARGEST_CLUSTER)
+    })
+}
+
+/// The size of the StatefulSet, if a new spec would lower it before the brokers were asked. Its pods may have joined since the last status.
+fn unasked_pods(observed: &Observed) -> i32 {
+    let cluster = &observed.cluster;
+    let told = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.observed_generation);
+    let set = observed.workload.stateful_set.as_ref();
+    let running = set
+        .and_then(|set| set.spec.as_ref()?.replicas)
+        .unwrap_or_default();
+    if told != cluster.metadata.generation && (1..running).contains(&cluster.spec.replicas) {
+        running
+    } else {
+        0
+    }
 }
 
 /// The identity of a cluster: that of its CA, else what was written down, else what outlived an object of that name before,

@@ -58,9 +58,15 @@ fn scale_down<'a>(cluster: &ValidatedCluster, view: &'a ClusterView) -> Option<(
         .pods()
         .filter(|pod| cluster.keeps(pod))
         .all(|pod| view.is_up(&pod));
-    if !view.can_move_shards() || !others_are_up {
+    // A lost volume is known only by its successor, which must therefore stay until it is given up.
+    let is_successor = view.replaced().any(|lost| lost.name == member.name);
+    if !view.can_move_shards() || !others_are_up || is_successor {
         return None;
     }
+    // One that is down cannot wait for its turn: no other copy of its shards moves while its own is missing.
+    let is_in_the_way =
+        |other: &&Member| is_surplus(cluster, other) && !other.draining && !view.is_up(&other.name);
+    let member = view.brokers.iter().find(is_in_the_way).unwrap_or(member);
     match (member.draining, member.empty) {
         (false, _) => Some((Change::Drain, member)),
         (true, true) => Some((Change::Remove, member)),
@@ -70,9 +76,12 @@ fn scale_down<'a>(cluster: &ValidatedCluster, view: &'a ClusterView) -> Option<(
 
 /// The last of the members that the spec has no room for, since a StatefulSet can only give up its last pod.
 pub(crate) fn next_to_leave<'a>(cluster: &ValidatedCluster, view: &'a ClusterView) -> Option<&'a Member> {
-    let ordinal = |member: &Member| cluster.names.ordinal(&member.name);
     view.brokers
         .iter()
-        .filter(|member| ordinal(member) >= Some(cluster.final_replicas))
-        .max_by_key(|member| (ordinal(member), member.up))
+        .filter(|member| is_surplus(cluster, member))
+        .max_by_key(|member| cluster.names.ordinal(&member.name))
+}
+
+fn is_surplus(cluster: &ValidatedCluster, member: &Member) -> bool {
+    cluster.names.ordinal(&member.name) >= Some(cluster.final_replicas)
 }

@@ -148,3 +148,35 @@ async fn no_volume_is_given_up_in_doubt() {
         assert!(model.brokers().history.is_empty());
     }
 }
+
+#[tokio::test]
+async fn a_broker_that_has_joined_unseen_is_drained_too() {
+    let model = Model::of(3).await;
+    model.scale(4);
+    model.step().await;
+    model.scale(3);
+    assert_eq!(model.finish().await, ["PUT 3/drain", "DELETE 3"]);
+}
+
+#[tokio::test]
+async fn a_surplus_broker_that_is_down_is_drained_out_of_turn() {
+    let model = Model::of(5).await;
+    model.brokers().volumes.insert(3, usize::MAX);
+    model.scale(3);
+    model.lab.settle().await;
+    assert_eq!(model.brokers().history, ["PUT 3/drain", "PUT 4/drain"]);
+}
+
+#[tokio::test]
+async fn the_successor_of_a_lost_volume_leaves_only_after_that_is_given_up() {
+    let model = Model::of(4).await;
+    model.brokers().join(3);
+    model.brokers().mute = Some(2);
+    model.scale(3);
+    model.lab.settle().await;
+    model.brokers().mute = None;
+    assert_eq!(
+        model.finish().await,
+        ["DELETE 3?volumeLost=true", "PUT 4/drain", "DELETE 4"]
+    );
+}

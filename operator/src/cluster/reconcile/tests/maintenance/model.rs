@@ -27,7 +27,7 @@ pub(super) struct Member {
 pub(super) struct Brokers {
     pub(super) members: Vec<Member>,
     /// The id on the volume of each pod. Ids count from 0, in the order of joining.
-    volumes: BTreeMap<usize, usize>,
+    pub(super) volumes: BTreeMap<usize, usize>,
     joined: usize,
     /// The pod that does not answer the operator.
     pub(super) mute: Option<usize>,
