@@ -6,7 +6,10 @@ use anyhow::{Context, Result, ensure};
 use felix_e2e::{Kind, QUICK, SLOW, Space, await_list, await_object, poll, run};
 use felix_load::{Load, Times};
 use k8s_openapi::api::{core::v1::Pod, policy::v1::PodDisruptionBudget};
-use kube::api::{EvictParams, PostParams};
+use kube::{
+    Api, Config,
+    api::{EvictParams, PostParams},
+};
 use serde_json::json;
 
 use super::{CLUSTER, PODS, allow_pods, let_pods_return, of_each, settled, told};
@@ -137,7 +140,12 @@ async fn evictions_are_forbidden(space: &Space) -> Result<()> {
         },
         ..EvictParams::default()
     };
-    let answer = space.api::<Pod>().evict(PODS[2], &trial).await;
+    // The usual client would try again for minutes.
+    let mut config = Config::infer().await?;
+    config.default_retry = false;
+    let answer = Api::<Pod>::namespaced(config.try_into()?, &space.name)
+        .evict(PODS[2], &trial)
+        .await;
     ensure!(
         matches!(&answer, Err(kube::Error::Api(status)) if status.code == 429),
         "an eviction got {answer:?}"
