@@ -102,7 +102,7 @@ async fn a_copy_catches_up_at_its_rate_although_more_is_published() {
     };
     tokio::select! {
         () = twice_the_rate => {}
-        () = site.until_all_copies() => {}
+        _ = until(async || site.metric(leader, "felix_replication_lag_records").await, |lag| *lag < 8) => {}
     }
     println!(
         "a copy has made up 12 MiB at 2 MiB/s in {:.1?}, while 4 MiB/s were published",
