@@ -165,7 +165,7 @@ impl Shared {
         let moment = state.point.as_ref().filter(here).map(|point| point.moment);
         state.calls.push(call);
         let counted = state.counted.filter(|(number, _)| *number == state.calls.len());
-        let moment = moment.or(counted.map(|(_, moment)| moment));
+        let moment = moment.or_else(|| counted.map(|(_, moment)| moment));
         state.standing = moment.is_some();
         match moment {
             None => Way::Forward,

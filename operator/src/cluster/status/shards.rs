@@ -98,7 +98,7 @@ fn scaling_down(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<(&'stat
     let refusal = outcome
         .views
         .refusal(Change::Drain)
-        .or(outcome.views.refusal(Change::Remove));
+        .or_else(|| outcome.views.refusal(Change::Remove));
     Some(match (next_to_leave(cluster, view), refusal) {
         (None, _) => ("ScalingDown", "the last pod is about to stop".to_owned()),
         (Some(_), _) if !view.can_move_shards() => (
