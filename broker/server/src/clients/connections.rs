@@ -20,6 +20,7 @@ use crate::{
     process::memory::{Budget, InFlight, OWN_STREAMS},
     process::metrics::{LaneTotals, QuicTotals},
     process::settings::MIN_MEMORY_BUDGET,
+    shards::shard::WakeGroup,
 };
 pub(crate) use signs::ROUND as LOOKS_A_ROUND;
 use signs::{Next, Signs};
@@ -99,6 +100,7 @@ pub(crate) struct Entered {
     in_flight: InFlight,
     own_streams: Gauge,
     turns: Turns,
+    wake_group: WakeGroup,
     reads: Arc<Reads>,
     _place: Arc<Counted>,
 }
@@ -163,6 +165,7 @@ impl Connections {
             in_flight: self.in_flight.for_connection(),
             own_streams: Gauge::new(OWN_STREAMS),
             turns: Turns::new(),
+            wake_group: WakeGroup::default(),
             reads,
             _place: place,
         })
@@ -334,6 +337,11 @@ impl Entered {
     /// The part of the memory for batches being read that this connection may take.
     pub(crate) fn in_flight(&self) -> &InFlight {
         &self.in_flight
+    }
+
+    /// The connection's publishers whose acks come from other threads.
+    pub(crate) fn wake_group(&self) -> &WakeGroup {
+        &self.wake_group
     }
 
     /// Who of the connection's streams may write.

@@ -143,6 +143,9 @@ impl Publisher {
         let id = PublisherId(NEXT_ID.fetch_add(1, Relaxed));
         // The stream's spec is read after this, so that the publisher is told of every change that it has not seen.
         let mailbox = shard.enter_publisher(id, open);
+        if shard.disk_log().is_some() {
+            connection.wake_group().add(&mailbox);
+        }
         let max_batch_bytes = max_batch_bytes(broker, &stream);
         Self {
             mailbox,

@@ -27,8 +27,8 @@ use crate::shards::{
     memory_account::{Holder, MemoryAccount},
 };
 pub(crate) use attached::Attached;
-pub(crate) use mailbox::Mailbox;
 use mailbox::wake;
+pub(crate) use mailbox::{Mailbox, WakeGroup};
 pub(crate) use names::NamesError;
 use replicated::Core;
 

@@ -1,13 +1,16 @@
 //! Answers on their way to a publisher that others have released.
 
 use std::sync::{
-    Arc, Mutex, PoisonError,
-    atomic::{AtomicBool, Ordering::Relaxed},
+    Arc, Mutex, OnceLock, PoisonError,
+    atomic::{
+        AtomicBool,
+        Ordering::{AcqRel, Relaxed},
+    },
 };
 
 use felix_core::PublisherId;
 use felix_wire::AckEntry;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 
 /// The answers for one publisher that were released by somebody else's call: the log's, or another publisher's.
 #[derive(Debug)]
@@ -19,6 +22,34 @@ pub(crate) struct Mailbox {
     has_answers: AtomicBool,
     /// Woken when there are some, and when the stream has changed or its life is over.
     pub(crate) woken: Notify,
+    /// The way to the task of a [`WakeGroup`], if the publisher is in one.
+    group: OnceLock<Wakes>,
+    /// Whether it is on that way. So no mailbox is there twice.
+    is_queued: AtomicBool,
+}
+
+type Wakes = mpsc::UnboundedSender<Arc<Mailbox>>;
+
+/// Wakes the publishers of one connection from their own lane, so that the acks of one sync share packets. A lane takes tasks that
+/// another thread has woken one by one, and sends a packet after each.
+#[derive(Debug, Default)]
+pub(crate) struct WakeGroup(OnceLock<Wakes>);
+
+impl WakeGroup {
+    /// The first call starts a task on the caller's runtime, which ends with the group and its mailboxes.
+    pub(crate) fn add(&self, mailbox: &Mailbox) {
+        let wakes = self.0.get_or_init(|| {
+            let (wakes, mut due): (Wakes, _) = mpsc::unbounded_channel();
+            tokio::spawn(async move {
+                while let Some(mailbox) = due.recv().await {
+                    mailbox.is_queued.swap(false, AcqRel);
+                    mailbox.woken.notify_one();
+                }
+            });
+            wakes
+        });
+        mailbox.group.get_or_init(|| wakes.clone());
+    }
 }
 
 impl Mailbox {
@@ -28,6 +59,8 @@ impl Mailbox {
             answers: Mutex::default(),
             has_answers: AtomicBool::new(false),
             woken: Notify::new(),
+            group: OnceLock::new(),
+            is_queued: AtomicBool::new(false),
         }
     }
 
@@ -51,6 +84,30 @@ impl Mailbox {
 /// Has publishers look into their mailboxes, or at what has become of the stream.
 pub(super) fn wake(publishers: &[Arc<Mailbox>]) {
     for mailbox in publishers {
-        mailbox.woken.notify_one();
+        let Some(group) = mailbox.group.get() else {
+            mailbox.woken.notify_one();
+            continue;
+        };
+        if !mailbox.is_queued.swap(true, AcqRel) {
+            // This fails only when the lane has ended, and the publisher with it.
+            group.send(Arc::clone(mailbox)).ok();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_group_queues_a_mailbox_once_and_wakes_it_each_time() {
+        let mailboxes = [Arc::new(Mailbox::new(PublisherId(1)))];
+        WakeGroup::default().add(&mailboxes[0]);
+        for _ in 0..2 {
+            wake(&mailboxes);
+            wake(&mailboxes);
+            assert_eq!(Arc::strong_count(&mailboxes[0]), 2);
+            mailboxes[0].woken.notified().await;
+        }
     }
 }
