@@ -12,7 +12,7 @@ control_ip=10.123.0.2
 kubernetes_service_ip=10.96.0.1
 most_nodes=3
 volumes_per_node=4
-volume_size=1G
+volume_size=${VOLUME_GIB:-1}G
 admin_config=$state/admin.kubeconfig
 bin=$state/bin # a link to what `dev/tools kubernetes` built
 
