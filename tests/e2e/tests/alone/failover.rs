@@ -61,8 +61,7 @@ fn quorum_shards_go_on_without_a_broker_or_its_node() -> Result<()> {
     let (rounds, streams, shards) = long.map_or((1, 1, 48), |rounds: u32| (rounds, 20, 50));
     let cases = chosen_cases()?;
     scenario_within("failover", SLOW * (rounds + 1), async |space| {
-        let load = start_load(space, streams, shards).await?;
-        let brokers = Brokers::find(space, streams * shards).await?;
+        let (brokers, load) = start(space, streams, shards).await?;
         let mut trial = Trial {
             space,
             load,
@@ -106,8 +105,7 @@ fn chosen_cases() -> Result<Vec<Case>> {
     Ok(CASES.into_iter().filter(|case| names.contains(&case.0)).collect())
 }
 
-/// The client knows only the address of the Service.
-async fn start_load(space: &Space, streams: usize, shards: usize) -> Result<Load> {
+async fn start(space: &Space, streams: usize, shards: usize) -> Result<(Brokers<'_>, Load)> {
     space.install_operator(&[]).await?;
     let three = json!({ "replicas": 3, "storage": { "size": "1Gi" }, "resources": { "limits": { "memory": "1Gi" } } });
     let spec = json!({ "class": "quorum", "shards": shards, "ringBytes": "1Mi" });
@@ -118,12 +116,10 @@ async fn start_load(space: &Space, streams: usize, shards: usize) -> Result<Load
         interval: Duration::from_millis(250),
         bytes: 16,
     };
-    Load::start(
-        &[space.connect("demo").await?],
-        &Vec::from_iter(names.iter().map(String::as_str)),
-        pace,
-    )
-    .await
+    let brokers = Brokers::find(space, streams * shards).await?;
+    let names = Vec::from_iter(names.iter().map(String::as_str));
+    let load = Load::start(&[brokers.client().await?], &names, pace).await?;
+    Ok((brokers, load))
 }
 
 struct Trial<'a> {

@@ -1,6 +1,7 @@
 //! Three brokers on the three nodes of `dev/kube`, which are watched and killed without the API server.
 
 use anyhow::{Context, Result, ensure};
+use felix_client::Client;
 use felix_e2e::{Samples, Space, USUAL, poll, run};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
@@ -47,6 +48,16 @@ impl<'a> Brokers<'a> {
             .await?;
         }
         Ok(())
+    }
+
+    /// A client that knows only the first broker. This machine reaches Services through a node, whose death would also cut a
+    /// connection to a healthy broker. That does not happen to a pod, for which its own node translates.
+    pub(super) async fn client(&self) -> Result<Client> {
+        let client = Client::builder(&format!("{}:5000", self.addresses[0])).server_name("demo");
+        Ok(client
+            .ca_pem(self.space.ca_bundle("demo").await?)
+            .connect()
+            .await?)
     }
 
     /// Waits until all copies have caught up and each broker leads its third. Returns how many shards each leads.
