@@ -21,6 +21,7 @@ spec:
   clusterRef: {name: demo}
   class: quorum
   shards: 3
+  retention: {bytes: 200Mi}
 ---
 apiVersion: felix.dev/v1alpha1
 kind: FelixStream
