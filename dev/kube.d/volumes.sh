@@ -9,7 +9,7 @@ make_volumes() { # node
     mkdir -p "$dir"
     ! mountpoint -q "$dir" || continue
     if [ ! -f "$dir.img" ]; then
-      truncate -s $volume_size "$dir.new"
+      truncate -s "$volume_size" "$dir.new"
       mkfs.ext4 -q -m 0 "$dir.new"
       mv "$dir.new" "$dir.img"
     fi
