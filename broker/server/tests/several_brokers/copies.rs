@@ -203,10 +203,10 @@ async fn a_broker_whose_memory_is_held_by_clients_still_follows() {
     assert!(rings("used").await > budget);
 }
 
-/// With an optimised broker, which the variable `BROKER` names, there are 1,000 shards and a bound.
+/// With an optimised broker, which the variable `BROKER` names, there are 1,000 shards and the promised bound.
 #[tokio::test]
 async fn idle_quorum_shards_cost_little() {
-    let (shards, bound) = std::env::var_os("BROKER").map_or((100, f64::MAX), |_| (1000, 3.0));
+    let (shards, bound) = std::env::var_os("BROKER").map_or((100, 15.0), |_| (1000, 3.0));
     let site = Site::new().with_three_brokers().await;
     for number in 0..shards / 50 {
         site.put_stream(

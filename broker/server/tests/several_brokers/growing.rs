@@ -89,9 +89,11 @@ async fn ten_thousand_idle_shards_cost_little() {
         )
         .await;
     }
+    // Pulses cost five times as much without optimisation. The variable `BROKER` names an optimised broker.
+    let bound = std::env::var_os("BROKER").map_or(10.0, |_| 2.0);
     let percent = until(
         async || percent_used(site).await,
-        |percent| percent.iter().all(|percent| *percent < 2.0),
+        |percent| percent.iter().all(|percent| *percent < bound),
     )
     .await;
     println!("10000 idle memory shards: the brokers take {percent:.1?} % of a core");
