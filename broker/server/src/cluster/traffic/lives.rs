@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 /// A peer that is silent for so many ticks counts as dead.
-const SILENT_TICKS: u32 = 9;
+pub(super) const SILENT_TICKS: u32 = 9;
 /// The silence of a process that is known to have ended.
 const ENDED: u32 = u32::MAX;
 
@@ -12,7 +12,7 @@ const ENDED: u32 = u32::MAX;
 pub(super) struct Life {
     pub(super) run: u64,
     /// Names the only link of the peer that is listened to.
-    pub(super) link: usize,
+    link: Option<usize>,
     silence: u32,
 }
 
@@ -30,15 +30,19 @@ impl Lives {
         self.0.get(&peer).copied()
     }
 
+    pub(super) fn link(&self, peer: u64) -> Option<usize> {
+        self.get(peer)?.link
+    }
+
     /// Listens to this link of a peer from now on. Returns whether that ends a process that seemed alive.
     pub(super) fn begin(&mut self, peer: u64, run: u64, link: usize) -> bool {
         let unheard = Life {
             run,
-            link,
+            link: Some(link),
             silence: ENDED,
         };
         let life = self.0.entry(peer).or_insert(unheard);
-        life.link = link;
+        life.link = Some(link);
         life.run != run && std::mem::replace(life, unheard).is_alive()
     }
 
@@ -53,6 +57,14 @@ impl Lives {
     pub(super) fn end(&mut self, peer: u64, run: u64) -> bool {
         let life = self.0.get_mut(&peer).filter(|life| life.run == run);
         life.is_some_and(|life| std::mem::replace(&mut life.silence, ENDED) < SILENT_TICKS)
+    }
+
+    /// Stops listening to this link of a peer, unless it has a newer one. Returns whether the peer is lost by that.
+    pub(super) fn give_up(&mut self, peer: u64, link: usize) -> bool {
+        self.0.get_mut(&peer).is_some_and(|life| {
+            life.link.take_if(|known| *known == link).is_some()
+                && std::mem::replace(&mut life.silence, ENDED) < SILENT_TICKS
+        })
     }
 
     /// Counts a tick, and returns the peers that are lost with it. `greeted` gives the run of a peer's latest greeting.
@@ -97,5 +109,16 @@ mod tests {
         assert!(with_one_peer().end(1, 70));
         assert!(!with_one_peer().end(1, 69));
         assert!(!with_one_peer().begin(1, 70, 1));
+    }
+
+    #[test]
+    fn a_peer_that_is_given_up_is_lost_at_once_and_needs_a_new_link() {
+        let mut lives = with_one_peer();
+        assert!(lives.give_up(1, 0));
+        assert!(!lives.get(1).unwrap().is_alive() && lives.link(1).is_none());
+        lives.begin(1, 70, 1);
+        assert!(lives.hear(1));
+        assert!(!lives.give_up(1, 0));
+        assert!(lives.get(1).unwrap().is_alive() && lives.link(1) == Some(1));
     }
 }

@@ -89,10 +89,10 @@ impl Inlet {
 
     fn take(&self, frames: &mut Vec<Frame>) -> anyhow::Result<()> {
         let (traffic, peer) = (&self.traffic, self.peer);
-        let link = traffic.lives().get(peer).map(|life| life.link);
+        let link = traffic.lives().link(peer);
         ensure!(
             link == Some(self.connection.stable_id()),
-            "a newer link has taken this one's place"
+            "this link was given up, or a newer one has taken its place"
         );
         let mut messages = Vec::<Bytes>::new();
         for frame in frames.drain(..) {

@@ -1,23 +1,16 @@
 //! Writes what waits for a peer to the link that this broker has dialled.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::anyhow;
 use felix_quic::{Connection, SendStream, VarInt};
 use tokio::{sync::Notify, time};
 
-use super::{Kind, Traffic, frames::Frame, outbox::Outbox};
+use super::{Kind, TICK, Traffic, frames::Frame, lives::SILENT_TICKS, outbox::Outbox};
 use crate::cluster::protocol::{self, MAX_REQUEST_BYTES, Request};
 
 /// This holds a claim and a few messages for each shard of a cluster. If more waits, the peer does not read.
 const MAX_URGENT_BYTES: usize = 4 << 20;
-/// A link is given up after so many rounds in which not even a pulse was acknowledged. QUIC doubles the time between its tries, so
-/// after a longer cut a new link is quicker.
-const DEAF_ROUNDS: u32 = 4;
-const ROUND: Duration = Duration::from_millis(500);
 
 /// The sending end of a link.
 pub(super) struct Outlet {
@@ -103,7 +96,7 @@ impl Traffic {
             biased;
             ended = self.write(&in_use.outlet.urgent, urgent) => ended,
             ended = self.write(&in_use.outlet.data, data) => ended,
-            () = until_deaf(&connection) => Err(anyhow!("the peer does not answer")),
+            () = self.give_up_when_deaf(peer, &connection) => Err(anyhow!("the peer does not answer")),
         }
     }
 
@@ -145,14 +138,25 @@ impl Traffic {
             }
         }
     }
-}
 
-async fn until_deaf(connection: &Connection) {
-    let (mut received, mut rounds) = (0, 0);
-    while rounds < DEAF_ROUNDS {
-        time::sleep(ROUND).await;
-        let before = std::mem::replace(&mut received, connection.stats().udp_rx.datagrams);
-        rounds = if received == before { rounds + 1 } else { 0 };
+    /// Ends when the peer has not even acknowledged a pulse for as long as it may be silent. QUIC doubles the time between its
+    /// tries, so after such a cut a new link is quicker.
+    ///
+    /// The peer is lost then even if its own pulses arrive. Otherwise copies would follow, or vote for, one that cannot hear them.
+    async fn give_up_when_deaf(&self, peer: u64, connection: &Connection) {
+        let (mut received, mut silence, mut its_link) = (0, 0, None);
+        while silence < SILENT_TICKS {
+            time::sleep(TICK).await;
+            let before = std::mem::replace(&mut received, connection.stats().udp_rx.datagrams);
+            if received == before {
+                silence += 1;
+            } else {
+                (silence, its_link) = (0, self.lives().link(peer));
+            }
+        }
+        if its_link.is_some_and(|link| self.lives().give_up(peer, link)) {
+            self.lose(peer);
+        }
     }
 }
 
