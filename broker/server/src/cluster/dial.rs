@@ -1,7 +1,7 @@
 //! Finds the other brokers and keeps a link to each.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     net::SocketAddr,
     sync::Arc,
     time::Duration,
@@ -34,7 +34,7 @@ const MAX_OUTBOX: usize = 32;
 
 pub(super) async fn run(cluster: &Arc<Cluster>) {
     let (mut lookups, mut links) = (JoinSet::new(), JoinSet::new());
-    let (mut resolving, mut dialled) = (HashSet::new(), HashSet::new());
+    let (mut resolving, mut dialled) = (HashSet::new(), HashMap::<_, time::Instant>::new());
     let (mut rounds, mut catalogue) = (time::interval(PAUSE), cluster.watch());
     rounds.set_missed_tick_behavior(time::MissedTickBehavior::Delay);
     loop {
@@ -43,13 +43,16 @@ pub(super) async fn run(cluster: &Arc<Cluster>) {
             Ok(()) = catalogue.changed() => {}
             () = cluster.peers.changed.notified() => {}
             Some(Ok(address)) = links.join_next() => {
-                dialled.remove(&address);
-                continue;
+                // Only an address that fails quickly has to wait for the next round.
+                if dialled.remove(&address).is_none_or(|since| since.elapsed() < PAUSE) {
+                    continue;
+                }
             }
             Some(Ok((name, addresses))) = lookups.join_next() => {
                 resolving.remove(&name);
                 for address in addresses {
-                    if dialled.len() < MAX_ADDRESSES && dialled.insert(address) {
+                    if dialled.len() < MAX_ADDRESSES && !dialled.contains_key(&address) {
+                        dialled.insert(address, time::Instant::now());
                         links.spawn(keep_link(Arc::clone(cluster), address));
                     }
                 }
