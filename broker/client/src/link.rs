@@ -379,6 +379,8 @@ pub(crate) struct Link {
     leaving: Arc<AtomicBool>,
     /// The broker is said to be dead or cut off.
     doubted: watch::Sender<bool>,
+    /// The brokers that this one has last said it hears.
+    heard: watch::Sender<Vec<Owner>>,
     control: JoinHandle<()>,
     watching: JoinHandle<()>,
 }
@@ -410,6 +412,7 @@ impl Link {
             requests,
             leaving,
             doubted,
+            heard: watch::Sender::default(),
             control: tokio::spawn(control),
             watching,
         })

@@ -5,7 +5,7 @@
 mod table;
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use felix_wire::{Owner, ShardId, StreamName, Term};
@@ -28,6 +28,7 @@ const STAY: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(crate) struct Way {
     owner: Owner,
+    link: Weak<Link>,
     is_direct: bool,
     /// Whether a [`Change::Shortcut`] is of interest.
     pub(crate) seeks_shortcut: bool,
@@ -40,7 +41,8 @@ pub(crate) enum Change {
     Shortcut,
     /// Another broker is said to own it.
     Owner,
-    /// A quorum shard has another leader, or the broker that passes it on is said to be dead. Nothing is lost by leaving at once.
+    /// A quorum shard has another leader, or the broker that passes it on is said to be dead or does not hear the leader. Nothing is
+    /// lost by leaving at once.
     Failover,
 }
 
@@ -99,7 +101,13 @@ impl Route {
     async fn any_link(&self) -> Result<Arc<Link>, ConnectError> {
         match self.owner().and_then(|owner| self.links.first_to(&owner)) {
             Some(link) if self.may_use(&link) => Ok(link),
-            Some(_) | None => self.links.get().await,
+            Some(_) | None => {
+                let link = self.links.get().await?;
+                let leader = self.owner().filter(|_| self.is_quorum());
+                Ok(leader
+                    .and_then(|leader| self.links.detour(&link, &leader))
+                    .unwrap_or(link))
+            }
         }
     }
 
@@ -180,7 +188,7 @@ impl Route {
     }
 
     /// Ends when the opening of a quorum shard had better be made on another connection.
-    async fn until_outdated(&self, link: &Link, before: &Known) {
+    async fn until_outdated(&self, link: &Arc<Link>, before: &Known) {
         let elected = async {
             let is_elsewhere =
                 |known: &Known| known.owner.as_ref().is_some_and(|owner| !link.leads_to(owner));
@@ -191,14 +199,15 @@ impl Route {
                 .ok();
         };
         // A first opening may take a name. It is not given up at a living broker, where it could overtake its repetition.
-        let has_opened = lock(&self.tries).has_opened;
+        let (has_opened, used) = (lock(&self.tries).has_opened, Arc::downgrade(link));
         tokio::select! {
             () = elected, if has_opened => {}
+            () = self.links.until_detour(&used, before.owner.as_ref()), if has_opened => {}
             () = self.links.until_avoided(link.doubt()) => {}
         }
     }
 
-    fn opened(&self, link: &Link, before: &Known, owner: Option<Owner>) -> Option<Way> {
+    fn opened(&self, link: &Arc<Link>, before: &Known, owner: Option<Owner>) -> Option<Way> {
         lock(&self.tries).has_opened = true;
         self.named.send_if_modified(|known| {
             // What was pushed during the opening may be newer than its answer.
@@ -210,6 +219,7 @@ impl Route {
             is_news
         });
         owner.map(|owner| Way {
+            link: Arc::downgrade(link),
             is_direct: link.leads_to(&owner),
             seeks_shortcut: !link.leads_to(&owner),
             doubt: link.doubt(),
@@ -247,6 +257,7 @@ impl Route {
                     if is_quorum { Change::Failover } else { Change::Owner }
                 }
                 () = dead, if is_quorum => Change::Failover,
+                () = links.until_detour(&way.link, Some(&way.owner)), if is_quorum && !way.is_direct => Change::Failover,
                 () = stay().then(|()| links.reach(&way.owner)), if way.seeks_shortcut => Change::Shortcut,
             }
         })

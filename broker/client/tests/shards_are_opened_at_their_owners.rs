@@ -360,3 +360,18 @@ async fn a_former_leader_that_has_named_itself_is_left_when_it_falls_silent() {
     send(&publisher, 1..2).await;
     publisher.close().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_shard_is_passed_on_by_a_broker_that_hears_its_leader() {
+    let broker = Broker::start(1).await;
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let leader = (2, silent.local_addr().unwrap());
+    broker.elect(1, &[leader, (1, broker.new_member(1)), (0, broker.address)]);
+    let client = broker.client().await;
+    let (publisher, mut subscription) = open(&client).await;
+    for (member, open) in [(0, [0, 2, 0]), (1, [2, 0, 0])] {
+        broker.cut_from_leader(member);
+        idle_until(&mut subscription, broker.open_at(open)).await;
+    }
+    tokio::join!(send(&publisher, 0..20), read(&mut subscription, 0..20));
+}

@@ -3,7 +3,7 @@
 //! A connection to a broker that others no longer hear is doubted. It is avoided, but stays open for the shards that only this broker
 //! has, and is trusted again when its broker says that it hears a majority.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use felix_wire::{Brokers, Metadata, Owner};
@@ -46,6 +46,38 @@ impl Links {
         std::future::pending().await
     }
 
+    /// A connection whose broker hears this leader, if the broker of `link` does not and so cannot pass its shards on.
+    pub(crate) fn detour(&self, link: &Link, leader: &Owner) -> Option<Arc<Link>> {
+        let hears = |link: &Link| {
+            link.leads_to(leader)
+                || link
+                    .heard
+                    .borrow()
+                    .iter()
+                    .any(|heard| heard.broker_id == leader.broker_id)
+        };
+        let slot = self.connector.lock();
+        if hears(link) || link.heard.borrow().is_empty() {
+            return None;
+        }
+        slot.trusted().find(|other| hears(other)).cloned()
+    }
+
+    /// Ends when there is a [`detour`](Self::detour).
+    pub(crate) async fn until_detour(&self, link: &Weak<Link>, leader: Option<&Owner>) {
+        loop {
+            let changed = self.connector.changed.notified();
+            if link
+                .upgrade()
+                .and_then(|link| self.detour(&link, leader?))
+                .is_some()
+            {
+                return;
+            }
+            changed.await;
+        }
+    }
+
     /// Gives `None` in place of the outcome of `work` if its connection is to be avoided first.
     pub(crate) async fn unless_avoided<T>(&self, link: &Link, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
@@ -80,6 +112,9 @@ impl Connector {
     pub(super) fn note_living(&self, doubted: &watch::Sender<bool>, Brokers { living }: Brokers) {
         let mut slot = self.lock();
         doubted.send_replace(living.is_empty());
+        if let Some(link) = slot.usable().find(|link| link.doubted.same_channel(doubted)) {
+            link.heard.send_replace(living.clone());
+        }
         if !living.is_empty() {
             for link in slot
                 .usable()

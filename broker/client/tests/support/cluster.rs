@@ -27,6 +27,7 @@ pub(super) struct Cluster {
     open: [usize; 3],
     /// The members that are said to be alive. With any, the stream is a quorum stream.
     living: Vec<Owner>,
+    cut_from_leader: Option<Member>,
     term: Term,
     /// Which members have given metadata.
     pub(super) asked: [bool; 3],
@@ -65,8 +66,8 @@ fn owner(member: Member, address: SocketAddr) -> Owner {
     }
 }
 
-/// What members say about a quorum stream.
-pub(super) fn leaders(world: &World) -> Vec<Frame> {
+/// What a member says about a quorum stream.
+pub(super) fn leaders(world: &World, at: Member) -> Vec<Frame> {
     let Cluster { living, term, .. } = &world.cluster;
     let Some(leader) = living.first() else {
         return Vec::new();
@@ -81,7 +82,7 @@ pub(super) fn leaders(world: &World) -> Vec<Frame> {
     };
     vec![
         Frame::Brokers(Brokers {
-            living: living.clone(),
+            living: living[usize::from(world.cluster.cut_from_leader == Some(at))..].to_vec(),
         }),
         Frame::Leaders(leaders),
     ]
@@ -117,6 +118,14 @@ impl Broker {
                 .map(|shard| (ShardId(shard), cluster.living[0].clone()))
                 .collect();
             cluster.pushes.send_replace(None);
+        });
+    }
+
+    /// A member no longer names the leader among the living.
+    pub(crate) fn cut_from_leader(&self, member: Member) {
+        self.change(|world| {
+            world.cluster.cut_from_leader = Some(member);
+            world.cluster.pushes.send_replace(None);
         });
     }
 

@@ -469,7 +469,7 @@ async fn serve_stream(
             loop {
                 let news = || {
                     if has_asked {
-                        cluster::leaders(&world.lock().unwrap())
+                        cluster::leaders(&world.lock().unwrap(), at)
                     } else {
                         Vec::new()
                     }
