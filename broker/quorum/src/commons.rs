@@ -100,3 +100,20 @@ impl Drop for Share {
         self.count(0, 0);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_follower_that_never_syncs_leaves_room_for_the_others() {
+        let commons = Commons::new(Limits::new(4000));
+        let [mut stuck, other] = [(); 2].map(|()| Share::new(Arc::clone(&commons)));
+        while stuck.has_room() {
+            stuck.count(stuck.unsynced + 100, 0);
+        }
+        assert!(other.has_room());
+        drop(stuck);
+        assert_eq!(commons.held_bytes(), 0);
+    }
+}

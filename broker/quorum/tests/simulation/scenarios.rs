@@ -3,7 +3,7 @@
 use felix_core::Delivery;
 use felix_log::Worker;
 use felix_quorum::{Cause, Replica, Role};
-use felix_wire::{Offset, Term};
+use felix_wire::{Nanos, Offset, Term};
 
 use crate::{
     broker::Folders,
@@ -301,6 +301,64 @@ fn new_copies_know_the_names_and_producers_of_removed_segments() {
     cluster.shards[0].producers = early;
     (0..9).for_each(|_| cluster.get_ack(0));
     assert!(cluster.counts.snapshots >= 3 && cluster.shards[0].position.1.is_some());
+}
+
+#[test]
+fn a_quiet_producer_is_known_to_the_next_leader_although_memory_was_short() {
+    let mut cluster = three();
+    (0..9).for_each(|_| cluster.get_ack(0));
+    pass(&mut cluster, 3 * SECOND);
+    for broker in 1..3 {
+        let copy = cluster.copy(broker, 0).unwrap();
+        copy.drive(|replica, _| replica.forget_producers(Nanos(u64::MAX - 1), u64::MAX));
+    }
+    cluster.copy(0, 0).unwrap().drive(Replica::retire);
+    cluster.check_history();
+    assert_eq!(terms(&cluster), [1, 2]);
+}
+
+#[test]
+fn retention_goes_on_while_a_leader_stays_segments_ahead_of_its_commits() {
+    let mut cluster = calm(0, 3, 1);
+    (cluster.limits.message_bytes, cluster.limits.messages_in_flight) = (1, 1);
+    cluster.sizes.smallest_segment = 300;
+    cluster.shards[0].keep_little();
+    let mut cluster = started(cluster);
+    let [earlier, later] = [5, 30].map(|seconds| {
+        for _ in 0..seconds * SECOND {
+            cluster.publish(0);
+            cluster.beat();
+        }
+        cluster.copy(0, 0).unwrap().log.status().offsets
+    });
+    assert!(later.start > earlier.end, "{earlier:?}, then {later:?}");
+    cluster.check_history();
+}
+
+#[test]
+fn a_copy_whose_log_has_failed_is_removed_and_none_of_it_comes_back() {
+    let mut cluster = started(calm(0, 4, 1));
+    cluster.brokers[2].machine.state().fault = Some(Fault {
+        operation: "sync",
+        path: "",
+        after: 0,
+        kind: FaultKind::Once,
+        loss: Loss::Half,
+    });
+    cluster.run_until("a failed log", |cluster| {
+        cluster.publish(0);
+        cluster.copy(2, 0).unwrap().log.status().failure.is_some()
+    });
+    cluster.shards[0].wanted.pop_last();
+    cluster.shards[0].add_copy(3);
+    cluster.run_until("its removal", |cluster| {
+        cluster.brokers[2].folders.lock().unwrap().is_empty()
+    });
+    // The journal may still have batches and notes of the former copy.
+    cluster.kill(2, None, 0);
+    cluster.shards[0].wanted.pop_last();
+    cluster.shards[0].add_copy(2);
+    cluster.check_history();
 }
 
 /// Only the leader and broker 1 have the last batch. So many beats after its acknowledgement it is damaged on broker 1.
