@@ -26,7 +26,7 @@ async fn three_brokers_under_load() -> (Site, Load) {
     let load = site
         .load(STREAM, json!({"class": "quorum", "shards": shards}))
         .await;
-    site.until_balanced(STREAM).await;
+    site.settled_leaders(STREAM).await;
     load.until_acks().await.unwrap();
     load.take_pauses();
     (site, load)
@@ -133,8 +133,7 @@ async fn a_leader_whose_sync_fails_hands_over() {
 async fn a_slow_or_dead_follower_delays_nobody() {
     let mut site = Site::new().with_faulty_disks().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "quorum"})).await;
-    site.until_all_copies().await;
-    let leader = site.leaders(0, STREAM).await[0];
+    let leader = site.settled_leaders(STREAM).await[0];
     let pace = Pace {
         interval: Duration::from_millis(if is_long() { 2 } else { 20 }),
         bytes: 256,

@@ -21,5 +21,7 @@ async fn the_load_notices_slow_syncs_and_lost_records() {
     site.kill(2).await;
     site.start(2).await;
     let fault = load.finish().await.unwrap_err().to_string();
-    assert!(fault.contains("a gap") || fault.contains("has failed"), "{fault}");
+    // A running reader, a publisher or the last reader may be the first to notice.
+    let signs = ["a gap", "has failed", "where it is no longer"];
+    assert!(signs.iter().any(|sign| fault.contains(sign)), "{fault}");
 }

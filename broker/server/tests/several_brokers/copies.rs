@@ -28,8 +28,7 @@ fn folders(site: &Site, broker: u8) -> Vec<PathBuf> {
 async fn one_shard(site: &Site, retention: serde_json::Value) -> [u8; 3] {
     site.put_stream(0, STREAM, json!({"class": "quorum", "retention": retention}))
         .await;
-    site.until_all_copies().await;
-    let leader = site.leaders(0, STREAM).await[0];
+    let leader = site.settled_leaders(STREAM).await[0];
     [0, 1, 2].map(|step| (leader + step) % 3)
 }
 
@@ -63,7 +62,7 @@ async fn a_founder_without_its_files_does_not_vote_acknowledged_records_away() {
     site.start(leader).await;
     for broker in 0..3 {
         until(async || folders(&site, broker), Vec::is_empty).await;
-        assert_eq!(site.metric(broker, "felix_quorum_copies").await, 0);
+        site.until_metric(broker, "felix_quorum_copies", 0).await;
     }
 }
 
@@ -74,11 +73,7 @@ async fn the_loss_of_all_logs_is_noticed_right_after_the_first_stream_was_made()
     site.kill(2).await;
     fs::remove_dir_all(site.volume(2).join("logs")).unwrap();
     site.start(2).await;
-    until(
-        async || site.metric(2, "felix_quorum_copies").await,
-        |copies| *copies == 1,
-    )
-    .await;
+    site.until_metric(2, "felix_quorum_copies", 1).await;
     site.until_all_copies().await;
 }
 
@@ -87,8 +82,7 @@ async fn a_copy_catches_up_at_its_rate_although_more_is_published() {
     const RECORD: usize = 256 << 10;
     let mut site = Site::new();
     site.flags.insert("catch-up-bytes-per-second", "2MiB".to_owned());
-    site.flags.insert("memory-budget", "64MiB".to_owned());
-    let mut site = site.with_three_brokers().await;
+    let mut site = site.with_little_memory().with_three_brokers().await;
     let [leader, _, behind] = one_shard(&site, json!({})).await;
     let orders = publisher(&site[leader].client().await, STREAM).await;
     site.stop(behind).await;
@@ -113,7 +107,7 @@ async fn a_copy_catches_up_at_its_rate_although_more_is_published() {
 
 #[tokio::test]
 async fn a_copy_goes_on_behind_what_retention_has_removed() {
-    let mut site = Site::new().with_three_brokers().await;
+    let mut site = Site::new().with_little_memory().with_three_brokers().await;
     let [leader, _, behind] = one_shard(&site, json!({"bytes": 1 << 20})).await;
     site.stop(behind).await;
     let client = site[leader].client().await;
@@ -132,6 +126,8 @@ async fn a_copy_goes_on_behind_what_retention_has_removed() {
     )
     .await;
     site.start(behind).await;
+    site.until_metric(leader, "felix_replication_lag_records", 0)
+        .await;
     site.until_all_copies().await;
 
     // Only the copy that was behind has the last record, so it has to lead.
@@ -158,9 +154,7 @@ async fn a_copy_goes_on_behind_what_retention_has_removed() {
 
 #[tokio::test]
 async fn a_broker_whose_memory_is_held_by_clients_still_follows() {
-    let mut site = Site::new();
-    site.flags.insert("memory-budget", "64MiB".to_owned());
-    let site = site.with_three_brokers().await;
+    let site = Site::new().with_little_memory().with_three_brokers().await;
     site.put_stream(
         0,
         STREAM,
@@ -169,9 +163,14 @@ async fn a_broker_whose_memory_is_held_by_clients_still_follows() {
     .await;
     site.put_stream(0, "ledger", json!({"class": "quorum", "shards": 3}))
         .await;
-    site.until_all_copies().await;
+    let leaders = site.settled_leaders("ledger").await;
     let shards = send(&publisher(&site[0].client().await, "ledger").await, 0..30, 8).await;
     let full = site.owners(0, STREAM).await[0];
+    let mut led = shards
+        .iter()
+        .map(|(number, (shard, _))| (*number, leaders[*shard as usize]));
+    let (number, leader) = led.find(|(_, leader)| *leader != full).unwrap();
+    let ledger = publisher(&site[leader].client().await, "ledger").await;
     let (_endpoint, connection, _send, _recv) = wire::greeted(&site[full]).await;
     let (mut request, mut unread) = connection.open_bi().await.unwrap();
     request
@@ -192,12 +191,6 @@ async fn a_broker_whose_memory_is_held_by_clients_still_follows() {
     }
 
     // The leader has no majority without the broker that is full.
-    let leaders = site.leaders(0, "ledger").await;
-    let mut led = shards
-        .iter()
-        .map(|(number, (shard, _))| (*number, leaders[*shard as usize]));
-    let (number, leader) = led.find(|(_, leader)| *leader != full).unwrap();
-    let ledger = publisher(&site[leader].client().await, "ledger").await;
     site.signal(3 - full - leader, Signal::STOP);
     send(&ledger, number..number + 1, 100 << 10).await;
     assert!(rings("used").await > budget);

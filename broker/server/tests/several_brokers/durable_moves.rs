@@ -127,9 +127,9 @@ async fn either_broker_may_fail_at_any_step_of_a_move() {
         let step = [Step::Copied, Step::Sealed, Step::Begun][(round + round / 3) % 3];
         let fault = [Fault::SourceDies, Fault::TargetDies, Fault::TargetHangs][round % 3];
         let source = site.owners(0, STREAM).await[0];
-        drain(&site, source, Method::PUT).await;
         // So each step lasts long enough to be seen.
         (0..4).for_each(|broker| site.set_syncs(broker, Syncs::Slow(Duration::from_millis(100))));
+        drain(&site, source, Method::PUT).await;
         let target = until(async || target_at(&site, source, step), Option::is_some)
             .await
             .unwrap();

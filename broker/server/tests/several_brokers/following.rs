@@ -8,17 +8,15 @@ use serde_json::json;
 
 use crate::{
     records::{publisher, receive_all, send},
-    site::{Site, until},
+    site::Site,
     support::{STREAM, wire, within},
 };
 
 /// Makes a stream, and returns the leader of shard 0 and another broker.
 async fn with_stream(site: &Site, shards: u32) -> (u8, u8) {
-    site.until_view(0, |view| view["level"] == 2).await;
     site.put_stream(0, STREAM, json!({"class": "quorum", "shards": shards}))
         .await;
-    site.until_all_copies().await;
-    let leader = site.leaders(0, STREAM).await[0];
+    let leader = site.settled_leaders(STREAM).await[0];
     (leader, (leader + 1) % 3)
 }
 
@@ -36,13 +34,6 @@ async fn a_client_without_features_is_reset_and_its_openings_wait_for_the_electi
 
     site.signal(leader, Signal::STOP);
     let paused = Instant::now();
-    // On a busy machine a process runs on for a moment, and would answer the next opening.
-    let status = format!("/proc/{}/status", site[leader].id());
-    until(
-        async || std::fs::read_to_string(&status).unwrap(),
-        |status| status.contains("(stopped)"),
-    )
-    .await;
     let (mut again, mut answers) = wire::publisher_again(&connection, 7).await;
     let reset = within(recv.received_reset()).await.unwrap();
     assert_eq!(reset, Some(ErrorCode::NotLeader.to_wire().into()));

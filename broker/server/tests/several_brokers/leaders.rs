@@ -16,11 +16,7 @@ impl Site {
     /// Waits until each of three brokers leads so many shards.
     async fn until_each_leads(&self, shards: u64) {
         for broker in 0..3 {
-            until(
-                async || self.metric(broker, "felix_quorum_leaders").await,
-                |led| *led == shards,
-            )
-            .await;
+            self.until_metric(broker, "felix_quorum_leaders", shards).await;
         }
     }
 }
@@ -30,7 +26,7 @@ async fn producers_and_names_outlive_their_leader() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
         .await;
-    let leader = site.leaders(0, STREAM).await[0];
+    let leader = site.settled_leaders(STREAM).await[0];
     let other = (leader + 1) % 3;
     let client = site[other].client().await;
     let billing = async || {
@@ -94,13 +90,12 @@ async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
         load.until_acks().await.unwrap();
         load.take_pauses().into_values().max().unwrap()
     };
-    site.until_all_copies().await;
-    site.until_each_leads(2).await;
+    let leaders = site.settled_leaders(STREAM).await;
     let (before, usual) = (handovers(&site).await, longest_pause().await);
     let (_endpoint, connection, _send, _recv) = wire::greeted(&site[2]).await;
     let mut first = wire::open_publish(7);
     if let Frame::OpenPublish(open) = &mut first {
-        open.shard.0 = shards_of(&site.leaders(2, STREAM).await, 2)[0];
+        open.shard.0 = shards_of(&leaders, 2)[0];
     }
     let (_batches, mut answers) = wire::opened_by(&connection, first).await;
     let ((), last) = tokio::join!(site.stop(2), wire::read_frame(&mut answers));
@@ -123,8 +118,7 @@ async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
 async fn a_leader_without_followers_neither_acks_nor_delivers() {
     let site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "quorum"})).await;
-    site.until_all_copies().await;
-    let leader = site.leaders(0, STREAM).await[0];
+    let leader = site.settled_leaders(STREAM).await[0];
     let client = site[leader].client().await;
     let (orders, mut all) = (
         publisher(&client, STREAM).await,

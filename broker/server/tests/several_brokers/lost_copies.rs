@@ -16,6 +16,7 @@ async fn a_restored_volume_is_refused_and_a_wiped_one_takes_its_place() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
         .await;
+    site.until_all_copies().await;
     let sender = publisher(&site[0].client().await, STREAM).await;
     let mut stored = send(&sender, 0..50, 8).await;
     let give_up = format!("{}?volumeLost=true", site.id(2).await);
@@ -45,6 +46,7 @@ async fn a_restored_volume_is_refused_and_a_wiped_one_takes_its_place() {
         |leaders| leaders.contains(&2),
     )
     .await;
+    site.until_whole().await;
     site.kill(1).await;
     stored.extend(send(&sender, 150..200, 8).await);
     receive_all(&mut from_the_start(&site[2].client().await, STREAM).await, stored).await;
@@ -56,6 +58,7 @@ async fn the_last_copy_serves_nothing_until_a_person_says_so() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 2}))
         .await;
+    site.until_all_copies().await;
     let mut stored = send(&publisher(&site[0].client().await, STREAM).await, 0..50, 8).await;
     let lost = [site.id(1).await, site.id(2).await];
     // These records need broker 0, so it has all.
@@ -75,6 +78,10 @@ async fn the_last_copy_serves_nothing_until_a_person_says_so() {
         "recover-shards",
     )
     .await;
+    for number in [0, 1] {
+        site.until_metric(number, "felix_quorum_shards_without_leader", 2)
+            .await;
+    }
     assert_eq!(
         site.get(1, "streams/orders").await["stream"]["waitingShards"],
         json!([0, 1])
@@ -87,7 +94,6 @@ async fn the_last_copy_serves_nothing_until_a_person_says_so() {
         site.call(1, Method::GET, "streams/orders/subscriptions").await.0,
         503
     );
-    assert_eq!(site.metric(0, "felix_quorum_shards_without_leader").await, 2);
 
     let recover = async |lost: &[String]| {
         site.change(

@@ -12,6 +12,8 @@ use crate::{
 
 /// Each record has a batch of its own, which is too large for the journal.
 const RECORD_BYTES: usize = 70_000;
+const LAG: &str = "felix_replication_lag_records";
+const REPAIRED: &str = "felix_repaired_batches_total";
 
 fn first_segment(site: &Site, broker: u8) -> PathBuf {
     let mut entries = fs::read_dir(site.volume(broker).join("logs"))
@@ -53,21 +55,14 @@ async fn fill(site: &Site, broker: u8) -> Stored {
 
 /// A stream whose ring is too small for its first records. The leader comes first among the brokers.
 async fn one_shard() -> (Site, [u8; 3]) {
-    let site = Site::new().with_three_brokers().await;
+    let site = Site::new().with_little_memory().with_three_brokers().await;
     site.put_stream(
         0,
         STREAM,
         json!({"class": "quorum", "ringBytes": 256 << 10, "slowSubscriber": {"windowBytes": 64 << 10}}),
     )
     .await;
-    site.until_all_copies().await;
-    // Any other leader would hand the shard over in the middle of the test.
-    until(
-        async || site.get(0, "streams/orders/shards").await["shards"][0].take(),
-        |shard| shard["leader"].is_string() && shard["leader"] == shard["preferredLeader"],
-    )
-    .await;
-    let leader = site.leaders(0, STREAM).await[0];
+    let leader = site.settled_leaders(STREAM).await[0];
     (site, [0, 1, 2].map(|next| (leader + next) % 3))
 }
 
@@ -75,6 +70,7 @@ async fn one_shard() -> (Site, [u8; 3]) {
 async fn a_subscriber_is_told_a_gap_only_for_what_no_copy_has() {
     let (mut site, brokers @ [leader, _, last]) = one_shard().await;
     let mut stored = fill(&site, leader).await;
+    site.until_metric(leader, LAG, 0).await;
     for (record, copies) in [(1, 1), (3, 2), (5, 3), (6, 2)] {
         for broker in &brokers[..copies] {
             damage(&site, *broker, record).await;
@@ -85,30 +81,26 @@ async fn a_subscriber_is_told_a_gap_only_for_what_no_copy_has() {
     let mut rest = stored.split_off(&3);
     receive_all(&mut reader, stored).await;
     // The second copy learns of its damage when it is asked. By then the leader has all the answers that it can get.
-    until(
-        async || site.metric(brokers[1], "felix_log_damaged_shards").await,
-        |shards| *shards == 1,
-    )
-    .await;
+    site.until_metric(brokers[1], "felix_log_damaged_shards", 1).await;
     site.start(last).await;
     rest.remove(&5);
     assert_eq!(receive(&mut reader, rest).await, [0]);
-    assert_eq!(site.metric(leader, "felix_repaired_batches_total").await, 3);
+    site.until_metric(leader, REPAIRED, 3).await;
 }
 
 #[tokio::test]
 async fn a_leader_repairs_what_it_cannot_read_for_a_follower() {
     let (mut site, [leader, _, behind]) = one_shard().await;
     site.stop(behind).await;
-    let stored = fill(&site, leader).await;
+    let mut stored = fill(&site, leader).await;
+    // These push the first records out of the leader's memory, so it has to read them however soon the follower is back.
+    let orders = publisher(&site[leader].client().await, STREAM).await;
+    stored.extend(send(&orders, 20..80, RECORD_BYTES).await);
     damage(&site, leader, 2).await;
     site.start(behind).await;
+    site.until_metric(leader, REPAIRED, 1).await;
+    site.until_metric(leader, LAG, 0).await;
     site.until_all_copies().await;
-    until(
-        async || site.metric(leader, "felix_repaired_batches_total").await,
-        |batches| *batches == 1,
-    )
-    .await;
     receive_all(
         &mut from_the_start(&site[leader].client().await, STREAM).await,
         stored,
@@ -118,10 +110,9 @@ async fn a_leader_repairs_what_it_cannot_read_for_a_follower() {
 
 #[tokio::test]
 async fn a_copy_that_starts_with_damage_gets_its_records_back() {
-    let (mut site, [leader, damaged, last]) = one_shard().await;
-    site.stop(last).await;
+    let (mut site, [leader, damaged, _]) = one_shard().await;
     fill(&site, leader).await;
-    site.start(last).await;
+    site.until_metric(leader, LAG, 0).await;
     site.stop(damaged).await;
     damage(&site, damaged, 2).await;
     // So the start reads the whole log.

@@ -12,7 +12,7 @@ use std::{
 use felix_load::{Load, Pace};
 use hyper::Method;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
@@ -89,6 +89,12 @@ impl Site {
     pub(crate) fn without_direct_routes(mut self) -> Self {
         self.flags
             .insert("advertised-tls-name", "elsewhere.test".to_owned());
+        self
+    }
+
+    /// A leader then keeps less than 4 MiB in memory for a follower that is behind, even for one that has only just left.
+    pub(crate) fn with_little_memory(mut self) -> Self {
+        self.flags.insert("memory-budget", "64MiB".to_owned());
         self
     }
 
@@ -191,12 +197,14 @@ impl Site {
         assert!(self.brokers.remove(&number).unwrap().terminate().await.success());
     }
 
+    /// With `STOP` it waits until all threads have stopped. On a busy machine they run on for a moment.
     pub(crate) fn signal(&self, number: u8, signal: Signal) {
-        kill_process(
-            Pid::from_raw(self[number].id().try_into().unwrap()).unwrap(),
-            signal,
-        )
-        .unwrap();
+        let process = Pid::from_raw(self[number].id().try_into().unwrap()).unwrap();
+        kill_process(process, signal).unwrap();
+        if signal == Signal::STOP {
+            let events = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            rustix::io::retry_on_intr(|| waitid(WaitId::Pid(process), events)).unwrap();
+        }
     }
 
     pub(crate) async fn call(&self, number: u8, method: Method, path: &str) -> (u16, Value) {
@@ -227,6 +235,10 @@ impl Site {
     }
 
     pub(crate) async fn put_stream(&self, number: u8, name: &str, spec: Value) {
+        if spec["class"] == "quorum" {
+            self.until_view(number, |view| view["level"].as_u64() >= Some(2))
+                .await;
+        }
         let (status, answer) = self
             .change(
                 number,
@@ -268,6 +280,27 @@ impl Site {
         .unwrap()
     }
 
+    /// The same once all copies are there, and each broker knows that the preferred ones lead. Any other leader, which a slow start
+    /// can bring, would hand over in the middle of a test.
+    pub(crate) async fn settled_leaders(&self, stream: &str) -> Vec<u8> {
+        let path = format!("streams/{stream}/shards");
+        let is_settled =
+            |shard: &Value| shard["leader"].is_string() && shard["leader"] == shard["preferredLeader"];
+        for number in self.brokers.keys() {
+            until(
+                async || self.get(*number, &path).await,
+                |view| {
+                    view["shards"]
+                        .as_array()
+                        .is_some_and(|shards| shards.iter().all(is_settled))
+                },
+            )
+            .await;
+        }
+        self.until_all_copies().await;
+        self.leaders(0, stream).await
+    }
+
     /// Makes a stream, and puts a load on it with clients of the brokers 0 and 1.
     pub(crate) async fn load(&self, stream: &str, spec: Value) -> Load {
         self.put_stream(0, stream, spec).await;
@@ -275,7 +308,8 @@ impl Site {
         Load::start(&clients, &[stream], Pace::default()).await.unwrap()
     }
 
-    /// Waits until all running brokers serve, and each quorum shard has a leader and all its copies.
+    /// Waits until all running brokers serve, and each quorum shard has a leader and all its copies. A copy may still lack the
+    /// records of the last two seconds.
     pub(crate) async fn until_all_copies(&self) {
         let lacks = ["shardsShortOfCopies", "shardsWithoutLeader", "shardsMoving"];
         for number in self.brokers.keys() {
@@ -302,6 +336,14 @@ impl Site {
 
     pub(crate) async fn metric(&self, number: u8, series: &str) -> u64 {
         metric(&self[number].metrics_text().await, series).unwrap()
+    }
+
+    pub(crate) async fn until_metric(&self, number: u8, series: &str, wanted: u64) {
+        until(
+            async || (series, self.metric(number, series).await),
+            |(_, value)| *value == wanted,
+        )
+        .await;
     }
 
     pub(crate) async fn until_view(&self, number: u8, holds: impl Fn(&Value) -> bool) -> Value {
