@@ -23,6 +23,7 @@ use felix_broker::{
 };
 use felix_client::{ErrorCode, PublishError, Record};
 use felix_wire::{FRAME_HEAD_LEN, Frame, MAX_HEADER_NAME_BYTES, MAX_RECORD_HEADERS, MAX_STREAM_NAME_BYTES};
+use futures::{StreamExt, stream};
 use quinn::{ConnectionError, Endpoint, ReadExactError, TransportConfig};
 use support::{
     STREAM, broker_of, broker_with, broker_with_lanes, by_lane, client_of, metric, publish, until_metric,
@@ -241,16 +242,21 @@ async fn producers() {
     let (mut staying, mut staying_recv) = publisher_of(&connection, 0).await;
     within(staying.write_all(&batch(0, 0, b"first"))).await.unwrap();
     assert_eq!(answers(&mut staying_recv, 1).await, [Ok(0)]);
-    // One more than the shard remembers of those that have gone.
-    for producer in 1..=PRODUCERS + 1 {
+    let come_and_go = async |producer: u64| {
         let (mut send, mut recv) = publisher_of(&connection, producer.into()).await;
         within(send.write_all(&batch(producer.into(), 0, b"first")))
             .await
             .unwrap();
-        assert_eq!(answers(&mut recv, 1).await, [Ok(producer)]);
+        assert!(matches!(answers(&mut recv, 1).await[..], [Ok(_)]));
         send.finish().unwrap();
         assert!(within(recv.read_to_end(0)).await.unwrap().is_empty());
-    }
+    };
+    // One more than the shard remembers of those that have gone. Only the order of the first two matters.
+    come_and_go(1).await;
+    come_and_go(2).await;
+    stream::iter(3..=PRODUCERS + 1)
+        .for_each_concurrent(16, &come_and_go)
+        .await;
     within(staying.write_all(&batch(0, 1, b"second"))).await.unwrap();
     assert_eq!(answers(&mut staying_recv, 1).await, [Ok(PRODUCERS + 2)]);
     for (producer, answer) in [
