@@ -1,5 +1,5 @@
 //! Scenarios that change something that all nodes share, or in which how soon something happens is part of the promise. They
-//! run one after another.
+//! run one after another. `dev/e2e` lets two of the shared ones use the minutes for which that of the node tuner waits.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -1,7 +1,7 @@
 //! The operator is killed at each call by which it changes something, once before the call is forwarded and once after
 //! it was done but not answered, and started again: what it ends with is what it ends with undisturbed.
 
-use std::collections::BTreeMap;
+use std::{cell::OnceCell, collections::BTreeMap};
 
 use anyhow::{Context, Result, ensure};
 use felix_e2e::{
@@ -14,6 +14,8 @@ use serde_json::{Value, json};
 
 /// Looks, a fifth of a second apart, over which nothing may change for a run to count as over.
 const STILL: usize = 12;
+/// The same when the objects are those that an earlier run has ended with. An event may still follow.
+const STILL_IF_KNOWN: usize = 2;
 
 /// Runs in which a call may fail to come, before it counts as one that does not.
 const ATTEMPTS: usize = 2;
@@ -89,6 +91,8 @@ struct Lab<'a> {
     operator: ProxiedOperator,
     /// Under Retain a deletion is the garbage collector's work alone; under Delete the operator has a part in it.
     deletion_policy: &'static str,
+    /// What the first undisturbed creation has left. A later one is over as soon as it has left the same.
+    created: OnceCell<Objects>,
 }
 
 impl<'a> Lab<'a> {
@@ -101,6 +105,7 @@ impl<'a> Lab<'a> {
             } else {
                 "Retain"
             },
+            created: OnceCell::new(),
         })
     }
 
@@ -109,6 +114,8 @@ impl<'a> Lab<'a> {
         self.lead_up_to(phase, name).await?;
         self.operator.proxy.begin(None);
         self.act(phase, name).await?;
+        // All runs are compared with this one, so it has to be still for twice as long.
+        self.settled(phase, name).await?;
         let objects = self.settled(phase, name).await?;
         let calls = self
             .operator
@@ -179,7 +186,8 @@ impl<'a> Lab<'a> {
         self.operator.proxy.begin(None);
         if phase != Phase::Create {
             self.act(Phase::Create, name).await?;
-            self.settled(Phase::Create, name).await?;
+            let objects = self.settled(Phase::Create, name).await?;
+            self.created.get_or_init(|| objects);
         }
         Ok(())
     }
@@ -231,7 +239,9 @@ impl<'a> Lab<'a> {
             );
             same = if now == before { same + 1 } else { 0 };
             before = now;
-            Ok((same >= STILL).then(|| before.1.clone()))
+            let is_known = phase == Phase::Create && self.created.get() == Some(&before.1);
+            let enough = if is_known { STILL_IF_KNOWN } else { STILL };
+            Ok((same >= enough).then(|| before.1.clone()))
         })
         .await
     }
