@@ -38,6 +38,11 @@ impl Group {
         self.successors(to, local).next().is_some()
     }
 
+    /// Whether all that a copy lacks is in memory. What has to be read from the log for it may wait behind many other shards.
+    pub(crate) fn is_close_behind(&self, id: CopyId) -> bool {
+        self.matched(id) + 1 >= self.node.store().first_recent()
+    }
+
     /// Whether it has a reason of its own to begin now.
     pub(crate) fn should_hand_over(&self, local: &Local) -> bool {
         self.lead

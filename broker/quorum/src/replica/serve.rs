@@ -86,7 +86,9 @@ impl Replica {
         let Stage::Member(group) = &mut self.stage else {
             return false;
         };
-        if group.hands_over() || !group.can_hand_over(to, &self.local) {
+        // Publishers wait from now on, and a leader that can choose its successor is in no hurry.
+        let would_be_slow = to.is_some_and(|to| !group.is_close_behind(to));
+        if group.hands_over() || would_be_slow || !group.can_hand_over(to, &self.local) {
             return group.hands_over();
         }
         group.begin_hand_over(to);

@@ -248,6 +248,22 @@ fn a_log_with_notes_opens_on_a_disk_without_a_free_byte() {
 }
 
 #[test]
+fn publishers_do_not_wait_for_a_successor_that_needs_batches_from_the_log() {
+    let mut cluster = calm(0, 3, 1);
+    cluster.limits.kept_bytes = 0;
+    let mut cluster = started(cluster);
+    let (leader, successor) = (cluster.copy(0, 0).unwrap(), cluster.shards[0].copy_on(1));
+    let hand_over = || leader.drive(|replica, out| replica.hand_over(successor, out));
+    cluster.network.cut.insert((0, 1));
+    cluster.get_ack(0);
+    let copies = leader.state().replica.status().copies;
+    assert!(copies.iter().all(|copy| copy.has_caught_up) && !hand_over());
+    cluster.network.cut.clear();
+    cluster.run_until("a hand-over", |_| hand_over());
+    cluster.run_until("the successor", |cluster| cluster.leader(0) == Some(1));
+}
+
+#[test]
 fn a_hand_over_finishes_acks_and_stores_positions() {
     let mut cluster = three();
     let old = cluster.copy(0, 0).unwrap();
