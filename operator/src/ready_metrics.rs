@@ -142,7 +142,7 @@ fn encode(
             streams.encode_family(&labels)?.encode_gauge(&count)?;
         }
     }
-    let help = "Durable FelixStreams of the cluster that have lost all records, until the loss is accepted";
+    let help = "FelixStreams of the cluster that have lost records, until the loss is accepted";
     let mut lost = encoder.encode_descriptor("felix_cluster_lost_streams", help, None, MetricType::Gauge)?;
     for ((namespace, cluster), told) in told {
         lost.encode_family(&[("namespace", namespace), ("cluster", cluster)])?
