@@ -92,6 +92,16 @@ impl Load {
         self.until_read_by(0..self.clients.len()).await
     }
 
+    /// Lets pauses begin now at the earliest, so that the idle time before a fault does not count as part of it.
+    pub fn count_pauses_from_now(&self) {
+        let now = Instant::now();
+        for shard in self.shards() {
+            for client in &mut shard.notes().progress {
+                client.count_from(now);
+            }
+        }
+    }
+
     /// By stream and shard, the longest time between two acks for one client since the last call.
     ///
     /// Without any fault, that is the interval of the [`Pace`].

@@ -67,6 +67,11 @@ impl Progress {
         };
     }
 
+    /// Forgets all pauses, and the part of the current one that has passed.
+    pub(crate) fn count_from(&mut self, now: Instant) {
+        (self.acked, self.longest_pause) = (self.acked.max(now), Duration::ZERO);
+    }
+
     /// The longest pause since the last call. One that has not ended counts too.
     pub(crate) fn take_pause(&mut self, now: Instant) -> Duration {
         mem::take(&mut self.longest_pause).max(now - self.acked)
@@ -93,5 +98,8 @@ mod tests {
         progress.ack(at(2), at(6));
         assert_eq!(progress.take_pause(at(7)).as_secs(), 5);
         assert_eq!(progress.take_pause(at(9)).as_secs(), 3);
+        progress.count_from(at(10));
+        progress.ack(at(3), at(12));
+        assert_eq!(progress.take_pause(at(13)).as_secs(), 2);
     }
 }

@@ -112,8 +112,10 @@ async fn start(space: &Space, streams: usize, shards: usize) -> Result<(Brokers<
     let names: Vec<_> = (0..streams).map(|number| format!("orders-{number}")).collect();
     let objects: Vec<_> = names.iter().map(|name| stream(name, "demo", &spec)).collect();
     space.ready_cluster(&cluster("demo", &three), &objects).await?;
+    // Two cores have to stand for three nodes, the control plane and the client. Each shard still has a record under way when its
+    // leader is found to be dead.
     let pace = Pace {
-        interval: Duration::from_millis(250),
+        interval: Duration::from_millis(800),
         bytes: 16,
     };
     let brokers = Brokers::find(space, streams * shards).await?;
@@ -135,7 +137,7 @@ impl Trial<'_> {
     /// Returns the p99 of the time without acks, of the shards that lost their leader.
     async fn play(&mut self, (name, fault, api): Case, rounds: u32) -> Result<Duration> {
         self.take_away(api).await?;
-        let [mut hit, mut slowest, mut returns] = <[Times; 3]>::default();
+        let [mut hit, mut slowest] = <[Times; 2]>::default();
         let (mut leaders, began) = (self.brokers.until_balanced().await?, Instant::now());
         for round in 1..=rounds {
             self.node = self.node % 3 + 1;
@@ -146,17 +148,21 @@ impl Trial<'_> {
             pauses.sort_unstable();
             slowest.extend(pauses.last().copied());
             hit.extend(pauses.into_iter().rev().take(leaders[self.node - 1]));
-            leaders = self.brokers.until_balanced().await?;
-            self.load.until_acks().await?;
-            self.load.until_read().await?;
-            returns.extend(self.load.take_pauses().into_values().max());
+            // The next fault comes while leaderships are still returning, so it hits more than a third of them.
+            leaders = self.brokers.until_caught_up().await?;
             eprintln!(
                 "failover: {name}, round {round} after {:.0?}: time without acks {hit}",
                 began.elapsed()
             );
         }
         eprintln!("failover: {name}: the slowest shard of each round: {slowest}");
-        eprintln!("failover: {name}: the slowest shard while the broker came back: {returns}");
+        self.load.take_latencies();
+        self.brokers.until_balanced().await?;
+        self.load.until_acks().await?;
+        eprintln!(
+            "failover: {name}: acks while the leaderships returned at the end: {}",
+            self.load.take_latencies()
+        );
         Ok(hit.percentile(99))
     }
 
@@ -188,12 +194,13 @@ impl Trial<'_> {
         if self.api == Api::Paused {
             kube(&["pause", "kube-apiserver"]).await?;
         }
-        self.load.take_pauses();
-        match fault {
-            Fault::BrokerKilled => self.brokers.kill(&node).await?,
-            Fault::NodeKilled => kube(&["kill-node", &node]).await?,
-            Fault::CutOff => kube(&["cut-node", &node]).await?,
-        }
+        let command = match fault {
+            Fault::BrokerKilled => self.brokers.command_to_kill(&node).await?,
+            Fault::NodeKilled => format!("kill-node {node}"),
+            Fault::CutOff => format!("cut-node {node}"),
+        };
+        self.load.count_pauses_from_now();
+        kube(&Vec::from_iter(command.split(' '))).await?;
         self.load.until_acks().await?;
         self.load.until_read().await?;
         Ok(self.load.take_pauses().into_values().collect())

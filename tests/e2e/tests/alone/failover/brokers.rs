@@ -1,5 +1,7 @@
 //! Three brokers on the three nodes of `dev/kube`, which are watched and killed without the API server.
 
+use std::num::NonZeroU32;
+
 use anyhow::{Context, Result, ensure};
 use felix_client::Client;
 use felix_e2e::{Samples, Space, USUAL, poll, run};
@@ -7,9 +9,13 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 
 pub(super) async fn kube(arguments: &[&str]) -> Result<()> {
+    ask_kube(arguments).await.map(drop)
+}
+
+async fn ask_kube(arguments: &[&str]) -> Result<String> {
     let script =
         std::env::var("FELIX_KUBE").context("FELIX_KUBE must name dev/kube, which can kill nodes")?;
-    run(&script, arguments).await.map(drop)
+    run(&script, arguments).await
 }
 
 pub(super) struct Brokers<'a> {
@@ -60,33 +66,37 @@ impl<'a> Brokers<'a> {
             .await?)
     }
 
-    /// Waits until all copies have caught up and each broker leads its third. Returns how many shards each leads.
+    /// Waits until all copies have caught up. Returns how many shards each broker leads.
+    pub(super) async fn until_caught_up(&self) -> Result<Vec<usize>> {
+        self.until_each_leads(0).await
+    }
+
+    /// The same, and until each broker leads its third.
     pub(super) async fn until_balanced(&self) -> Result<Vec<usize>> {
+        self.until_each_leads(self.shards / 3).await
+    }
+
+    async fn until_each_leads(&self, least: usize) -> Result<Vec<usize>> {
         poll("the brokers share the shards", USUAL, async || {
             let mut leaders = Vec::new();
             for address in &self.addresses {
                 let samples = scrape(address).await?;
-                for lack in [
-                    "felix_quorum_shards_short_of_copies",
-                    "felix_quorum_shards_without_leader",
-                ] {
-                    let shards = samples.value(lack, &[]);
-                    ensure!(shards == Some(0.0), "{lack} is {shards:?} at {address}");
-                }
+                let short = samples.value("felix_quorum_shards_short_of_copies", &[]);
+                ensure!(short == Some(0.0), "{short:?} shards lack copies at {address}");
+                ensure!(
+                    samples.value("felix_ready", &[]) == Some(1.0),
+                    "{address} is not ready"
+                );
                 leaders.push(samples.sum("felix_quorum_leaders") as usize);
             }
-            let is_even = leaders.iter().all(|led| *led >= self.shards / 3);
-            ensure!(
-                is_even && leaders.iter().sum::<usize>() == self.shards,
-                "they lead {leaders:?}"
-            );
+            ensure!(leaders.iter().all(|led| *led >= least), "they lead {leaders:?}");
             Ok(Some(leaders))
         })
         .await
     }
 
-    /// Sends SIGKILL to the broker on a node.
-    pub(super) async fn kill(&self, node: &str) -> Result<()> {
+    /// The arguments with which `dev/kube` sends SIGKILL to the broker on a node.
+    pub(super) async fn command_to_kill(&self, node: &str) -> Result<String> {
         let ctr = format!("ctr -a /run/felix-kube/node-{node}/containerd.sock -n k8s.io");
         let filter = format!(
             r#"labels."io.kubernetes.pod.namespace"=={},labels."io.kubernetes.container.name"==broker"#,
@@ -94,9 +104,11 @@ impl<'a> Brokers<'a> {
         );
         // Containers that have ended are still listed, but have no task.
         let script = format!(
-            r#"ids=$({ctr} containers list -q '{filter}'); {ctr} tasks kill -s SIGKILL "$({ctr} tasks list -q | grep -Fx "$ids")""#
+            r#"ids=$({ctr} containers list -q '{filter}'); {ctr} tasks list | grep -F "${{ids:?}}" | awk '$3 == "RUNNING" {{ print $2 }}'"#
         );
-        kube(&["exec-node", node, "sh", "-euc", &script]).await
+        let found = ask_kube(&["exec-node", node, "sh", "-euc", &script]).await?;
+        let process: NonZeroU32 = found.trim().parse().context("no broker runs on the node")?;
+        Ok(format!("exec-node {node} kill -KILL {process}"))
     }
 }
 
