@@ -56,6 +56,28 @@ pub(crate) struct Notes {
     pub(crate) latencies: Times,
     /// The clients that still send or wait for acks.
     pub(crate) publishers: usize,
+    /// The changes of the leader whose pauses were taken.
+    changes_taken: usize,
+}
+
+impl Notes {
+    /// For each change of the leader since the last call, the longest pause that a client has had.
+    pub(crate) fn take_leader_changes(&mut self) -> Vec<Duration> {
+        let longest = |offset| {
+            let clients = self.progress.iter().enumerate();
+            clients
+                .map(|(client, acks)| acks.pause_around(self.history.acks_before(client, offset)))
+                .max()
+        };
+        let pauses: Vec<_> = self
+            .history
+            .control_offsets()
+            .skip(self.changes_taken)
+            .filter_map(longest)
+            .collect();
+        self.changes_taken += pauses.len();
+        pauses
+    }
 }
 
 impl Shard {
@@ -66,6 +88,7 @@ impl Shard {
             progress: vec![Progress::new(Instant::now()); clients],
             latencies: Times::default(),
             publishers: clients,
+            changes_taken: 0,
         };
         Self {
             name,

@@ -84,6 +84,18 @@ impl History {
             .map_or(0, |offset| offset + 1)
     }
 
+    /// The offsets of the brokers' own batches. Each new leader writes one.
+    pub(crate) fn control_offsets(&self) -> impl Iterator<Item = u64> {
+        (0..)
+            .zip(&self.seen)
+            .filter_map(|(offset, id)| id.is_none().then_some(offset))
+    }
+
+    /// How many records of a client were acknowledged with a lower offset.
+    pub(crate) fn acks_before(&self, client: usize, offset: u64) -> usize {
+        self.acked[client].partition_point(|acked| *acked < offset)
+    }
+
     pub(crate) fn position(&self, reader: usize) -> u64 {
         self.readers[reader]
     }

@@ -120,6 +120,18 @@ impl Load {
             .collect()
     }
 
+    /// The time between two acks at each change of a quorum shard's leader since the last call. A change of its copies counts too.
+    pub async fn take_leader_changes(&self) -> Result<Times> {
+        self.until_acks().await?;
+        self.until_read().await?;
+        let mut all = Times::default();
+        all.extend(
+            self.shards()
+                .flat_map(|shard| shard.notes().take_leader_changes()),
+        );
+        Ok(all)
+    }
+
     /// The time from sending to ack of each record that was acknowledged since the last call.
     pub fn take_latencies(&self) -> Times {
         let mut all = Times::default();

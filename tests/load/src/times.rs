@@ -5,6 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// So many acks before and after a change of the leader belong to it: the old leader finishes some, and the client may change its
+/// route to the new one.
+const NEIGHBOURS: usize = 5;
+
 /// Times, which are shown as p50, p99 and maximum.
 #[derive(Clone, Debug, Default)]
 pub struct Times(Vec<Duration>);
@@ -48,6 +52,8 @@ pub(crate) struct Progress {
     pub(crate) sent: Instant,
     acked: Instant,
     longest_pause: Duration,
+    /// The pause before each ack.
+    pauses: Vec<Duration>,
 }
 
 impl Progress {
@@ -56,18 +62,27 @@ impl Progress {
             sent: now,
             acked: now,
             longest_pause: Duration::ZERO,
+            pauses: Vec::new(),
         }
     }
 
     pub(crate) fn ack(&mut self, sent: Instant, now: Instant) {
-        *self = Self {
-            sent,
-            acked: now,
-            longest_pause: self.longest_pause.max(now - self.acked),
-        };
+        let pause = now - self.acked;
+        self.pauses.push(pause);
+        (self.sent, self.acked, self.longest_pause) = (sent, now, self.longest_pause.max(pause));
     }
 
-    /// Forgets all pauses, and the part of the current one that has passed.
+    /// The longest pause before the ack of this number or one of its neighbours.
+    pub(crate) fn pause_around(&self, ack: usize) -> Duration {
+        let near = self
+            .pauses
+            .iter()
+            .take(ack + NEIGHBOURS + 1)
+            .skip(ack.saturating_sub(NEIGHBOURS));
+        near.copied().max().unwrap_or_default()
+    }
+
+    /// Forgets the longest pause, and the part of the current one that has passed.
     pub(crate) fn count_from(&mut self, now: Instant) {
         (self.acked, self.longest_pause) = (self.acked.max(now), Duration::ZERO);
     }
@@ -87,6 +102,19 @@ mod tests {
         let mut times = Times::default();
         times.extend((1..=150).rev().map(Duration::from_secs));
         assert_eq!(times.to_string(), "p50 75.00s, p99 149.00s, max 150.00s of 150");
+    }
+
+    #[test]
+    fn a_pause_counts_for_the_acks_around_it() {
+        let start = Instant::now();
+        let mut progress = Progress::new(start);
+        for seconds in (1..=10).chain(20..30) {
+            progress.ack(start, start + Duration::from_secs(seconds));
+        }
+        assert_eq!(
+            [4, 5, 15, 16].map(|ack| progress.pause_around(ack).as_secs()),
+            [1, 10, 10, 1]
+        );
     }
 
     #[test]

@@ -18,14 +18,20 @@ const REPOSITORY: &str = "localhost/felix-broker";
 /// What a hand-over may cost at the 99th percentile.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
-/// An image change hands each shard over twice or more. Its longest pause counts, which includes the interval of the load.
+/// An image change hands each shard over twice or more. Returns the pause at each hand-over, which includes the interval of the load.
 pub(super) async fn measure_image_changes(space: &Space, load: &Load, rounds: usize) -> Result<Times> {
     let mut pauses = Times::default();
+    // The end of a container syncs this machine's file system. What a build has left there would stall the volumes of all nodes.
+    run("sync", &[]).await?;
+    load.take_leader_changes().await?;
     for round in 1..=rounds {
         pauses.append(change_image(space, load, round).await?);
     }
     eprintln!("three-brokers: {rounds} image changes; longest pause of each shard in each: {pauses}");
-    Ok(pauses)
+    let hand_overs = load.take_leader_changes().await?;
+    eprintln!("three-brokers: {rounds} image changes; pause at each hand-over: {hand_overs}");
+    ensure!(!hand_overs.percentile(1).is_zero(), "no hand-over was seen");
+    Ok(hand_overs)
 }
 
 pub(super) fn check_pauses(pauses: &Times) -> Result<()> {
