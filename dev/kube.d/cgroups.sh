@@ -36,15 +36,11 @@ enable_controllers() {
 }
 
 cgroups_of() { # node: every folder of its sub-tree, deepest first
-  local base
-  for base in "$cgroup_root/felix-node-$1" "$cgroup_root"/*/"felix-node-$1"; do
-    [ ! -d "$base" ] || find "$base" -depth -type d 2>/dev/null || true
-  done
+  find "$cgroup_root/felix-node-$1" "$cgroup_root"/*/"felix-node-$1" -depth -type d 2>/dev/null || true
 }
 
 processes_in_cgroup() { # node
-  local dir
-  for dir in $(cgroups_of "$1"); do cat "$dir/cgroup.procs" 2>/dev/null || true; done | sort -u
+  cgroups_of "$1" | sed 's|$|/cgroup.procs|' | { xargs -r cat 2>/dev/null || true; } | sort -u
 }
 
 remove_cgroups() { # node

@@ -95,9 +95,10 @@ kube_load() { # image archive
 }
 
 kube_kill_node() { # node
+  # The link goes first, because a machine that loses power tells nobody that its sockets are closed.
+  ip -n "felix-node-$1" link set eth0 down
   end_processes_of_node "$1"
   rm -f "$run"/*-"$1".pid
-  ip -n "felix-node-$1" link set eth0 down
   make_routes
 }
 

@@ -108,7 +108,8 @@ await() {
       say "kube: still waiting for $what"
       told=$((SECONDS + 60))
     fi
-    sleep 0.1
+    # A kubectl takes a tenth of a second from the processors that the awaited component needs.
+    sleep 0.3
   done
 }
 
