@@ -88,6 +88,23 @@ async fn full_processors_and_slow_syncs_cause_no_failover_and_prevent_none() {
     println!("a broker killed while syncs take 1 s: {pause:.2?} without acks");
     (0..3).for_each(|broker| site.set_syncs(broker, Syncs::Normal));
     load.finish().await.unwrap();
+    // The zeros above would also come from a counter that never counts.
+    for series in [
+        "felix_failovers_total",
+        "felix_failover_seconds_count",
+        "felix_catalogue_leader",
+    ] {
+        until(
+            async || {
+                (
+                    series,
+                    site.metric(0, series).await + site.metric(1, series).await,
+                )
+            },
+            |(_, sum)| *sum > 0,
+        )
+        .await;
+    }
 }
 
 async fn shards_leave_a_disk(syncs: Syncs) {

@@ -199,7 +199,8 @@ async fn a_broker_whose_memory_is_held_by_clients_still_follows() {
 /// With an optimised broker, which the variable `BROKER` names, there are 1,000 shards and the promised bound.
 #[tokio::test]
 async fn idle_quorum_shards_cost_little() {
-    let (shards, bound) = std::env::var_os("BROKER").map_or((100, 15.0), |_| (1000, 3.0));
+    let is_optimised = std::env::var_os("BROKER").is_some();
+    let (shards, bound) = if is_optimised { (1000, 3.0) } else { (100, 15.0) };
     let site = Site::new().with_three_brokers().await;
     for number in 0..shards / 50 {
         site.put_stream(
@@ -216,4 +217,14 @@ async fn idle_quorum_shards_cost_little() {
     )
     .await;
     println!("{shards} idle quorum shards: the brokers take {percent:.1?} % of a core");
+    if is_optimised {
+        // The first quiet seconds may have been luck. These four measurements cover all of a group's heartbeat interval.
+        let mut means = [0.0; 3];
+        for _ in 0..4 {
+            let percent = percent_used(&site).await;
+            means = std::array::from_fn(|broker| means[broker] + percent[broker] / 4.0);
+        }
+        println!("in the next 20 s they take {means:.1?} %");
+        assert!(means.iter().all(|mean| *mean < bound));
+    }
 }

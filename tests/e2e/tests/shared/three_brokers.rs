@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use felix_client::{Client, Record};
 use felix_e2e::{
     BrokerNode, Kind, Prometheus, ProxiedOperator, QUICK, SLOW, Space, USUAL, await_alert, await_object,
-    cluster, poll, scenario, stream,
+    cluster, poll, run, scenario, stream,
 };
 use felix_load::{Load, Pace};
 use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
@@ -38,6 +38,7 @@ fn one_broker_grows_to_three_which_lose_no_ack_in_restarts_and_scaling() -> Resu
         let whole = async {
             grow(space).await.context("growing")?;
             goes_direct(space).await?;
+            command_line_shows_the_cluster(space).await?;
             maintain(space, &prometheus, &mut operator, rounds).await
         };
         whole.await.inspect_err(|_| eprintln!("{}", operator.log()))
@@ -127,6 +128,25 @@ async fn goes_direct(space: &Space) -> Result<()> {
         "three-brokers: they lead {led:?} shards, passed on {passed:?} streams at first, and now no byte"
     );
     finish(load, "wide").await
+}
+
+async fn command_line_shows_the_cluster(space: &Space) -> Result<()> {
+    let expected = [
+        // A broker's copies and leaders.
+        ("brokers", format!(" {QUORUM_SHARDS} {} ", QUORUM_SHARDS / 3)),
+        // A stream's copies, and its leaders on the first broker.
+        ("streams", format!(" 3 demo-broker-0={},", QUORUM_SHARDS / 3)),
+    ];
+    for (command, cells) in expected {
+        poll("kubectl felix shows copies and leaders", QUICK, async || {
+            let table = run("kubectl", &["felix", "--namespace", &space.name, command]).await?;
+            let words = Vec::from_iter(table.split_whitespace()).join(" ");
+            ensure!(words.contains(&cells), "'{cells}' is not in\n{table}");
+            Ok(Some(()))
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 async fn killed(space: &Space, prometheus: &Prometheus<'_>, quorum: &Load) -> Result<()> {
