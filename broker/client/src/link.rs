@@ -380,7 +380,7 @@ pub(crate) struct Link {
     /// The broker is said to be dead or cut off.
     doubted: watch::Sender<bool>,
     /// The brokers that this one has last said it hears.
-    heard: watch::Sender<Vec<Owner>>,
+    heard: watch::Receiver<Vec<Owner>>,
     control: JoinHandle<()>,
     watching: JoinHandle<()>,
 }
@@ -390,12 +390,14 @@ impl Link {
         let (requests, queue) = mpsc::channel(CONTROL_QUEUE);
         let leaving = Arc::new(AtomicBool::new(false));
         let doubted = watch::Sender::new(false);
+        let (tell_heard, heard) = watch::channel(Vec::new());
         let stream = (dialed.control_send, dialed.control_recv);
         let control = Control::new(
             stream,
             queue,
             leaving.clone(),
             doubted.clone(),
+            tell_heard,
             Arc::downgrade(connector),
         )
         .run(dialed.connection.clone());
@@ -412,7 +414,7 @@ impl Link {
             requests,
             leaving,
             doubted,
-            heard: watch::Sender::default(),
+            heard,
             control: tokio::spawn(control),
             watching,
         })

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use felix_quic::{SendStream, VarInt};
-use felix_wire::{ErrorFrame, Frame, MetadataRequest, StreamName};
+use felix_wire::{ErrorFrame, Frame, MetadataRequest, Owner, StreamName};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::Connector;
@@ -46,6 +46,7 @@ pub(super) struct Control {
     /// Set once the broker has said that it leaves.
     leaving: Arc<AtomicBool>,
     doubted: watch::Sender<bool>,
+    heard: watch::Sender<Vec<Owner>>,
     connector: Weak<Connector>,
 }
 
@@ -55,6 +56,7 @@ impl Control {
         queue: mpsc::Receiver<Request>,
         leaving: Arc<AtomicBool>,
         doubted: watch::Sender<bool>,
+        heard: watch::Sender<Vec<Owner>>,
         connector: Weak<Connector>,
     ) -> Self {
         Self {
@@ -64,6 +66,7 @@ impl Control {
             waiting: VecDeque::with_capacity(CONTROL_QUEUE),
             leaving,
             doubted,
+            heard,
             connector,
         }
     }
@@ -107,7 +110,10 @@ impl Control {
             Frame::Error(error) => Err(error),
             Frame::Routes(routes) => return self.tell(|client| client.routes.update(&routes)),
             Frame::Leaders(leaders) => return self.tell(|client| client.routes.update_leaders(&leaders)),
-            Frame::Brokers(brokers) => return self.tell(|client| client.note_living(&self.doubted, brokers)),
+            Frame::Brokers(brokers) => {
+                self.heard.send_replace(brokers.living.clone());
+                return self.tell(|client| client.note_living(&self.doubted, brokers));
+            }
             Frame::GoAway(going) => {
                 tracing::debug!(code = %going.code, message = going.message, "the broker leaves");
                 self.leaving.store(true, Ordering::Relaxed);

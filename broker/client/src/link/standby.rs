@@ -112,9 +112,6 @@ impl Connector {
     pub(super) fn note_living(&self, doubted: &watch::Sender<bool>, Brokers { living }: Brokers) {
         let mut slot = self.lock();
         doubted.send_replace(living.is_empty());
-        if let Some(link) = slot.usable().find(|link| link.doubted.same_channel(doubted)) {
-            link.heard.send_replace(living.clone());
-        }
         if !living.is_empty() {
             for link in slot
                 .usable()
