@@ -41,7 +41,7 @@ impl<'a> Brokers<'a> {
         let pods = self.space.api::<Pod>();
         for (node, known) in (1..).zip(&mut self.addresses) {
             let there = ListParams::default()
-                .labels("felix.dev/cluster=demo")
+                .labels("felix.dev/cluster=demo,app.kubernetes.io/component=broker")
                 .fields(&format!("spec.nodeName=node-{node}"));
             *known = poll(&format!("a broker answers on node {node}"), USUAL, async || {
                 let pod = pods.list(&there).await?.items.pop();

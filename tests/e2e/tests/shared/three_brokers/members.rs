@@ -29,7 +29,7 @@ pub(super) async fn to_five_and_back(space: &Space) -> Result<()> {
             .await?;
         await_list(
             &space.api::<Pod>(),
-            "felix.dev/cluster=demo",
+            "felix.dev/cluster=demo,app.kubernetes.io/component=broker",
             "as many pods as asked for",
             USUAL,
             |pods| (pods.len() == replicas).then_some(()),

@@ -17,6 +17,8 @@ use super::{CLUSTER, PODS, allow_pods, let_pods_return, of_each, settled, told};
 const REPOSITORY: &str = "localhost/felix-broker";
 /// What a hand-over may cost at the 99th percentile.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+/// No pause at any time of a roll may be as long as a failover.
+const FAILOVER: Duration = Duration::from_millis(900);
 
 /// An image change hands each shard over twice or more. Returns the pause at each hand-over, which includes the interval of the load.
 pub(super) async fn measure_image_changes(space: &Space, load: &Load, rounds: usize) -> Result<Times> {
@@ -31,6 +33,7 @@ pub(super) async fn measure_image_changes(space: &Space, load: &Load, rounds: us
     let hand_overs = load.take_leader_changes().await?;
     eprintln!("three-brokers: {rounds} image changes; pause at each hand-over: {hand_overs}");
     ensure!(!hand_overs.percentile(1).is_zero(), "no hand-over was seen");
+    ensure!(pauses.percentile(100) < FAILOVER, "a shard stood still: {pauses}");
     Ok(hand_overs)
 }
 
@@ -55,7 +58,7 @@ pub(super) async fn change_image(space: &Space, load: &Load, round: usize) -> Re
     let mut fewest = PODS.len();
     let watching = await_list(
         &pods,
-        "felix.dev/cluster=demo",
+        "felix.dev/cluster=demo,app.kubernetes.io/component=broker",
         "three new pods serve",
         SLOW,
         |pods| {
