@@ -23,7 +23,8 @@ pub struct Mark {
 pub enum Distrust {
     /// Its disk has gone back in time.
     #[error(
-        "the data directory is an older copy: it stands at sync {found}, and a peer has seen it at {known}; put the newest one back, or move this one aside, so that the broker joins as a new one"
+        "{} {found}, and a peer has seen it at {known}; put the newest one back, or move this one aside, so that the broker joins as a new one",
+        Self::RESTORED
     )]
     Restored {
         /// The number with which it has started.
@@ -36,6 +37,11 @@ pub enum Distrust {
         "another broker with the same id is running; if this data directory is a copy, move it aside, so that the broker joins as a new one"
     )]
     Twin,
+}
+
+impl Distrust {
+    /// The words with which [`Self::Restored`] begins. Only its text travels, so every version has to keep them.
+    pub const RESTORED: &str = "the data directory is an older copy: it stands at sync";
 }
 
 /// The newest mark of each peer.

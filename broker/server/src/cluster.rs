@@ -19,6 +19,7 @@ mod steward;
 mod store;
 mod tls;
 pub(crate) mod traffic;
+mod trust;
 
 use std::{
     sync::{
@@ -67,6 +68,7 @@ pub(crate) struct Cluster {
     join: Vec<String>,
     disk: Disk,
     prepared_at_start: u64,
+    had_marks_at_start: bool,
     keeper: Keeper,
     /// The version of the catalogue that the live streams stand for.
     followed: watch::Sender<u64>,
@@ -116,6 +118,7 @@ impl Cluster {
         Ok(Self {
             traffic: Arc::new(Traffic::new(key, Arc::clone(&peers), 3 * eighth)),
             prepared_at_start: kept.prepared,
+            had_marks_at_start: kept.has_marks,
             keeper: Keeper::start(key, kept, disk.clone(), Arc::clone(&peers), logs)?,
             key,
             contact,
@@ -272,15 +275,15 @@ impl Cluster {
 
     fn refuse(&self, reason: String) {
         self.refusal.get_or_init(|| {
-// This waits for the disk, but nothing is served any more.
-if reason == peers::REMOVED && self.disk.note_removed().unwrap_or(false) {
-let reason = "the broker was removed from the cluster; stop it, or start it again with join, so that it joins as a new one";
-tracing::info!("{reason}");
-return (Standing::Removed, reason.to_owned());
-}
-tracing::error!(reason, "the broker cannot be a part of its cluster, and serves nobody");
-(Standing::Refused, reason)
-});
+            // This waits for the disk, but nothing is served any more.
+            if reason == peers::REMOVED && self.disk.note_removed().unwrap_or(false) {
+                let reason = "the broker was removed from the cluster; stop it, or start it again with join, so that it joins as a new one";
+                tracing::info!("{reason}");
+                return (Standing::Removed, reason.to_owned());
+            }
+            tracing::error!(reason, "the broker cannot be a part of its cluster, and serves nobody");
+            (Standing::Refused, reason)
+        });
         self.refused.cancel();
     }
 

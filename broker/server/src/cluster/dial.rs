@@ -152,7 +152,7 @@ async fn greet(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<(Greeti
     }) = &answer
         && own.founding == cluster.catalogue().founding()
     {
-        cluster.refuse(reason.clone());
+        cluster.refuse(cluster.explain_rebuff(reason).to_owned());
     }
     let other = answer?;
     cluster

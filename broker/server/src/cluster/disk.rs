@@ -4,7 +4,6 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::UNIX_EPOCH,
 };
 
 use felix_group::{FileError, Log, Witness};
@@ -30,6 +29,8 @@ pub(crate) struct Disk {
 pub(crate) struct Kept {
     pub(super) log: Log<Replica>,
     pub(super) witness: Witness,
+    /// Whether the file of marks was read. Otherwise `witness` is empty.
+    pub(super) has_marks: bool,
     pub(super) prepared: u64,
     /// The group's document. Before there is one, that of the time without peers, or an empty one.
     pub(crate) catalogue: Arc<Catalogue>,
@@ -60,10 +61,17 @@ impl Disk {
             }
             .into());
         }
+        let marks = self.read_marks()?;
+        if marks.is_none() && catalogue.members().len() > 1 {
+            tracing::warn!(
+                "{CLUSTER}/{MARKS} is missing or damaged, so peers may take this data directory for an older copy"
+            );
+        }
         Ok(Kept {
             log,
             prepared: self.read_prepared()?,
-            witness: self.read_marks()?,
+            has_marks: marks.is_some(),
+            witness: marks.unwrap_or_default(),
             catalogue,
         })
     }
@@ -93,19 +101,13 @@ impl Disk {
         }
     }
 
-    /// Damage here must not cost the only copy of healthy logs.
-    fn read_marks(&self) -> Result<Witness, StartError> {
+    /// `None` if the file is missing or damaged. That does not end the start, since the directory may have the only copy of healthy logs.
+    fn read_marks(&self) -> Result<Option<Witness>, StartError> {
         let marks = self.read(MARKS, |bytes| match Witness::decode(bytes) {
-            Err(FileError::Damaged) => {
-                tracing::warn!("{CLUSTER}/{MARKS} is damaged, and is begun anew");
-                let mut marks = Witness::default();
-                // No disk has synced more than once a microsecond, so peers have heard no higher number.
-                marks.own_syncs = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
-                Ok(marks)
-            }
-            decoded => decoded,
+            Err(FileError::Damaged) => Ok(None),
+            decoded => decoded.map(Some),
         });
-        Ok(marks?.unwrap_or_default())
+        Ok(marks?.flatten())
     }
 
     /// Reads the newest catalogue and the version of [`Self::read_prepared`], and changes nothing.

@@ -327,6 +327,10 @@ impl Thread {
 
     /// The syncs of logs count too. Otherwise a restored disk would only be known if the catalogue had changed.
     fn write_marks(&mut self) {
+        // A process that is refused leaves the file as it is, so that the next start is judged in the same way.
+        if !self.has_written {
+            return;
+        }
         let (mut marks, log_syncs) = (self.peers.witness(), self.logs.syncs());
         marks.own_syncs = self.marks.own_syncs + log_syncs - self.log_syncs;
         if marks != self.marks && self.disk.write_marks(&marks).is_ok() {

@@ -88,6 +88,7 @@ pub(crate) fn router(broker: Arc<Broker>, token: Arc<AdminToken>) -> Router {
         .route("/api/v1/cluster/may-stop", get(cluster::may_stop))
         .route("/api/v1/cluster/found", post(cluster::found))
         .route("/api/v1/cluster/recover", post(cluster::recover))
+        .route("/api/v1/cluster/trust-volume", post(cluster::trust_volume))
         .fallback(async || ApiError::no_such_path())
         .method_not_allowed_fallback(async || ApiError::method_not_allowed())
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))

@@ -11,6 +11,12 @@ use crate::{
     support::{STREAM, next_number},
 };
 
+const MARKS: &str = "cluster/marks";
+
+async fn trust_volume(site: &Site, broker: u8) -> u16 {
+    site.call(broker, Method::POST, "cluster/trust-volume").await.0
+}
+
 #[tokio::test]
 async fn copies_of_a_volume_are_refused_and_the_true_one_serves_on() {
     let mut site = Site::new().with_three_brokers().await;
@@ -37,11 +43,50 @@ async fn copies_of_a_volume_are_refused_and_the_true_one_serves_on() {
         site.start(broker).await;
     }
     site.start(3).await;
-    site.until_problem(3, "refused", "an older copy").await;
+    site.until_problem(3, "refused", "is an older copy").await;
+    assert_eq!(trust_volume(&site, 3).await, 409);
+    site.stop(3).await;
+    // The loss of its marks does not help an older copy in.
+    fs::write(site.volume(3).join(MARKS), "torn").unwrap();
+    site.start(3).await;
+    site.until_problem(3, "refused", "cluster/marks is missing or damaged")
+        .await;
     site.stop(3).await;
     site.start(2).await;
     site.until_whole().await;
     receive_all(&mut from_the_start(&site[1].client().await, STREAM).await, stored).await;
+}
+
+#[tokio::test]
+async fn a_volume_without_its_marks_serves_again_when_a_person_trusts_it() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
+        .await;
+    let stored = send(&publisher(&site[0].client().await, STREAM).await, 0..50, 8).await;
+    assert_eq!(trust_volume(&site, 2).await, 409);
+    site.stop(2).await;
+    fs::remove_file(site.volume(2).join(MARKS)).unwrap();
+    let start_in_vain = async |site: &mut Site| {
+        site.start(2).await;
+        site.until_problem(2, "refused", "POST /api/v1/cluster/trust-volume")
+            .await;
+    };
+    start_in_vain(&mut site).await;
+    // A restart alone neither lets it in nor hides the remedy.
+    site.stop(2).await;
+    start_in_vain(&mut site).await;
+
+    assert_eq!(trust_volume(&site, 2).await, 200);
+    site.stop(2).await;
+    copy_volume(&site.volume(2), &site.volume(3));
+    site.start(2).await;
+    site.until_whole().await;
+    receive_all(&mut from_the_start(&site[1].client().await, STREAM).await, stored).await;
+
+    // The trust does not outlast that start.
+    site.stop(2).await;
+    site.start(3).await;
+    site.until_problem(3, "refused", "is an older copy").await;
 }
 
 #[tokio::test]

@@ -62,6 +62,16 @@ pub(super) async fn recover(api: State<Api>) -> Result<Json<ClusterReport>, ApiE
     show(api).await
 }
 
+pub(super) async fn trust_volume(api: State<Api>) -> Result<Json<Value>, ApiError> {
+    api.cluster()?
+        .trust_volume()
+        .await
+        .map_err(|reason| ApiError::conflict("NotTrusted", reason))?;
+    Ok(Json(
+        json!({"message": "the data directory is trusted; restart the broker"}),
+    ))
+}
+
 pub(super) async fn may_stop(api: State<Api>) -> Result<Json<Value>, ApiError> {
     let reason = api.cluster()?.objection_to_stop(&api.broker).await;
     Ok(Json(json!({"mayStop": reason.is_none(), "reason": reason})))

@@ -1,0 +1,45 @@
+//! What becomes of a data directory whose file of marks is lost.
+//!
+//! The count of its logs' syncs is lost with that file, so peers refuse it as an older copy. No broker can tell whether it is one, and an
+//! older copy has forgotten votes and acknowledged records. So only a person may say that it is the newest.
+
+use std::time::UNIX_EPOCH;
+
+use felix_group::Distrust;
+use tokio::task::spawn_blocking;
+
+use super::Cluster;
+
+const MARKS_LOST: &str = "cluster/marks is missing or damaged, so peers cannot tell the data directory from an older copy; if it was never restored or copied, send POST /api/v1/cluster/trust-volume to this broker and restart it; otherwise put the newest one back, or move this one aside";
+
+impl Cluster {
+    /// The reason for which a peer has refused this broker, or a better one that only this broker knows.
+    pub(super) fn explain_rebuff<'a>(&self, reason: &'a str) -> &'a str {
+        if !self.had_marks_at_start && reason.starts_with(Distrust::RESTORED) {
+            MARKS_LOST
+        } else {
+            reason
+        }
+    }
+
+    /// Writes new marks, with which peers accept the data directory at the next start.
+    pub(crate) async fn trust_volume(&self) -> Result<(), String> {
+        if self.problem().as_deref() != Some(MARKS_LOST) {
+            return Err(
+                "the broker is not refused for the loss of cluster/marks; see its problem in GET /api/v1/cluster"
+                    .to_owned(),
+            );
+        }
+        // That thread may write the file once more before it ends.
+        self.keeper.stop().await;
+        let (disk, mut marks) = (self.disk.clone(), self.peers.witness());
+        // No disk has synced more than once a microsecond, so peers have heard no higher number.
+        marks.own_syncs = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+        let written = async { spawn_blocking(move || disk.write_marks(&marks)).await? };
+        written.await.map_err(|error| {
+            format!("cluster/marks cannot be written: {error}; free space in the data directory, or make it writable")
+        })?;
+        tracing::warn!("a person has declared this data directory the newest; restart the broker");
+        Ok(())
+    }
+}
