@@ -18,6 +18,8 @@ const ROUND: Duration = Duration::from_millis(500);
 const SILENT_ROUNDS: u32 = 20;
 /// Without a leader the silence may be this broker's own. So it counts only so far, and the others have time to be heard again.
 const DOUBTFUL_ROUNDS: u32 = 12;
+/// A round that takes so long was a pause of this broker, in which it may have been replaced.
+const LONG_ROUND: Duration = Duration::from_secs(3);
 /// For so long the only voter waits after its start until it has met a peer.
 const WAIT_FOR_PEERS: Duration = Duration::from_secs(10);
 /// The log says at this interval what a broker waits for.
@@ -108,15 +110,24 @@ async fn note_running(cluster: &Cluster, broker: &Broker, has_served: bool) {
 
 /// Counts how long peers are silent. The leader acts on it.
 pub(super) async fn watch_others(cluster: &Cluster, broker: &Broker) {
-    let mut had_leader = false;
+    let (mut had_leader, mut round_at, mut rounds_awake) = (false, time::Instant::now(), SILENT_ROUNDS);
     loop {
         time::sleep(ROUND).await;
+        let was_paused = std::mem::replace(&mut round_at, time::Instant::now()).elapsed() >= LONG_ROUND;
+        rounds_awake = if was_paused {
+            0
+        } else {
+            SILENT_ROUNDS.min(rounds_awake + 1)
+        };
         let (catalogue, leader) = (cluster.catalogue(), cluster.keeper.status.borrow().leader);
         if std::mem::replace(&mut had_leader, leader.is_some()) && leader.is_none() {
             tracing::warn!(
                 "the catalogue has no leader; shards are served as before, and nothing can be changed"
             );
-            broker.catalogue.streams().note_cut_off();
+            // After a pause it has been cut off for longer, and what it has taken since may be abandoned too.
+            if rounds_awake == SILENT_ROUNDS {
+                broker.catalogue.streams().note_cut_off();
+            }
         }
         let silences = cluster
             .peers

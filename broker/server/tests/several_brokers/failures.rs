@@ -69,11 +69,9 @@ async fn durable_shards_wait_for_a_silent_broker_and_memory_shards_move() {
     let client = site[near].client().await;
     let stored = send(&publisher(&client, STREAM).await, 0..50, 8).await;
     let mut prices = from_the_start(&client, "prices").await;
-    receive_all(
-        &mut prices,
-        send(&publisher(&client, "prices").await, 0..50, 8).await,
-    )
-    .await;
+    let early = send(&publisher(&client, "prices").await, 0..50, 8).await;
+    let held = early.values().filter(|(shard, _)| *shard == moving[0]).count() as u64;
+    receive_all(&mut prices, early).await;
     let (_endpoint, connection) = wire::connect(&site[near]).await;
     let (mut requests, mut news) = within(connection.open_bi()).await.unwrap();
     let Frame::Hello(mut hello) = wire::hello() else {
@@ -117,11 +115,39 @@ async fn durable_shards_wait_for_a_silent_broker_and_memory_shards_move() {
     );
     let later = send(&publisher(&site[near].client().await, "prices").await, 50..100, 8).await;
 
-    site.signal(silent, Signal::CONT);
+    wake_alone_and_publish(&site, silent, moving[0]).await;
     site.until_whole().await;
+    let abandoned = until(
+        async || site.metric(silent, "felix_abandoned_records_total").await,
+        |records| *records > 0,
+    )
+    .await;
+    // It cannot know when it was replaced, so it may count all records of the life that has ended.
+    assert!(abandoned <= held + 1, "{abandoned} records of {held} and one");
+    assert_eq!(site.metric(near, "felix_abandoned_records_total").await, 0);
     assert_eq!(receive(&mut prices, later).await, moving);
     assert_eq!(site.metric(silent, "felix_shards_led").await, 1);
     receive_all(&mut from_the_start(&client, STREAM).await, stored).await;
+}
+
+/// Wakes a broker while the others are paused, so that it takes one record for a shard of `prices` that has begun anew elsewhere.
+async fn wake_alone_and_publish(site: &Site, broker: u8, shard: u32) {
+    let signal_others = |signal| [1, 2].map(|step| site.signal((broker + step) % 3, signal));
+    signal_others(Signal::STOP);
+    site.signal(broker, Signal::CONT);
+    let (_endpoint, connection, _send, _recv) = wire::greeted(&site[broker]).await;
+    let mut first = wire::open_publish(7);
+    if let Frame::OpenPublish(open) = &mut first {
+        (open.stream, open.shard) = (StreamName::new("prices").unwrap(), ShardId(shard));
+    }
+    let (mut batches, mut answers) = wire::opened_by(&connection, first).await;
+    within(batches.write_all(&wire::batch(7, 0, b"lost")))
+        .await
+        .unwrap();
+    wire::answers(&mut answers, 1).await[0].unwrap();
+    // What it took before it has noticed that it is alone counts too.
+    site.until_view(broker, |view| view["leader"].is_null()).await;
+    signal_others(Signal::CONT);
 }
 
 #[tokio::test]
