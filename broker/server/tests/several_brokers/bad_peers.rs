@@ -103,6 +103,33 @@ async fn a_broker_says_why_it_cannot_join() {
     assert_eq!(site.metric(1, "felix_streams").await, 1);
 }
 
+#[tokio::test]
+async fn a_volume_of_another_cluster_with_the_same_id_is_not_let_in() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(1, STREAM, json!({})).await;
+    for broker in 0..3 {
+        site.kill(broker).await;
+    }
+    site.flags.remove("join");
+    site.start(3).await;
+    site.until_whole().await;
+    site.join(&[3]);
+    site.start(1).await;
+    let words = "two clusters that were founded with the same cluster_id; correct join, or move";
+    site.until_problem(1, "starting", words).await;
+    assert_eq!(
+        site.get(3, "cluster").await["brokers"].as_array().unwrap().len(),
+        1
+    );
+    assert_eq!(site.metric(3, "felix_streams").await, 0);
+
+    // The volume is unharmed, and serves again in its own cluster.
+    site.kill(3).await;
+    site.join(&[1]);
+    site.start(0).await;
+    site.until_metric(1, "felix_streams", 1).await;
+}
+
 async fn ends_with(site: &Site, arguments: Vec<String>, words: &str) {
     let mut command = process::command(&[]);
     command.args(["quic", "metrics", "admin"].map(|port| format!("--{port}-bind=127.0.0.1:0")));
