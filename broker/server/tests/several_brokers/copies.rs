@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    growing::percent_used,
+    growing::{percent_used, until_quiet},
     records::{from_the_start, publisher, receive_all, send},
     site::{Site, until},
     support::{STREAM, next, wire, within},
@@ -211,19 +211,11 @@ async fn idle_quorum_shards_cost_little() {
         .await;
     }
     site.until_all_copies().await;
-    let percent = until(
-        async || percent_used(&site).await,
-        |percent| percent.iter().all(|percent| *percent < bound),
-    )
-    .await;
+    let percent = until_quiet(&site, bound).await;
     println!("{shards} idle quorum shards: the brokers take {percent:.1?} % of a core");
     if is_optimised {
-        // The first quiet seconds may have been luck. These four measurements cover all of a group's heartbeat interval.
-        let mut means = [0.0; 3];
-        for _ in 0..4 {
-            let percent = percent_used(&site).await;
-            means = std::array::from_fn(|broker| means[broker] + percent[broker] / 4.0);
-        }
+        // This time covers all of a group's heartbeat interval.
+        let means = percent_used(&site, Duration::from_secs(20)).await;
         println!("in the next 20 s they take {means:.1?} %");
         assert!(means.iter().all(|mean| *mean < bound));
     }

@@ -90,22 +90,29 @@ async fn ten_thousand_idle_shards_cost_little() {
         .await;
     }
     // Pulses cost five times as much without optimisation. The variable `BROKER` names an optimised broker.
-    let bound = std::env::var_os("BROKER").map_or(10.0, |_| 2.0);
-    let percent = until(
-        async || percent_used(site).await,
-        |percent| percent.iter().all(|percent| *percent < bound),
-    )
-    .await;
-    println!("10000 idle memory shards: the brokers take {percent:.1?} % of a core");
+    let (bound, seconds) = std::env::var_os("BROKER").map_or((10.0, 10), |_| (2.0, 20));
+    until_quiet(site, bound).await;
+    let means = percent_used(site, Duration::from_secs(seconds)).await;
+    println!("10000 idle memory shards: the brokers take {means:.1?} % of a core over {seconds} s");
+    assert!(means.iter().all(|mean| *mean < bound));
 }
 
-/// How much of a core each of three brokers takes in the next seconds.
-pub(crate) async fn percent_used(site: &Site) -> [f64; 3] {
+/// Waits until each of three brokers has stayed below so many percent of a core for 5 s. That may be luck, so a measurement has to follow.
+pub(crate) async fn until_quiet(site: &Site, bound: f64) -> [f64; 3] {
+    until(
+        async || percent_used(site, Duration::from_secs(5)).await,
+        |percent| percent.iter().all(|percent| *percent < bound),
+    )
+    .await
+}
+
+/// How much of a core each of three brokers takes from now on.
+pub(crate) async fn percent_used(site: &Site, time: Duration) -> [f64; 3] {
     let (begun, before) = (
         Instant::now(),
         [0, 1, 2].map(|broker| (broker, hundredths_used(site[broker].id()))),
     );
-    sleep(Duration::from_secs(5)).await;
+    sleep(time).await;
     before
         .map(|(broker, before)| (hundredths_used(site[broker].id()) - before) / begun.elapsed().as_secs_f64())
 }
