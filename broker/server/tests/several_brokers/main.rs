@@ -25,4 +25,5 @@ mod repairs;
 mod scaling;
 mod site;
 mod stored_copies;
+mod versions;
 mod volumes;
