@@ -19,7 +19,6 @@ async fn brokers_are_replaced_one_by_one_and_then_take_quorum_streams() {
     let current = site.program.clone();
     site.program = older.clone().unwrap_or_else(|| current.clone());
     site = site.with_three_brokers().await;
-    site.program = current;
     let durable = site.load(STREAM, json!({"class": "durable", "shards": 3})).await;
     site.put_stream(0, "prices", json!({"shards": 3})).await;
     let client = site[1].client().await;
@@ -30,26 +29,29 @@ async fn brokers_are_replaced_one_by_one_and_then_take_quorum_streams() {
     )
     .await;
 
-    for broker in 0..3 {
+    let mut steps = vec![(0, &current), (1, &current)];
+    // Only the catalogue's leader raises the level. This step has a new one meet an older broker.
+    steps.extend(older.iter().map(|older| (2, older)));
+    steps.push((2, &current));
+    for (step, (broker, program)) in (1..).zip(steps) {
         let ending = shards_of(&site.owners(broker, "prices").await, broker);
-        site.stop(broker).await;
-        site.start(broker).await;
-        site.until_whole().await;
+        site.program.clone_from(program);
+        replace(&mut site, broker).await;
         durable.until_acks().await.unwrap();
-        let first = 50 * (u64::from(broker) + 1);
+        let first = 50 * step;
         let later = send(&publisher(&client, "prices").await, first..first + 50, 8).await;
         assert_eq!(receive(&mut prices, later).await, ending);
         // A restart ends memory shards, so their whole history can only be checked between two of them.
-        let memory = site.load(&format!("memory-{broker}"), json!({"shards": 3})).await;
+        let memory = site.load(&format!("memory-{step}"), json!({"shards": 3})).await;
         memory.finish().await.unwrap();
         // Among three voters a yes needs the answers of both others, whatever their level.
         until(
-            async || site.get(broker, "cluster/may-stop").await,
+            async || site.get(0, "cluster/may-stop").await,
             |answer| answer["mayStop"] == true,
         )
         .await;
-        if older.is_some() && broker < 2 {
-            level_two_is_refused(&site, broker).await;
+        if older.is_some() && (broker, program) != (2, &current) {
+            level_two_is_refused(&site, broker.min(1)).await;
         }
     }
 
@@ -64,6 +66,18 @@ async fn brokers_are_replaced_one_by_one_and_then_take_quorum_streams() {
         site.start(3).await;
         site.until_problem(3, "waiting", "older than the cluster").await;
     }
+}
+
+/// Another broker leads the catalogue afterwards.
+async fn replace(site: &mut Site, broker: u8) {
+    let id = site.id(broker).await;
+    site.stop(broker).await;
+    site.until_view((broker + 1) % 3, |view| {
+        view["leader"].is_string() && view["leader"] != id
+    })
+    .await;
+    site.start(broker).await;
+    site.until_whole().await;
 }
 
 /// Asks a `new` broker, and broker 2, which is still an older one.
