@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    growing::{percent_used, until_quiet},
+    growing::{check_idle_cost, is_optimised},
     records::{from_the_start, publisher, receive_all, send},
     site::{Site, until},
     support::{STREAM, next, wire, within},
@@ -199,8 +199,7 @@ async fn a_broker_whose_memory_is_held_by_clients_still_follows() {
 /// With an optimised broker, which the variable `BROKER` names, there are 1,000 shards and the promised bound.
 #[tokio::test]
 async fn idle_quorum_shards_cost_little() {
-    let is_optimised = std::env::var_os("BROKER").is_some();
-    let (shards, bound) = if is_optimised { (1000, 3.0) } else { (100, 15.0) };
+    let (shards, bound) = if is_optimised() { (1000, 3.0) } else { (100, 15.0) };
     let site = Site::new().with_three_brokers().await;
     for number in 0..shards / 50 {
         site.put_stream(
@@ -211,12 +210,5 @@ async fn idle_quorum_shards_cost_little() {
         .await;
     }
     site.until_all_copies().await;
-    let percent = until_quiet(&site, bound).await;
-    println!("{shards} idle quorum shards: the brokers take {percent:.1?} % of a core");
-    if is_optimised {
-        // This time covers all of a group's heartbeat interval.
-        let means = percent_used(&site, Duration::from_secs(20)).await;
-        println!("in the next 20 s they take {means:.1?} %");
-        assert!(means.iter().all(|mean| *mean < bound));
-    }
+    check_idle_cost(&site, &format!("{shards} idle quorum shards"), bound).await;
 }

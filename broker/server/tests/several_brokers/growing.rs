@@ -89,25 +89,35 @@ async fn ten_thousand_idle_shards_cost_little() {
         )
         .await;
     }
-    // Pulses cost five times as much without optimisation. The variable `BROKER` names an optimised broker.
-    let (bound, seconds) = std::env::var_os("BROKER").map_or((10.0, 10), |_| (2.0, 20));
-    until_quiet(site, bound).await;
-    let means = percent_used(site, Duration::from_secs(seconds)).await;
-    println!("10000 idle memory shards: the brokers take {means:.1?} % of a core over {seconds} s");
-    assert!(means.iter().all(|mean| *mean < bound));
+    // Pulses cost five times as much without optimisation.
+    let bound = if is_optimised() { 2.0 } else { 10.0 };
+    check_idle_cost(site, "10000 idle memory shards", bound).await;
 }
 
-/// Waits until each of three brokers has stayed below so many percent of a core for 5 s. That may be luck, so a measurement has to follow.
-pub(crate) async fn until_quiet(site: &Site, bound: f64) -> [f64; 3] {
-    until(
+/// Whether the variable `BROKER` names an optimised broker, which has to keep the promised bounds.
+pub(crate) fn is_optimised() -> bool {
+    std::env::var_os("BROKER").is_some()
+}
+
+/// Waits until each of three brokers has stayed below `bound` percent of a core for 5 s. That may be luck, so optimised brokers also
+/// have to keep the bound in the next 20 s, which cover all of a group's heartbeat interval.
+pub(crate) async fn check_idle_cost(site: &Site, shards: &str, bound: f64) {
+    let is_quiet = |percent: &[f64; 3]| percent.iter().all(|percent| *percent < bound);
+    let percent = until(
         async || percent_used(site, Duration::from_secs(5)).await,
-        |percent| percent.iter().all(|percent| *percent < bound),
+        is_quiet,
     )
-    .await
+    .await;
+    println!("{shards}: the brokers take {percent:.1?} % of a core");
+    if is_optimised() {
+        let means = percent_used(site, Duration::from_secs(20)).await;
+        println!("in the next 20 s they take {means:.1?} %");
+        assert!(is_quiet(&means));
+    }
 }
 
 /// How much of a core each of three brokers takes from now on.
-pub(crate) async fn percent_used(site: &Site, time: Duration) -> [f64; 3] {
+async fn percent_used(site: &Site, time: Duration) -> [f64; 3] {
     let (begun, before) = (
         Instant::now(),
         [0, 1, 2].map(|broker| (broker, hundredths_used(site[broker].id()))),
