@@ -119,7 +119,7 @@ impl Cluster {
             traffic: Arc::new(Traffic::new(key, Arc::clone(&peers), 3 * eighth)),
             prepared_at_start: kept.prepared,
             had_marks_at_start: kept.has_marks,
-            keeper: Keeper::start(key, kept, disk.clone(), Arc::clone(&peers), logs)?,
+            keeper: Keeper::start((key, started.run), kept, disk.clone(), Arc::clone(&peers), logs)?,
             key,
             contact,
             peers,

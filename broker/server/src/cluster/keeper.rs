@@ -73,7 +73,7 @@ pub(super) struct Keeper {
 
 impl Keeper {
     pub(super) fn start(
-        key: u64,
+        (key, run): (u64, u64),
         kept: Kept,
         disk: Disk,
         peers: Arc<Peers>,
@@ -82,6 +82,8 @@ impl Keeper {
         let (inputs, queue) = mpsc::sync_channel(MAX_INPUTS);
         let thread = Thread {
             key,
+            run,
+            is_let_in: false,
             group: Group::open(key, kept.log, rand::random()),
             newest: watch::Sender::new(kept.catalogue),
             status: watch::Sender::default(),
@@ -180,6 +182,10 @@ impl Keeper {
 
 struct Thread {
     key: u64,
+    /// The random number of this process.
+    run: u64,
+    /// Whether the catalogue has listed this process as running.
+    is_let_in: bool,
     group: Group<Replica>,
     newest: watch::Sender<Arc<Catalogue>>,
     status: watch::Sender<Status>,
@@ -328,7 +334,7 @@ impl Thread {
     /// The syncs of logs count too. Otherwise a restored disk would only be known if the catalogue had changed.
     fn write_marks(&mut self) {
         // A process that is refused leaves the file as it is, so that the next start is judged in the same way.
-        if !self.has_written {
+        if !self.is_let_in {
             return;
         }
         let (mut marks, log_syncs) = (self.peers.witness(), self.logs.syncs());
@@ -355,6 +361,8 @@ impl Thread {
             self.status.send_replace(status);
         }
         if let Some(Replica(catalogue)) = log.document() {
+            let own = catalogue.members().get(&self.key);
+            self.is_let_in |= own.is_some_and(|own| own.run == self.run);
             self.newest.send_if_modified(|newest| {
                 std::mem::replace(newest, Arc::clone(catalogue)).version() != catalogue.version()
             });

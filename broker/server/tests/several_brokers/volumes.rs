@@ -89,6 +89,31 @@ async fn a_volume_without_its_marks_serves_again_when_a_person_trusts_it() {
     site.until_problem(3, "refused", "is an older copy").await;
 }
 
+/// Of two brokers only one votes. It writes its catalogue at a start without anybody's consent.
+#[tokio::test]
+async fn the_only_voter_writes_no_marks_before_it_is_let_in() {
+    let mut site = Site::new();
+    for broker in 0..2 {
+        site.start(broker).await;
+    }
+    assert_eq!(site.call(0, Method::POST, "cluster/found").await.0, 200);
+    site.until_view(1, |view| view["state"] == "serving").await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 2}))
+        .await;
+    send(&publisher(&site[0].client().await, STREAM).await, 0..50, 8).await;
+    site.stop(0).await;
+    fs::remove_file(site.volume(0).join(MARKS)).unwrap();
+    site.stop(1).await;
+    // A peer that starts later dials first, so the voter has its mark to store.
+    for broker in 0..2 {
+        site.start(broker).await;
+    }
+    site.until_problem(0, "refused", "POST /api/v1/cluster/trust-volume")
+        .await;
+    site.stop(0).await;
+    assert!(!site.volume(0).join(MARKS).exists());
+}
+
 #[tokio::test]
 async fn a_wiped_volume_is_a_new_broker_and_the_old_one_can_be_given_up() {
     let mut site = Site::new().with_three_brokers().await;
