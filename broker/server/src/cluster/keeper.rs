@@ -80,13 +80,18 @@ impl Keeper {
         logs: Arc<LogMetrics>,
     ) -> io::Result<Self> {
         let (inputs, queue) = mpsc::sync_channel(MAX_INPUTS);
+        // The only voter has to know at once that it is one, or it would not wait for its peers to judge its disk.
+        let status = Status {
+            voters: kept.log.voters().to_vec(),
+            ..Status::default()
+        };
         let thread = Thread {
             key,
             run,
             is_let_in: false,
             group: Group::open(key, kept.log, rand::random()),
             newest: watch::Sender::new(kept.catalogue),
-            status: watch::Sender::default(),
+            status: watch::Sender::new(status),
             reads: watch::Sender::default(),
             stop: CancellationToken::new(),
             disk,
