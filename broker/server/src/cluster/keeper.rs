@@ -226,13 +226,14 @@ impl Thread {
                 self.group.tick();
             }
             self.begin_read(is_tick && ticks.is_multiple_of(READ_TICKS));
+            let was_let_in = self.is_let_in;
             if self.carry_out().is_none() {
                 return self.status.send_modify(|status| status.leader = None);
             }
             for caller in callers {
                 caller.send(()).ok();
             }
-            if is_tick && ticks.is_multiple_of(MARK_TICKS) {
+            if self.is_let_in != was_let_in || (is_tick && ticks.is_multiple_of(MARK_TICKS)) {
                 self.write_marks();
             }
         }
