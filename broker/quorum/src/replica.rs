@@ -147,10 +147,11 @@ impl Replica {
         self.advance(out);
     }
 
-    /// Whether it is an idle follower. After a second of that it can do with one tick a second, until it gets another input or a
-    /// [`Contact`] changes.
+    /// Whether a tick has found it idle. After a second of that it can do with one tick a second, until it gets another input or a
+    /// [`Contact`] changes. It then learns up to a second later that another copy has found the disk to hang.
     pub fn rests(&self) -> bool {
-        self.group().is_some_and(Group::follows_claim) && !self.hangs && self.local.writes.are_done()
+        let is_idle = |group: &Group| group.follows_claim() || group.leads_idly(&self.local);
+        !self.hangs && self.local.writes.are_done() && self.group().is_some_and(is_idle)
     }
 
     /// The term for which it was elected, while it leads.

@@ -1,6 +1,6 @@
 //! What a leader knows of one follower beside the library's progress, and when it asks for more.
 
-use felix_wire::Offset;
+use felix_wire::{Nanos, Offset};
 use raft::{ProgressState, eraftpb::MessageType};
 
 use super::{FRESH_TICKS, catch_up::CatchUp};
@@ -10,8 +10,8 @@ use crate::{Contact, Message, status::Fitness};
 const EAGER_TICKS: u32 = 3;
 /// The same when it has waited for long, or only has a commit to tell.
 const CALM_TICKS: u32 = 10;
-/// The same in an idle group.
-const IDLE_TICKS: u32 = 200;
+/// The time between heartbeats in an idle group. It is not counted in ticks, because an idle leader misses most of them.
+const IDLE_TIME: Nanos = Nanos(20_000_000_000);
 /// A copy that has not answered for so many ticks is gone, although its broker lives.
 const GONE_TICKS: u32 = 50;
 
@@ -25,6 +25,10 @@ pub(super) struct Follower {
     quiet: u32,
     since_heartbeat: u32,
     unanswered: Option<u32>,
+    /// The time of the last heartbeat, or else of the first tick.
+    heartbeat_at: Option<Nanos>,
+    /// Whether the last tick has left the leader nothing to tell it or to wait for.
+    pub(super) is_idle: bool,
     /// For how many ticks it has been behind without getting on.
     stalled: u32,
     /// It has synced what is below this offset.
@@ -42,6 +46,7 @@ pub(super) struct Aim {
     pub(super) noted: u64,
     /// Until the leader serves, its broker does not claim the shard, and only messages keep the followers true.
     pub(super) serves: bool,
+    pub(super) now: Nanos,
 }
 
 impl Follower {
@@ -107,28 +112,34 @@ impl Follower {
             }
             progress.pause();
         }
-        let is_due =
-            (process.is_some() || self.is_present()) && self.since_heartbeat >= self.interval(progress, aim);
+        let interval = self.interval(progress, aim);
+        // The clock may go back.
+        let waited = Nanos(self.heartbeat_at.get_or_insert(aim.now).0.abs_diff(aim.now.0));
+        let is_due = (process.is_some() || self.is_present())
+            && interval.map_or(waited >= IDLE_TIME, |ticks| self.since_heartbeat >= ticks);
         if is_due {
-            self.since_heartbeat = 0;
+            (self.since_heartbeat, self.heartbeat_at) = (0, Some(aim.now));
             self.unanswered.get_or_insert(0);
         }
+        self.is_idle =
+            interval.is_none() && !is_due && !is_behind && progress.committed_index >= aim.committed;
         is_due
     }
 
-    fn interval(&self, progress: &raft::Progress, aim: &Aim) -> u32 {
+    /// The ticks between heartbeats, or `None` if one in each [`IDLE_TIME`] is enough.
+    fn interval(&self, progress: &raft::Progress, aim: &Aim) -> Option<u32> {
         let lacks_commit = progress.committed_index < aim.committed && self.quiet >= CALM_TICKS;
         if !aim.serves || (EAGER_TICKS..GONE_TICKS).contains(&self.stalled) {
-            EAGER_TICKS
+            Some(EAGER_TICKS)
         } else if self.stalled >= GONE_TICKS
             || self.noted < aim.noted
             || lacks_commit
             || self.unanswered.is_some()
             || !self.is_fit()
         {
-            CALM_TICKS
+            Some(CALM_TICKS)
         } else {
-            IDLE_TICKS
+            None
         }
     }
 }

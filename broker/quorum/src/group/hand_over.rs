@@ -14,9 +14,16 @@ pub(super) struct HandOver {
     is_under_way: bool,
     /// `None` stands for the first copy that is ready.
     to: Option<CopyId>,
-    /// The tick at which the attempt, or the rest after it, ends.
+    /// The tick at which the attempt, or the pause after it, ends.
     until: u64,
     hung_ticks: u64,
+}
+
+impl HandOver {
+    /// Whether neither an attempt nor the pause after it is under way.
+    pub(super) const fn is_over(&self, ticks: u64) -> bool {
+        !self.is_under_way && ticks >= self.until
+    }
 }
 
 impl Group {

@@ -119,6 +119,7 @@ impl Group {
             committed: self.node.raft.raft_log.committed,
             noted: outline.members_at,
             serves: self.may_serve().is_some(),
+            now: local.now,
         };
         let Some(lead) = &mut self.lead else { return };
         if self.ticks.is_multiple_of(MARK_TICKS) {
@@ -141,6 +142,17 @@ impl Group {
             out.messages.extend(due.into_iter().map(|id| self.heartbeat(id)));
         }
         self.tick_hand_over(local);
+    }
+
+    /// Whether it leads, and its last tick has left nothing to count or to wait for.
+    pub(crate) fn leads_idly(&self, local: &Local) -> bool {
+        self.lead.as_ref().is_some_and(|lead| {
+            lead.followers.values().all(|follower| follower.is_idle)
+                && lead.marks[0] >= self.outline().end().number
+                && lead.hand_over.is_over(self.ticks)
+                && local.fitness == Fitness::Fit
+                && self.is_settled(local)
+        })
     }
 
     pub(super) fn heartbeat(&self, to: CopyId) -> Message {

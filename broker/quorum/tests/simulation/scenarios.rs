@@ -96,6 +96,40 @@ fn an_idle_group_says_next_to_nothing_and_holds_nothing() {
     );
 }
 
+fn rests(cluster: &Cluster, broker: usize) -> bool {
+    cluster.copy(broker, 0).unwrap().state().replica.rests()
+}
+
+#[test]
+fn a_leader_rests_only_while_its_followers_have_everything() {
+    let mut cluster = three();
+    pass(&mut cluster, 5 * SECOND);
+    assert!((0..3).all(|broker| rests(&cluster, broker)));
+    cluster.brokers[1].disk_hangs_until = cluster.now + 4 * SECOND;
+    cluster.get_ack(0);
+    while cluster.now < cluster.brokers[1].disk_hangs_until {
+        cluster.beat();
+        assert!(!rests(&cluster, 0));
+    }
+    pass(&mut cluster, 5 * SECOND);
+    assert!((0..3).all(|broker| rests(&cluster, broker)));
+}
+
+#[test]
+fn a_resting_leader_that_is_cut_off_steps_down_and_is_replaced() {
+    // The cut comes at each moment between two ticks of the resting leader.
+    for beats in (0..SECOND).step_by(4) {
+        let mut cluster = three();
+        pass(&mut cluster, 5 * SECOND + beats);
+        assert!(rests(&cluster, 0));
+        cluster.isolate(0);
+        pass(&mut cluster, SECOND * 5 / 4);
+        assert_eq!(cluster.copy(0, 0).unwrap().state().replica.leads(), None);
+        pass(&mut cluster, SECOND);
+        assert_eq!(terms(&cluster), [1, 2]);
+    }
+}
+
 #[test]
 fn slow_disks_start_no_election_and_let_one_end() {
     let mut cluster = three();

@@ -10,7 +10,10 @@ use super::{
     Cluster, Standing,
     protocol::{BRIEFLY, Request},
 };
-use crate::{process::broker::Broker, shards::catalogue::CatalogueError};
+use crate::{
+    process::broker::Broker,
+    shards::{catalogue::CatalogueError, copies::Copies},
+};
 
 /// A shard that still has a majority elects a leader within this time.
 const ELECTION: Duration = Duration::from_secs(3);
@@ -84,7 +87,7 @@ impl Cluster {
     pub(super) fn statement(&self, broker: &Broker) -> Statement {
         Statement {
             is_stopping: self.is_stopping.load(Relaxed),
-            copies: broker.catalogue.streams().copy_reports(),
+            copies: broker.catalogue.streams().copy_reports(Copies::all),
         }
     }
 

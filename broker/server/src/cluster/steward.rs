@@ -10,7 +10,7 @@ use felix_store::{Catalogue, LEVEL, Store as _};
 use tokio::time::{self, Instant};
 
 use super::Cluster;
-use crate::process::broker::Broker;
+use crate::{process::broker::Broker, shards::copies::Copies};
 
 /// What happens within this time goes into one change.
 const ROUND: Duration = Duration::from_millis(250);
@@ -64,7 +64,14 @@ async fn plan(cluster: &Cluster, broker: &Broker) {
 
 async fn tell_of_copies(cluster: &Cluster, broker: &Broker) {
     loop {
-        let (catalogue, mut reports) = (cluster.catalogue(), broker.catalogue.streams().copy_reports());
+        let catalogue = cluster.catalogue();
+        let (round, copies): (_, fn(&Copies) -> _) = if catalogue.moving_shards() > 0 {
+            (ROUND, Copies::all)
+        } else {
+            // A lost copy does not rest.
+            (IDLE_ROUND, Copies::awake)
+        };
+        let mut reports = broker.catalogue.streams().copy_reports(copies);
         reports.retain(|(at, report)| catalogue.is_news(at, report));
         let note = |next: &mut Catalogue| {
             reports
@@ -75,12 +82,7 @@ async fn tell_of_copies(cluster: &Cluster, broker: &Broker) {
             // The next round tries again.
             change(broker, note).await;
         }
-        time::sleep(if catalogue.moving_shards() > 0 {
-            ROUND
-        } else {
-            IDLE_ROUND
-        })
-        .await;
+        time::sleep(round).await;
     }
 }
 

@@ -30,7 +30,7 @@ use homing::Turns;
 pub(crate) use local::{LocalCopy, Member};
 pub(crate) use outlets::Outlets;
 pub(crate) use reads::Reads;
-use rest::Alarm;
+use rest::{Alarm, Awake};
 use roster::Roster;
 
 /// Followers' batches, and those that are kept for slow followers, may take one of so many parts of the shards' memory. They never
@@ -46,6 +46,7 @@ pub(crate) struct Copies {
     /// What the memory account counts for the commons.
     counted: AtomicU64,
     alarm: Alarm,
+    awake: Arc<Awake>,
     is_stopping: AtomicBool,
 }
 
@@ -58,6 +59,7 @@ impl Copies {
             outlets: Arc::new(outlets),
             counted: AtomicU64::new(0),
             alarm: Alarm::default(),
+            awake: Arc::default(),
             is_stopping: AtomicBool::new(false),
         });
         copies.outlets.traffic.listen(Arc::<Self>::downgrade(&copies));
@@ -70,6 +72,12 @@ impl Copies {
 
     pub(crate) fn all(&self) -> Vec<Arc<LocalCopy>> {
         self.table().values().cloned().collect()
+    }
+
+    /// All but those that have rested for a second, as idle members of their groups.
+    pub(crate) fn awake(&self) -> Vec<Arc<LocalCopy>> {
+        let (keys, table) = (self.awake.keys(), self.table());
+        keys.iter().filter_map(|key| table.get(key).cloned()).collect()
     }
 
     /// The copies of one stream, in the order of their shards.
@@ -126,7 +134,10 @@ impl Copies {
             .table_mut()
             .extract_if(.., |key, _| !named.contains(key))
             .collect();
-        gone.iter().for_each(|(_, copy)| copy.close());
+        for (key, copy) in gone {
+            copy.close();
+            self.awake.forget(key);
+        }
     }
 
     fn add(&self, copy: Arc<LocalCopy>) {
@@ -166,11 +177,7 @@ impl Listener for Copies {
         } = &*self.outlets;
         let (now, mut turns) = (clock.now(), Turns::new());
         let is_for_all = self.alarm.tick(*traffic.leaders.changes().borrow());
-        for copy in self
-            .table()
-            .values()
-            .filter(|copy| is_for_all || !copy.rest.is_deep())
-        {
+        for copy in if is_for_all { self.all() } else { self.awake() } {
             copy.tick(now, &mut turns);
         }
         let held = self.commons.held_bytes();

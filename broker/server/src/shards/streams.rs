@@ -12,7 +12,7 @@ use felix_wire::{StreamClass, StreamName};
 
 use crate::{
     process::metrics,
-    shards::copies::Copies,
+    shards::copies::{Copies, LocalCopy},
     shards::log::Log,
     shards::memory_account::{Holder, MemoryAccount},
     shards::storage::Storage,
@@ -61,10 +61,14 @@ impl LiveStreams {
         self.copies.as_deref()
     }
 
-    /// What each copy on this broker says about itself.
-    pub(crate) fn copy_reports(&self) -> Vec<(ShardRef, CopyReport)> {
-        let all = self.copies.iter().flat_map(|copies| copies.all());
-        all.filter_map(|copy| Some((copy.name.clone(), copy.report()?)))
+    /// What the chosen copies on this broker say about themselves.
+    pub(crate) fn copy_reports(
+        &self,
+        choose: fn(&Copies) -> Vec<Arc<LocalCopy>>,
+    ) -> Vec<(ShardRef, CopyReport)> {
+        let chosen = self.copies.iter().flat_map(|copies| choose(copies));
+        chosen
+            .filter_map(|copy| Some((copy.name.clone(), copy.report()?)))
             .collect()
     }
 

@@ -23,7 +23,6 @@ pub(crate) struct LocalCopy {
     pub(crate) key: ShardKey,
     pub(crate) name: ShardRef,
     pub(crate) log: Arc<ShardLog>,
-    pub(super) rest: Rest,
     /// The handle that has the member. It is replaced under its own lock.
     handle: ArcSwap<ShardHandle>,
     /// The same handle while the copy serves.
@@ -60,6 +59,7 @@ impl LocalCopy {
                 Replica::new(config, Arc::clone(&log)),
                 shard,
                 roster,
+                Rest::new(key, Arc::clone(&copies.awake)),
                 copy.clone(),
                 Arc::clone(outlets),
             );
@@ -68,7 +68,6 @@ impl LocalCopy {
                 key,
                 name,
                 log,
-                rest: Rest::default(),
                 handle: ArcSwap::from_pointee(handle),
                 served: ArcSwapOption::empty(),
             }
@@ -121,18 +120,15 @@ impl LocalCopy {
     }
 
     pub(super) fn place(&self, roster: Roster) {
-        self.rouse(|member| member.place(roster));
+        self.with_member(|member| member.place(roster));
     }
 
     pub(super) fn receive(&self, from: u64, message: Message) {
-        self.rouse(|member| member.receive(from, message));
+        self.with_member(|member| member.receive(from, message));
     }
 
     pub(super) fn tick(&self, now: Nanos, turns: &mut Turns) {
-        self.with_member(|member| {
-            member.tick(self.key, now, turns);
-            self.rest.count_tick(member.replica.rests());
-        });
+        self.with_member(|member| member.tick(self.key, now, turns));
     }
 
     pub(super) fn retire(&self) {
@@ -146,14 +142,7 @@ impl LocalCopy {
 
     /// Gives the replica an input, and does what it asks for. `None` once the copy is closed.
     pub(super) fn drive<T>(&self, input: impl FnOnce(&mut Replica, &mut Output) -> T) -> Option<T> {
-        self.rouse(|member| input(&mut member.replica, &mut member.out))
-    }
-
-    fn rouse<T>(&self, input: impl FnOnce(&mut Member) -> T) -> Option<T> {
-        self.with_member(|member| {
-            self.rest.end();
-            input(member)
-        })
+        self.with_member(|member| member.drive(input))
     }
 
     fn with_member<T>(&self, mut input: impl FnOnce(&mut Member) -> T) -> Option<T> {

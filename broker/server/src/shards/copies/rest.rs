@@ -1,26 +1,64 @@
-//! Spares idle followers most ticks. A tick costs them little work, but fetches their state into the processor's cache.
+//! Spares idle copies most ticks. A tick costs them little work, but fetches their state into the processor's cache.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use felix_log::ShardKey;
 
 /// A copy that has rested for so many ticks gets only one of so many.
 const TICKS: u64 = 10;
 
-/// For how many ticks one copy has rested. It is changed under the copy's lock, and read without.
+/// The copies that need every tick. With this list, a tick does not touch the others.
 #[derive(Default)]
-pub(super) struct Rest(AtomicU64);
+pub(super) struct Awake(Mutex<BTreeSet<ShardKey>>);
+
+impl Awake {
+    pub(super) fn keys(&self) -> Vec<ShardKey> {
+        self.lock().iter().copied().collect()
+    }
+
+    /// Removes a closed copy.
+    pub(super) fn forget(&self, key: ShardKey) {
+        self.lock().remove(&key);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<ShardKey>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Counts for how many ticks one copy has rested, and keeps its entry in [`Awake`].
+pub(super) struct Rest {
+    key: ShardKey,
+    ticks: u64,
+    awake: Arc<Awake>,
+}
 
 impl Rest {
-    pub(super) fn count_tick(&self, rests: bool) {
-        self.0
-            .store(if rests { self.0.load(Relaxed) + 1 } else { 0 }, Relaxed);
+    pub(super) fn new(key: ShardKey, awake: Arc<Awake>) -> Self {
+        awake.lock().insert(key);
+        Self { key, ticks: 0, awake }
     }
 
-    pub(super) fn end(&self) {
-        self.0.store(0, Relaxed);
+    pub(super) fn count_tick(&mut self, rests: bool) {
+        if !rests {
+            return self.end();
+        }
+        self.ticks += 1;
+        if self.ticks == TICKS {
+            self.awake.lock().remove(&self.key);
+        }
     }
 
-    pub(super) fn is_deep(&self) -> bool {
-        self.0.load(Relaxed) >= TICKS
+    pub(super) fn end(&mut self) {
+        if std::mem::take(&mut self.ticks) >= TICKS {
+            self.awake.lock().insert(self.key);
+        }
     }
 }
 
@@ -41,7 +79,28 @@ impl Alarm {
 
 #[cfg(test)]
 mod tests {
+    use felix_wire::{Incarnation, ShardId};
+
     use super::*;
+
+    #[test]
+    fn a_copy_is_awake_for_ten_ticks_after_an_input_or_a_tick_with_work() {
+        let key = ShardKey {
+            incarnation: Incarnation(7),
+            shard: ShardId(0),
+        };
+        let awake = Arc::<Awake>::default();
+        let mut rest = Rest::new(key, Arc::clone(&awake));
+        for rouse in [Rest::end, |rest: &mut Rest| rest.count_tick(false), Rest::end] {
+            for tick in 0..25 {
+                assert_eq!(awake.keys().contains(&key), tick < 10);
+                rest.count_tick(true);
+            }
+            rouse(&mut rest);
+        }
+        awake.forget(key);
+        assert_eq!(awake.keys(), []);
+    }
 
     #[test]
     fn news_wakes_all_at_once() {

@@ -18,7 +18,7 @@ pub(super) fn publish(
     now: Nanos,
 ) -> Publish {
     if let Core::OfCopy(member) = core {
-        return member.replica.publish(publisher, batch, now, &mut member.out);
+        return member.drive(|replica, out| replica.publish(publisher, batch, now, out));
     }
     match log.reserve(batch.len(), Need::Records) {
         Ok(slot) => {

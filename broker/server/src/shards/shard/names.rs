@@ -195,7 +195,7 @@ impl ShardHandle {
             Core::Own(core) => log
                 .reserve(batch.len(), Need::Control)
                 .map(|slot| slot.append(core.append_control(batch, now))),
-            Core::OfCopy(member) => member.replica.append_control(batch, now, &mut member.out),
+            Core::OfCopy(member) => member.drive(|replica, out| replica.append_control(batch, now, out)),
         };
         self.count_names(&mut state);
         self.count(&mut state);

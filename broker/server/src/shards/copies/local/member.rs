@@ -17,6 +17,7 @@ use crate::shards::{
     copies::{
         Outlets, Roster,
         homing::{Homing, Turns},
+        rest::Rest,
     },
     shard::ShardHandle,
 };
@@ -28,6 +29,7 @@ pub(crate) struct Member {
     pub(crate) config: ShardConfig,
     pub(super) roster: Roster,
     homing: Homing,
+    rest: Rest,
     is_closed: bool,
     copy: Weak<LocalCopy>,
     outlets: Arc<Outlets>,
@@ -38,6 +40,7 @@ impl Member {
         replica: Replica,
         config: ShardConfig,
         roster: Roster,
+        rest: Rest,
         copy: Weak<LocalCopy>,
         outlets: Arc<Outlets>,
     ) -> Self {
@@ -47,6 +50,7 @@ impl Member {
             config,
             roster,
             homing: Homing::new(),
+            rest,
             is_closed: false,
             copy,
             outlets,
@@ -59,29 +63,36 @@ impl Member {
             .any_keeps_up(self.roster.copies.all().map(|copy| copy.broker))
     }
 
+    /// Gives the replica an input other than a tick.
+    pub(crate) fn drive<T>(&mut self, input: impl FnOnce(&mut Replica, &mut Output) -> T) -> T {
+        self.rest.end();
+        input(&mut self.replica, &mut self.out)
+    }
+
     pub(super) fn place(&mut self, roster: Roster) {
         if self.roster != roster {
-            self.replica.place(roster.placement(), &mut self.out);
+            self.drive(|replica, out| replica.place(roster.placement(), out));
             self.roster = roster;
         }
     }
 
     pub(super) fn receive(&mut self, from: u64, message: Message) {
         if self.roster.broker_of(message.sender()) == Some(from) {
-            self.replica.receive(message, &mut self.out);
+            self.drive(|replica, out| replica.receive(message, out));
         }
     }
 
     pub(super) fn tick(&mut self, key: ShardKey, now: Nanos, turns: &mut Turns) {
         let contact = |copy| self.outlets.contact(self.roster.broker_of(copy)?, key);
         self.replica.tick(now, contact, &mut self.out);
-        if self.replica.serves().is_some()
-            && let Some(better) = self.roster.better_leader()
-        {
+        let better = self.replica.serves().and_then(|_| self.roster.better_leader());
+        if let Some(better) = better {
             self.homing.tick(contact(better).is_some(), turns, || {
                 self.replica.hand_over(Some(better), &mut self.out)
             });
         }
+        // A leader that should hand its shard back counts ticks until it does.
+        self.rest.count_tick(better.is_none() && self.replica.rests());
     }
 
     pub(super) const fn close(&mut self) {
