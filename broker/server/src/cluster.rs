@@ -69,6 +69,8 @@ pub(crate) struct Cluster {
     disk: Disk,
     prepared_at_start: u64,
     had_marks_at_start: bool,
+    /// Whether a person has declared the data directory the newest since the start.
+    is_trusted: AtomicBool,
     keeper: Keeper,
     /// The version of the catalogue that the live streams stand for.
     followed: watch::Sender<u64>,
@@ -119,6 +121,7 @@ impl Cluster {
             traffic: Arc::new(Traffic::new(key, Arc::clone(&peers), 3 * eighth)),
             prepared_at_start: kept.prepared,
             had_marks_at_start: kept.has_marks,
+            is_trusted: AtomicBool::new(false),
             keeper: Keeper::start((key, started.run), kept, disk.clone(), Arc::clone(&peers), logs)?,
             key,
             contact,
@@ -204,6 +207,7 @@ impl Cluster {
         }
         let wait = match self.standing() {
             Standing::Serving => return None,
+            Standing::Refused if self.is_trusted.load(Relaxed) => return Some(trust::TRUSTED.to_owned()),
             Standing::Refused | Standing::Removed => {
                 return self.refusal.get().map(|(_, reason)| reason.clone());
             }

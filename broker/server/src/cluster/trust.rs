@@ -3,7 +3,7 @@
 //! The count of its logs' syncs is lost with that file, so peers refuse it as an older copy. No broker can tell whether it is one, and an
 //! older copy has forgotten votes and acknowledged records. So only a person may say that it is the newest.
 
-use std::time::UNIX_EPOCH;
+use std::{sync::atomic::Ordering::Relaxed, time::UNIX_EPOCH};
 
 use felix_group::Distrust;
 use tokio::task::spawn_blocking;
@@ -11,6 +11,7 @@ use tokio::task::spawn_blocking;
 use super::Cluster;
 
 const MARKS_LOST: &str = "cluster/marks is missing or damaged, so peers cannot tell the data directory from an older copy; if it was never restored or copied, send POST /api/v1/cluster/trust-volume to this broker and restart it; otherwise put the newest one back, or move this one aside";
+pub(super) const TRUSTED: &str = "a person has declared this data directory the newest; restart the broker";
 
 impl Cluster {
     /// The reason for which a peer has refused this broker, or a better one that only this broker knows.
@@ -24,7 +25,7 @@ impl Cluster {
 
     /// Writes new marks, with which peers accept the data directory at the next start.
     pub(crate) async fn trust_volume(&self) -> Result<(), String> {
-        if self.problem().as_deref() != Some(MARKS_LOST) {
+        if self.refusal.get().is_none_or(|(_, reason)| reason != MARKS_LOST) {
             return Err(
                 "the broker is not refused for the loss of cluster/marks; see its problem in GET /api/v1/cluster"
                     .to_owned(),
@@ -39,7 +40,8 @@ impl Cluster {
         written.await.map_err(|error| {
             format!("cluster/marks cannot be written: {error}; free space in the data directory, or make it writable")
         })?;
-        tracing::warn!("a person has declared this data directory the newest; restart the broker");
+        self.is_trusted.store(true, Relaxed);
+        tracing::warn!("{TRUSTED}");
         Ok(())
     }
 }

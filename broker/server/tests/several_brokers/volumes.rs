@@ -77,6 +77,9 @@ async fn a_volume_without_its_marks_serves_again_when_a_person_trusts_it() {
     start_in_vain(&mut site).await;
 
     assert_eq!(trust_volume(&site, 2).await, 200);
+    site.until_problem(2, "refused", "the newest; restart the broker")
+        .await;
+    assert_eq!(trust_volume(&site, 2).await, 200, "the call may be repeated");
     site.stop(2).await;
     copy_volume(&site.volume(2), &site.volume(3));
     site.start(2).await;
