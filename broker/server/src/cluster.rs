@@ -2,10 +2,12 @@
 
 pub(crate) mod bulk;
 mod census;
+mod cut_off;
 mod dial;
 pub(crate) mod disk;
 mod duties;
 mod follow;
+mod hindrance;
 mod keeper;
 pub(crate) mod leaders;
 mod listen;
@@ -44,6 +46,7 @@ use crate::{
     },
 };
 use disk::{Disk, Kept};
+use hindrance::{Hindrance, Source};
 use keeper::Keeper;
 use peers::Peers;
 use port::PeerPort;
@@ -79,8 +82,7 @@ pub(crate) struct Cluster {
     /// Why it takes no further part.
     refusal: OnceLock<(Standing, String)>,
     refused: CancellationToken,
-    /// The latest reason why a peer could not be reached or joined.
-    hindrance: Mutex<Option<String>>,
+    hindrance: Mutex<Hindrance>,
 }
 
 /// How far a broker is on its way into the cluster.
@@ -221,7 +223,7 @@ impl Cluster {
 
     fn with_hindrance(&self, wait: &str) -> String {
         self.hindrance()
-            .as_ref()
+            .reason()
             .map_or_else(|| wait.to_owned(), |hindrance| format!("{wait} ({hindrance})"))
     }
 
@@ -300,12 +302,12 @@ impl Cluster {
         !self.has_begun.load(Relaxed) && !self.join.is_empty()
     }
 
-    fn note_hindrance(&self, reason: String) {
+    fn note_hindrance(&self, source: Source, reason: String) {
         tracing::debug!(reason, "a peer cannot be used");
-        *self.hindrance() = Some(reason);
+        self.hindrance().note(source, reason, self.started_at.elapsed());
     }
 
-    fn hindrance(&self) -> MutexGuard<'_, Option<String>> {
+    fn hindrance(&self) -> MutexGuard<'_, Hindrance> {
         self.hindrance.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -15,6 +15,7 @@ use tokio::{net, sync::mpsc, task::JoinSet, time};
 
 use super::{
     Cluster,
+    hindrance::{Hindrance, Source},
     peers::{ITSELF, Link},
     port::LINK_WINDOW,
     protocol::{self, Greeting, MAX_REQUEST_BYTES, Opening, PATIENTLY, Pulse, Rebuff},
@@ -88,7 +89,7 @@ fn wanted(cluster: &Cluster) -> BTreeSet<String> {
 async fn resolve(cluster: Arc<Cluster>, name: String) -> (String, Vec<SocketAddr>) {
     let found = net::lookup_host(name.clone())
         .await
-        .map_err(|error| cluster.note_hindrance(format!("{name}: {error}")));
+        .map_err(|error| cluster.note_hindrance(Source::Failure, format!("{name}: {error}")));
     (
         name,
         found
@@ -108,8 +109,15 @@ async fn keep_link(cluster: Arc<Cluster>, address: SocketAddr) -> SocketAddr {
             let is_itself = error
                 .downcast_ref::<Rebuff>()
                 .is_some_and(|rebuff| rebuff.reason == ITSELF);
-            if !is_itself || (cluster.hindrance().is_none() && cluster.peers.addresses().is_empty()) {
-                cluster.note_hindrance(format!("{address}: {error:#}"));
+            if !is_itself || (cluster.hindrance().reason().is_none() && cluster.peers.addresses().is_empty())
+            {
+                let is_answer = error.is::<Rebuff>() && !is_itself;
+                let source = if is_answer {
+                    Source::Answer
+                } else {
+                    Source::Failure
+                };
+                cluster.note_hindrance(source, format!("{address}: {error:#}"));
             }
             if error.is::<Rebuff>() {
                 time::sleep(PAUSE_AFTER_REBUFF).await;
@@ -176,7 +184,7 @@ async fn carry(cluster: &Cluster, other: &Greeting, connection: Connection, mut 
         first.connection.closed().await;
         return;
     }
-    *cluster.hindrance() = None;
+    *cluster.hindrance() = Hindrance::default();
     let peer = &other.contact.name;
     tracing::info!(peer, address = %connection.remote_address(), "a peer is reached");
     let pulses = async {

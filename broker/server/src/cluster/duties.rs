@@ -9,6 +9,8 @@ use tokio::time;
 
 use super::{
     Cluster, Standing,
+    cut_off::{CutOff, LeaderWatch},
+    hindrance::Source,
     protocol::{PATIENTLY, Request},
 };
 use crate::process::broker::Broker;
@@ -18,8 +20,6 @@ const ROUND: Duration = Duration::from_millis(500);
 const SILENT_ROUNDS: u32 = 20;
 /// Without a leader the silence may be this broker's own. So it counts only so far, and the others have time to be heard again.
 const DOUBTFUL_ROUNDS: u32 = 12;
-/// A round that takes so long was a pause of this broker, in which it may have been replaced.
-const LONG_ROUND: Duration = Duration::from_secs(3);
 /// For so long the only voter waits after its start until it has met a peer.
 const WAIT_FOR_PEERS: Duration = Duration::from_secs(10);
 /// The log says at this interval what a broker waits for.
@@ -69,12 +69,15 @@ async fn enter(cluster: &Cluster) {
     }
     for answer in cluster.peers.ask_all::<()>(&Request::Join, PATIENTLY).await {
         match answer {
-            Ok(()) => cluster.note_hindrance(format!(
-                "it is let in, and its peers have to reach it at {}; check advertised_host",
-                cluster.contact.peer_address
-            )),
+            Ok(()) => cluster.note_hindrance(
+                Source::Answer,
+                format!(
+                    "it is let in, and its peers have to reach it at {}; check advertised_host",
+                    cluster.contact.peer_address
+                ),
+            ),
             Err(refused) if refused.refusal.code == ErrorCode::Forbidden => {
-                cluster.note_hindrance(refused.message)
+                cluster.note_hindrance(Source::Answer, refused.message)
             }
             Err(_) => {}
         }
@@ -110,28 +113,27 @@ async fn note_running(cluster: &Cluster, broker: &Broker, has_served: bool) {
 
 /// Counts how long peers are silent. The leader acts on it.
 pub(super) async fn watch_others(cluster: &Cluster, broker: &Broker) {
-    let (mut had_leader, mut round_at, mut rounds_awake) = (false, time::Instant::now(), SILENT_ROUNDS);
+    let (mut watch, mut round_at) = (LeaderWatch::default(), time::Instant::now());
     loop {
         time::sleep(ROUND).await;
-        let was_paused = std::mem::replace(&mut round_at, time::Instant::now()).elapsed() >= LONG_ROUND;
-        rounds_awake = if was_paused {
-            0
-        } else {
-            SILENT_ROUNDS.min(rounds_awake + 1)
-        };
+        let took = std::mem::replace(&mut round_at, time::Instant::now()).elapsed();
         let (catalogue, leader) = (cluster.catalogue(), cluster.keeper.status.borrow().leader);
-        if std::mem::replace(&mut had_leader, leader.is_some()) && leader.is_none() {
+        if let Some(cut_off) = watch.count_round(took, leader.is_some()) {
             tracing::warn!(
                 "the catalogue has no leader; shards are served as before, and nothing can be changed"
             );
-            // After a pause it has been cut off for longer, and what it has taken since may be abandoned too.
-            if rounds_awake == SILENT_ROUNDS {
+            if cut_off == CutOff::JustNow {
                 broker.catalogue.streams().note_cut_off();
             }
         }
-        let silences = cluster
-            .peers
-            .count_round(&catalogue, if had_leader { u32::MAX } else { DOUBTFUL_ROUNDS });
+        let silences = cluster.peers.count_round(
+            &catalogue,
+            if leader.is_some() {
+                u32::MAX
+            } else {
+                DOUBTFUL_ROUNDS
+            },
+        );
         if leader != Some(cluster.key) {
             continue;
         }
