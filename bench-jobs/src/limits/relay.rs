@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use bytes::Bytes;
+use bytes::{BufMut, Bytes, BytesMut};
 use felix_quic::{Connection, Endpoint, RecvStream, SendStream};
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
@@ -17,6 +17,10 @@ use crate::engine::meter::latency_histogram;
 
 /// Chunks that wait for one subscriber; then the publisher is not read.
 const QUEUE: usize = 16;
+
+/// The relay copies what has arrived into chunks of at most so many bytes. With a chunk for each packet it would fall behind its
+/// socket, which costs more than this copy, and be no faster than a broker.
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// First byte on a subscriber's stream, so that it exists before anything is published.
 const READY: &[u8] = b"r";
@@ -80,13 +84,16 @@ pub(crate) async fn relay(server: Endpoint, fanout: usize, acknowledge: bool) ->
     }
     let publisher = shake_hands(server.accept().await.context("no publisher")?).await?;
     let (mut acks, mut recv) = publisher.accept_bi().await?;
-    while let Some(chunk) = recv.read_chunk(usize::MAX).await? {
+    let mut buffer = BytesMut::with_capacity(CHUNK_BYTES);
+    while recv.read((&mut buffer).limit(CHUNK_BYTES)).await?.is_some() {
+        let chunk = buffer.split().freeze();
         for queue in &queues {
             queue.send(chunk.clone()).await.context("a subscriber left")?;
         }
         if acknowledge {
             acks.write_chunk(Bytes::from_static(&[1])).await?;
         }
+        buffer.reserve(CHUNK_BYTES);
     }
     drop(queues);
     while let Some(written) = writers.join_next().await {
