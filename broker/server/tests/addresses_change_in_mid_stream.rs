@@ -7,12 +7,15 @@ mod support;
 use felix_broker::EmbeddedBroker;
 use felix_client::Record;
 use felix_path::{Faults, Path};
-use support::{STREAM, broker_with_lanes, by_lane, client_through, next_number, numbered, within};
+use support::{
+    STREAM, broker_with_lanes, by_lane, client_of, client_through, metric, next_number, numbered, publish,
+    within,
+};
 
-const RECORDS: u64 = 20_000;
 const RECORD_BYTES: usize = 1000;
-/// Records from one change of addresses to the next.
-const STEP: u64 = 2000;
+/// Records from one change of addresses to the next. They fit into a subscription's queue, so the publisher cannot overrun the reader.
+const ROUND: u64 = 2000;
+const ROUNDS: u64 = 10;
 
 /// The lanes that have had a connection.
 fn lanes_used(broker: &EmbeddedBroker) -> Vec<bool> {
@@ -24,34 +27,65 @@ fn lanes_used(broker: &EmbeddedBroker) -> Vec<bool> {
 async fn nothing_is_lost_and_no_connection_is_made_anew() {
     let broker = broker_with_lanes(4, |_| {}).await;
     let path = |seed| Path::before(broker.addr(), Faults::NONE, seed).unwrap();
-    let paths = [path(1), path(2)];
-    let publishing = client_through(&paths[0], &broker).await;
-    let subscribing = client_through(&paths[1], &broker).await;
+    let (publishers_path, subscribers_path) = (path(1), path(2));
+    let publishing = client_through(&publishers_path, &broker).await;
+    let subscribing = client_through(&subscribers_path, &broker).await;
     let used = lanes_used(&broker);
     assert_eq!(used.iter().filter(|used| **used).count(), 2);
     let mut subscription = within(subscribing.subscribe(STREAM).open()).await.unwrap();
     let publisher = within(publishing.publisher(STREAM).open()).await.unwrap();
-    let writing = tokio::spawn(async move {
-        let mut acks = Vec::new();
-        for number in 0..RECORDS {
-            let record = Record::new(numbered(number, RECORD_BYTES));
-            acks.push(within(publisher.send(record)).await.unwrap());
+    for round in 0..ROUNDS {
+        let numbers = round * ROUND..(round + 1) * ROUND;
+        let (publisher, to_send) = (publisher.clone(), numbers.clone());
+        let writing = tokio::spawn(async move {
+            let mut acks = Vec::new();
+            for number in to_send {
+                let record = Record::new(numbered(number, RECORD_BYTES));
+                acks.push(within(publisher.send(record)).await.unwrap());
+            }
+            for ack in acks {
+                within(ack).await.unwrap();
+            }
+        });
+        assert_eq!(next_number(&mut subscription).await, numbers.start);
+        // In turn, so that also the loss on one side alone is seen.
+        if round.is_multiple_of(2) {
+            subscribers_path.rebind().unwrap();
+            // The broker learns the new address from this request, so the test need not wait for a ping.
+            within(subscribing.metadata(STREAM)).await.unwrap();
+        } else {
+            publishers_path.rebind().unwrap();
         }
-        for ack in acks {
-            within(ack).await.unwrap();
+        for number in numbers.skip(1) {
+            assert_eq!(next_number(&mut subscription).await, number);
         }
-    });
-    for number in 0..RECORDS {
-        assert_eq!(next_number(&mut subscription).await, number);
-        if number % STEP == STEP / 2 {
-            // In turn, so that also the loss on one side alone is seen.
-            paths[usize::from((number / STEP).is_multiple_of(2))]
-                .rebind()
-                .unwrap();
-        }
+        within(writing).await.unwrap();
     }
-    within(writing).await.unwrap();
     // The next connection of this process would ask for another lane.
     assert_eq!(lanes_used(&broker), used);
+    broker.shutdown().await;
+}
+
+/// The broker sends to the old address until the client's next ping, which takes up to 15 s.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subscriber_that_sends_nothing_is_found_again_on_the_same_connection() {
+    let broker = broker_with_lanes(1, |_| {}).await;
+    let path = Path::before(broker.addr(), Faults::NONE, 1).unwrap();
+    let subscribing = client_through(&path, &broker).await;
+    let mut subscription = within(subscribing.subscribe(STREAM).open()).await.unwrap();
+    let publishing = client_of(&broker).await;
+    publish(&publishing, 0..1, RECORD_BYTES).await;
+    assert_eq!(next_number(&mut subscription).await, 0);
+    let connections = || metric(&broker.metrics_text(), "felix_connections").unwrap();
+    let before = connections();
+    // A late acknowledgement of the first record would tell the broker the new address, so it is lost on the way.
+    path.cut();
+    publish(&publishing, 1..ROUND, RECORD_BYTES).await;
+    path.rebind().unwrap();
+    path.narrow(usize::MAX);
+    for number in 1..ROUND {
+        assert_eq!(next_number(&mut subscription).await, number);
+    }
+    assert_eq!(connections(), before);
     broker.shutdown().await;
 }
