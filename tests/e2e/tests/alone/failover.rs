@@ -12,9 +12,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use felix_e2e::{SLOW, Space, cluster, run, scenario_within, stream};
+use felix_e2e::{SLOW, Space, USUAL, cluster, poll, run, scenario_within, stream};
 use felix_load::{Load, Pace, Times};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::{ResourceExt, api::ListParams};
 use serde_json::json;
 
 use brokers::{Brokers, kube};
@@ -106,6 +107,7 @@ fn chosen_cases() -> Result<Vec<Case>> {
 }
 
 async fn start(space: &Space, streams: usize, shards: usize) -> Result<(Brokers<'_>, Load)> {
+    until_nodes_take_pods(space).await?;
     space.install_operator(&[]).await?;
     let three = json!({ "replicas": 3, "storage": { "size": "1Gi" }, "resources": { "limits": { "memory": "1Gi" } } });
     let spec = json!({ "class": "quorum", "shards": shards, "ringBytes": "1Mi" });
@@ -122,6 +124,26 @@ async fn start(space: &Space, streams: usize, shards: usize) -> Result<(Brokers<
     let names = Vec::from_iter(names.iter().map(String::as_str));
     let load = Load::start(&[brokers.client().await?], &names, pace).await?;
     Ok((brokers, load))
+}
+
+/// A node that an earlier run has cut off or killed keeps its taints for a while, and the scheduler would put its broker elsewhere.
+async fn until_nodes_take_pods(space: &Space) -> Result<()> {
+    let nodes = kube::Api::<Node>::all(space.client.clone());
+    poll("all nodes take pods", USUAL, async || {
+        for node in nodes.list(&ListParams::default()).await? {
+            let name = node.name_any();
+            let conditions = node.status.and_then(|status| status.conditions);
+            let mut conditions = conditions.into_iter().flatten();
+            ensure!(
+                conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True"),
+                "{name} is not ready"
+            );
+            let taints = node.spec.and_then(|spec| spec.taints).unwrap_or_default();
+            ensure!(taints.is_empty(), "{name} has the taints {taints:?}");
+        }
+        Ok(Some(()))
+    })
+    .await
 }
 
 struct Trial<'a> {
