@@ -6,7 +6,7 @@ use hyper::Method;
 use serde_json::json;
 
 use crate::{
-    records::{from_the_start, publisher, receive_all, send, shards_of},
+    records::{Stored, from_the_start, publisher, receive_all, send, shards_of},
     site::{Site, copy_volume, until},
     support::{STREAM, next_number},
 };
@@ -92,9 +92,8 @@ async fn a_volume_without_its_marks_serves_again_when_a_person_trusts_it() {
     site.until_problem(3, "refused", "is an older copy").await;
 }
 
-/// Of two brokers only one votes. It writes its catalogue at a start without anybody's consent.
-#[tokio::test]
-async fn the_only_voter_writes_no_marks_before_it_is_let_in() {
+/// Two stopped brokers and the records of their stream. Only the first one votes, and it has lost its marks.
+async fn only_voter_without_marks() -> (Site, Stored) {
     let mut site = Site::new();
     for broker in 0..2 {
         site.start(broker).await;
@@ -103,10 +102,21 @@ async fn the_only_voter_writes_no_marks_before_it_is_let_in() {
     site.until_view(1, |view| view["state"] == "serving").await;
     site.put_stream(0, STREAM, json!({"class": "durable", "shards": 2}))
         .await;
-    send(&publisher(&site[0].client().await, STREAM).await, 0..50, 8).await;
+    let (publisher, mut stored) = (publisher(&site[0].client().await, STREAM).await, Stored::new());
+    // Each record takes a sync, so the syncs of a few starts do not make up for the lost count.
+    for number in 0..100 {
+        stored.extend(send(&publisher, number..number + 1, 8).await);
+    }
     site.stop(0).await;
     fs::remove_file(site.volume(0).join(MARKS)).unwrap();
     site.stop(1).await;
+    (site, stored)
+}
+
+/// It writes its catalogue at a start without anybody's consent.
+#[tokio::test]
+async fn the_only_voter_writes_no_marks_before_it_is_let_in() {
+    let (mut site, _) = only_voter_without_marks().await;
     // A peer that starts later dials first, so the voter has its mark to store.
     for broker in 0..2 {
         site.start(broker).await;
@@ -115,6 +125,35 @@ async fn the_only_voter_writes_no_marks_before_it_is_let_in() {
         .await;
     site.stop(0).await;
     assert!(!site.volume(0).join(MARKS).exists());
+}
+
+#[tokio::test]
+async fn the_only_voter_that_has_served_alone_can_be_trusted_once_its_new_marks_are_deleted() {
+    let (mut site, stored) = only_voter_without_marks().await;
+    site.start(0).await;
+    site.until_view(0, |view| view["state"] == "serving").await;
+    site.put_stream(0, "alone", json!({"class": "durable"})).await;
+    send(&publisher(&site[0].client().await, "alone").await, 0..1, 8).await;
+    site.stop(0).await;
+    let start_both = async |site: &mut Site, problem| {
+        site.start(1).await;
+        site.start(0).await;
+        site.until_problem(0, "refused", problem).await;
+    };
+    start_both(&mut site, "is an older copy").await;
+    assert_eq!(trust_volume(&site, 0).await, 409);
+    site.stop(0).await;
+    site.stop(1).await;
+
+    fs::remove_file(site.volume(0).join(MARKS)).unwrap();
+    start_both(&mut site, "POST /api/v1/cluster/trust-volume").await;
+    assert_eq!(trust_volume(&site, 0).await, 200);
+    site.stop(0).await;
+    site.start(0).await;
+    for broker in 0..2 {
+        site.until_view(broker, |view| view["state"] == "serving").await;
+    }
+    receive_all(&mut from_the_start(&site[1].client().await, STREAM).await, stored).await;
 }
 
 #[tokio::test]
