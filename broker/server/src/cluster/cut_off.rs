@@ -5,7 +5,7 @@ use std::time::Duration;
 /// A round that takes so long was a pause of this broker, in which it may have been replaced.
 const LONG_ROUND: Duration = Duration::from_secs(3);
 /// A pause is forgotten after so many ordinary rounds.
-const AWAKE_ROUNDS: u32 = 20;
+const ROUNDS_TO_FORGET: u32 = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CutOff {
@@ -25,7 +25,7 @@ impl LeaderWatch {
     /// Counts a round that `took` so long. If the leader was lost in it, returns since when the broker is cut off.
     pub(super) fn count_round(&mut self, took: Duration, has_leader: bool) -> Option<CutOff> {
         self.rounds_to_forget = if took >= LONG_ROUND {
-            AWAKE_ROUNDS
+            ROUNDS_TO_FORGET
         } else {
             self.rounds_to_forget.saturating_sub(1)
         };
