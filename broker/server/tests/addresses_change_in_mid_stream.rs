@@ -8,12 +8,11 @@ use felix_broker::EmbeddedBroker;
 use felix_client::Record;
 use felix_path::{Faults, Path};
 use support::{
-    STREAM, broker_with_lanes, by_lane, client_of, client_through, metric, next_number, numbered, publish,
-    within,
+    STREAM, broker_with_lanes, by_lane, client_of, client_through, next_number, numbered, publish, within,
 };
 
 const RECORD_BYTES: usize = 1000;
-/// Records from one change of addresses to the next. They fit into a subscription's queue, so the publisher cannot overrun the reader.
+/// Records from one change of addresses to the next. They fit into a subscription's window, so the publisher cannot overrun the reader.
 const ROUND: u64 = 2000;
 const ROUNDS: u64 = 10;
 
@@ -61,8 +60,8 @@ async fn nothing_is_lost_and_no_connection_is_made_anew() {
         }
         within(writing).await.unwrap();
     }
-    // The next connection of this process would ask for another lane.
     assert_eq!(lanes_used(&broker), used);
+    assert_eq!([publishers_path.clients(), subscribers_path.clients()], [1, 1]);
     broker.shutdown().await;
 }
 
@@ -76,9 +75,7 @@ async fn a_subscriber_that_sends_nothing_is_found_again_on_the_same_connection()
     let publishing = client_of(&broker).await;
     publish(&publishing, 0..1, RECORD_BYTES).await;
     assert_eq!(next_number(&mut subscription).await, 0);
-    let connections = || metric(&broker.metrics_text(), "felix_connections").unwrap();
-    let before = connections();
-    // A late acknowledgement of the first record would tell the broker the new address, so it is lost on the way.
+    // Without this cut, a late acknowledgement of the first record could tell the broker the new address.
     path.cut();
     publish(&publishing, 1..ROUND, RECORD_BYTES).await;
     path.rebind().unwrap();
@@ -86,6 +83,6 @@ async fn a_subscriber_that_sends_nothing_is_found_again_on_the_same_connection()
     for number in 1..ROUND {
         assert_eq!(next_number(&mut subscription).await, number);
     }
-    assert_eq!(connections(), before);
+    assert_eq!(path.clients(), 1, "a new connection would come from another port");
     broker.shutdown().await;
 }

@@ -127,6 +127,12 @@ impl Path {
         self.shared.largest.store(bytes, Relaxed);
     }
 
+    /// From how many addresses clients have sent so far.
+    pub fn clients(&self) -> usize {
+        let broker_sockets = self.shared.broker_sockets.lock();
+        broker_sockets.unwrap_or_else(PoisonError::into_inner).len()
+    }
+
     /// What it has done so far.
     pub fn counts(&self) -> Counts {
         let Shared {
