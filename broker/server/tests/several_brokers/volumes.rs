@@ -12,6 +12,8 @@ use crate::{
 };
 
 const MARKS: &str = "cluster/marks";
+/// A stream whose one shard is on the only voter.
+const ON_THE_VOTER: &str = "audit";
 
 async fn trust_volume(site: &Site, broker: u8) -> u16 {
     site.call(broker, Method::POST, "cluster/trust-volume").await.0
@@ -95,10 +97,12 @@ async fn a_volume_without_its_marks_serves_again_when_a_person_trusts_it() {
 /// Two stopped brokers and the records of their stream. Only the first one votes, and it has lost its marks.
 async fn only_voter_without_marks() -> (Site, Stored) {
     let mut site = Site::new();
-    for broker in 0..2 {
-        site.start(broker).await;
-    }
+    site.start(0).await;
     assert_eq!(site.call(0, Method::POST, "cluster/found").await.0, 200);
+    site.until_view(0, |view| view["state"] == "serving").await;
+    site.put_stream(0, ON_THE_VOTER, json!({"class": "durable"}))
+        .await;
+    site.start(1).await;
     site.until_view(1, |view| view["state"] == "serving").await;
     site.put_stream(0, STREAM, json!({"class": "durable", "shards": 2}))
         .await;
@@ -113,7 +117,7 @@ async fn only_voter_without_marks() -> (Site, Stored) {
     (site, stored)
 }
 
-/// It writes its catalogue at a start without anybody's consent.
+/// The only voter writes its catalogue at a start without anybody's consent.
 #[tokio::test]
 async fn the_only_voter_writes_no_marks_before_it_is_let_in() {
     let (mut site, _) = only_voter_without_marks().await;
@@ -132,8 +136,7 @@ async fn the_only_voter_that_has_served_alone_can_be_trusted_once_its_new_marks_
     let (mut site, stored) = only_voter_without_marks().await;
     site.start(0).await;
     site.until_view(0, |view| view["state"] == "serving").await;
-    site.put_stream(0, "alone", json!({"class": "durable"})).await;
-    send(&publisher(&site[0].client().await, "alone").await, 0..1, 8).await;
+    send(&publisher(&site[0].client().await, ON_THE_VOTER).await, 0..1, 8).await;
     site.stop(0).await;
     let start_both = async |site: &mut Site, problem| {
         site.start(1).await;
