@@ -5,10 +5,9 @@
 mod support;
 
 use felix_broker::EmbeddedBroker;
-use felix_client::Record;
 use felix_path::{Faults, Path};
 use support::{
-    STREAM, broker_with_lanes, by_lane, client_of, client_through, next_number, numbered, publish, within,
+    STREAM, broker_with_lanes, by_lane, client_of, client_through, next_number, publish, publish_with, within,
 };
 
 const RECORD_BYTES: usize = 1000;
@@ -36,16 +35,7 @@ async fn nothing_is_lost_and_no_connection_is_made_anew() {
     for round in 0..ROUNDS {
         let numbers = round * ROUND..(round + 1) * ROUND;
         let (publisher, to_send) = (publisher.clone(), numbers.clone());
-        let writing = tokio::spawn(async move {
-            let mut acks = Vec::new();
-            for number in to_send {
-                let record = Record::new(numbered(number, RECORD_BYTES));
-                acks.push(within(publisher.send(record)).await.unwrap());
-            }
-            for ack in acks {
-                within(ack).await.unwrap();
-            }
-        });
+        let writing = tokio::spawn(async move { publish_with(&publisher, to_send, RECORD_BYTES).await });
         assert_eq!(next_number(&mut subscription).await, numbers.start);
         // In turn, so that also the loss on one side alone is seen.
         if round.is_multiple_of(2) {

@@ -16,7 +16,7 @@ pub(crate) mod wire;
 use std::{future::Future, time::Duration};
 
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, StreamSpec, embedded, settings::Settings};
-use felix_client::{Client, Delivery, Gap, Record, Subscription};
+use felix_client::{Client, Delivery, Gap, Publisher, Record, Subscription};
 use felix_path::Path;
 
 /// Longest wait for anything that is expected to happen.
@@ -79,6 +79,12 @@ pub(crate) async fn within<T>(expected: impl Future<Output = T>) -> T {
 /// Publishes records of `bytes` bytes with the numbers of a range, one ack each, and waits for all acks.
 pub(crate) async fn publish(client: &Client, numbers: std::ops::Range<u64>, bytes: usize) {
     let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    publish_with(&publisher, numbers, bytes).await;
+    within(publisher.close()).await.unwrap();
+}
+
+/// The same with a publisher that stays open.
+pub(crate) async fn publish_with(publisher: &Publisher, numbers: std::ops::Range<u64>, bytes: usize) {
     let mut acks = Vec::new();
     for number in numbers {
         let ack = within(publisher.send(Record::new(numbered(number, bytes))))
@@ -89,7 +95,6 @@ pub(crate) async fn publish(client: &Client, numbers: std::ops::Range<u64>, byte
     for ack in acks {
         within(ack).await.unwrap();
     }
-    within(publisher.close()).await.unwrap();
 }
 
 /// A value of `bytes` bytes that begins with a number.
