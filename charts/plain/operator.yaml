@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 # The pod asks for its token by name.
 automountServiceAccountToken: false
 ---
@@ -23,7 +23,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 rules:
   # Its own kinds: read and watched; patched for the finalizer alone, the spec belongs to the user.
   - apiGroups: [felix.dev]
@@ -84,7 +84,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -104,7 +104,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -124,7 +124,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -145,7 +145,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   type: ClusterIP
   selector:
@@ -168,7 +168,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   replicas: 1
   strategy:
@@ -189,7 +189,7 @@ spec:
         app.kubernetes.io/instance: "felix"
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: felix
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.3.0"
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -206,7 +206,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "localhost/felix-operator:0.1.0"
+          image: "localhost/felix-operator:0.3.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/local/bin/felix-operator, run]
           env:
@@ -231,9 +231,9 @@ spec:
             - name: FELIX_OPERATOR_WATCH_NAMESPACES
               value: "felix"
             - name: FELIX_OPERATOR_BROKER_IMAGE
-              value: "localhost/felix-broker:0.1.0"
+              value: "localhost/felix-broker:0.3.0"
             - name: FELIX_OPERATOR_BENCH_IMAGE
-              value: "localhost/felix-bench:0.1.0"
+              value: "localhost/felix-bench:0.3.0"
             - name: FELIX_OPERATOR_LOG_LEVEL
               value: "info"
             - name: FELIX_OPERATOR_LOG_FORMAT

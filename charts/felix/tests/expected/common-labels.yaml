@@ -8,9 +8,9 @@ metadata:
     app.kubernetes.io/name: felix-node-tuner
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: node-tuner
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -27,9 +27,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -53,9 +53,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -72,9 +72,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -138,9 +138,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -164,9 +164,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -189,9 +189,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -214,9 +214,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -239,9 +239,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -265,9 +265,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -293,9 +293,9 @@ metadata:
     app.kubernetes.io/name: felix-node-tuner
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: node-tuner
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -316,9 +316,9 @@ spec:
         app.kubernetes.io/name: felix-node-tuner
         app.kubernetes.io/instance: "felix"
         app.kubernetes.io/component: node-tuner
-        helm.sh/chart: felix-0.1.0
+        helm.sh/chart: felix-0.3.0
         app.kubernetes.io/part-of: felix
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
         cost-centre: "7"
         team: a
@@ -330,7 +330,7 @@ spec:
       terminationGracePeriodSeconds: 5
       containers:
         - name: node-tuner
-          image: "localhost/felix-operator:0.1.0"
+          image: "localhost/felix-operator:0.3.0"
           imagePullPolicy: IfNotPresent
           command:
             - /usr/local/bin/felix-operator
@@ -389,9 +389,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -414,9 +414,9 @@ spec:
         app.kubernetes.io/name: felix-operator
         app.kubernetes.io/instance: "felix"
         app.kubernetes.io/component: operator
-        helm.sh/chart: felix-0.1.0
+        helm.sh/chart: felix-0.3.0
         app.kubernetes.io/part-of: felix
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
         cost-centre: "7"
         team: a
@@ -437,7 +437,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "localhost/felix-operator:0.1.0"
+          image: "localhost/felix-operator:0.3.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/local/bin/felix-operator, run]
           env:
@@ -462,9 +462,9 @@ spec:
             - name: FELIX_OPERATOR_WATCH_NAMESPACES
               value: "felix-system"
             - name: FELIX_OPERATOR_BROKER_IMAGE
-              value: "localhost/felix-broker:0.1.0"
+              value: "localhost/felix-broker:0.3.0"
             - name: FELIX_OPERATOR_BENCH_IMAGE
-              value: "localhost/felix-bench:0.1.0"
+              value: "localhost/felix-bench:0.3.0"
             - name: FELIX_OPERATOR_UDP_BUFFERS_NAMESPACE
               value: "felix-system-felix-node-tuner"
             - name: FELIX_OPERATOR_UDP_BUFFERS_MAX_BYTES
@@ -522,9 +522,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
@@ -561,9 +561,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a

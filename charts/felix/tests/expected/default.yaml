@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 # The pod asks for its token by name.
 automountServiceAccountToken: false
@@ -26,9 +26,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # Its own kinds: read and watched; patched for the finalizer alone, the spec belongs to the user.
@@ -90,9 +90,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -113,9 +113,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -136,9 +136,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -160,9 +160,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   type: ClusterIP
@@ -186,9 +186,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 1
@@ -209,9 +209,9 @@ spec:
         app.kubernetes.io/name: felix-operator
         app.kubernetes.io/instance: "felix"
         app.kubernetes.io/component: operator
-        helm.sh/chart: felix-0.1.0
+        helm.sh/chart: felix-0.3.0
         app.kubernetes.io/part-of: felix
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
       annotations:
         kubectl.kubernetes.io/default-container: operator
@@ -229,7 +229,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "localhost/felix-operator:0.1.0"
+          image: "localhost/felix-operator:0.3.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/local/bin/felix-operator, run]
           env:
@@ -254,9 +254,9 @@ spec:
             - name: FELIX_OPERATOR_WATCH_NAMESPACES
               value: "felix-system"
             - name: FELIX_OPERATOR_BROKER_IMAGE
-              value: "localhost/felix-broker:0.1.0"
+              value: "localhost/felix-broker:0.3.0"
             - name: FELIX_OPERATOR_BENCH_IMAGE
-              value: "localhost/felix-bench:0.1.0"
+              value: "localhost/felix-bench:0.3.0"
             - name: FELIX_OPERATOR_LOG_LEVEL
               value: "info"
             - name: FELIX_OPERATOR_LOG_FORMAT

@@ -8,9 +8,9 @@ metadata:
     app.kubernetes.io/name: felix-node-tuner
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: node-tuner
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     # Here and nowhere else: the tuner writes the node's settings.
     pod-security.kubernetes.io/enforce: privileged
@@ -25,9 +25,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 # The pod asks for its token by name.
 automountServiceAccountToken: false
@@ -42,9 +42,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # Its own kinds: read and watched; patched for the finalizer alone, the spec belongs to the user.
@@ -106,9 +106,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [""]
@@ -130,9 +130,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -153,9 +153,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -176,9 +176,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -199,9 +199,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -223,9 +223,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   type: ClusterIP
@@ -249,9 +249,9 @@ metadata:
     app.kubernetes.io/name: felix-node-tuner
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: node-tuner
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   selector:
@@ -270,9 +270,9 @@ spec:
         app.kubernetes.io/name: felix-node-tuner
         app.kubernetes.io/instance: "felix"
         app.kubernetes.io/component: node-tuner
-        helm.sh/chart: felix-0.1.0
+        helm.sh/chart: felix-0.3.0
         app.kubernetes.io/part-of: felix
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
     spec:
       # It reads a mounted file and talks to nobody.
@@ -343,9 +343,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.1.0
+    helm.sh/chart: felix-0.3.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 1
@@ -366,9 +366,9 @@ spec:
         app.kubernetes.io/name: felix-operator
         app.kubernetes.io/instance: "felix"
         app.kubernetes.io/component: operator
-        helm.sh/chart: felix-0.1.0
+        helm.sh/chart: felix-0.3.0
         app.kubernetes.io/part-of: felix
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
       annotations:
         kubectl.kubernetes.io/default-container: operator

@@ -456,7 +456,11 @@ mod tests {
             "felix_lane_received_bytes_total{lane=\"1\"} 13",
             "felix_lane_sent_bytes_total{lane=\"1\"} 14",
             "felix_lane_busy_seconds_total{lane=\"1\"} 1.5",
-            "felix_broker_info{version=\"0.1.0\",cluster_id=\"c\",broker_id=\"b\"} 1",
+            concat!(
+                "felix_broker_info{version=\"",
+                env!("CARGO_PKG_VERSION"),
+                "\",cluster_id=\"c\",broker_id=\"b\"} 1"
+            ),
         ] {
             assert!(
                 text.lines().any(|found| found == line),
