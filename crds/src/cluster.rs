@@ -148,6 +148,14 @@ pub struct FelixClusterSpec {
     /// (status.defaultImage).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageSpec>,
+    /// A release that the brokers must stay able to return to, such as 0.2.0. They then write no newer formats. Set it
+    /// before or with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    #[x_kube(validation = Rule::new("self.matches('^v?0[.][23]([.][0-9]+)?$')").message(
+        "holdFormatsAt: name a release from 0.2.0 to 0.3.0, or remove the field"
+    ))]
+    pub hold_formats_at: Option<String>,
     /// Secrets with registry credentials, for the brokers and benchmarks of this cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]

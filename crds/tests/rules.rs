@@ -64,6 +64,7 @@ fn full() -> Value {
     json!({
         "replicas": 1,
         "image": { "repository": "localhost:5000/felix-broker", "tag": "0.1.0", "pullPolicy": "Always" },
+        "holdFormatsAt": "0.2.0",
         "imagePullSecrets": [{ "name": "registry" }],
         "resources": { "requests": { "cpu": "0.5", "memory": "1Gi" }, "limits": { "cpu": "2", "memory": "2048Mi" } },
         "storage": { "size": "1.5Gi", "className": "fast", "deletionPolicy": "Delete" },

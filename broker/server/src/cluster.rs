@@ -66,6 +66,8 @@ pub(crate) struct Cluster {
     /// The bytes that connections and streams take which are passed on.
     pub(crate) forward_memory: Gauge,
     pub(crate) forwarded_streams: Gauge,
+    /// The level that this broker tells its peers. It is that of an older release while formats are held.
+    level: u32,
     started: Mark,
     started_at: time::Instant,
     join: Vec<String>,
@@ -131,6 +133,7 @@ impl Cluster {
             port,
             forward_memory: Gauge::new(4 * eighth),
             forwarded_streams: Gauge::new(usize::MAX),
+            level: settings.formats().level(),
             started,
             started_at: time::Instant::now(),
             join: settings.peers_to_join().map(str::to_owned).collect(),
@@ -275,7 +278,7 @@ impl Cluster {
             syncs_at_start: self.started.syncs,
             founding: catalogue.founding(),
             has_catalogue: catalogue.version() > 1,
-            level: felix_store::LEVEL,
+            level: self.level,
         }
     }
 

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::spec::{SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
 pub use change::Change;
-pub use cluster::{Contact, LEVEL, MAX_BROKERS, Member};
+pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL};
 pub(crate) use copies::MAJORITY;
 pub use copies::{COPIES, Copies, CopyEntry};
 pub use moves::Move;

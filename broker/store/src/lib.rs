@@ -7,16 +7,18 @@
 mod catalogue;
 mod census;
 mod file;
+mod release;
 mod reserve;
 mod spec;
 mod store;
 
 pub use catalogue::{
-    COPIES, Catalogue, Change, ChangeError, Contact, Copies, CopyEntry, LEVEL, MAX_BROKERS, Member, Move,
-    PutAuthentication, PutOutcome, PutStream, ShardEntry, ShardRef, StreamEntry,
+    COPIES, Catalogue, Change, ChangeError, Contact, Copies, CopyEntry, MAX_BROKERS, Member, Move,
+    PutAuthentication, PutOutcome, PutStream, REPLICATION_LEVEL, ShardEntry, ShardRef, StreamEntry,
 };
 pub use census::{Census, CopyReport, Lead, Statement};
 pub use file::{FileStore, OpenError};
+pub use release::Release;
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};
 pub use spec::{
     MAX_RING_BYTES, MAX_SHARDS, MIN_RING_BYTES, MIN_WINDOW_BYTES, OverloadPolicy, RetentionSpec,

@@ -47,6 +47,7 @@ pub(crate) struct ValidatedCluster {
     pub(crate) pods_hash: String,
     /// The last request for a restart, if there was one.
     pub(crate) restarted_at: Option<String>,
+    pub(crate) hold_formats_at: Option<String>,
     /// How many pods are to run now. That is more than the spec says until the other members have left.
     pub(crate) replicas: i32,
     /// How many are to run in the end.
@@ -167,6 +168,7 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         generation: cluster.metadata.generation.unwrap_or_default(),
         pods_hash: template::pods_hash(spec),
         restarted_at: restarted_at(observed),
+        hold_formats_at: spec.hold_formats_at.clone(),
         replicas: at_least(min_replicas),
         final_replicas: at_least(min_replicas.and(Some(SMALLEST_CLUSTER))),
         evictions: build::evictions_of(observed.budget.as_ref()),

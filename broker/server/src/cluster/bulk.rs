@@ -77,7 +77,7 @@ impl Cluster {
             .await
             .context("the peer does not answer")?;
         ensure!(
-            link.level >= protocol::REPLICATION_LEVEL,
+            link.level >= felix_store::REPLICATION_LEVEL,
             "the peer runs an older version; upgrade it"
         );
         // A stream gets a quarter of its connection's window.

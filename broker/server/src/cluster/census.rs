@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use felix_store::{Catalogue, Census, LEVEL, Statement, Store as _};
+use felix_store::{Catalogue, Census, REPLICATION_LEVEL, Statement, Store as _};
 use futures::future::join_all;
 use tokio::time;
 
@@ -97,7 +97,7 @@ impl Cluster {
         let asked = self.serving().into_iter().map(|key| async move {
             let statement = if key == self.key {
                 self.statement(broker)
-            } else if self.peers.level(key)? >= LEVEL {
+            } else if self.peers.level(key)? >= REPLICATION_LEVEL {
                 self.peers.ask(key, &Request::Statement { version }).await?.ok()?
             } else {
                 self.peers

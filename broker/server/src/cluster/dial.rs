@@ -214,7 +214,7 @@ async fn carry(cluster: &Cluster, other: &Greeting, connection: Connection, mut 
     let reason = tokio::select! {
         reason = connection.closed() => reason.into(),
         Err(error) = pulses => error,
-        Err(error) = replication, if other.level >= protocol::REPLICATION_LEVEL => error,
+        Err(error) = replication, if other.level >= felix_store::REPLICATION_LEVEL => error,
     };
     connection.close(felix_quic::VarInt::default(), b"");
     tracing::warn!(peer, %reason, "the link to a peer is lost");

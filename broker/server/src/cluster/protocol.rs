@@ -16,8 +16,6 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{bulk::BulkOpening, traffic::Kind};
 use crate::{clients::refusal::Refused, http::admin::Question};
 
-/// From this level on, brokers replicate shards and copy files.
-pub(super) const REPLICATION_LEVEL: u32 = 2;
 /// The wait for an answer that one can do without.
 pub(crate) const BRIEFLY: Duration = Duration::from_secs(1);
 /// The wait for an answer that is needed.

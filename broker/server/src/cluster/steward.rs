@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use felix_store::{Catalogue, LEVEL, Store as _};
+use felix_store::{Catalogue, Store as _};
 use tokio::time::{self, Instant};
 
 use super::Cluster;
@@ -134,18 +134,18 @@ async fn remove_folders(cluster: &Cluster, broker: &Broker) {
 }
 
 impl Cluster {
-    /// Raises the catalogue's level if all brokers run with this one's, apart from those that the same change removes.
+    /// Raises the catalogue's level to the lowest one of all brokers, apart from those that the same change removes. All have to run.
     pub(crate) fn raise_level(&self, next: &mut Catalogue, removed: &[u64]) {
-        let mut others = next
+        let lowest = next
             .members()
             .iter()
-            .filter(|(key, _)| **key != self.key && !removed.contains(key));
-        if others.all(|(key, member)| {
-            self.peers
-                .link(*key)
-                .is_some_and(|link| link.run == member.run && link.level >= LEVEL)
-        }) {
-            next.raise_level();
+            .filter(|(key, _)| **key != self.key && !removed.contains(key))
+            .try_fold(self.level, |lowest, (key, member)| {
+                let link = self.peers.link(*key).filter(|link| link.run == member.run)?;
+                Some(lowest.min(link.level))
+            });
+        if let Some(level) = lowest {
+            next.raise_level(level);
         }
     }
 }

@@ -8,6 +8,7 @@ mod value;
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 pub use error::SettingsError;
+pub use felix_store::Release;
 pub use sources::{Invocation, command, read};
 pub use value::{Bytes, LogFormat, LogLevel, Millis};
 use value::{Kind, SettingValue};
@@ -81,6 +82,10 @@ settings! {
     /// ID of the cluster. A data directory of another cluster is refused. Unset: the ID of the data directory, or a
     /// random one for a new directory.
     cluster_id: Option<String> = None;
+    /// Release that must stay able to read the data directory and to join the cluster, such as 0.2.0. Set it before an
+    /// upgrade, and remove it when you trust the new version. The variable HOLD_FELIX_FORMATS_AT sets it too, and
+    /// 0.2.0 ignores that one. Unset: the broker writes its newest formats.
+    hold_formats_at: Option<Release> = None;
     /// Address and UDP port for clients.
     quic_bind: SocketAddr = Some("0.0.0.0:5000");
     /// Address and TCP port for /livez, /readyz and /metrics, without encryption.
@@ -195,6 +200,11 @@ impl Settings {
         let given = self.scalars().into_iter().filter(|(_, value)| !value.is_null());
         let mapping: serde_yaml::Mapping = given.map(|(name, value)| (name.into(), value)).collect();
         serde_yaml::to_string(&mapping).unwrap_or_default()
+    }
+
+    /// The release whose formats the broker writes.
+    pub fn formats(&self) -> Release {
+        self.hold_formats_at.unwrap_or(Release::CURRENT)
     }
 
     /// Bounds, and settings that only make sense together. Gives name and remedy of the first that is wrong.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{CLUSTER_FORMAT, Catalogue, ChangeError, ShardEntry, is_default};
 use crate::{SpecError, StreamClass};
 
-/// What this version can do in a cluster. Level 1 knows neither quorum streams nor moves.
-pub const LEVEL: u32 = 2;
+/// The level from which brokers replicate and move shards. [`crate::Release::level`] gives the level of a broker.
+pub const REPLICATION_LEVEL: u32 = 2;
 /// Most brokers that are not silent.
 pub const MAX_BROKERS: usize = 9;
 /// Most brokers, with those whose volumes were lost and that nobody has removed.
@@ -71,7 +71,7 @@ impl Catalogue {
         self.cluster.as_ref().map_or(0, |cluster| cluster.founding)
     }
 
-    /// The [`LEVEL`] that all brokers have.
+    /// The level that all brokers have.
     pub fn level(&self) -> u32 {
         self.cluster
             .as_ref()
@@ -79,14 +79,14 @@ impl Catalogue {
             .unwrap_or(1)
     }
 
-    /// Notes that all brokers have this version's [`LEVEL`]. Older ones cannot read the document from now on.
-    pub fn raise_level(&mut self) {
+    /// Notes that all brokers have this level. Older ones cannot read the document from now on.
+    pub fn raise_level(&mut self, level: u32) {
         if let Some(cluster) = self
             .cluster
             .as_mut()
-            .filter(|cluster| cluster.level < Some(LEVEL))
+            .filter(|cluster| cluster.level.unwrap_or(1) < level)
         {
-            cluster.level = Some(LEVEL);
+            cluster.level = Some(level);
             self.version += 1;
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{COPIES, Catalogue, Copies, LEVEL, Member, ShardEntry};
+use super::{COPIES, Catalogue, Copies, Member, REPLICATION_LEVEL, ShardEntry};
 use crate::{SpecError, StreamClass};
 
 /// How many of something each broker has.
@@ -129,7 +129,7 @@ impl Catalogue {
                 "is quorum, which needs {COPIES} brokers, and the cluster has {count}; add brokers, or use the class durable"
             ));
         }
-        if self.level() < LEVEL {
+        if self.level() < REPLICATION_LEVEL {
             return refuse("is quorum, which not all brokers are known to support; upgrade the older ones, and start those that are down".to_owned());
         }
         let copies = Tally::copies(self.shards_of(StreamClass::Quorum));

@@ -3,7 +3,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use super::{Catalogue, CopyEntry, LEVEL, ShardEntry, ShardRef, placement::Tally};
+use super::{Catalogue, CopyEntry, REPLICATION_LEVEL, ShardEntry, ShardRef, placement::Tally};
 use crate::StreamClass;
 
 /// So many shards of each class move at a time. Their bytes share one rate, so this only bounds the memory and the files in use.
@@ -24,7 +24,7 @@ struct Brokers<'a> {
 impl Catalogue {
     /// Takes the next step. `up` are the brokers that have been serving for a while.
     pub fn plan_moves(&mut self, up: &BTreeSet<u64>) {
-        if self.level() < LEVEL {
+        if self.level() < REPLICATION_LEVEL {
             return;
         }
         let members = self.members();

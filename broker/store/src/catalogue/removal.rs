@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    COPIES, Catalogue, ChangeError, CopyEntry, LEVEL, Member, ShardEntry, ShardRef, copies::MAJORITY,
-    placement::Tally,
+    COPIES, Catalogue, ChangeError, CopyEntry, Member, REPLICATION_LEVEL, ShardEntry, ShardRef,
+    copies::MAJORITY, placement::Tally,
 };
 use crate::{SpecError, StreamClass};
 
@@ -247,7 +247,7 @@ impl Catalogue {
 
     fn check_level(&self) -> Result<(), ChangeError> {
         let message = "not all brokers are known to be able to move shards; upgrade the older ones, and start those that are down";
-        (self.level() >= LEVEL)
+        (self.level() >= REPLICATION_LEVEL)
             .then_some(())
             .ok_or_else(|| refusal(message))
     }

@@ -43,7 +43,7 @@ impl World {
 
     pub(crate) fn new(brokers: u64) -> Self {
         let mut world = Self::of_level_one(brokers);
-        world.0.raise_level();
+        world.0.raise_level(felix_store::REPLICATION_LEVEL);
         world
     }
 

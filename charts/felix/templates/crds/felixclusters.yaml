@@ -354,6 +354,15 @@ spec:
                 x-kubernetes-validations:
                 - message: 'external.names: with NodePort, list the DNS names or IP addresses by which clients reach the nodes; the certificate needs them'
                   rule: self.type != 'NodePort' || (has(self.names) && size(self.names) > 0)
+              holdFormatsAt:
+                description: |-
+                  A release that the brokers must stay able to return to, such as 0.2.0. They then write no newer formats. Set it
+                  before or with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
+                maxLength: 16
+                type: string
+                x-kubernetes-validations:
+                - message: 'holdFormatsAt: name a release from 0.2.0 to 0.3.0, or remove the field'
+                  rule: self.matches('^v?0[.][23]([.][0-9]+)?$')
               image:
                 description: |-
                   The broker image. By default that of the operator; the cluster keeps it when the operator is upgraded

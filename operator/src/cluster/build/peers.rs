@@ -46,7 +46,7 @@ fn add_settings(container: &mut Container, cluster: &ValidatedCluster) {
         format!("--advertised-tls-name={}", cluster.names.pod_host("$(POD_NAME)")),
         "--broker-name=$(POD_NAME)".to_owned(),
     ]);
-    container.env = Some(vec![
+    container.env.get_or_insert_default().extend([
         from_field("POD_IP", "status.podIP"),
         from_field("POD_NAME", "metadata.name"),
     ]);

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::{
     api::core::v1::{
-        Capabilities, ConfigMap, ConfigMapProjection, Container, ContainerPort, HTTPGetAction, KeyToPath,
-        Lifecycle, LifecycleHandler, LocalObjectReference, PodSecurityContext, PodSpec, PodTemplateSpec,
-        Probe, ProjectedVolumeSource, ResourceRequirements, SeccompProfile, SecretProjection,
-        SecurityContext, SleepAction, Volume, VolumeMount, VolumeProjection,
+        Capabilities, ConfigMap, ConfigMapProjection, Container, ContainerPort, EnvVar, HTTPGetAction,
+        KeyToPath, Lifecycle, LifecycleHandler, LocalObjectReference, PodSecurityContext, PodSpec,
+        PodTemplateSpec, Probe, ProjectedVolumeSource, ResourceRequirements, SeccompProfile,
+        SecretProjection, SecurityContext, SleepAction, Volume, VolumeMount, VolumeProjection,
     },
     apimachinery::pkg::{api::resource::Quantity, util::intstr::IntOrString},
 };
@@ -30,6 +30,8 @@ use crate::{
 const UID: i64 = 65532;
 /// The volume with configuration, certificate and token.
 const CONFIG_VOLUME: &str = "config";
+/// Brokers of 0.2.0 refuse unknown settings and flags, but ignore this variable. So it can stay during a rollback.
+const HOLD_VARIABLE: &str = "HOLD_FELIX_FORMATS_AT";
 
 /// The template.
 pub(super) fn template(cluster: &ValidatedCluster, config: &ConfigMap) -> PodTemplateSpec {
@@ -90,6 +92,13 @@ fn container(cluster: &ValidatedCluster) -> Container {
             "--config".to_owned(),
             format!("{CONFIG_FOLDER}/{CONFIG_FILE}"),
         ]),
+        env: cluster.hold_formats_at.as_ref().map(|release| {
+            vec![EnvVar {
+                name: HOLD_VARIABLE.to_owned(),
+                value: Some(release.clone()),
+                value_from: None,
+            }]
+        }),
         ports: Some(vec![
             port("quic", "UDP", QUIC_PORT),
             port("peer", "UDP", PEER_PORT),

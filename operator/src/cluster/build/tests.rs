@@ -287,3 +287,15 @@ fn labels_of_the_user_never_win_over_ours() {
     assert_eq!(service["metadata"]["labels"]["team"], "a");
     assert_eq!(service["metadata"]["annotations"]["note"], "b");
 }
+
+#[test]
+fn formats_are_held_by_a_variable_that_older_brokers_ignore() {
+    for replicas in [1, 3] {
+        let spec = json!({ "replicas": replicas, "storage": { "size": "1Gi" }, "holdFormatsAt": "0.2.0" });
+        let held = checked(&spec);
+        let variable = json!({ "name": "HOLD_FELIX_FORMATS_AT", "value": "0.2.0" });
+        assert_eq!(template(&held)["spec"]["containers"][0]["env"][0], variable);
+        let everything = serde_json::to_string(&objects(&held)).unwrap();
+        assert!(!everything.contains("hold_formats_at") && !everything.contains("hold-formats-at"));
+    }
+}

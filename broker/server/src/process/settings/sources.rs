@@ -14,6 +14,9 @@ use crate::process::files;
 
 const CONFIG: &str = "config";
 const CONFIG_VARIABLE: &str = "FELIX_CONFIG";
+/// A second variable for `hold_formats_at`. 0.2.0 refuses unknown variables that begin with `FELIX_`, but ignores this one,
+/// so it can be set before an upgrade and stay during a rollback.
+const HOLD_VARIABLE: &str = "HOLD_FELIX_FORMATS_AT";
 const PRINT_CONFIG: &str = "print-config";
 
 /// What a command line asks for.
@@ -142,7 +145,7 @@ fn from_environment(
     let mut config = None;
     for (name, value) in environment {
         let name = name.to_string_lossy().into_owned();
-        let ours = name.starts_with("FELIX_")
+        let ours = (name.starts_with("FELIX_") || name == HOLD_VARIABLE)
             && !is_service_link(&name)
             && !BUILD_VARIABLES.contains(&name.as_str())
             && !CLIENT_VARIABLES.contains(&name.as_str());
@@ -156,6 +159,12 @@ fn from_environment(
         })?;
         if name == CONFIG_VARIABLE {
             config = Some(text);
+            continue;
+        }
+        if name == HOLD_VARIABLE {
+            given
+                .entry("hold_formats_at")
+                .or_insert(Given { text, place: name });
             continue;
         }
         let Some(entry) = Settings::TABLE.iter().find(|entry| entry.variable() == name) else {
@@ -236,8 +245,13 @@ fn scalar(kind: Kind, value: &serde_yaml::Value, place: &str) -> Result<Option<S
         (_, serde_yaml::Value::Null) => Ok(None),
         (Kind::Text, serde_yaml::Value::String(text)) => Ok(Some(text.clone())),
         (Kind::Text, _) => Err(wrong("a text")),
-        (Kind::Number | Kind::Size, serde_yaml::Value::Number(number)) => Ok(Some(number.to_string())),
-        (Kind::Number | Kind::Size, serde_yaml::Value::String(text)) => Ok(Some(text.clone())),
+        (Kind::Number | Kind::Size | Kind::Version, serde_yaml::Value::Number(number)) => {
+            Ok(Some(number.to_string()))
+        }
+        (Kind::Number | Kind::Size | Kind::Version, serde_yaml::Value::String(text)) => {
+            Ok(Some(text.clone()))
+        }
+        (Kind::Version, _) => Err(wrong("a version, such as 0.2.0")),
         (Kind::Number, _) => Err(wrong("a whole number")),
         (Kind::Size, _) => Err(wrong("a number of bytes, such as 8388608 or 8MiB")),
     }
@@ -276,6 +290,28 @@ mod tests {
         assert_eq!(settings.log_level.0, tracing::Level::WARN);
         assert_eq!(settings.log_format, super::super::LogFormat::Json);
         assert_eq!(settings.quic_bind.port(), 5000);
+    }
+
+    #[test]
+    fn formats_are_held_by_a_flag_a_variable_or_the_file() {
+        use felix_store::Release;
+        let formats =
+            |flags: &[&str], variables: &[_]| read_with(flags, variables).unwrap().settings.formats();
+        assert_eq!(formats(&[], &[]), Release::CURRENT);
+        assert_eq!(formats(&["--hold-formats-at", "0.2.0"], &[]), Release::V0_2);
+        assert_eq!(formats(&[], &[(HOLD_VARIABLE, "0.2.0")]), Release::V0_2);
+        let yaml = file("hold_formats_at: 0.2\n");
+        assert_eq!(
+            formats(&["--config", yaml.path().to_str().unwrap()], &[]),
+            Release::V0_2
+        );
+        let error = read_with(&[], &[(HOLD_VARIABLE, "0.1.0")])
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains(HOLD_VARIABLE) && error.contains("from 0.2.0"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use felix_store::Release;
 use serde_yaml::Value;
 
 /// What kind of YAML scalar a setting takes.
@@ -17,6 +18,8 @@ pub(crate) enum Kind {
     Number,
     /// A whole number of bytes, or text such as `8MiB`.
     Size,
+    /// A version such as `0.2.0`. YAML takes `0.2` for a number.
+    Version,
 }
 
 impl Kind {
@@ -25,6 +28,7 @@ impl Kind {
             Self::Text => "TEXT",
             Self::Number => "NUMBER",
             Self::Size => "BYTES",
+            Self::Version => "VERSION",
         }
     }
 }
@@ -172,6 +176,18 @@ impl SettingValue for String {
 
     fn to_yaml(&self) -> Value {
         self.clone().into()
+    }
+}
+
+impl SettingValue for Release {
+    const KIND: Kind = Kind::Version;
+
+    fn from_text(text: Option<&str>) -> Result<Self, String> {
+        text.unwrap_or_default().parse()
+    }
+
+    fn to_yaml(&self) -> Value {
+        self.to_string().into()
     }
 }
 

@@ -1,0 +1,81 @@
+//! The releases whose formats a broker can write. A broker that is held at an older one leaves the way back to it open.
+
+use std::{fmt, str::FromStr};
+
+use crate::REPLICATION_LEVEL;
+
+/// A release of Felix, as far as its formats are concerned. Patch releases bring no formats.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Release {
+    /// 0.2.0
+    V0_2,
+    /// 0.3.0
+    V0_3,
+}
+
+impl Release {
+    /// The release of this program.
+    pub const CURRENT: Self = Self::V0_3;
+    const ALL: [Self; 2] = [Self::V0_2, Self::V0_3];
+
+    /// The highest level of a cluster that this release can take part in.
+    pub const fn level(self) -> u32 {
+        match self {
+            Self::V0_2 | Self::V0_3 => REPLICATION_LEVEL,
+        }
+    }
+
+    const fn major_and_minor(self) -> &'static str {
+        match self {
+            Self::V0_2 => "0.2",
+            Self::V0_3 => "0.3",
+        }
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}.0", self.major_and_minor())
+    }
+}
+
+impl FromStr for Release {
+    /// What is expected instead.
+    type Err = String;
+
+    /// Takes `0.2.0`, `0.2`, `v0.2.1` and the like.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let version = text.trim().trim_start_matches(['v', 'V']);
+        let is_named = |release: &Self| match version.strip_prefix(release.major_and_minor()) {
+            Some("") => true,
+            Some(patch) => patch
+                .strip_prefix('.')
+                .is_some_and(|patch| patch.parse::<u32>().is_ok()),
+            None => false,
+        };
+        let expected = || format!("a release from {} to {}", Self::ALL[0], Self::CURRENT);
+        Self::ALL.into_iter().find(is_named).ok_or_else(expected)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_current_release_is_that_of_the_workspace() {
+        assert_eq!(env!("CARGO_PKG_VERSION").parse(), Ok(Release::CURRENT));
+    }
+
+    #[test]
+    fn a_release_is_read_as_people_write_it() {
+        for text in ["0.2.0", "0.2", "v0.2.7", " V0.2 "] {
+            assert_eq!(text.parse(), Ok(Release::V0_2), "{text:?}");
+        }
+        for text in ["", "0.1.0", "0.20", "0.2.", "0.2.x", "2", "true"] {
+            let expected = "a release from 0.2.0 to 0.3.0".to_owned();
+            assert_eq!(text.parse::<Release>(), Err(expected), "{text:?}");
+        }
+    }
+}
