@@ -300,6 +300,11 @@ impl PublishError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Connect(error) => error.kind(),
+            // The kind of the code speaks of the last try. An earlier one has stored the record, and the other kinds deny that.
+            Self::Refused {
+                code: ErrorCode::DuplicateForgotten,
+                ..
+            } => ErrorKind::Unknown,
             Self::Refused { code, .. } => code.kind(),
             Self::TimedOut { .. } | Self::OutcomeUnknown { .. } | Self::NewIncarnation => ErrorKind::Unknown,
             Self::NotSent { .. } => ErrorKind::Retry,

@@ -25,8 +25,6 @@ pub(super) enum Fate {
     SendAgain,
     /// It is not stored, and is sent again on a new stream until the disk has room.
     Hold,
-    /// It fails with everything behind it: nothing of that is stored. What follows belongs to a new epoch.
-    FailAll,
     /// It fails with everything behind it, and may be stored. What follows belongs to a new epoch.
     FailAllUnknown,
     /// It alone fails and is not stored. The next batch takes its number.
@@ -45,9 +43,8 @@ impl Fate {
             (ErrorCode::StorageFull, _) if progress != Progress::SentBefore => Self::Hold,
             (_, _) if progress != Progress::SentBefore => Self::Fail,
             // From here on, an earlier try may have been stored: a broker may refuse a batch before it looks whether it has it, and may
-            // still read the batch from the earlier stream.
-            (ErrorCode::SequenceGap, _) => Self::FailAll,
-            (_, ErrorKind::DoNotRetry) => Self::FailAllUnknown,
+            // still read the batch from the earlier stream. A deposed leader of 0.2.0 tells a gap although its successor has the batch.
+            (ErrorCode::SequenceGap, _) | (_, ErrorKind::DoNotRetry) => Self::FailAllUnknown,
             (_, ErrorKind::Retry) => Self::SendAgain,
         }
     }
@@ -68,7 +65,7 @@ mod tests {
             (Code::LogFailed, Fate::SendAgain, Fate::SendAgain),
             (Code::OutcomeUnknown, Fate::SendAgain, Fate::SendAgain),
             (Code::Unlisted(0xffff), Fate::SendAgain, Fate::SendAgain),
-            (Code::SequenceGap, Fate::Fail, Fate::FailAll),
+            (Code::SequenceGap, Fate::Fail, Fate::FailAllUnknown),
             (Code::Overloaded, Fate::Fail, Fate::SendAgain),
             (Code::StorageFull, Fate::Hold, Fate::SendAgain),
             (Code::NotLeader, Fate::Fail, Fate::SendAgain),
@@ -90,7 +87,7 @@ mod tests {
     fn what_may_be_stored_is_never_said_to_be_refused() {
         for code in ErrorCode::ALL {
             let fate = Fate::of(*code, Progress::SentBefore);
-            assert_ne!(fate, Fate::Fail, "{code}");
+            assert!(![Fate::Fail, Fate::Hold].contains(&fate), "{code}");
         }
     }
 }

@@ -88,7 +88,6 @@ impl Outbox {
                     oldest.progress = Progress::Held;
                 }
             }
-            Fate::FailAll => self.end_epoch(&error),
             Fate::FailAllUnknown => self.end_epoch(&outcome_unknown(&error)),
             // No batch was refused before, so the broker lacks acknowledged ones, as after a restored backup. It would refuse every
             // further number of this epoch.

@@ -252,7 +252,7 @@ fn batches_are_as_large_as_before_once_the_stream_takes_them_again() {
 }
 
 #[test]
-fn a_retry_that_is_out_of_sequence_ends_the_epoch() {
+fn a_retry_that_is_out_of_sequence_may_be_stored_and_ends_the_epoch() {
     let mut outbox = outbox(limits());
     let acks = [send_one(&mut outbox), send_one(&mut outbox)];
     outbox.opened(LIFE);
@@ -260,9 +260,19 @@ fn a_retry_that_is_out_of_sequence_ends_the_epoch() {
     let answered = outbox.answer(Err(ErrorCode::SequenceGap.into()));
     assert!(matches!(answered, Next::Reopen));
     for ack in acks {
-        assert_eq!(ack.try_take().unwrap().unwrap_err().kind(), ErrorKind::Retry);
+        assert_eq!(ack.try_take().unwrap().unwrap_err().kind(), ErrorKind::Unknown);
     }
     assert_eq!(outbox.epoch(), ProducerEpoch(1));
+}
+
+#[test]
+fn a_duplicate_whose_offset_is_forgotten_is_not_called_unstored() {
+    let mut outbox = outbox(limits());
+    let ack = send_one(&mut outbox);
+    outbox.opened(LIFE);
+    write_all(&mut outbox);
+    outbox.answer(Err(ErrorCode::DuplicateForgotten.into()));
+    assert_eq!(ack.try_take().unwrap().unwrap_err().kind(), ErrorKind::Unknown);
 }
 
 #[test]
