@@ -42,13 +42,11 @@ impl Acks {
         }
     }
 
-    /// Turns every ack of something behind `kept` into a refusal: it will not come to hold.
+    /// Turns every answer that waits for something behind `kept` into a refusal with `code`: it will not come to hold.
     pub(crate) fn fail_behind(&mut self, kept: Offset, code: ErrorCode) {
         for waiting in self.0.iter_mut().filter(|waiting| waiting.until > kept) {
             waiting.until = kept;
-            if waiting.entry.is_ok() {
-                waiting.entry = Err(Refusal::from(code));
-            }
+            waiting.entry = Err(Refusal::from(code));
         }
     }
 }

@@ -65,4 +65,4 @@ pub use cursors::Dropped;
 pub use effect::{Effect, PublisherId, answer_at_once};
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL};
 pub use names::{Claim, MAX_NAMES, NAME_BYTES, NameRefusal, Names};
-pub use shard::{Fact, LogStart, Publish, Room, Shard, ShardConfig, Source, Tables};
+pub use shard::{Fact, LogStart, Publish, Room, Shard, ShardConfig, Source, Tables, leader_batch};

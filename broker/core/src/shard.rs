@@ -64,6 +64,11 @@ pub enum Room {
     Wait,
 }
 
+/// The control batch whose commit proves that its writer still led the quorum shard.
+pub fn leader_batch(now: Nanos) -> IncomingBatch {
+    IncomingBatch::control(now, b"leader", &[]).expect("the record is small")
+}
+
 /// The state of one shard.
 #[derive(Debug)]
 pub struct Shard {
@@ -155,7 +160,17 @@ impl Shard {
             self.producers.judge(origin, records)
         };
         let budget = self.config.ring_bytes;
+        let needs_majority = self.config.reached == Reached::Quorum;
         match verdict {
+            // A deposed leader lacks what its successors have stored, which may include this batch. So the refusal waits for the
+            // commit of a new batch, which only the current leader can get.
+            Verdict::Refuse(refusal) if needs_majority && refusal.code == ErrorCode::SequenceGap => {
+                if !self.has_room_for_control() {
+                    return self.make_wait(batch);
+                }
+                effects.push(Effect::Write(self.append(leader_batch(now), now)));
+                self.answer(publisher, self.end(), Err(refusal), effects);
+            }
             Verdict::Refuse(refusal) => self.refuse(publisher, refusal, effects),
             Verdict::Duplicate(base) => {
                 self.answer(publisher, base.plus(records), self.stored(base), effects);
@@ -169,11 +184,7 @@ impl Shard {
                 };
                 self.refuse_unread(publisher, (origin, records), refusal, effects);
             }
-            Verdict::Next if !self.has_room_for(batch.len()) => {
-                self.publishers_wait = true;
-                self.batch_waits = true;
-                return Publish::Wait(batch);
-            }
+            Verdict::Next if !self.has_room_for(batch.len()) => return self.make_wait(batch),
             Verdict::Next => {
                 let base = self.end();
                 effects.push(Effect::Write(self.append(batch, now)));
@@ -373,6 +384,12 @@ impl Shard {
     /// Whether the ring can take the batch by letting go of what is safe.
     const fn has_room_for(&self, batch_len: usize) -> bool {
         self.history.unsafe_bytes() + cost(batch_len) <= self.config.ring_bytes
+    }
+
+    const fn make_wait(&mut self, batch: IncomingBatch) -> Publish {
+        self.publishers_wait = true;
+        self.batch_waits = true;
+        Publish::Wait(batch)
     }
 
     /// Gives the batch its place at the end, for which older ones may have to go.

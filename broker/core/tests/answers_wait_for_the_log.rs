@@ -3,11 +3,11 @@
 
 mod support;
 
-use felix_core::{Attach, Effect, Publish, PublisherId, Room, Shard};
+use felix_core::{Attach, Effect, Publish, PublisherId, Room, Shard, ShardConfig};
 use felix_wire::{
     Ack, AckEntry, ErrorCode, Incarnation, Nanos, Offset, Origin, Reached, SlowPolicy, Start, Term,
 };
-use support::{batch, cost, origin, shard_with_publishers};
+use support::{batch, config, cost, origin, shard_with_publishers};
 
 fn publish(shard: &mut Shard, publisher: u64, origin: Origin) -> Vec<Effect> {
     let mut effects = Vec::new();
@@ -198,4 +198,25 @@ fn behind_a_cut_the_next_batch_names_the_term_of_the_last_one_that_stayed() {
     previous_term(&mut empty, 0);
     empty.truncate_to(Offset(0), &mut Vec::new());
     assert_eq!(previous_term(&mut empty, 0), Term(1));
+}
+
+#[test]
+fn a_quorum_leader_tells_a_sequence_gap_only_after_a_later_commit() {
+    let mut shard = Shard::new(ShardConfig {
+        reached: Reached::Quorum,
+        ..config(1 << 20)
+    });
+    let first = origin(1, 0, 0);
+    shard.open_publisher(first.producer, first.epoch, false);
+    publish(&mut shard, 1, first);
+    let written = publish(&mut shard, 2, origin(1, 0, 5));
+    assert!(matches!(&written[..], [Effect::Write(batch)] if batch.is_control()));
+    let is_told = |effects: Vec<Effect>| {
+        effects.iter().any(
+            |effect| matches!(effect, Effect::Answer { entry: Err(refusal), .. } if refusal.code == ErrorCode::SequenceGap),
+        )
+    };
+    // The followers may have answered for the first batch before they elected another leader.
+    assert!(!is_told(synced_to(&mut shard, 1)));
+    assert!(is_told(synced_to(&mut shard, 2)));
 }

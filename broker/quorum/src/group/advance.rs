@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 
+use felix_core::leader_batch;
 use felix_log::{Cut, Note};
-use felix_wire::{Batch, IncomingBatch};
+use felix_wire::Batch;
 use raft::{
     INVALID_ID,
     eraftpb::{Entry, MessageType},
@@ -15,8 +16,6 @@ use crate::{
     writes::{Write, Writes},
 };
 
-/// The key of the control record with which a leader begins its term.
-const LEADER: &[u8] = b"leader";
 /// More answers that wait for the same write are dropped, as a network might do.
 const MAX_HELD_ANSWERS: usize = 16;
 /// These promise nothing. If they waited, slow disks would look like dead copies.
@@ -119,7 +118,7 @@ impl Group {
         let Some(first) = entries.first() else { return };
         // The only entry that the library makes itself is that of a new leader. Of what is offered it skips what the log has.
         let batches = if first.data.is_empty() {
-            let batch = IncomingBatch::control(local.now, LEADER, &[]).expect("the record is small");
+            let batch = leader_batch(local.now);
             &[batch.stamp(&self.outline().stamp(self.key, self.term(), local.now))]
         } else {
             &offered[offered.len() - entries.len()..]
