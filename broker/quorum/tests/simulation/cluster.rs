@@ -16,8 +16,10 @@ use crate::{
     machine::FakeMachine,
     model::{Counts, Shard},
     network::Network,
+    producer::Producer,
 };
 
+pub(crate) const BEAT: Duration = Duration::from_millis(25);
 const BEATS_PER_TICK: u64 = 4;
 /// A cluster that is well does all that it has to within far fewer beats.
 const PATIENCE: usize = 8000;
@@ -28,6 +30,8 @@ pub(crate) struct Broker {
     pub(crate) folders: Folders,
     /// Nothing runs before this beat. A process that has ended starts again then.
     pub(crate) sleeps_until: u64,
+    /// No message or heartbeat of a peer reaches it before this beat. Clients do.
+    pub(crate) hears_peers_from: u64,
     pub(crate) disk_hangs_until: u64,
     /// It follows the catalogue again from this beat on.
     pub(crate) stale_until: u64,
@@ -55,6 +59,7 @@ impl Cluster {
             folders: Folders::default(),
             stale_until: 0,
             sleeps_until: 0,
+            hears_peers_from: 0,
             disk_hangs_until: 0,
             has_voted: false,
         };
@@ -91,12 +96,20 @@ impl Cluster {
 
     pub(crate) fn beat(&mut self) {
         self.now += 1;
+        for shard in &mut self.shards {
+            for producer in &mut shard.producers {
+                producer.tick(self.now, &mut shard.outcomes);
+            }
+        }
         for (to, mut bytes) in self.network.arrivals() {
             let Ok(message) = Message::decode(&mut bytes) else {
                 self.counts.refused_messages += 1;
                 continue;
             };
-            if self.brokers[to].sleeps_until <= self.now
+            if self.brokers[to]
+                .sleeps_until
+                .max(self.brokers[to].hears_peers_from)
+                <= self.now
                 && let Some(copy) = self.copy(to, message.group().shard.0 as usize)
             {
                 copy.drive(|replica, out| replica.receive(message, out));
@@ -109,7 +122,7 @@ impl Cluster {
         let broker = &mut self.brokers[number];
         broker.has_voted = false;
         broker.machine.state().traces = self.traces;
-        broker.machine.state().pass(Duration::from_millis(25));
+        broker.machine.state().pass(BEAT);
         if broker.sleeps_until > self.now {
             return;
         }
@@ -142,6 +155,7 @@ impl Cluster {
             for (other, broker) in self.brokers.iter_mut().enumerate() {
                 if let Some(process) = &mut broker.process
                     && !self.network.cut.contains(&(number, other))
+                    && broker.hears_peers_from <= self.now
                 {
                     process.pulses.insert(number, pulse.clone());
                 }
@@ -175,17 +189,10 @@ impl Cluster {
             self.counts.reads += 1;
         }
         for effect in state.out.effects.drain(..) {
-            if let Effect::Answer { publisher, entry } = effect
-                && let Some((offset, origin, records)) = shard
-                    .producers
-                    .iter_mut()
-                    .find_map(|producer| producer.hear(publisher, entry))
-            {
-                assert_eq!(
-                    shard.acks.insert(offset, (origin, records)),
-                    None,
-                    "what was acknowledged or read is gone"
-                );
+            if let Effect::Answer { publisher, entry } = effect {
+                for producer in &mut shard.producers {
+                    producer.hear(publisher, entry, &mut shard.outcomes);
+                }
             }
         }
         for message in state.out.messages.drain(..) {
@@ -228,7 +235,7 @@ impl Cluster {
         shard
             .producers
             .iter_mut()
-            .for_each(|producer| producer.send(copy, term, &mut self.dice));
+            .for_each(|producer| producer.meet(copy, term, &mut self.dice));
         clients::subscribe(&copy.state().replica, term, shard);
     }
 
@@ -272,7 +279,7 @@ impl Cluster {
     }
 
     pub(crate) fn publish(&mut self, shard: usize) {
-        self.shards[shard].producers[self.dice.index(2)].add_batch(&mut self.dice);
+        self.shards[shard].producers[self.dice.index(2)].add_batch(self.now, &mut self.dice);
     }
 
     /// Ends a broker's process for so many beats, with or without a power loss.
@@ -328,14 +335,17 @@ impl Cluster {
         panic!("the cluster waits for ever for {what}");
     }
 
-    /// Publishes a batch, and waits until all are acknowledged.
+    /// Publishes until a batch is acknowledged and all have an outcome.
     pub(crate) fn get_ack(&mut self, shard: usize) {
+        let before = self.shards[shard].outcomes.acks.len();
         self.publish(shard);
         self.run_until("an acknowledgement", |cluster| {
-            cluster.shards[shard]
-                .producers
-                .iter()
-                .all(|producer| producer.open.is_empty())
+            let is_idle = cluster.shards[shard].producers.iter().all(Producer::is_idle);
+            let has_ack = cluster.shards[shard].outcomes.acks.len() > before;
+            if is_idle && !has_ack {
+                cluster.publish(shard);
+            }
+            is_idle && has_ack
         });
     }
 

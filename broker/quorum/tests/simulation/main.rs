@@ -2,6 +2,20 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod broker;
+/// The real client's decisions about retries. They are pure code, but no part of the client's interface.
+#[path = "../../../client/src"]
+#[allow(
+    dead_code,
+    unused_imports,
+    unreachable_pub,
+    reason = "the rest of the client is not here"
+)]
+mod client {
+    pub(crate) mod ack;
+    pub(crate) mod error;
+    pub(crate) mod outbox;
+    pub(crate) mod record;
+}
 mod clients;
 mod cluster;
 mod copy;
@@ -13,5 +27,9 @@ mod file_system;
 mod machine;
 mod model;
 mod network;
+mod producer;
 mod scenarios;
 mod seeds;
+
+// The client's files name each other from the root of their crate.
+use client::{ack, error, record};

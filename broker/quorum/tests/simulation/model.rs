@@ -7,14 +7,16 @@ use std::{
 
 use felix_log::{Retention, ShardKey};
 use felix_quorum::{Cause, CopyId, Placement};
-use felix_wire::{Batch, Incarnation, Offset, Origin, ShardId, Term};
+use felix_wire::{Batch, Incarnation, Offset, ShardId, Term};
 
-use crate::clients::Producer;
+use crate::producer::{Outcomes, Producer, label_of};
 
 /// What the runs have come across.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) acks: usize,
+    pub(crate) not_stored: usize,
+    pub(crate) unknown: usize,
     pub(crate) leaders: usize,
     pub(crate) restarts: usize,
     pub(crate) hand_overs: usize,
@@ -42,8 +44,7 @@ pub(crate) struct Shard {
     pub(crate) producers: [Producer; 2],
     /// Every batch that was read.
     pub(crate) shown: BTreeMap<Offset, Batch>,
-    /// The origin and the number of records of every batch that was acknowledged.
-    pub(crate) acks: BTreeMap<Offset, (Origin, u64)>,
+    pub(crate) outcomes: Outcomes,
     /// The stored position of the name, and the term of the leader that had it.
     pub(crate) position: (Term, Option<Offset>),
     pub(crate) leaders: BTreeMap<Term, CopyId>,
@@ -70,7 +71,7 @@ impl Shard {
             ids: 3,
             producers: [1, 2].map(Producer::new),
             shown: BTreeMap::new(),
-            acks: BTreeMap::new(),
+            outcomes: Outcomes::default(),
             position: (Term(0), None),
             leaders: BTreeMap::new(),
             causes: Vec::new(),
@@ -173,27 +174,41 @@ impl Shard {
 
     /// Only retention may have taken an acknowledged batch before somebody read it.
     pub(crate) fn check_records(&self) {
-        let records = |batch: &Batch| (batch.header().origin, batch.header().offsets());
-        let mut all = self.acks.clone();
+        let records = |batch: &Batch| (label_of(batch), batch.header().offsets());
+        let read = || self.shown.iter().filter(|(_, batch)| !batch.is_control());
+        let mut all = self.outcomes.acks.clone();
         for (offset, batch) in &self.shown {
-            assert_eq!(
-                *all.entry(*offset).or_insert_with(|| records(batch)),
-                records(batch),
-                "what was acknowledged or read is gone"
-            );
+            if batch.is_control() {
+                assert_eq!(all.get(offset), None, "what was acknowledged or read is gone");
+            } else {
+                let known = *all.entry(*offset).or_insert_with(|| records(batch));
+                assert_eq!(known, records(batch), "what was acknowledged or read is gone");
+            }
         }
         assert!(
-            self.may_have_gaps || all.len() == self.shown.len(),
+            self.may_have_gaps || all.len() == read().count(),
             "what was acknowledged or read is gone"
         );
+        let mut last = BTreeMap::new();
+        for (label @ (producer, number), _) in all.values() {
+            assert!(
+                !self.outcomes.not_stored.contains(label),
+                "a batch that was called not stored is stored"
+            );
+            assert!(
+                last.insert(producer, number) < Some(number),
+                "a batch is stored twice or out of order"
+            );
+        }
         let mut next = BTreeMap::new();
-        for (origin, records) in all.values().filter(|(origin, _)| origin.producer.0 != 0) {
-            let expected = next
-                .insert(origin.producer, origin.sequence.plus(*records))
-                .unwrap_or_default();
+        for (_, batch) in read().filter(|_| !self.may_have_gaps) {
+            let origin = batch.header().origin;
+            let behind = origin.sequence.plus(batch.header().offsets());
+            let expected = next.insert((origin.producer, origin.epoch), behind);
             assert_eq!(
-                origin.sequence, expected,
-                "a batch is missing, stored twice or out of order"
+                origin.sequence,
+                expected.unwrap_or_default(),
+                "a batch is missing"
             );
         }
     }

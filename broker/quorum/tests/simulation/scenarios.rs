@@ -7,11 +7,12 @@ use felix_wire::{Nanos, Offset, Term};
 
 use crate::{
     broker::Folders,
-    clients::{self, Producer},
+    clients,
     cluster::Cluster,
     dice::Dice,
     file_system::Loss,
     machine::{FakeMachine, Fault, FaultKind, VOLUME},
+    producer::Producer,
     seeds::damage_batch,
 };
 
@@ -316,7 +317,7 @@ fn a_hand_over_finishes_acks_and_stores_positions() {
     assert!(taken > position);
     old.drive(Replica::retire);
     cluster.run_until("its end", |_| old.state().replica.serves().is_none());
-    let (last, (_, records)) = cluster.shards[0].acks.last_key_value().unwrap();
+    let (last, (_, records)) = cluster.shards[0].outcomes.acks.last_key_value().unwrap();
     assert_eq!(last.plus(*records), taken);
     cluster.kill(0, None, u64::MAX);
     assert!(beats_for_ack(&mut cluster) < SECOND);
@@ -335,6 +336,33 @@ fn a_longer_log_of_an_older_term_does_not_hold_up_an_election() {
     cluster.network.cut.clear();
     cluster.get_ack(0);
     assert_eq!(cluster.counts.cuts, 1);
+}
+
+#[test]
+fn a_leader_that_wakes_up_late_does_not_deny_what_its_successor_has_stored() {
+    let mut cluster = three();
+    cluster.brokers[0].sleeps_until = u64::MAX;
+    cluster.brokers[0].hears_peers_from = u64::MAX;
+    (0..6).for_each(|_| cluster.get_ack(0));
+    // The successor writes a batch that nobody else gets, and dies.
+    let successor = cluster.leader(0).unwrap();
+    cluster.brokers[3 - successor].sleeps_until = u64::MAX;
+    cluster.publish(0);
+    pass(&mut cluster, SECOND / 2);
+    cluster.kill(successor, None, 3 * SECOND);
+    // The streams that the publishers had left have been reset meanwhile.
+    cluster.shards[0]
+        .producers
+        .iter_mut()
+        .for_each(Producer::reset_former_streams);
+    cluster.brokers[0].sleeps_until = 0;
+    pass(&mut cluster, 2 * SECOND);
+    cluster.brokers[0].hears_peers_from = 0;
+    cluster.get_ack(0);
+    cluster.brokers[3 - successor].sleeps_until = 0;
+    cluster.check_history();
+    let outcomes = &cluster.shards[0].outcomes;
+    assert_eq!((outcomes.not_stored.len(), outcomes.unknown), (0, 0));
 }
 
 #[test]
@@ -496,7 +524,7 @@ fn a_forced_group_keeps_what_is_left_and_uses_no_offset_again() {
         pass(&mut cluster, 5 * SECOND);
         let (shard, used) = (&mut cluster.shards[0], Offset(1000));
         shard.shown.retain(|offset, _| *offset < kept);
-        shard.acks.retain(|offset, _| *offset < kept);
+        shard.outcomes.acks.retain(|offset, _| *offset < kept);
         (shard.wanted, shard.placed) = Default::default();
         (0..3).for_each(|broker| shard.add_copy(broker));
         (shard.forced, shard.producers) = (shard.copy_on(2), [3, 4].map(Producer::new));

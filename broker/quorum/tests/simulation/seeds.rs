@@ -2,7 +2,10 @@
 //!
 //! `FELIX_SEEDS=0..20000` runs a range of seeds. `FELIX_SEEDS=7` runs one, and prints every message and operation on a disk.
 
-use std::{env, panic, time::Instant};
+use std::{
+    env, panic,
+    time::{Duration, Instant},
+};
 
 use felix_quorum::Replica;
 use felix_wire::{Batch, HEADER_LEN, Nanos};
@@ -62,7 +65,7 @@ type Trouble = fn(&mut Cluster, usize, usize);
 fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
     let mut dice = Dice::new(seed);
     let (brokers, shards) = (dice.pick(&[3, 5]), 1 + dice.index(3));
-    let all: [Trouble; 18] = [
+    let all: [Trouble; 19] = [
         use_name,
         suspect,
         lag_behind_catalogue,
@@ -74,6 +77,7 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         hang,
         fill,
         pause,
+        wake_leader_late,
         cut_links,
         cut_links,
         hand_over,
@@ -92,6 +96,10 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
     let mut cluster = Cluster::new(dice, brokers, shards);
     if cluster.dice.one_in(2) {
         cluster.shards[0].keep_little();
+    }
+    for producer in cluster.shards.iter_mut().flat_map(|shard| &mut shard.producers) {
+        producer.timeout = Duration::from_secs(cluster.dice.pick(&[2, 10, 60]));
+        producer.overload = cluster.dice.pick(&[None, None, Some(40)]);
     }
     (cluster.traces, cluster.counts) = (traces, counts);
     cluster.network.trouble = cluster.dice.pick(&[None, Some(50), Some(15), Some(4)]);
@@ -145,7 +153,9 @@ fn finish(mut cluster: Cluster) -> Counts {
     cluster.brokers[away].sleeps_until = 0;
     cluster.check_history();
     for shard in &cluster.shards {
-        cluster.counts.acks += shard.acks.len();
+        cluster.counts.acks += shard.outcomes.acks.len();
+        cluster.counts.not_stored += shard.outcomes.not_stored.len();
+        cluster.counts.unknown += shard.outcomes.unknown;
         cluster.counts.leaders += shard.leaders.len();
     }
     cluster.counts
@@ -206,6 +216,15 @@ fn fill(cluster: &mut Cluster, broker: usize, _: usize) {
 
 fn pause(cluster: &mut Cluster, broker: usize, _: usize) {
     cluster.brokers[broker].sleeps_until = cluster.now + cluster.dice.below(120);
+}
+
+/// The leader is paused until it has a successor. When it wakes up, clients reach it before its peers do.
+fn wake_leader_late(cluster: &mut Cluster, _: usize, shard: usize) {
+    if let Some(leader) = cluster.leader(shard) {
+        let broker = &mut cluster.brokers[leader];
+        broker.sleeps_until = cluster.now + 60 + cluster.dice.below(100);
+        broker.hears_peers_from = broker.sleeps_until + cluster.dice.below(60);
+    }
 }
 
 fn cut_links(cluster: &mut Cluster, broker: usize, _: usize) {

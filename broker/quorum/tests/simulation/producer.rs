@@ -1,0 +1,270 @@
+//! A publisher: the outbox of the real client, and the streams between it and the copies that serve.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::{Arc, LazyLock, Weak},
+    time::{Duration, Instant},
+};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use felix_core::{Publish, PublisherId};
+use felix_wire::{
+    AckEntry, Batch, ErrorCode, ErrorKind, FRAME_HEAD_LEN, Incarnation, IncomingBatch, Nanos, Offset,
+    ProducerId, Reached, ShardId, Term,
+};
+
+use crate::{
+    client::{
+        ack::Ack,
+        outbox::{Limits, Next, Outbox},
+    },
+    cluster::BEAT,
+    copy::Copy,
+    dice::Dice,
+};
+
+const WINDOW: usize = 12;
+/// Brokers may still read so many streams that the publisher has left.
+const FORMER_STREAMS: usize = 3;
+const LIFE: Incarnation = Incarnation(1);
+
+/// Names a batch whatever epoch and sequence it gets: its producer, and its number among those that the program has sent.
+pub(crate) type Label = (ProducerId, u64);
+
+pub(crate) fn label_of(batch: &Batch) -> Label {
+    let mut record = batch.records().next().unwrap().unwrap();
+    (batch.header().origin.producer, record.value.get_u64_le())
+}
+
+/// What the programs have been told about their batches.
+#[derive(Default)]
+pub(crate) struct Outcomes {
+    /// The label and number of records of each acknowledged batch.
+    pub(crate) acks: BTreeMap<Offset, (Label, u64)>,
+    pub(crate) not_stored: BTreeSet<Label>,
+    pub(crate) unknown: usize,
+}
+
+struct Stream {
+    publisher: PublisherId,
+    copy: Weak<Copy>,
+    term: Term,
+    /// The frames that QUIC has taken and the broker has not.
+    unread: VecDeque<Bytes>,
+}
+
+pub(crate) struct Producer {
+    id: ProducerId,
+    outbox: Outbox,
+    batches: u64,
+    /// The label and number of records of each batch without an outcome.
+    open: VecDeque<(Label, u64, Ack)>,
+    stream: Option<Stream>,
+    former: VecDeque<Stream>,
+    /// The delivery timeout.
+    pub(crate) timeout: Duration,
+    /// Brokers refuse one batch in so many for lack of memory.
+    pub(crate) overload: Option<u64>,
+    pub(crate) refusals: usize,
+}
+
+fn time(beat: u64) -> Instant {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    *START + BEAT * beat as u32
+}
+
+impl Producer {
+    pub(crate) fn new(id: u64) -> Self {
+        let (id, bytes) = (ProducerId(id.into()), 1 << 20);
+        let limits = Limits {
+            batch_bytes: bytes,
+            sealed_bytes: bytes,
+            batch_records: 3,
+            eager_bytes: bytes,
+            buffer_bytes: bytes,
+            record_bytes: bytes,
+        };
+        Self {
+            id,
+            outbox: Outbox::new(ShardId(0), id, LIFE, limits),
+            batches: 0,
+            open: VecDeque::new(),
+            stream: None,
+            former: VecDeque::new(),
+            timeout: Duration::from_secs(86_400),
+            overload: None,
+            refusals: 0,
+        }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    pub(crate) fn add_batch(&mut self, now: u64, dice: &mut Dice) {
+        if self.open.len() == WINDOW {
+            return;
+        }
+        let (mut builder, records) = (self.outbox.builder(), dice.pick(&[1, 1, 3]));
+        for _ in 0..records {
+            let mut value = self.batches.to_le_bytes().to_vec();
+            value.put_bytes(dice.any() as u8, dice.pick(&[0, 0, 0, 292]));
+            builder.push(Nanos(1), None, [].into_iter(), &value).unwrap();
+        }
+        if let Ok(ack) = self.outbox.push_batch(&mut Some(builder), time(now)) {
+            self.open.push_back(((self.id, self.batches), records, ack));
+            self.batches += 1;
+        }
+    }
+
+    /// Gives up what has waited too long, and writes to its stream whether or not the broker is awake.
+    pub(crate) fn tick(&mut self, now: u64, outcomes: &mut Outcomes) {
+        if self.outbox.expire(time(now), self.timeout, || None) {
+            self.leave_stream();
+        }
+        self.write();
+        self.collect(outcomes);
+    }
+
+    /// A copy serves, although it may be deposed. The publisher may open a stream there, and the copy reads its streams.
+    pub(crate) fn meet(&mut self, copy: &Arc<Copy>, term: Term, dice: &mut Dice) {
+        let should_leave =
+            |stream: &Stream| !stream.is_served() || (!stream.leads_to(copy) && dice.one_in(10));
+        if !self.is_idle() && self.stream.as_ref().is_none_or(should_leave) {
+            self.open_stream(copy, term, dice);
+        }
+        // A stream that was left is reset sooner or later.
+        self.former
+            .retain(|stream| stream.is_served() && !dice.one_in(40));
+        for stream in self.former.iter_mut().filter(|stream| stream.leads_to(copy)) {
+            if dice.one_in(4) {
+                stream.read(copy, self.overload, dice);
+            }
+        }
+        if let Some(stream) = &mut self.stream
+            && stream.leads_to(copy)
+            && stream.is_served()
+        {
+            stream.read(copy, self.overload, dice);
+        }
+    }
+
+    pub(crate) fn hear(&mut self, publisher: PublisherId, entry: AckEntry, outcomes: &mut Outcomes) {
+        if self.stream.as_ref().is_none_or(|own| own.publisher != publisher) {
+            return;
+        }
+        self.collect(outcomes);
+        if let Err(refusal) = entry {
+            let expected = [
+                ErrorCode::StorageFull,
+                ErrorCode::Overloaded,
+                ErrorCode::SequenceGap,
+            ];
+            assert!(
+                expected.contains(&refusal.code),
+                "a retry is refused: {refusal:?}"
+            );
+            self.refusals += 1;
+            // Clients of 0.2.0 take this answer for proof, even if they have sent the batch before.
+            if refusal.code == ErrorCode::SequenceGap {
+                outcomes.not_stored.insert(self.open[0].0);
+            }
+        }
+        match self.outbox.answer(entry) {
+            Next::Continue => {}
+            Next::Reopen => self.leave_stream(),
+            Next::Stop(error) => panic!("the publisher ends: {error}"),
+        }
+        self.collect(outcomes);
+    }
+
+    /// Brokers read no more of the streams that the publisher has left.
+    pub(crate) fn reset_former_streams(&mut self) {
+        self.former.clear();
+    }
+
+    fn open_stream(&mut self, copy: &Arc<Copy>, term: Term, dice: &mut Dice) {
+        self.leave_stream();
+        let (epoch, sent_before) = (self.outbox.epoch(), self.outbox.has_sent());
+        copy.state()
+            .replica
+            .core_mut()
+            .open_publisher(self.id, epoch, sent_before);
+        if matches!(self.outbox.opened(LIFE), Next::Continue) && self.outbox.epoch() == epoch {
+            self.stream = Some(Stream {
+                publisher: PublisherId(dice.any()),
+                copy: Arc::downgrade(copy),
+                term,
+                unread: VecDeque::new(),
+            });
+            self.write();
+        }
+    }
+
+    fn leave_stream(&mut self) {
+        self.former
+            .extend(self.stream.take().filter(|stream| !stream.unread.is_empty()));
+        if self.former.len() > FORMER_STREAMS {
+            self.former.pop_front();
+        }
+    }
+
+    fn write(&mut self) {
+        if let Some(stream) = &mut self.stream {
+            let frames = self.outbox.unwritten().to_vec();
+            self.outbox.written(frames.len());
+            stream.unread.extend(frames);
+        }
+    }
+
+    fn collect(&mut self, outcomes: &mut Outcomes) {
+        while let Some((label, records, ack)) = self.open.front()
+            && let Some(outcome) = ack.try_take()
+        {
+            match outcome {
+                Ok(receipt) => {
+                    assert_eq!(receipt.reached, Reached::Quorum);
+                    let former = outcomes.acks.insert(Offset(receipt.offset), (*label, *records));
+                    assert_eq!(former, None, "what was acknowledged or read is gone");
+                }
+                Err(error) if error.kind() == ErrorKind::Unknown => outcomes.unknown += 1,
+                Err(_) => drop(outcomes.not_stored.insert(*label)),
+            }
+            self.open.pop_front();
+        }
+    }
+}
+
+impl Stream {
+    fn leads_to(&self, copy: &Arc<Copy>) -> bool {
+        self.copy.as_ptr() == Arc::as_ptr(copy)
+    }
+
+    fn is_served(&self) -> bool {
+        self.copy
+            .upgrade()
+            .is_some_and(|copy| copy.state().replica.serves() == Some(self.term))
+    }
+
+    /// Does what the broker's task of a publisher does.
+    fn read(&mut self, copy: &Copy, overload: Option<u64>, dice: &mut Dice) {
+        while let Some(frame) = self.unread.front() {
+            let batch = IncomingBatch::trust(BytesMut::from(&frame[FRAME_HEAD_LEN..])).unwrap();
+            if overload.is_some_and(|times| dice.one_in(times)) {
+                let (unread, refusal) = (
+                    (batch.header().origin, batch.header().offsets()),
+                    ErrorCode::Overloaded,
+                );
+                copy.drive(|replica, out| {
+                    let core = replica.core_mut();
+                    core.refuse_unread(self.publisher, unread, refusal.into(), &mut out.effects);
+                });
+            } else if let Publish::Wait(_) =
+                copy.drive(|replica, out| replica.publish(self.publisher, batch, Nanos(1), out))
+            {
+                return;
+            }
+            self.unread.pop_front();
+        }
+    }
+}
