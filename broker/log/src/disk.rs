@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     io::{self, IoSlice},
+    mem,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
@@ -16,7 +17,7 @@ use felix_wire::Offset;
 use crate::{
     frame::Framed,
     lock,
-    machine::{Access, File, Machine},
+    machine::{Access, File, Machine, Watched, is_out_of_files},
     notes::Notes,
     paths::ShardKey,
     sizes::Sizes,
@@ -44,10 +45,15 @@ pub enum CommitFile {
     Segment,
 }
 
+/// A lack strikes many logs at each tick, so it is logged once in this time.
+const LACK_LOG_INTERVAL: Duration = Duration::from_secs(30);
+
 pub(crate) type Observer = Box<dyn Fn(Commit) + Send + Sync>;
 
 pub(crate) struct Disk {
     pub(crate) machine: Arc<dyn Machine>,
+    /// The same machine, which also knows how long its operations take.
+    pub(crate) watched: Watched,
     pub(crate) root: PathBuf,
     pub(crate) sizes: Sizes,
     /// The memory of the batches that wait to be written to their segments.
@@ -58,12 +64,14 @@ pub(crate) struct Disk {
     observer: Observer,
     /// The last segments of some shards.
     open: Mutex<BTreeMap<ShardKey, Arc<dyn File>>>,
+    lack_logged_at: Mutex<Option<Duration>>,
 }
 
 impl Disk {
-    pub(crate) fn new(machine: Arc<dyn Machine>, root: PathBuf, sizes: Sizes, observer: Observer) -> Self {
+    pub(crate) fn new(watched: Watched, root: PathBuf, sizes: Sizes, observer: Observer) -> Self {
         Self {
-            machine,
+            machine: Arc::new(watched.clone()),
+            watched,
             root,
             sizes,
             unwritten_bytes: Arc::default(),
@@ -71,6 +79,7 @@ impl Disk {
             progress: AtomicU64::new(1),
             observer,
             open: Mutex::default(),
+            lack_logged_at: Mutex::default(),
         }
     }
 
@@ -80,7 +89,26 @@ impl Disk {
         base: Offset,
         access: Access,
     ) -> io::Result<Arc<dyn File>> {
-        self.machine.open(&shard.segment(&self.root, base), access)
+        self.machine
+            .open(&shard.segment(&self.root, base), access)
+            .inspect_err(|error| self.make_way(error))
+    }
+
+    /// Logs an error that [`crate::is_lack`] holds for, and frees what the next try may need.
+    pub(crate) fn note_lack(&self, error: &io::Error) {
+        self.make_way(error);
+        let (now, mut logged_at) = (self.machine.steady_time(), lock(&self.lack_logged_at));
+        if logged_at.is_none_or(|then| now >= then + LACK_LOG_INTERVAL) {
+            *logged_at = Some(now);
+            tracing::warn!(%error, "logs lack space, open files or memory, and try again each second");
+        }
+    }
+
+    /// The segments that stay open between commits may be why no file can be opened.
+    fn make_way(&self, error: &io::Error) {
+        if is_out_of_files(error) {
+            let _closed_after_the_lock = mem::take(&mut *lock(&self.open));
+        }
     }
 
     /// The segment that a shard writes to. It may stay open until [`Self::close_last_segment`].
@@ -110,7 +138,6 @@ impl Disk {
     pub(crate) fn sync_folder(&self, shard: ShardKey) -> io::Result<()> {
         self.machine
             .sync_folder(&shard.folder(&self.root))
-            .map_err(failed_sync)
             .map(|()| self.note_progress())
     }
 
@@ -163,18 +190,12 @@ impl Disk {
         self.machine.rename(&temporary, path)?;
         self.machine
             .sync_folder(path.parent().unwrap_or(&self.root))
-            .map_err(failed_sync)
             .map(|()| self.note_progress())
     }
 }
 
 /// The name of a file until it is whole. One thread at a time makes such files in a folder.
 pub(crate) const TEMPORARY: &str = "new.tmp";
-
-/// Hides the kind of the error: a sync that fails for want of space must not be tried again either.
-fn failed_sync(error: io::Error) -> io::Error {
-    io::Error::other(format!("syncing a folder failed: {error}"))
-}
 
 /// Writes batches from `position` on, each behind the head that is made for it. The batches are not copied.
 pub(crate) fn write_with_heads<const N: usize>(

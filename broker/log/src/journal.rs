@@ -16,6 +16,7 @@ use std::{
 use crate::{
     disk::{CommitFile, Disk},
     lock,
+    machine::is_lack,
     notes::Waiting,
     paths::ShardKey,
     shard_log::{ShardLog, Turn},
@@ -52,6 +53,11 @@ impl Journal {
         lock(&self.full).pop()
     }
 
+    /// Gives back a file that could not be emptied now.
+    pub(crate) fn keep_full(&self, path: PathBuf) {
+        lock(&self.full).push(path);
+    }
+
     /// Takes the current file for full.
     pub(crate) fn close(&self) {
         let current = lock(&self.current).take();
@@ -71,7 +77,7 @@ impl Journal {
         let mut notes = disk.notes.take_waiting();
         let note_bytes = (notes.len() * NOTE_ENTRY_LEN) as u64;
         let full = current.take_if(|current| current.file.room() < disk.sizes.small_commit.max(note_bytes));
-        let has_become_full = full.is_some();
+        let mut has_become_full = full.is_some();
         lock(&self.full).extend(full.map(|full| full.file.path));
         if current.is_none() {
             *current = lock(&self.empty).pop().map(|file| Current {
@@ -89,7 +95,16 @@ impl Journal {
         }
         let turns = logs.iter().map(ShardLog::turn);
         match current.take() {
-            Some(usable) => *current = usable.commit(disk, turns, &notes),
+            Some(mut usable) => match usable.commit(disk, turns, &notes) {
+                Ok(()) => *current = Some(usable),
+                // Nothing may follow entries that are perhaps lost, so the file is emptied first.
+                Err(error) if is_lack(&error) => {
+                    lock(&self.full).push(usable.file.path);
+                    has_become_full = true;
+                }
+                // The file is left as it is for the next start.
+                Err(_) => {}
+            },
             None => turns.for_each(|turn| turn.avoid_journal()),
         }
         has_become_full
@@ -99,20 +114,21 @@ impl Journal {
 fn tell_of_notes(notes: &Waiting, failure: Option<&io::Error>) {
     for (note, log) in notes {
         match failure {
-            None => log.tell(|owner| owner.noted(note.serial)),
+            None => log.noted(note.serial),
+            Some(error) if is_lack(error) => log.stall(error, Some(*note)),
             Some(error) => log.fail(error),
         }
     }
 }
 
 impl Current {
-    /// Gives the file back unless it has failed. A failed file is left as it is for the next start.
+    /// After an error the file takes no more entries.
     fn commit<'a>(
-        mut self,
+        &mut self,
         disk: &Disk,
         turns: impl Iterator<Item = Turn<'a>>,
         notes: &Waiting,
-    ) -> Option<Self> {
+    ) -> io::Result<()> {
         let (mut batches, mut written) = (Vec::new(), Vec::new());
         let mut room = self.file.room() - (notes.len() * NOTE_ENTRY_LEN) as u64;
         self.users
@@ -133,18 +149,23 @@ impl Current {
             }
         }
         if batches.is_empty() && notes.is_empty() {
-            return Some(self);
+            return Ok(());
         }
         let numbered = notes.iter().map(|(note, _)| *note);
         let noted = self.file.write_notes(numbered.clone());
         if let Err(error) = noted.and_then(|()| self.file.commit(disk, &batches)) {
             // These fail before anybody else has their turn, who would write behind batches that are not safe.
-            written.into_iter().for_each(|(mut turn, _)| turn.fail(&error));
-            self.users
-                .values()
-                .filter_map(Weak::upgrade)
-                .for_each(|log| log.fail(&error));
-            return None;
+            for (mut turn, own) in written {
+                turn.put_back(&batches[own]);
+                turn.fail(&error);
+            }
+            if is_lack(&error) {
+                tell_of_notes(notes, Some(&error));
+            } else {
+                let users = self.users.values().filter_map(Weak::upgrade);
+                users.for_each(|log| log.fail(&error));
+            }
+            return Err(error);
         }
         disk.notes.learn(numbered);
         tell_of_notes(notes, None);
@@ -154,6 +175,6 @@ impl Current {
         written
             .into_iter()
             .for_each(|(mut turn, _)| turn.follow_journal());
-        Some(self)
+        Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! What the log needs of its machine: files, two clocks and random numbers.
 
 mod real;
+mod watched;
 
 use std::{
     fmt::Debug,
@@ -12,8 +13,10 @@ use std::{
 
 use bytes::Bytes;
 use felix_wire::Nanos;
+use rustix::io::Errno;
 
 pub use real::ThisMachine;
+pub(crate) use watched::Watched;
 
 /// A file system and clocks. A change of a name lasts once its folder is synced.
 pub trait Machine: Debug + Send + Sync {
@@ -94,6 +97,26 @@ pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
     )
+}
+
+/// The standard library has no kind for `EMFILE` and `ENFILE`, so an error that names its file gets this one.
+const OUT_OF_FILES: io::ErrorKind = io::ErrorKind::ResourceBusy;
+
+pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
+    match Errno::from_io_error(error) {
+        Some(number) => [Errno::MFILE, Errno::NFILE].contains(&number),
+        None => error.kind() == OUT_OF_FILES,
+    }
+}
+
+/// Whether an operation has failed for lack of space, open files or memory, and may succeed later.
+pub fn is_lack(error: &io::Error) -> bool {
+    is_out_of_space(error) || is_out_of_files(error) || error.kind() == io::ErrorKind::OutOfMemory
+}
+
+/// An error of the same kind and text.
+pub(crate) fn copy_of(error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), error.to_string())
 }
 
 /// Turns the error for a missing file into `None`.

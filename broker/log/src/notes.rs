@@ -134,6 +134,14 @@ impl Notes {
         (serial, is_first)
     }
 
+    /// Takes a note that could not be written, unless a newer one waits. Says whether no other note waited.
+    pub(crate) fn push_again(&self, log: &Arc<ShardLog>, note: Numbered) -> bool {
+        let waiting = &mut lock(&self.state).waiting;
+        let is_first = waiting.is_empty();
+        waiting.entry(log.key).or_insert((note, Arc::downgrade(log)));
+        is_first
+    }
+
     pub(crate) fn take_waiting(&self) -> Waiting {
         let waiting = mem::take(&mut lock(&self.state).waiting);
         waiting
@@ -155,11 +163,16 @@ impl Notes {
 
     /// The journal must hold no note of these shards.
     pub(crate) fn forget(&self, disk: &Disk, is_gone: impl Fn(ShardKey) -> bool) -> io::Result<()> {
-        let forgotten = lock(&self.state)
+        let forgotten: Vec<_> = lock(&self.state)
             .safe
             .extract_if(.., |shard, _| is_gone(*shard))
-            .count();
-        if forgotten == 0 { Ok(()) } else { self.save(disk) }
+            .map(|(_, note)| note)
+            .collect();
+        if forgotten.is_empty() {
+            return Ok(());
+        }
+        // The file still has them, which the next try has to know.
+        self.save(disk).inspect_err(|_| self.learn(forgotten))
     }
 
     pub(crate) fn drop_waiting(&self, shard: ShardKey) {

@@ -29,7 +29,7 @@ pub trait Owner: Send + Sync {
     fn is_committed(&self, _end: End) -> bool {
         true
     }
-    /// The note with this serial number is safe. It stands for all earlier ones.
+    /// The note with this serial number is safe. It stands for all earlier ones, which may still be reported later.
     fn noted(&self, _serial: u64) {}
 }
 

@@ -4,6 +4,7 @@ mod cut;
 mod damage;
 mod inbox;
 mod seal;
+mod stall;
 mod turn;
 mod unwritten;
 mod upkeep;
@@ -12,6 +13,7 @@ use std::{
     fmt, io,
     ops::Range,
     sync::{Arc, Mutex, MutexGuard, Weak, atomic::Ordering::Relaxed},
+    time::Duration,
 };
 
 use felix_wire::{Batch, Offset};
@@ -21,8 +23,10 @@ use crate::{
     retention::Retention, segments::Segments, state_file::StateFile, volume::keeper::Job, writer::Writer,
 };
 pub use cut::Cut;
+use cut::Pending;
 use inbox::{Chores, Inbox};
 pub use inbox::{Need, NoRoom};
+use stall::Stall;
 pub(crate) use turn::Turn;
 use unwritten::Unwritten;
 
@@ -54,15 +58,21 @@ pub struct ShardLog {
 }
 
 struct Shared {
-    /// Never `Full`, which the inbox knows.
+    /// Never `Full`, which the inbox and the stall know.
     state: ShardState,
     failure: Option<String>,
+    stall: Option<Stall>,
+    /// The cut that precedes the next recovery.
+    cut: Option<Pending>,
+    /// A segment that retention has given up, until its file is gone for good.
+    removing: Option<Offset>,
     inbox: Inbox,
     segments: Segments,
     unwritten: Unwritten,
     retention: Retention,
     is_sealed: bool,
-    waits_for_turn: bool,
+    /// Since when the log is in a queue or has its turn.
+    turn_asked_at: Option<Duration>,
     waits_for_upkeep: bool,
     /// For how many ticks nothing has changed. `None` if the state file has it all.
     unsaved_for: Option<u32>,
@@ -79,7 +89,7 @@ pub enum ShardState {
     Opening,
     /// It can be written and read.
     Open,
-    /// It can be read, and written again as soon as the disk has space.
+    /// It can be read, and written again as soon as space, open files and memory allow.
     Full,
     /// It can only be read, because a write or a sync has failed or because it was closed.
     Failed,
@@ -116,6 +126,8 @@ pub struct Status {
     pub state: ShardState,
     /// Why it has failed or is unreadable.
     pub failure: Option<String>,
+    /// The operation that it tries again, because that has lacked space, open files or memory.
+    pub lack: Option<String>,
     /// The offsets that are kept and safe.
     pub offsets: Range<Offset>,
     /// The length of its segments in bytes.
@@ -149,12 +161,15 @@ impl ShardLog {
         let shared = Shared {
             state: ShardState::Opening,
             failure: None,
+            stall: None,
+            cut: None,
+            removing: None,
             inbox: Inbox::default(),
             segments: Segments::default(),
             unwritten: Unwritten::new(Arc::clone(&disk.unwritten_bytes)),
             retention,
             is_sealed: false,
-            waits_for_turn: false,
+            turn_asked_at: None,
             waits_for_upkeep: false,
             unsaved_for: None,
             to_save: None,
@@ -176,6 +191,7 @@ impl ShardLog {
         let mut shared = self.shared();
         match shared.state {
             ShardState::Open if shared.is_sealed => return Err(NoRoom::Coming),
+            ShardState::Open if shared.stall.is_some() => return Err(NoRoom::Full),
             ShardState::Open | ShardState::Full => {}
             ShardState::Opening => return Err(NoRoom::Coming),
             ShardState::Failed | ShardState::Unreadable => return Err(NoRoom::Failed),
@@ -211,6 +227,19 @@ impl ShardLog {
         self.shared().inbox.is_committing
     }
 
+    /// For how long the log has been waiting for a thread to finish its commits, reservations and new segments.
+    pub fn turn_time(&self) -> Duration {
+        let asked_at = self.shared().turn_asked_at;
+        asked_at.map_or(Duration::ZERO, |then| {
+            self.disk.machine.steady_time().saturating_sub(then)
+        })
+    }
+
+    /// For how long the oldest file operation on the volume has been running. Time in a queue does not count.
+    pub fn longest_operation(&self) -> Duration {
+        self.disk.watched.longest_operation()
+    }
+
     /// Changes what is kept, from the next tick on.
     pub fn set_retention(&self, retention: Retention) {
         self.shared().retention = retention;
@@ -219,7 +248,7 @@ impl ShardLog {
     /// The state of [`Self::status`], which costs less without the rest.
     pub fn state(&self) -> ShardState {
         let shared = self.shared();
-        let is_full = shared.state == ShardState::Open && shared.inbox.is_full();
+        let is_full = shared.state == ShardState::Open && (shared.inbox.is_full() || shared.stall.is_some());
         if is_full { ShardState::Full } else { shared.state }
     }
 
@@ -230,6 +259,7 @@ impl ShardLog {
         Status {
             state,
             failure: shared.failure.clone(),
+            lack: shared.stall.as_ref().map(|stall| stall.error.to_string()),
             offsets: shared.segments.first_offset()..shared.segments.end().offset,
             bytes: shared.segments.bytes(),
             damaged: shared.segments.damaged().to_vec(),
@@ -246,8 +276,8 @@ impl ShardLog {
         look(&self.shared().segments)
     }
 
-    /// Fails for new damage in a failed log, so that nobody skips those records: the kernel may have dropped pages that the next start
-    /// brings back from the journal.
+    /// Fails for new damage in a failed or stalled log, so that nobody skips those records: the kernel may have dropped pages that
+    /// the journal brings back.
     pub(crate) fn note_damage(&self, range: Range<Offset>) -> io::Result<()> {
         let mut shared = self.shared();
         if let Some(failure) = &shared.failure
@@ -256,6 +286,9 @@ impl ShardLog {
             return Err(io::Error::other(format!(
                 "records are missing since the log has failed ({failure}); restart the broker"
             )));
+        }
+        if !shared.segments.is_damaged(&range) {
+            shared.check_not_waiting()?;
         }
         if shared.segments.note_damage(range.clone()) {
             shared.unsaved_for.get_or_insert(0);
@@ -269,10 +302,11 @@ impl ShardLog {
     fn ask_for_turn(self: &Arc<Self>, mut shared: MutexGuard<'_, Shared>) {
         let bytes = shared.inbox.journal_bytes();
         let has_chores = shared.inbox.chores != Chores::default();
-        if shared.waits_for_turn || shared.state != ShardState::Open || (bytes == 0 && !has_chores) {
+        let may_work = shared.state == ShardState::Open && !shared.waits_for_keeper();
+        if shared.turn_asked_at.is_some() || !may_work || (bytes == 0 && !has_chores) {
             return;
         }
-        shared.waits_for_turn = true;
+        shared.turn_asked_at = Some(self.disk.machine.steady_time());
         drop(shared);
         if has_chores || bytes > self.disk.sizes.small_commit {
             self.queues.segments.push(Arc::clone(self));
@@ -284,7 +318,7 @@ impl ShardLog {
     /// The thread that took the log from a queue is done with it.
     pub(crate) fn end_turn(self: &Arc<Self>) {
         let mut shared = self.shared();
-        shared.waits_for_turn = false;
+        shared.turn_asked_at = None;
         self.ask_for_turn(shared);
     }
 

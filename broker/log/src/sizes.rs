@@ -1,5 +1,9 @@
 //! The sizes that the logs of a volume work with.
 
+use rustix::process::{Resource, getrlimit};
+
+const MAX_OPEN_SEGMENTS: u64 = 480;
+
 /// Sizes in bytes, but for `open_segments`. Tests choose tiny ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
@@ -23,7 +27,8 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// The sizes for a volume of `volume` bytes, if the journal may take `memory` bytes while it is emptied.
+    /// The sizes for a volume of `volume` bytes, if the journal may take `memory` bytes while it is emptied. `open_segments`
+    /// follows the process's limit of open files.
     pub fn new(volume: u64, memory: u64) -> Self {
         let (smallest_segment, smallest_reservation) = (1 << 20, 16 << 10);
         Self {
@@ -34,7 +39,23 @@ impl Sizes {
             margin: (volume / 32).min(64 << 20),
             journal_file: (volume / 32).min(memory).min(16 << 20),
             small_commit: 64 << 10,
-            open_segments: 480,
+            open_segments: open_segments(getrlimit(Resource::Nofile).current),
         }
+    }
+}
+
+/// Half of the process's limit of open files is left for reads, moves and sockets.
+fn open_segments(limit: Option<u64>) -> usize {
+    limit.map_or(MAX_OPEN_SEGMENTS, |limit| (limit / 2).clamp(1, MAX_OPEN_SEGMENTS)) as usize
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn open_segments_take_at_most_half_of_the_limit() {
+        let limits = [Some(0), Some(256), Some(1 << 20), None];
+        assert_eq!(limits.map(open_segments), [1, 128, 480, 480]);
     }
 }

@@ -60,6 +60,11 @@ impl Writer {
         batches.into_iter().map(frame).collect()
     }
 
+    /// Takes back the numbers and places from this batch on.
+    pub(crate) const fn rewind(&mut self, first: &Framed) {
+        (self.place, self.number) = (first.place, first.number - 1);
+    }
+
     /// Writes batches without a sync. Gives the descriptor that a sync has to use to learn of their failure.
     pub(crate) fn write(&self, disk: &Disk, batches: &[Framed]) -> io::Result<Arc<dyn File>> {
         let file = self.file(disk)?;

@@ -3,6 +3,7 @@
 use std::{
     collections::VecDeque,
     sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
 };
 
 use felix_log::{Cut, Need, NoRoom, Note, ShardLog, ShardState};
@@ -12,8 +13,9 @@ use crate::{Commons, status::Fitness};
 
 /// The disk hangs if a write waits for so many ticks while the volume finishes no sync, or if one commit takes so long.
 const HANG_TICKS: u32 = 50;
-/// Something else hangs if a write waits for so many ticks. On a slow disk, a thousand logs take minutes for one turn each.
-const FILE_HANG_TICKS: u32 = 9000;
+/// It also hangs if a log waits for so long while one file operation takes so long. The wait alone proves nothing: on a slow disk, a
+/// thousand logs take minutes for one turn each.
+const HANG_TIME: Duration = Duration::from_secs(5);
 
 pub(crate) enum Write {
     Append(Batch),
@@ -194,7 +196,10 @@ impl Writes {
             // Only a sync can show that it works again.
             self.push(Write::Note(self.last_note));
         }
-        volume_hangs || self.committing.1 >= HANG_TICKS || self.waited >= FILE_HANG_TICKS
+        let is_held_up = self.waited >= HANG_TICKS || self.log.turn_time() >= HANG_TIME;
+        volume_hangs
+            || self.committing.1 >= HANG_TICKS
+            || (is_held_up && self.log.longest_operation() >= HANG_TIME)
     }
 
     pub(crate) fn fitness(&self) -> Fitness {

@@ -29,8 +29,9 @@ impl Shard {
         out
     }
 
-    /// Knows again what a [`Self::summary`] says.
+    /// Knows again what a [`Self::summary`] says, and nothing else: a recovery may begin a second time.
     pub fn recall_summary(&mut self, mut summary: &[u8]) {
+        (self.producers, self.names) = (Producers::new(self.config.limits.max_producers), Names::default());
         while let Some((tag, section)) = read_section(&mut summary) {
             if tag == PRODUCERS {
                 self.producers.read_summary(section);

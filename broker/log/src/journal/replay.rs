@@ -10,7 +10,7 @@ use super::file::{JournalFile, read_entries, write_whole};
 use crate::{
     disk::{Disk, write_in_place},
     frame::Framed,
-    machine::{Access, if_found},
+    machine::{Access, copy_of, if_found, is_lack},
     paths::ShardKey,
 };
 
@@ -67,7 +67,11 @@ fn replay(disk: &Disk, path: &Path, failures: &mut Failures) -> io::Result<()> {
             let Err(error) = write_again(disk, shard, batches) else {
                 continue;
             };
-            no_failure.insert(error);
+            let error = no_failure.insert(error);
+            if is_lack(error) {
+                // The entries stay where they are until the next try.
+                return Err(copy_of(error));
+            }
         }
         kept.extend_from_slice(batches);
     }

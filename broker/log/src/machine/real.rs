@@ -49,7 +49,13 @@ impl Machine for ThisMachine {
     }
 
     fn create_folder(&self, folder: &Path) -> io::Result<()> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+        match fs::DirBuilder::new().recursive(true).mode(0o700).create(folder) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(io::Error::new(
+                error.kind(),
+                "the name belongs to a file, or to a link whose target is missing",
+            )),
+            created => created,
+        }
     }
 
     fn sync_folder(&self, folder: &Path) -> io::Result<()> {

@@ -8,7 +8,7 @@ use super::Offer;
 use crate::{
     disk::write_in_place,
     frame::{FRAME_LEN, Framed, Place},
-    machine::{Access, if_found, is_out_of_space},
+    machine::{Access, if_found},
     paths::ShardKey,
     reader::before_unwritten,
     scanner::Scanner,
@@ -165,11 +165,7 @@ impl Hole {
             self.pass(&framed);
             row.push(framed);
         }
-        self.write(&row).inspect_err(|error| {
-            if !is_out_of_space(error) {
-                self.log.fail(error);
-            }
-        })?;
+        self.write(&row).inspect_err(|error| self.log.fail(error))?;
         self.log.change_damage(|segments| {
             segments.lengthen(self.place);
             segments.clear_damage(from..self.offsets.start);
@@ -214,7 +210,7 @@ impl Hole {
             )
             .ok();
         }
-        file.sync().map_err(io::Error::other)?;
+        file.sync()?;
         before.map_or_else(|| disk.sync_folder(key), |_| Ok(()))
     }
 }

@@ -7,7 +7,7 @@ use felix_wire::Offset;
 
 use super::{Inbox, ShardLog, ShardState};
 use crate::{
-    frame::Place, lock, machine::Access, owner::End, scanner::Scanner, segments::Segments,
+    disk::Disk, frame::Place, lock, machine::Access, owner::End, recovery::survey::Folder, scanner::Scanner,
     state_file::StateFile, volume::keeper::Job,
 };
 
@@ -22,6 +22,14 @@ pub enum Cut {
     Skip(End, Vec<u8>),
 }
 
+/// A cut that the files do not show yet.
+#[derive(Clone, Debug)]
+pub(super) enum Pending {
+    Asked(Cut),
+    /// The batch of [`Cut::From`] was found here. A second try might not find it any more.
+    At(Place),
+}
+
 impl ShardLog {
     /// Has the log cut and recovered again. All that it has taken must be safe, and its note must not reach beyond the new end.
     /// Nobody uses it until [`Owner::opened`](crate::Owner::opened), and its old readers are of no use any more.
@@ -30,38 +38,46 @@ impl ShardLog {
     }
 
     /// The journal must hold nothing of this log, or it would write the old batches over the new ones.
-    pub(crate) fn cut_now(self: &Arc<Self>, cut: Cut) {
+    pub(crate) fn begin_cut(self: &Arc<Self>, cut: Cut) {
         let _alone = lock(&self.upkeep);
         let mut turn = self.turn();
         if turn.writer.take().is_none() {
             return;
         }
         self.disk.close_last_segment(self.key);
-        let done = match cut {
-            Cut::From(offset) => self.cut_files(offset),
-            Cut::Skip(end, summary) => {
-                let damaged = self.status().damaged;
-                StateFile {
-                    end,
-                    place: Place::start_of(end.offset),
-                    damaged,
-                    summary,
-                }
-                .save(&self.disk, self.key)
-            }
-            Cut::All(end, summary) => self.disown_files(end, summary),
-        };
-        if let Err(error) = done {
-            return turn.fail(&error);
-        }
         let mut shared = self.shared();
-        (shared.inbox, shared.to_save) = (Inbox::default(), None);
+        (shared.inbox, shared.to_save, shared.cut) = (Inbox::default(), None, Some(Pending::Asked(cut)));
         shared.unwritten.clear();
         if shared.state == ShardState::Open {
             shared.state = ShardState::Opening;
         }
         drop(shared);
         self.ask_for_upkeep();
+    }
+
+    /// Changes the files, if a cut has begun. It can be repeated after an error.
+    pub(super) fn finish_cut(&self) -> io::Result<()> {
+        let Some(pending) = self.shared().cut.clone() else {
+            return Ok(());
+        };
+        match pending {
+            Pending::Asked(Cut::From(offset)) => {
+                let place = self.place_of(offset)?;
+                self.shared().cut = Some(Pending::At(place));
+                self.cut_files(place)?;
+            }
+            Pending::At(place) => self.cut_files(place)?,
+            Pending::Asked(Cut::Skip(end, summary)) => StateFile {
+                end,
+                place: Place::start_of(end.offset),
+                damaged: self.status().damaged,
+                summary,
+            }
+            .save(&self.disk, self.key)?,
+            Pending::Asked(Cut::All(end, summary)) => self.disown_files(end, summary)?,
+        }
+        self.shared().cut = None;
+        Ok(())
     }
 
     /// Recovery removes the segments, so that a crash leaves either the old log or the new one.
@@ -79,7 +95,7 @@ impl ShardLog {
         state.save(&self.disk, self.key)
     }
 
-    fn cut_files(&self, offset: Offset) -> io::Result<()> {
+    fn place_of(&self, offset: Offset) -> io::Result<Place> {
         let no_batch = || {
             io::Error::other(format!(
                 "the log cannot be cut at offset {}, where no good batch begins",
@@ -91,25 +107,27 @@ impl ShardLog {
             .ok_or_else(no_batch)?;
         let file = self
             .disk
-            .open_segment(self.key, stretch.from.segment, Access::Write)?;
-        let mut scanner = Scanner::new(Arc::clone(&file), self.key, stretch.from, stretch.end_position);
-        let place = loop {
+            .open_segment(self.key, stretch.from.segment, Access::Read)?;
+        let mut scanner = Scanner::new(file, self.key, stretch.from, stretch.end_position);
+        loop {
             let framed = scanner.next()?.ok_or_else(no_batch)?;
             if framed.batch.base_offset() == offset {
-                break framed.place;
+                return Ok(framed.place);
             }
-        };
-        for base in self
-            .segments(Segments::bases)
-            .into_iter()
-            .rev()
-            .take_while(|base| *base > offset)
-        {
-            self.disk
-                .machine
-                .remove(&self.key.segment(&self.disk.root, base))?;
+        }
+    }
+
+    fn cut_files(&self, place: Place) -> io::Result<()> {
+        let Disk { machine, root, .. } = &*self.disk;
+        // An earlier try may have removed a segment without a sync.
+        self.disk.sync_folder(self.key)?;
+        // The folder may have an empty segment that a stalled log could not begin.
+        let found = Folder::list(&**machine, root, self.key)?.segments;
+        for (base, _) in found.iter().rev().take_while(|(base, _)| *base > place.segment) {
+            machine.remove(&self.key.segment(root, *base))?;
             self.disk.sync_folder(self.key)?;
         }
+        let file = self.disk.open_segment(self.key, place.segment, Access::Write)?;
         file.cut(place.position)?;
         file.sync()
     }

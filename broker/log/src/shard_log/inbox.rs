@@ -2,7 +2,10 @@
 
 use felix_wire::Batch;
 
-use crate::{frame::FRAME_LEN, journal::ENTRY_HEAD_LEN};
+use crate::{
+    frame::{FRAME_LEN, Framed},
+    journal::{ENTRY_HEAD_LEN, file::entry_bytes},
+};
 
 /// What room is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +23,7 @@ pub enum Need {
 pub enum NoRoom {
     /// Room is being made. Ask again after [`Owner::room_changed`](crate::Owner::room_changed).
     Coming,
-    /// The disk is full. The log looks for space at each tick.
+    /// The disk is full, or the log has stalled for another lack. It tries again at each tick.
     Full,
     /// The log takes no more batches.
     Failed,
@@ -94,6 +97,14 @@ impl Inbox {
         self.journal_bytes = 0;
         self.is_committing = !self.batches.is_empty();
         std::mem::take(&mut self.batches)
+    }
+
+    /// Puts the batches of a commit that has failed before those that wait.
+    pub(super) fn put_back(&mut self, taken: &[Framed]) {
+        self.journal_bytes += entry_bytes(taken);
+        self.is_committing = false;
+        self.batches
+            .splice(..0, taken.iter().map(|framed| framed.batch.clone()));
     }
 
     pub(super) const fn requested(&self, need: Need) -> u64 {

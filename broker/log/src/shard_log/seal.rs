@@ -28,7 +28,7 @@ impl ShardLog {
     pub(crate) fn check_open(&self) -> io::Result<()> {
         let shared = self.shared();
         match (shared.state, &shared.failure) {
-            (ShardState::Open, _) => Ok(()),
+            (ShardState::Open, _) => shared.check_not_waiting(),
             (_, Some(failure)) => Err(io::Error::other(format!(
                 "the log has failed ({failure}); restart its broker"
             ))),

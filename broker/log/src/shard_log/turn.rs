@@ -6,7 +6,10 @@ use std::{
 };
 
 use super::{Need, ShardLog, ShardState};
-use crate::{disk::CommitFile, frame::Framed, lock, owner::End, state_file::StateFile, writer::Writer};
+use crate::{
+    disk::CommitFile, frame::Framed, lock, machine::is_lack, owner::End, state_file::StateFile,
+    writer::Writer,
+};
 
 /// The right to write a log.
 pub(crate) struct Turn<'a> {
@@ -23,8 +26,11 @@ impl ShardLog {
         }
     }
 
-    /// Ends all writing to the log, from outside of a turn.
+    /// Like [`Turn::fail`], from outside of a turn.
     pub(crate) fn fail(self: &Arc<Self>, error: &io::Error) {
+        if is_lack(error) {
+            return self.stall(error, None);
+        }
         // First, so that a busy log gets no further turns while this waits for one.
         self.note_failure(error);
         self.turn().end_writing();
@@ -43,7 +49,7 @@ impl ShardLog {
             ),
             ShardState::Failed | ShardState::Unreadable => return,
         };
-        (shared.state, shared.failure) = (state, Some(error.to_string()));
+        (shared.state, shared.failure, shared.stall) = (state, Some(error.to_string()), None);
         drop(shared);
         tracing::error!(shard = %self.key, %error, "{message}");
     }
@@ -52,8 +58,12 @@ impl ShardLog {
 impl Turn<'_> {
     /// Does all that waits, but leaves a small commit to the journal.
     pub(crate) fn work(&mut self) {
-        if let Err(error) = self.try_work() {
-            self.fail(&error);
+        if self.log.shared().waits_for_keeper() {
+            return;
+        }
+        match self.try_work() {
+            Ok(()) => self.log.end_stall(),
+            Err(error) => self.fail(&error),
         }
     }
 
@@ -89,7 +99,7 @@ impl Turn<'_> {
     pub(crate) fn take_for_journal(&mut self, room: u64) -> io::Result<Vec<Framed>> {
         let log = self.log;
         let mut shared = log.shared();
-        if !(1..=room).contains(&shared.inbox.journal_bytes()) {
+        if shared.waits_for_keeper() || !(1..=room).contains(&shared.inbox.journal_bytes()) {
             return Ok(Vec::new());
         }
         let batches = shared.inbox.take_batches();
@@ -124,10 +134,20 @@ impl Turn<'_> {
             return Ok(());
         }
         let written = self.writer()?.frame(batches);
-        let file = self.writer()?.write(&log.disk, &written)?;
-        log.disk.commit(&*file, CommitFile::Segment, &written)?;
+        self.writer()?
+            .write(&log.disk, &written)
+            .and_then(|file| log.disk.commit(&*file, CommitFile::Segment, &written))
+            .inspect_err(|_| self.put_back(&written))?;
         self.confirm(&written, CommitFile::Segment);
         Ok(())
+    }
+
+    /// The batches that were taken last are not safe. A later commit gives them the same places, and writes them again.
+    pub(crate) fn put_back(&mut self, taken: &[Framed]) {
+        if let (Some(writer), Some(first)) = (&mut *self.writer, taken.first()) {
+            writer.rewind(first);
+            self.log.shared().inbox.put_back(taken);
+        }
     }
 
     /// The batches that were taken last are safe in `file` now.
@@ -262,9 +282,11 @@ impl Turn<'_> {
         self.log.ask_for_upkeep();
     }
 
-    /// Ends all writing to the log. What has failed is never tried again: the kernel may have dropped the pages, and a second sync
-    /// would then succeed without them.
+    /// Stalls the log after a lack. Any other error ends all writing, because the disk cannot be trusted.
     pub(crate) fn fail(&mut self, error: &io::Error) {
+        if is_lack(error) {
+            return self.log.stall(error, None);
+        }
         self.log.note_failure(error);
         self.end_writing();
     }

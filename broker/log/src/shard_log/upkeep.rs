@@ -4,10 +4,10 @@ use std::{io, mem, ops::Range, sync::Arc};
 
 use felix_wire::Offset;
 
-use super::{Need, ShardLog, ShardState};
+use super::{ShardLog, ShardState};
 use crate::{
     lock,
-    machine::{if_found, is_out_of_space},
+    machine::{if_found, is_lack},
     recovery::{Recovered, recover},
     segments::Segments,
     writer::Writer,
@@ -19,6 +19,10 @@ impl ShardLog {
         let now = self.disk.machine.steady_time();
         let mut shared = self.shared();
         if shared.state != ShardState::Open {
+            if shared.state == ShardState::Opening && shared.stall.is_some() {
+                drop(shared);
+                self.ask_for_upkeep();
+            }
             return 0;
         }
         let quiet_for = shared
@@ -29,9 +33,9 @@ impl ShardLog {
         let closes = last.is_some_and(|last| last.bytes > 0 && shared.retention.closes(last.age.at(now)));
         shared.inbox.chores.close_segment |= closes;
         shared.inbox.chores.reserve |= shared.inbox.is_full();
-        let waits_to_save = shared.to_save.is_some();
+        let is_unfinished = shared.to_save.is_some() || shared.removing.is_some();
         self.ask_for_turn(shared);
-        if waits_to_save || self.expired().is_some() {
+        if is_unfinished || self.expired().is_some() {
             self.ask_for_upkeep();
         }
         quiet_for
@@ -62,8 +66,11 @@ impl ShardLog {
             }
             ShardState::Failed | ShardState::Unreadable => Ok(()),
         };
-        if let Err(error) = done {
-            self.fail(&error);
+        match done {
+            Ok(()) => {}
+            // Commits do not depend on this work, and the next tick asks for it again.
+            Err(error) if is_lack(&error) && state != ShardState::Opening => self.disk.note_lack(&error),
+            Err(error) => self.fail(&error),
         }
     }
 
@@ -72,6 +79,7 @@ impl ShardLog {
             return Ok(());
         };
         let mut turn = self.turn();
+        self.finish_cut()?;
         let Recovered {
             segments,
             is_saved,
@@ -80,10 +88,12 @@ impl ShardLog {
             self.queues.upkeep.is_closed() || self.state() != ShardState::Opening
         })?;
         *turn.writer = Some(Writer::new(self.key, &segments));
+        // First, because the owner may take a note at once, which may stall the log again.
+        self.shared().stall = None;
         owner.opened(segments.end());
         let mut shared = self.shared();
         (shared.state, shared.segments) = (ShardState::Open, segments);
-        shared.saved_to = saved_to;
+        (shared.saved_to, shared.removing) = (saved_to, None);
         shared.unsaved_for = (!is_saved).then_some(0);
         drop(shared);
         owner.room_changed();
@@ -109,7 +119,7 @@ impl ShardLog {
             });
             if let Err(error) = closed {
                 tracing::error!(shard = %self.key, %error, "the log failed while it was closed");
-                self.shared().failure = Some(error.to_string());
+                self.shared().failure = (!is_lack(&error)).then(|| error.to_string());
             }
         }
         turn.end_writing();
@@ -136,7 +146,8 @@ impl ShardLog {
             return Ok(());
         }
         match state.save(&self.disk, self.key) {
-            Err(error) if is_out_of_space(&error) => {
+            Err(error) if is_lack(&error) => {
+                self.disk.note_lack(&error);
                 self.shared().unsaved_for.get_or_insert(0);
                 Ok(())
             }
@@ -154,8 +165,9 @@ impl ShardLog {
         let Some(owner) = self.owner.upgrade() else {
             return Ok(());
         };
+        self.finish_removal()?;
         while let Some(offsets) = self.expired()
-            && (owner.may_remove_below(offsets.end) || self.shared().inbox.is_refused(Need::Control))
+            && (owner.may_remove_below(offsets.end) || self.shared().lacks_all_space())
         {
             // Only the state file knows the members then, and it has nothing that is not committed.
             if owner.is_replicated() && self.shared().saved_to < offsets.end {
@@ -163,15 +175,21 @@ impl ShardLog {
             }
             // First, so that no reader takes the missing file for damage.
             self.shared().segments.remove_oldest();
+            self.shared().removing = Some(offsets.start);
             owner.removed_below(offsets.end);
-            if_found(
-                self.disk
-                    .machine
-                    .remove(&self.key.segment(&self.disk.root, offsets.start)),
-            )?;
-            // If a crash brought back this segment but not the next one, that would look like damage too.
-            self.disk.sync_folder(self.key)?;
+            self.finish_removal()?;
         }
+        Ok(())
+    }
+
+    fn finish_removal(&self) -> io::Result<()> {
+        let Some(base) = self.shared().removing else {
+            return Ok(());
+        };
+        if_found(self.disk.machine.remove(&self.key.segment(&self.disk.root, base)))?;
+        // If a crash brought back this segment but not the next one, that would look like damage too.
+        self.disk.sync_folder(self.key)?;
+        self.shared().removing = None;
         Ok(())
     }
 }

@@ -1,7 +1,9 @@
 //! The work that concerns the whole volume. One thread does it in the order in which it was asked for, so no log is opened before
 //! the journal has been emptied.
 
-use std::{cmp::Reverse, collections::BTreeMap, io, sync::Arc};
+mod retry;
+
+use std::{cmp::Reverse, collections::BTreeMap, io, mem, sync::Arc};
 
 use felix_wire::Incarnation;
 
@@ -12,7 +14,7 @@ use crate::{
         file::JournalFile,
         replay::{self, FILES, Failures},
     },
-    machine::{if_found, is_out_of_space},
+    machine::{if_found, is_lack},
     paths::ShardKey,
     shard_log::{Cut, ShardLog},
 };
@@ -37,6 +39,10 @@ pub(super) struct Keeper {
     logs: BTreeMap<ShardKey, Arc<ShardLog>>,
     /// Why the journal of the former process could not be emptied.
     journal_failure: Option<io::Error>,
+    /// What it has lacked for that, if the next tick tries again.
+    start_lack: Option<io::Error>,
+    /// The cuts that wait for the journal to be emptied. A log has one at most.
+    cuts: Vec<(Arc<ShardLog>, Cut)>,
     /// The shards of which the journal still holds entries of the former process.
     unreplayed: Failures,
     /// The journal files that there has been no space for.
@@ -54,6 +60,8 @@ impl Keeper {
             journal,
             logs: BTreeMap::new(),
             journal_failure: None,
+            start_lack: None,
+            cuts: Vec::new(),
             unreplayed: Failures::new(),
             missing_files: Vec::new(),
             has_left_file: false,
@@ -66,11 +74,8 @@ impl Keeper {
             Job::Start => self.start(),
             Job::EraseJournal => self.erase_journal(),
             Job::Open(log) => self.open(log),
-            Job::EmptyJournal => self.empty_journal(),
-            Job::Cut(log, cut) => match self.take_out_of_journal(log.key, false) {
-                Ok(()) => log.cut_now(cut),
-                Err(error) => log.fail(&error),
-            },
+            Job::EmptyJournal => drop(self.empty_journal()),
+            Job::Cut(log, cut) => self.cut(log, cut),
             Job::RemoveShard(key, done) => done(self.remove_shard(key)),
             Job::Tick => self.tick(),
             Job::Remove(incarnation, done) => done(self.remove(incarnation)),
@@ -85,6 +90,10 @@ impl Keeper {
                 self.old_files = files;
                 self.create_journal();
             }
+            Err(error) if is_lack(&error) => {
+                self.disk.note_lack(&error);
+                self.start_lack = Some(error);
+            }
             Err(error) => {
                 self.journal_failure = Some(io::Error::other(format!(
                     "the journal cannot be replayed: {error}"
@@ -94,9 +103,10 @@ impl Keeper {
     }
 
     fn erase_journal(&mut self) {
-        for file in self.old_files.drain(..) {
+        for file in mem::take(&mut self.old_files) {
             match file.erase() {
                 Ok(()) => self.journal.add_empty(&self.disk, file),
+                Err(error) if is_lack(&error) => self.old_files.push(file),
                 Err(error) => {
                     tracing::error!(%error, "a journal file cannot be erased, so small commits are slower")
                 }
@@ -111,7 +121,7 @@ impl Keeper {
         {
             match JournalFile::create(disk, disk.root.join(name)) {
                 Ok(file) => self.journal.add_empty(disk, file),
-                Err(error) if is_out_of_space(&error) => return,
+                Err(error) if is_lack(&error) => return,
                 Err(error) => {
                     tracing::error!(name, %error, "a journal file cannot be made, so small commits are slower")
                 }
@@ -124,6 +134,7 @@ impl Keeper {
         match self
             .journal_failure
             .as_ref()
+            .or(self.start_lack.as_ref())
             .or_else(|| self.unreplayed.get(&log.key))
         {
             Some(error) => log.fail(error),
@@ -132,12 +143,15 @@ impl Keeper {
         self.logs.insert(log.key, log);
     }
 
-    fn empty_journal(&mut self) {
+    /// Fails only for a lack. The next tick then tries again.
+    fn empty_journal(&mut self) -> io::Result<()> {
         while let Some(path) = self.journal.take_full() {
             let failure = |log: &Arc<ShardLog>| Some((log.key, io::Error::other(log.status().failure?)));
             let mut failures: Failures = self.logs.values().filter_map(failure).collect();
-            match replay::empty(&self.disk, path, &mut failures) {
+            let mut lack = None;
+            match replay::empty(&self.disk, path.clone(), &mut failures) {
                 Ok(file) => self.journal.add_empty(&self.disk, file),
+                Err(error) if is_lack(&error) => lack = Some(error),
                 Err(error) => {
                     self.has_left_file = true;
                     tracing::error!(%error, "a journal file cannot be emptied, and is left for the next start")
@@ -148,15 +162,22 @@ impl Keeper {
                     log.fail(error);
                 }
             }
+            if let Some(error) = lack {
+                self.disk.note_lack(&error);
+                self.journal.keep_full(path);
+                return Err(error);
+            }
         }
+        Ok(())
     }
 
     /// Makes sure that no batch which the journal has of a shard is ever written again, and if `notes_too` no note.
     fn take_out_of_journal(&mut self, key: ShardKey, notes_too: bool) -> io::Result<()> {
+        self.check_started()?;
         if self.journal.holds(key, notes_too) {
             self.journal.close();
         }
-        self.empty_journal();
+        self.empty_journal()?;
         let has_failed = self
             .logs
             .get(&key)
@@ -183,7 +204,7 @@ impl Keeper {
         machine.sync_folder(root)?;
         match self.take_out_of_journal(key, true) {
             // A broker with a failed log can still be drained. A copy that returns gets no segment before the next start.
-            Err(error) if self.disk.notes.of(key).copy > 0 => {
+            Err(error) if !is_lack(&error) && self.disk.notes.of(key).copy > 0 => {
                 self.unreplayed.insert(key, error);
                 return Ok(());
             }
@@ -194,6 +215,10 @@ impl Keeper {
     }
 
     fn tick(&mut self) {
+        self.retry();
+        if self.start_lack.is_some() {
+            return;
+        }
         self.create_journal();
         let ticked = self.logs.values().map(|log| (log.tick(), log));
         let mut quiet: Vec<_> = ticked.filter(|(quiet_for, _)| *quiet_for > 0).collect();
@@ -214,9 +239,10 @@ impl Keeper {
             if_found(machine.remove_folder(&shard.folder(root)))?;
         }
         machine.sync_folder(root)?;
+        self.check_started()?;
         if self.disk.notes.are_used() {
             self.journal.close();
-            self.empty_journal();
+            self.empty_journal()?;
         }
         self.disk
             .notes
@@ -228,7 +254,7 @@ impl Keeper {
         self.logs.values().for_each(|log| log.close(has_time()));
         if has_time() {
             self.journal.close();
-            self.empty_journal();
+            self.empty_journal().ok();
         }
     }
 }

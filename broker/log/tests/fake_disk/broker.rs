@@ -62,7 +62,7 @@ impl Broker {
     /// Says whether the process runs. Its logs are yet to be recovered.
     pub(crate) fn start(&mut self) -> bool {
         let mut state = self.machine.state();
-        (state.has_crashed, state.failures) = (false, 0);
+        (state.has_crashed, state.failures, state.lacks) = (false, 0, 0);
         drop(state);
         let config = VolumeConfig {
             machine: Arc::new(self.machine.clone()),
@@ -77,12 +77,25 @@ impl Broker {
         for (key, clients) in self.catalogue.clone() {
             self.serve(key, clients);
         }
+        self.remove_deleted();
+        true
+    }
+
+    fn remove_deleted(&self) {
         self.deleted
             .lock()
             .unwrap()
             .iter()
             .for_each(|incarnation| self.remove(*incarnation));
-        true
+    }
+
+    /// Ends a lack, and gives the logs the tick that they need to go on.
+    pub(crate) fn end_lack(&self) {
+        self.machine.state().end_lack();
+        self.settle();
+        self.tick_after(Duration::from_secs(1));
+        self.remove_deleted();
+        self.settle();
     }
 
     pub(crate) fn end(&mut self, ending: Ending) {
@@ -150,7 +163,7 @@ impl Broker {
         assert!((0..MAX_STEPS).any(|_| !step()), "the threads never come to rest");
         for shard in &self.shards {
             assert!(
-                !shard.keeps_somebody_waiting(),
+                !shard.keeps_somebody_waiting() || shard.log.status().lack.is_some(),
                 "a publisher of {} waits for ever",
                 shard.key
             );
@@ -161,7 +174,7 @@ impl Broker {
     pub(crate) fn flush(&self) -> bool {
         // Each batch may have to wait for room once.
         (0..20).any(|_| {
-            for shard in &self.shards {
+            for shard in self.shards.iter().filter(|shard| shard.is_served()) {
                 (0..PRODUCERS).for_each(|producer| shard.send(producer, Need::Records, false));
             }
             self.settle();

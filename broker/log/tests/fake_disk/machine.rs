@@ -37,19 +37,55 @@ pub(crate) struct Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FaultKind {
     Once,
-    /// It fails once, and blames a full disk.
-    NoSpace,
+    /// So many operations that count fail, and blame a lack.
+    Lack(Lack, u32),
     /// All later operations that count fail too.
     ForGood,
     /// The process ends here, so nothing that it does later has an effect.
     Crash,
 }
 
+/// What a machine can run out of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lack {
+    Space,
+    Quota,
+    Files,
+    SystemFiles,
+    Memory,
+}
+
+impl Lack {
+    pub(crate) fn any(dice: &mut Dice) -> FaultKind {
+        let all = [
+            Self::Space,
+            Self::Quota,
+            Self::Files,
+            Self::SystemFiles,
+            Self::Memory,
+        ];
+        FaultKind::Lack(dice.pick(&all), dice.pick(&[1, 1, 3, 20]))
+    }
+
+    fn error(self) -> io::Error {
+        match self {
+            Self::Space => ErrorKind::StorageFull.into(),
+            Self::Quota => ErrorKind::QuotaExceeded.into(),
+            // EMFILE and ENFILE have no kinds.
+            Self::Files => io::Error::from_raw_os_error(24),
+            Self::SystemFiles => io::Error::from_raw_os_error(23),
+            Self::Memory => ErrorKind::OutOfMemory.into(),
+        }
+    }
+}
+
 pub(crate) struct State {
     pub(crate) files: FileSystem,
     pub(crate) fault: Option<Fault>,
-    /// How many operations of this process a fault has hit.
+    /// How many operations of this process a fault has hit, apart from lacks.
     pub(crate) failures: u64,
+    /// How many operations a lack has hit.
+    pub(crate) lacks: u64,
     pub(crate) has_crashed: bool,
     /// The bytes that foreign files leave for the log.
     pub(crate) capacity: u64,
@@ -59,7 +95,8 @@ pub(crate) struct State {
     pub(crate) syncs: u64,
     pub(crate) read_bytes: usize,
     pub(crate) most_open_files: usize,
-    open_files: usize,
+    pub(crate) open_files: usize,
+    pub(crate) file_limit: usize,
     /// What other threads do while one waits for the disk.
     pub(crate) meanwhile: Option<Arc<dyn Fn() + Send + Sync>>,
     /// Whether each operation is printed.
@@ -101,14 +138,21 @@ impl State {
         if self.traces {
             println!("    fails: {kind:?}");
         }
+        if let FaultKind::Lack(lack, calls) = kind {
+            fault.kind = FaultKind::Lack(lack, calls - 1);
+            self.fault.take_if(|_| calls == 1);
+            self.lacks += 1;
+            return Err(lack.error());
+        }
         self.failures += 1;
         self.has_crashed = kind == FaultKind::Crash;
         self.fault.take_if(|_| kind != FaultKind::ForGood);
-        Err(if kind == FaultKind::NoSpace {
-            ErrorKind::StorageFull.into()
-        } else {
-            io::Error::other("the disk has failed")
-        })
+        Err(io::Error::other("the disk has failed"))
+    }
+
+    pub(crate) fn end_lack(&mut self) {
+        self.fault
+            .take_if(|fault| matches!(fault.kind, FaultKind::Lack(..)));
     }
 
     fn find(&self, path: &str) -> io::Result<usize> {
@@ -144,6 +188,7 @@ impl FakeMachine {
             files: FileSystem::default(),
             fault: None,
             failures: 0,
+            lacks: 0,
             has_crashed: false,
             capacity: VOLUME,
             wall_time: Nanos(1 << 60),
@@ -153,6 +198,7 @@ impl FakeMachine {
             read_bytes: 0,
             most_open_files: 0,
             open_files: 0,
+            file_limit: usize::MAX,
             meanwhile: None,
             traces: false,
             dice: Dice::new(seed),
@@ -193,6 +239,10 @@ impl Machine for FakeMachine {
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
         let path = text(path).to_owned();
         let mut state = self.begin("open", &path)?;
+        if state.open_files >= state.file_limit {
+            state.lacks += 1;
+            return Err(Lack::Files.error());
+        }
         if access == Access::Create {
             state.find(parent(&path))?;
             let inode = state.files.create(&path);

@@ -5,6 +5,7 @@
 mod broker;
 mod dice;
 mod file_system;
+mod lacks;
 mod machine;
 mod model;
 mod moves;

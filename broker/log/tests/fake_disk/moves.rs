@@ -8,7 +8,7 @@ use crate::{
     broker::{Broker, Ending},
     dice::Dice,
     file_system::Loss,
-    machine::{FakeMachine, Fault, FaultKind, VOLUME},
+    machine::{FakeMachine, Fault, FaultKind, Lack, VOLUME},
     scenarios::{
         HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, is_kept_after, publish, read_all, with_closed_segment,
     },
@@ -84,11 +84,12 @@ fn a_log_that_moves_under_load_keeps_each_record_once() {
         source.settle();
         for _ in 0..12 {
             (0..dice.below(20)).for_each(|_| work(&source, dice));
+            let lack = Lack::any(dice);
             dice.pick(&[&source, &target]).machine.state().fault = Some(Fault {
                 operation: "",
                 path: "",
                 after: dice.below(150),
-                kind: dice.pick(&[FaultKind::Once, FaultKind::NoSpace, FaultKind::Crash]),
+                kind: dice.pick(&[FaultKind::Once, lack, FaultKind::Crash]),
                 loss: dice.pick(&Loss::EACH),
             });
             let copied = copy(&source, &target, || work(&source, dice));
@@ -108,6 +109,8 @@ fn a_log_that_moves_under_load_keeps_each_record_once() {
                     broker.restart(dice.pick(&[Ending::Kill, POWER_LOSS, Ending::PowerLoss(Loss::Half)]));
                 }
             }
+            source.end_lack();
+            target.end_lack();
             assert!(source.flush(), "seed {seed}");
             read_all(&source);
         }

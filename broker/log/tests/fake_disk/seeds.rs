@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use felix_log::{Finding, Need, Retention, ShardKey, ShardState, Sizes, Worker, check};
+use felix_log::{Finding, Need, Retention, ShardKey, ShardState, Sizes, Worker, check, is_lack};
 use felix_wire::{Nanos, Offset};
 use memchr::memmem;
 
@@ -16,7 +16,7 @@ use crate::{
     broker::{Broker, Ending, ROOT},
     dice::Dice,
     file_system::Loss,
-    machine::{FakeMachine, Fault, FaultKind, VOLUME},
+    machine::{FakeMachine, Fault, FaultKind, Lack, VOLUME},
     model::FRAME,
     shard::{PRODUCERS, Served},
 };
@@ -169,8 +169,9 @@ impl Run {
         for shard in &self.broker.shards {
             let status = shard.log.status();
             let has_reason = self.broker.machine.state().failures > 0;
+            let is_opening = status.state == ShardState::Opening && status.lack.is_none();
             assert!(
-                status.state != ShardState::Opening && (status.failure.is_none() || has_reason),
+                !is_opening && (status.failure.is_none() || has_reason),
                 "{status:?}"
             );
             status
@@ -207,7 +208,8 @@ impl Run {
         let served: Vec<_> = shards.into_iter().filter(|shard| shard.is_served()).collect();
         self.broker.end(ending);
         let state = self.broker.machine.state();
-        let is_saved = matches!(ending, Ending::Stop) && state.failures == 0 && state.capacity == VOLUME;
+        let is_saved =
+            matches!(ending, Ending::Stop) && state.failures + state.lacks == 0 && state.capacity == VOLUME;
         drop(state);
         if is_saved && !self.damages_state_files && !served.is_empty() {
             let shard = self.dice.pick(&served);
@@ -236,7 +238,8 @@ impl Run {
     }
 
     fn plan_fault(&mut self) {
-        use FaultKind::{Crash, ForGood, NoSpace, Once};
+        use FaultKind::{Crash, ForGood, Once};
+        let lack = Lack::any(&mut self.dice);
         let (operation, most) =
             self.dice
                 .pick(&[("", 60), ("", 15), ("sync", 6), ("sync file", 3), ("write", 6)]);
@@ -246,7 +249,7 @@ impl Run {
             after: self.dice.below(most),
             kind: self
                 .dice
-                .pick(&[Crash, Crash, Crash, Once, Once, NoSpace, ForGood]),
+                .pick(&[Crash, Crash, Crash, Once, Once, lack, lack, lack, ForGood]),
             loss: self.dice.pick(&Loss::EACH),
         });
     }
@@ -330,6 +333,7 @@ impl Run {
         self.trace(format_args!("the disk has space"));
         self.broker.machine.state().capacity = VOLUME;
         self.tick();
+        self.broker.end_lack();
         self.settle();
         let has_resumed = self.broker.machine.state().failures == 0 && self.broker.flush();
         assert!(
@@ -374,6 +378,9 @@ impl Run {
 
     /// After a last power loss the disk is well again. Then every log has all that it has promised, and takes more.
     fn finish(mut self) -> Counts {
+        if self.dice.one_in(2) && !self.broker.machine.state().has_crashed {
+            self.free();
+        }
         let loss = self.dice.pick(&Loss::EACH);
         self.trace(format_args!("last power loss: {loss:?}"));
         self.broker.end(Ending::PowerLoss(loss));
@@ -460,5 +467,6 @@ fn act_as_client(shards: &[Arc<Served>], machine: &FakeMachine, dice: &mut Dice)
             return shard.send(producer, need, dice.one_in(4));
         }
     };
-    assert!(read.is_ok() || machine.state().failures > 0, "{read:?}");
+    let may_fail = read.as_ref().is_err_and(is_lack) || machine.state().failures > 0;
+    assert!(read.is_ok() || may_fail, "{read:?}");
 }

@@ -60,7 +60,7 @@ impl Replica {
 
     /// A note is safe.
     pub fn noted(&mut self, serial: u64, out: &mut Output) {
-        self.local.writes.noted = serial;
+        self.local.writes.noted = self.local.writes.noted.max(serial);
         self.advance(out);
     }
 

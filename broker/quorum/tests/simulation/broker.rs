@@ -6,7 +6,7 @@ use std::{
 };
 
 use felix_core::ShardConfig;
-use felix_log::{Sizes, Volume, VolumeConfig};
+use felix_log::{Sizes, Volume, VolumeConfig, is_lack};
 use felix_quorum::{Commons, Contact, Limits, ReplicaConfig};
 use felix_wire::{Nanos, Reached, Term};
 
@@ -33,7 +33,8 @@ pub(crate) struct Process {
     pub(crate) pulses: BTreeMap<usize, Pulse>,
     /// The living processes and their claims at the last tick.
     known: Vec<(u64, Arc<BTreeMap<usize, Term>>)>,
-    removing: BTreeSet<usize>,
+    /// The shards whose folders are being removed, or cannot be before a restart.
+    removing: Folders,
 }
 
 impl Process {
@@ -53,7 +54,7 @@ impl Process {
             copies: BTreeMap::new(),
             pulses: BTreeMap::new(),
             known: Vec::new(),
-            removing: BTreeSet::new(),
+            removing: Folders::default(),
         })
     }
 
@@ -63,9 +64,12 @@ impl Process {
         let has_folder = folders.lock().unwrap().contains(&number);
         let Some(placement) = shard.placement(broker) else {
             self.copies.remove(&number);
-            if has_folder && self.removing.insert(number) {
-                let folders = folders.clone();
+            if has_folder && self.removing.lock().unwrap().insert(number) {
+                let (folders, removing) = (folders.clone(), self.removing.clone());
                 self.volume.remove_shard(key, move |result| {
+                    if result.as_ref().is_err_and(is_lack) {
+                        removing.lock().unwrap().remove(&number);
+                    }
                     folders
                         .lock()
                         .unwrap()
@@ -80,7 +84,7 @@ impl Process {
             }
         } else if has_folder || self.volume.create(key.incarnation, [key.shard.0]).is_ok() {
             folders.lock().unwrap().insert(number);
-            self.removing.remove(&number);
+            self.removing.lock().unwrap().remove(&number);
             let config = ReplicaConfig {
                 shard: ShardConfig {
                     incarnation: key.incarnation,

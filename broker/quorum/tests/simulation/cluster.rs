@@ -39,6 +39,13 @@ pub(crate) struct Broker {
     pub(crate) has_voted: bool,
 }
 
+impl Broker {
+    pub(crate) fn needs_restart(&self) -> bool {
+        let mut copies = self.process.iter().flat_map(|process| process.copies.values());
+        copies.any(|copy| copy.state().is_retired) || self.machine.state().failures > 0
+    }
+}
+
 pub(crate) struct Cluster {
     pub(crate) brokers: Vec<Broker>,
     pub(crate) shards: Vec<Shard>,
@@ -171,6 +178,11 @@ impl Cluster {
                 if self.traces {
                     println!("{} broker {number}: {:?}", self.now, copy.state().replica);
                 }
+                let may_fail = self.brokers[number].machine.state().failures > 0;
+                assert!(
+                    may_fail || copy.log.status().failure.is_none(),
+                    "a log has failed on a sound disk"
+                );
                 copy.read(&mut self.shards[shard]);
                 self.repair(&copy, number, shard);
                 self.end_move(&copy, number, shard);

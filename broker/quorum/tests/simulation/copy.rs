@@ -20,6 +20,7 @@ pub(crate) struct State {
     pub(crate) read_to: Offset,
     reader: Reader,
     is_open: bool,
+    pub(crate) is_retired: bool,
     /// The ticks since it began to rest.
     rested: u64,
     /// How often the log was cut, and how often it began anew behind its end.
@@ -39,6 +40,7 @@ impl Copy {
                 read_to: Offset::ZERO,
                 reader: Reader::new(log.clone()),
                 is_open: false,
+                is_retired: false,
                 rested: 0,
                 cuts: 0,
                 snapshots: 0,

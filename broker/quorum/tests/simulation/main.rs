@@ -23,6 +23,7 @@ mod copy;
 mod dice;
 #[path = "../../../log/tests/fake_disk/file_system.rs"]
 mod file_system;
+mod lacks;
 #[path = "../../../log/tests/fake_disk/machine.rs"]
 mod machine;
 mod model;

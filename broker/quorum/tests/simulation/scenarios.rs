@@ -37,11 +37,11 @@ fn started(mut cluster: Cluster) -> Cluster {
 }
 
 /// Three brokers with one shard, which broker 0 leads.
-fn three() -> Cluster {
+pub(crate) fn three() -> Cluster {
     started(calm(0, 3, 1))
 }
 
-fn pass(cluster: &mut Cluster, beats: u64) {
+pub(crate) fn pass(cluster: &mut Cluster, beats: u64) {
     (0..beats).for_each(|_| cluster.beat());
 }
 

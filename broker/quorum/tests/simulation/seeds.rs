@@ -17,7 +17,7 @@ use crate::{
     cluster::Cluster,
     dice::Dice,
     file_system::Loss,
-    machine::{FakeMachine, Fault, FaultKind, VOLUME},
+    machine::{FakeMachine, Fault, FaultKind, Lack, VOLUME},
     model::Counts,
 };
 
@@ -135,14 +135,18 @@ fn end_processes(cluster: &mut Cluster, kills_voters: bool) {
     }
 }
 
-/// After a last power loss of all brokers, disks and links are well again. At first one broker stays away.
+/// After a last power loss, disks and links are well again. At first one broker stays away. In some runs the loss spares the brokers
+/// that need no restart, and a lack is no reason for one.
 fn finish(mut cluster: Cluster) -> Counts {
     heal(&mut cluster, 0, 0);
     cluster.network.trouble = None;
     let away = cluster.dice.index(cluster.brokers.len());
+    let spares = cluster.dice.one_in(3);
     for number in 0..cluster.brokers.len() {
         let loss = cluster.dice.pick(&Loss::EACH);
-        cluster.kill(number, Some(loss), if number == away { u64::MAX } else { 0 });
+        if !spares || number == away || cluster.brokers[number].needs_restart() {
+            cluster.kill(number, Some(loss), if number == away { u64::MAX } else { 0 });
+        }
         cluster.brokers[number].machine.state().fault = None;
     }
     for shard in 0..cluster.shards.len() {
@@ -186,8 +190,9 @@ fn restart_many(cluster: &mut Cluster, first: usize, shard: usize) {
 }
 
 fn plan_fault(cluster: &mut Cluster, broker: usize, _: usize) {
-    use FaultKind::{Crash, ForGood, NoSpace, Once};
+    use FaultKind::{Crash, ForGood, Once};
     let dice = &mut cluster.dice;
+    let lack = Lack::any(dice);
     let (operation, most) = dice.pick(&[
         ("", 60),
         ("sync", 6),
@@ -200,7 +205,7 @@ fn plan_fault(cluster: &mut Cluster, broker: usize, _: usize) {
         operation,
         path: dice.pick(&["", "", ".log", ".log", "journal", "notes"]),
         after: dice.below(most),
-        kind: dice.pick(&[Crash, Crash, Crash, Once, Once, NoSpace, ForGood]),
+        kind: dice.pick(&[Crash, Crash, Crash, Once, Once, lack, lack, lack, ForGood]),
         loss: dice.pick(&Loss::EACH),
     });
 }
@@ -247,6 +252,7 @@ fn hand_over(cluster: &mut Cluster, broker: usize, shard: usize) {
 fn retire(cluster: &mut Cluster, broker: usize, shard: usize) {
     if let Some(copy) = cluster.copy(broker, shard) {
         copy.drive(Replica::retire);
+        copy.state().is_retired = true;
     }
 }
 

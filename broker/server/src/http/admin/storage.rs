@@ -197,7 +197,7 @@ impl ShardsView {
                 shard: number,
                 state: status.state.name().to_owned(),
                 place: None,
-                failure: status.failure,
+                failure: status.failure.or(status.lack),
                 first_offset: status.offsets.start.0,
                 next_offset: status.offsets.end.0,
                 bytes: status.bytes,

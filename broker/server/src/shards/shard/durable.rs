@@ -59,6 +59,10 @@ impl ShardHandle {
     pub(crate) fn status(&self) -> Status {
         if let Some(log) = self.disk_log() {
             let mut status = log.status();
+            // Its clients wait, but people have to hear of it.
+            if status.state == ShardState::Opening && status.lack.is_some() {
+                status.state = ShardState::Unreadable;
+            }
             if let core @ Core::OfCopy(_) = &self.lock().core {
                 // The log of a copy may have more than is committed.
                 status.offsets.end = core.tail().max(status.offsets.start);
@@ -69,6 +73,7 @@ impl ShardHandle {
         Status {
             state: ShardState::Open,
             failure: None,
+            lack: None,
             offsets: core
                 .oldest_in_ring()
                 .map_or_else(|| core.tail(), |oldest| oldest.base_offset())..core.tail(),

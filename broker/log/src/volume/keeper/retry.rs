@@ -1,0 +1,54 @@
+//! What the keeper tries again at each tick, because it has failed for lack of space, open files or memory.
+
+use std::{io, mem, sync::Arc};
+
+use super::Keeper;
+use crate::{
+    machine::{copy_of, is_lack},
+    shard_log::{Cut, ShardLog},
+};
+
+impl Keeper {
+    pub(super) fn retry(&mut self) {
+        if self.start_lack.take().is_some() {
+            self.unreplayed.retain(|_, error| !is_lack(error));
+            self.start();
+            for log in self.logs.clone().into_values() {
+                self.open(log);
+            }
+        }
+        self.erase_journal();
+        // A lack is logged where it strikes, and the next tick goes on.
+        self.retry_logs().ok();
+    }
+
+    /// Stops at the first lack, because each try may read a whole journal file.
+    fn retry_logs(&mut self) -> io::Result<()> {
+        self.empty_journal()?;
+        let stalled = self.logs.values().filter(|log| log.awaits_retry());
+        for log in stalled.cloned().collect::<Vec<_>>() {
+            match self.take_out_of_journal(log.key, false) {
+                Ok(()) => log.retry(),
+                Err(error) if is_lack(&error) => return Err(error),
+                Err(error) => log.fail(&error),
+            }
+        }
+        for (log, cut) in mem::take(&mut self.cuts) {
+            self.cut(log, cut);
+        }
+        Ok(())
+    }
+
+    pub(super) fn cut(&mut self, log: Arc<ShardLog>, cut: Cut) {
+        match self.take_out_of_journal(log.key, false) {
+            Ok(()) => log.begin_cut(cut),
+            Err(error) if is_lack(&error) => self.cuts.push((log, cut)),
+            Err(error) => log.fail(&error),
+        }
+    }
+
+    /// Fails while the journal of the former process waits to be emptied.
+    pub(super) fn check_started(&self) -> io::Result<()> {
+        self.start_lack.as_ref().map(copy_of).map_or(Ok(()), Err)
+    }
+}

@@ -1,0 +1,138 @@
+//! Space, open files or memory run out for a while. The logs go on afterwards without a restart.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use felix_log::{Need, ShardState, Sizes, Worker};
+
+use crate::{
+    broker::{Broker, Ending},
+    file_system::Loss,
+    machine::{Fault, FaultKind, Lack},
+    scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, publish, read_all},
+};
+
+fn lack(broker: &Broker, (operation, path): (&'static str, &'static str), after: u64, kind: FaultKind) {
+    broker.machine.state().fault = Some(Fault {
+        operation,
+        path,
+        after,
+        kind,
+        loss: Loss::All,
+    });
+}
+
+/// Takes the logs through commits of both kinds, new segments, state files, retention and a start.
+fn work(broker: &mut Broker) {
+    for round in 0..3 {
+        for length in [SMALL, LARGE, SMALL, 700, 700] {
+            let served = broker.shards.iter().filter(|shard| shard.is_served());
+            for shard in served {
+                shard.produce(0, vec![length]);
+                shard.send(0, Need::Records, false);
+                broker.settle();
+                shard.send(0, Need::Records, false);
+            }
+            broker.settle();
+            broker.machine.state().files.evict();
+            // A read may fail, but the model objects to a gap.
+            let served = broker.shards.iter().filter(|shard| shard.is_served());
+            served.for_each(|shard| drop(shard.read_whole_log()));
+        }
+        if round == 1 {
+            broker.end(Ending::Kill);
+            while !broker.start() {}
+            broker.settle();
+        }
+        broker.tick_after(5 * HOUR);
+        broker.settle();
+    }
+}
+
+#[test]
+fn the_logs_go_on_after_a_lack_at_any_call() {
+    let sizes = Sizes {
+        journal_file: 4000,
+        open_segments: 1,
+        ..SIZES
+    };
+    for call in 0.. {
+        for (what, calls) in [(Lack::Space, 1), (Lack::Files, 5)] {
+            println!("{what:?} at call {call}");
+            let mut broker = broker(2, sizes);
+            lack(&broker, ("", ""), call, FaultKind::Lack(what, calls));
+            work(&mut broker);
+            if broker.machine.state().fault.is_some_and(|fault| fault.after > 0) {
+                return assert!(call > 200, "only {call} calls");
+            }
+            broker.end_lack();
+            assert!(broker.flush() && publish(&broker, 0..2, SMALL));
+            for shard in &broker.shards {
+                let status = shard.log.status();
+                assert_eq!((status.state, status.lack), (ShardState::Open, None));
+            }
+            broker.machine.state().files.evict();
+            read_all(&broker);
+            broker.tick_after(4 * HOUR);
+            broker.settle();
+            broker.restart(POWER_LOSS);
+            read_all(&broker);
+        }
+    }
+}
+
+#[test]
+fn a_stalled_log_refuses_records_and_names_the_file() {
+    let broker = broker(1, SIZES);
+    assert!(publish(&broker, 0..1, SMALL));
+    lack(
+        &broker,
+        ("sync", ".log"),
+        0,
+        FaultKind::Lack(Lack::Memory, u32::MAX),
+    );
+    assert!(!publish(&broker, 0..1, LARGE));
+    broker.tick_after(Duration::from_secs(1));
+    assert!(!broker.flush());
+    let status = broker.shards[0].log.status();
+    assert_eq!((status.state, status.failure), (ShardState::Full, None));
+    let segment = format!("cannot sync logs/{}/{:020}.log", broker.shards[0].key, 0);
+    assert!(status.lack.unwrap().starts_with(&segment));
+}
+
+#[test]
+fn open_segments_are_closed_when_files_run_out() {
+    let broker = broker(2 * SIZES.open_segments as u32, SIZES);
+    assert!(publish(&broker, 0..SIZES.open_segments - 1, SMALL));
+    let open = broker.machine.state().open_files;
+    broker.machine.state().file_limit = open;
+    let all = broker.shards.len();
+    publish(&broker, 0..all, LARGE);
+    assert!((0..all).any(|_| {
+        broker.tick_after(Duration::from_secs(1));
+        broker.flush()
+    }));
+    assert!(broker.machine.state().lacks > 0);
+}
+
+#[test]
+fn an_operation_is_timed_but_not_the_wait_for_it() {
+    let broker = broker(1, SIZES);
+    let (log, machine) = (broker.shards[0].log.clone(), broker.machine.clone());
+    broker.shards[0].produce(0, vec![SMALL]);
+    broker.shards[0].send(0, Need::Records, false);
+    machine.state().pass(HOUR);
+    assert_eq!((log.turn_time(), log.longest_operation()), (HOUR, Duration::ZERO));
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let (times, timed) = (seen.clone(), log.clone());
+    broker.machine.state().meanwhile = Some(Arc::new(move || {
+        machine.state().pass(2 * HOUR);
+        times.lock().unwrap().push(timed.longest_operation());
+    }));
+    assert!(broker.volume().step(Worker::Segments));
+    broker.machine.state().meanwhile = None;
+    assert_eq!(seen.lock().unwrap()[..2], [2 * HOUR; 2]);
+    assert_eq!((log.turn_time(), log.longest_operation()), Default::default());
+}

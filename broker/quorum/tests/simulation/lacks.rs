@@ -1,0 +1,85 @@
+//! A broker runs out of space or open files for a while, or one of its file operations hangs.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use felix_log::{Need, Worker};
+use felix_wire::Nanos;
+
+use crate::{
+    cluster::Cluster,
+    file_system::Loss,
+    machine::{Fault, FaultKind, Lack},
+    producer::Producer,
+    scenarios::{pass, three},
+};
+
+/// Broker 0 leads, takes batches that are never committed, restarts, cuts them off and follows.
+fn lead_and_follow(cluster: &mut Cluster) {
+    cluster.get_ack(0);
+    cluster.isolate(0);
+    cluster.publish(0);
+    pass(cluster, 10);
+    cluster.kill(0, None, 0);
+    cluster.shards[0].producers = [3, 4].map(Producer::new);
+    cluster.get_ack(0);
+    cluster.network.cut.clear();
+    cluster.check_history();
+}
+
+#[test]
+fn a_copy_goes_on_after_a_lack_at_any_call() {
+    for call in 0.. {
+        let kind = [FaultKind::Lack(Lack::Space, 1), FaultKind::Lack(Lack::Files, 2)];
+        for kind in kind {
+            println!("{kind:?} at call {call}");
+            let mut cluster = three();
+            cluster.brokers[0].machine.state().fault = Some(Fault {
+                operation: "",
+                path: "",
+                after: call,
+                kind,
+                loss: Loss::All,
+            });
+            lead_and_follow(&mut cluster);
+            if cluster.brokers[0].machine.state().lacks == 0 {
+                return assert!(call > 50 && cluster.counts.cuts > 0, "only {call} calls");
+            }
+            // From here on, each acknowledgement needs the disk of broker 0.
+            cluster.kill(1, None, u64::MAX);
+            cluster.get_ack(0);
+            cluster.kill(0, Some(Loss::All), 0);
+            cluster.brokers[1].sleeps_until = 0;
+            cluster.check_history();
+        }
+    }
+}
+
+#[test]
+fn a_leader_notices_within_seconds_that_its_reservation_hangs() {
+    let cluster = three();
+    let (leader, broker) = (cluster.copy(0, 0).unwrap(), &cluster.brokers[0]);
+    let can_write_after = {
+        let (leader, machine) = (leader.clone(), broker.machine.clone());
+        move |seconds| {
+            machine.state().pass(Duration::from_secs(seconds));
+            leader.tick(Nanos(1), true, |_| None);
+            leader.state().replica.status().can_write
+        }
+    };
+    assert!(leader.log.reserve(100_000, Need::Records).is_err());
+    assert!(can_write_after(60), "a long queue is taken for a hang");
+    let was_noticed = Arc::new(AtomicBool::new(false));
+    let noticed = was_noticed.clone();
+    broker.machine.state().meanwhile = Some(Arc::new(move || {
+        noticed.fetch_or(can_write_after(4) && !can_write_after(1), Relaxed);
+    }));
+    assert!(broker.process.as_ref().unwrap().volume.step(Worker::Segments));
+    broker.machine.state().meanwhile = None;
+    assert!(was_noticed.load(Relaxed));
+}
