@@ -74,9 +74,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Message> {
 
 #[cfg(test)]
 mod tests {
-    use raft::eraftpb::Entry;
+    use raft::eraftpb::{Entry, EntryType};
 
     use super::*;
+    use crate::voters::Step;
 
     #[test]
     fn messages_come_back_whole_and_no_length_is_believed() {
@@ -103,6 +104,58 @@ mod tests {
                 damaged[place] = 0xff;
                 assert_ne!(decode(&damaged), decode(&bytes));
             }
+        }
+    }
+
+    /// Each field has a value of its own, so that two fields cannot be swapped unnoticed.
+    fn sample(msg_type: MessageType) -> Message {
+        let entry = |index| Entry {
+            index,
+            term: 2,
+            ..Entry::default()
+        };
+        let mut entries = vec![Entry {
+            data: "change".into(),
+            ..entry(4)
+        }];
+        if msg_type == MessageType::MsgAppend {
+            let steps = [Step::Vote(21), Step::Learn(22), Step::Leave(23)];
+            entries.extend(steps.into_iter().zip(5..).map(|(step, index)| Entry {
+                entry_type: EntryType::EntryConfChange,
+                context: step.encode().into(),
+                ..entry(index)
+            }));
+        }
+        let mut message = Message {
+            msg_type,
+            term: 9,
+            log_term: 8,
+            index: 3,
+            commit: 7,
+            commit_term: 6,
+            reject: true,
+            reject_hint: 5,
+            context: "context".into(),
+            entries: entries.into(),
+            ..Message::default()
+        };
+        if msg_type == MessageType::MsgSnapshot {
+            let about = message.mut_snapshot().mut_metadata();
+            (about.index, about.term) = (11, 10);
+            about.set_conf_state((vec![1, 2, 3], vec![4]).into());
+            message.mut_snapshot().data = "document".into();
+        }
+        message
+    }
+
+    #[test]
+    fn messages_have_the_bytes_of_0_2_0() {
+        // Kinds that are added later come behind these.
+        for kind in KINDS.iter().take(13) {
+            let path = format!("../../tests/released/0.2.0/peers/catalogue-raft/{kind:?}.bin");
+            let released = std::fs::read(path).unwrap();
+            assert_eq!(decode(&released), Some(sample(*kind)));
+            assert_eq!(encode(&sample(*kind)), Some(released));
         }
     }
 }

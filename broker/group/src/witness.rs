@@ -40,7 +40,7 @@ pub enum Distrust {
 }
 
 impl Distrust {
-    /// The words with which [`Self::Restored`] begins. Only its text travels, so every version has to keep them.
+    /// The words with which [`Self::Restored`] begins. Brokers of 0.2.0 know it by them, so they must not change.
     pub const RESTORED: &str = "the data directory is an older copy: it stands at sync";
 }
 

@@ -81,3 +81,27 @@ impl Offer {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use felix_wire::{IncomingBatch, Nanos, Stamp};
+
+    use super::*;
+
+    #[test]
+    fn offers_have_the_bytes_of_0_2_0() {
+        let batch = IncomingBatch::control(Nanos(1), b"key", b"value")
+            .unwrap()
+            .stamp(&Stamp::default());
+        for (name, offer) in [
+            ("later", Offer::Later),
+            ("nothing-before", Offer::NothingBefore(Offset(2))),
+            ("batches", Offer::Batches(vec![(3, batch.clone()), (4, batch)])),
+        ] {
+            let path = format!("../../tests/released/0.2.0/peers/repair/{name}.bin");
+            let released = std::fs::read(path).unwrap();
+            assert_eq!(offer.encode(), released);
+            assert_eq!(Offer::decode(released.into()), Some(offer));
+        }
+    }
+}

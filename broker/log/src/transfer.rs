@@ -64,3 +64,31 @@ impl Head {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pieces_have_the_bytes_of_0_2_0() {
+        for (name, content) in [
+            ("part", Content::Part),
+            ("last-part", Content::LastPart(Duration::from_nanos(4))),
+            ("state", Content::State),
+        ] {
+            let head = Head {
+                first: Offset(1),
+                place: Place::start_of(Offset(2)).plus(3),
+                content,
+            };
+            let path = format!("../../tests/released/0.2.0/peers/move/{name}.bin");
+            let released = std::fs::read(path).unwrap();
+            assert_eq!(head.before(b"bytes of a file"), released);
+            let mut rest = &released[..];
+            assert_eq!(
+                (Head::decode(&mut rest), rest),
+                (Some(head), &b"bytes of a file"[..])
+            );
+        }
+    }
+}

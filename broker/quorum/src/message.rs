@@ -232,6 +232,7 @@ mod tests {
     use felix_wire::{IncomingBatch, Nanos, Stamp};
 
     use super::*;
+    use crate::Members;
 
     /// An append of two batches, of which the second has this stamp.
     fn append(second: Stamp) -> Vec<u8> {
@@ -296,6 +297,76 @@ mod tests {
             },
         ] {
             assert_eq!(decode(&append(wrong)), Err(MessageError::Order));
+        }
+    }
+
+    /// Each field has a value of its own, so that two fields cannot be swapped unnoticed.
+    fn sample(msg_type: MessageType, fitness: Fitness) -> Message {
+        let stamp = Stamp {
+            incarnation: Incarnation(11),
+            shard: ShardId(12),
+            term: Term(8),
+            previous_term: Term(7),
+            ..Stamp::default()
+        };
+        let batch = Members::of([CopyId(1), CopyId(2)].into())
+            .to_batch(Nanos(1))
+            .stamp(&stamp);
+        let is = |kind| msg_type == kind;
+        Message {
+            group: ShardKey {
+                incarnation: stamp.incarnation,
+                shard: stamp.shard,
+            },
+            head: eraftpb::Message {
+                msg_type,
+                from: 1,
+                to: 2,
+                term: 9,
+                index: 3,
+                log_term: 7,
+                commit: 4,
+                commit_term: 5,
+                reject: is(MessageType::MsgAppendResponse),
+                reject_hint: 6,
+                context: Bytes::from_static(if is(MessageType::MsgRequestVote) {
+                    HAND_OVER
+                } else {
+                    b""
+                }),
+                ..Default::default()
+            },
+            batches: Vec::from_iter(is(MessageType::MsgAppend).then_some(batch)),
+            fitness,
+            copied: Offset(10),
+            summary: if is(MessageType::MsgSnapshot) {
+                b"summary".into()
+            } else {
+                Vec::new()
+            },
+        }
+    }
+
+    #[test]
+    fn messages_have_the_bytes_of_0_2_0() {
+        let fitnesses = [
+            Fitness::Fit,
+            Fitness::Retired,
+            Fitness::Full,
+            Fitness::Hung,
+            Fitness::Failed,
+        ];
+        // Kinds that are added later come behind these.
+        for (kind, fitness) in KINDS.iter().take(10).zip(fitnesses.into_iter().cycle()) {
+            let (message, mut sent) = (sample(*kind, fitness), Vec::new());
+            for batch in message.encode(&mut sent) {
+                sent.extend(batch.bytes());
+            }
+            let path = format!("../../tests/released/0.2.0/peers/replica/{kind:?}.bin");
+            let released = std::fs::read(path).unwrap();
+            assert_eq!(sent, released, "{kind:?}");
+            let read = Message::decode(&mut released.into()).unwrap();
+            assert_eq!(format!("{read:?}"), format!("{message:?}"));
         }
     }
 }

@@ -238,4 +238,12 @@ mod tests {
             (Some(members(5)), members(4))
         );
     }
+
+    #[test]
+    fn the_summary_of_a_snapshot_has_the_bytes_of_0_2_0() {
+        let released = include_bytes!("../../../tests/released/0.2.0/peers/replica-snapshot-summary.bin");
+        let outline = Outline::decode(released, Limits::default()).unwrap();
+        assert_eq!(outline.members.voters.len(), 3);
+        assert_eq!(outline.snapshot(outline.settled), released);
+    }
 }

@@ -11,10 +11,13 @@ mod hindrance;
 mod keeper;
 pub(crate) mod leaders;
 mod listen;
+#[cfg(test)]
+mod messages;
 mod moves;
 mod peers;
 pub(crate) mod port;
 pub(crate) mod protocol;
+mod rebuff;
 mod repair;
 pub(crate) mod report;
 mod steward;
@@ -51,6 +54,7 @@ use keeper::Keeper;
 use peers::Peers;
 use port::PeerPort;
 use protocol::Greeting;
+use rebuff::{Rebuff, RebuffCode};
 use traffic::Traffic;
 
 /// For so long after its start a broker looks for an existing cluster before it founds one.
@@ -81,10 +85,16 @@ pub(crate) struct Cluster {
     followed: watch::Sender<u64>,
     has_begun: AtomicBool,
     is_stopping: AtomicBool,
-    /// Why it takes no further part.
-    refusal: OnceLock<(Standing, String)>,
+    refusal: OnceLock<Refusal>,
     refused: CancellationToken,
     hindrance: Mutex<Hindrance>,
+}
+
+/// Why this broker takes no further part.
+struct Refusal {
+    standing: Standing,
+    code: RebuffCode,
+    reason: String,
 }
 
 /// How far a broker is on its way into the cluster.
@@ -165,7 +175,7 @@ impl Cluster {
         tokio::select! {
             _ = work => {}
             () = self.refused.cancelled() => {}
-            reason = self.keeper.halted() => self.refuse(reason),
+            reason = self.keeper.halted() => self.refuse(&Rebuff::for_good(&reason)),
             () = async {
                 stop.cancelled().await;
                 self.keeper.stop().await;
@@ -186,8 +196,8 @@ impl Cluster {
     }
 
     pub(crate) fn standing(&self) -> Standing {
-        if let Some((standing, _)) = self.refusal.get() {
-            *standing
+        if let Some(refusal) = self.refusal.get() {
+            refusal.standing
         } else if self.has_begun.load(Relaxed) {
             Standing::Serving
         } else if self.catalogue().founding() == 0 {
@@ -214,7 +224,7 @@ impl Cluster {
             Standing::Serving => return None,
             Standing::Refused if self.is_trusted.load(Relaxed) => return Some(trust::TRUSTED.to_owned()),
             Standing::Refused | Standing::Removed => {
-                return self.refusal.get().map(|(_, reason)| reason.clone());
+                return self.refusal.get().map(|refusal| refusal.reason.clone());
             }
             Standing::Waiting => {
                 "the broker has not joined a cluster yet; check join, or found a new cluster with POST /api/v1/cluster/found"
@@ -282,16 +292,20 @@ impl Cluster {
         }
     }
 
-    fn refuse(&self, reason: String) {
+    fn refuse(&self, rebuff: &Rebuff) {
         self.refusal.get_or_init(|| {
+            let code = rebuff.code();
             // This waits for the disk, but nothing is served any more.
-            if reason == peers::REMOVED && self.disk.note_removed().unwrap_or(false) {
+            let (standing, reason) = if code == RebuffCode::Removed && self.disk.note_removed().unwrap_or(false) {
                 let reason = "the broker was removed from the cluster; stop it, or start it again with join, so that it joins as a new one";
                 tracing::info!("{reason}");
-                return (Standing::Removed, reason.to_owned());
-            }
-            tracing::error!(reason, "the broker cannot be a part of its cluster, and serves nobody");
-            (Standing::Refused, reason)
+                (Standing::Removed, reason)
+            } else {
+                let reason = self.explain_rebuff(rebuff);
+                tracing::error!(reason, "the broker cannot be a part of its cluster, and serves nobody");
+                (Standing::Refused, reason)
+            };
+            Refusal { standing, code, reason: reason.to_owned() }
         });
         self.refused.cancel();
     }

@@ -16,9 +16,10 @@ use tokio::{net, sync::mpsc, task::JoinSet, time};
 use super::{
     Cluster,
     hindrance::{Hindrance, Source},
-    peers::{ITSELF, Link},
+    peers::Link,
     port::LINK_WINDOW,
-    protocol::{self, Greeting, MAX_REQUEST_BYTES, Opening, PATIENTLY, Pulse, Rebuff},
+    protocol::{self, Greeting, MAX_REQUEST_BYTES, Opening, PATIENTLY, Pulse},
+    rebuff::{Rebuff, RebuffCode},
 };
 
 /// While a broker is missing, names are resolved and addresses are tried at this interval.
@@ -108,7 +109,7 @@ async fn keep_link(cluster: Arc<Cluster>, address: SocketAddr) -> SocketAddr {
             // The own address may be in the list, so it is only worth a word if there is nothing else.
             let is_itself = error
                 .downcast_ref::<Rebuff>()
-                .is_some_and(|rebuff| rebuff.reason == ITSELF);
+                .is_some_and(|rebuff| rebuff.code() == RebuffCode::Itself);
             if !is_itself || (cluster.hindrance().reason().is_none() && cluster.peers.addresses().is_empty())
             {
                 let is_answer = error.is::<Rebuff>() && !is_itself;
@@ -154,13 +155,11 @@ async fn greet(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<(Greeti
         .await
         .context("the peer does not greet")??;
     // What was said of a broker before it founded the cluster no longer holds.
-    if let Err(Rebuff {
-        reason,
-        is_final: true,
-    }) = &answer
+    if let Err(rebuff) = &answer
+        && rebuff.is_final
         && own.founding == cluster.catalogue().founding()
     {
-        cluster.refuse(cluster.explain_rebuff(reason).to_owned());
+        cluster.refuse(rebuff);
     }
     let other = answer?;
     cluster

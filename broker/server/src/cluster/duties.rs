@@ -39,11 +39,11 @@ pub(super) async fn keep_own_entry(cluster: &Cluster, broker: &Broker) {
         match own {
             Some((run, false)) if run == cluster.started.run => {}
             Some((run, _)) if has_served && ![0, cluster.started.run].contains(&run) => {
-                return cluster.refuse(Distrust::Twin.to_string());
+                return cluster.refuse(&Distrust::Twin.into());
             }
             Some(_) => note_running(cluster, broker, has_served).await,
             None if cluster.catalogue().has_removed(cluster.key) => {
-                return cluster.refuse(super::peers::REMOVED.to_owned());
+                return cluster.refuse(&super::rebuff::Rebuff::removed());
             }
             None => enter(cluster).await,
         }

@@ -13,7 +13,7 @@ use super::{
     Cluster, Standing,
     bulk::MAX_TRANSFERS,
     port::LINK_WINDOW,
-    protocol::{self, Answer, BRIEFLY, Greeting, MAX_REQUEST_BYTES, Opening, Pulse, Rebuff, Request},
+    protocol::{self, Answer, BRIEFLY, Greeting, MAX_REQUEST_BYTES, Opening, Pulse, Request},
     traffic::Inlet,
 };
 use crate::{
@@ -121,14 +121,10 @@ impl Host {
             Ok(key) => self.serve_link(&connection, key, &other, recv).await,
             Err(rebuff) => {
                 time::timeout(BRIEFLY, connection.closed()).await.ok();
-                if let Rebuff {
-                    reason,
-                    is_final: true,
-                } = &rebuff
-                {
+                if rebuff.is_final {
                     tracing::warn!(
                         peer = other.contact.name,
-                        reason,
+                        reason = rebuff.reason,
                         "the data directory of a peer is refused"
                     );
                 }

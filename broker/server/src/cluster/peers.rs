@@ -20,14 +20,14 @@ use tokio::{
     time,
 };
 
-use super::protocol::{self, Answer, Greeting, MAX_FRAME_BYTES, PATIENTLY, Rebuff, Request, key_of};
+use super::{
+    protocol::{self, Answer, Greeting, MAX_FRAME_BYTES, PATIENTLY, Request, key_of},
+    rebuff::Rebuff,
+};
 use crate::clients::refusal::Refused;
 
 /// A broker that is no member is forgotten after so many rounds of silence.
 const STRANGER_ROUNDS: u32 = 60;
-pub(super) const ITSELF: &str = "this is the broker itself, and join has led to no other";
-pub(super) const REMOVED: &str =
-    "the broker was removed from the cluster; move the data directory aside, so that it joins as a new one";
 
 /// A connection that this broker has dialled. It carries all that it has to say to one peer, apart from the streams of clients.
 #[derive(Clone)]
@@ -89,11 +89,8 @@ impl Peers {
         catalogue: &Catalogue,
     ) -> Result<u64, Rebuff> {
         let key = key_of(&other.contact.id);
-        if let Some((reason, is_final)) = objection(own, other, catalogue.has_removed(key)) {
-            return Err(Rebuff {
-                reason: reason.to_owned(),
-                is_final,
-            });
+        if let Some(rebuff) = objection(own, other, catalogue.has_removed(key)) {
+            return Err(rebuff);
         }
         // The link to a killed process stays open for a while, so only an answer shows that there are two.
         let former = self.link(key).filter(|link| link.run != other.run);
@@ -105,18 +102,14 @@ impl Peers {
             None => None,
         };
         let mut state = self.lock();
-        let met = state.witness.meet(
+        state.witness.meet(
             key,
             Mark {
                 run: other.run,
                 syncs: other.syncs_at_start,
             },
             living,
-        );
-        met.map_err(|distrust| Rebuff {
-            reason: distrust.to_string(),
-            is_final: true,
-        })?;
+        )?;
         if let Some(former) = former {
             former
                 .connection
@@ -300,27 +293,25 @@ impl State {
     }
 }
 
-/// What speaks against another broker apart from its marks, and whether that is final.
-fn objection(own: &Greeting, other: &Greeting, was_removed: bool) -> Option<(&'static str, bool)> {
+/// What speaks against another broker apart from its marks.
+fn objection(own: &Greeting, other: &Greeting, was_removed: bool) -> Option<Rebuff> {
     if other.run == own.run {
-        Some((ITSELF, false))
+        Some(Rebuff::itself())
     } else if other.contact.id == own.contact.id {
-        Some((
+        Some(Rebuff::for_now(
             "both brokers have the same id; stop the one whose data directory is a copy",
-            false,
         ))
     } else if own.founding == 0 {
         None
     } else if other.founding == 0 && other.has_catalogue {
         let reason = "the data directory has the catalogue of a broker without peers, and the cluster has its own; put the newest directory back, or move this one aside, so that the broker joins as a new one";
-        Some((reason, true))
+        Some(Rebuff::for_good(reason))
     } else if ![0, own.founding].contains(&other.founding) {
-        Some((
+        Some(Rebuff::for_now(
             "the brokers belong to two clusters that were founded with the same cluster_id; correct join, or move the data directories of one of them aside",
-            false,
         ))
     } else {
-        was_removed.then_some((REMOVED, true))
+        was_removed.then(Rebuff::removed)
     }
 }
 

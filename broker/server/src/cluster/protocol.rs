@@ -36,7 +36,7 @@ pub(crate) fn key_of(id: &str) -> u64 {
 /// What a connection is for.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Opening {
-    /// It is answered with a greeting or a [`Rebuff`].
+    /// It is answered with a greeting or a [`Rebuff`](super::rebuff::Rebuff).
     Link(Greeting),
     /// The further streams are those of the client at `address`, from its hello on, and are meant for the broker `owner`.
     Client { address: SocketAddr, owner: u64 },
@@ -58,15 +58,6 @@ pub(crate) struct Greeting {
 
 const fn first_level() -> u32 {
     1
-}
-
-/// Why a broker is not let in.
-#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
-#[error("{reason}")]
-pub(super) struct Rebuff {
-    pub(super) reason: String,
-    /// The fault lies with its data directory, so it has to stop serving.
-    pub(super) is_final: bool,
 }
 
 /// It travels as a pair with the sender's syncs.
@@ -118,14 +109,21 @@ pub(super) struct Pulse {
 }
 
 impl Pulse {
-    pub(super) async fn write(mut self, send: &mut SendStream) -> anyhow::Result<()> {
-        self.message.put_u64_le(self.founding);
-        self.message.put_u64_le(self.syncs);
-        write_frame(send, self.message).await
+    pub(super) async fn write(self, send: &mut SendStream) -> anyhow::Result<()> {
+        write_frame(send, self.encode()).await
     }
 
     pub(super) async fn read(recv: &mut RecvStream) -> anyhow::Result<Self> {
-        let mut message = read_frame(recv, MAX_FRAME_BYTES).await?;
+        Self::decode(read_frame(recv, MAX_FRAME_BYTES).await?)
+    }
+
+    pub(super) fn encode(mut self) -> Vec<u8> {
+        self.message.put_u64_le(self.founding);
+        self.message.put_u64_le(self.syncs);
+        self.message
+    }
+
+    pub(super) fn decode(mut message: Vec<u8>) -> anyhow::Result<Self> {
         let mut last_number = || {
             let number = u64::from_le_bytes(*message.last_chunk().context("a pulse is too short")?);
             message.truncate(message.len() - size_of::<u64>());
@@ -169,4 +167,20 @@ pub(crate) async fn read_exactly(recv: &mut RecvStream, length: usize) -> anyhow
             .context("the peer has ended the stream")?;
     }
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pulse_of_0_2_0_is_read_and_sent_as_it_was() {
+        let released = include_bytes!("../../../../tests/released/0.2.0/peers/pulse.bin");
+        let pulse = Pulse::decode(released.to_vec()).unwrap();
+        assert_eq!(
+            (pulse.founding, pulse.syncs, &pulse.message[..]),
+            (1, 2, &b"a message"[..])
+        );
+        assert_eq!(pulse.encode(), released);
+    }
 }

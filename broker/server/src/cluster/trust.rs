@@ -5,27 +5,37 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::UNIX_EPOCH};
 
-use felix_group::Distrust;
 use tokio::task::spawn_blocking;
 
-use super::Cluster;
+use super::{
+    Cluster,
+    rebuff::{Rebuff, RebuffCode},
+};
 
 const MARKS_LOST: &str = "cluster/marks is missing or damaged, so peers cannot tell the data directory from an older copy; if it was never restored or copied, send POST /api/v1/cluster/trust-volume to this broker and restart it; otherwise put the newest one back, or move this one aside";
 pub(super) const TRUSTED: &str = "a person has declared this data directory the newest; restart the broker";
 
 impl Cluster {
     /// The reason for which a peer has refused this broker, or a better one that only this broker knows.
-    pub(super) fn explain_rebuff<'a>(&self, reason: &'a str) -> &'a str {
-        if !self.had_marks_at_start && reason.starts_with(Distrust::RESTORED) {
+    pub(super) fn explain_rebuff<'a>(&self, rebuff: &'a Rebuff) -> &'a str {
+        if self.is_due_to_lost_marks(rebuff.code()) {
             MARKS_LOST
         } else {
-            reason
+            &rebuff.reason
         }
+    }
+
+    fn is_due_to_lost_marks(&self, code: RebuffCode) -> bool {
+        !self.had_marks_at_start && code == RebuffCode::Restored
     }
 
     /// Writes new marks, with which peers accept the data directory at the next start.
     pub(crate) async fn trust_volume(&self) -> Result<(), String> {
-        if self.refusal.get().is_none_or(|(_, reason)| reason != MARKS_LOST) {
+        if !self
+            .refusal
+            .get()
+            .is_some_and(|refusal| self.is_due_to_lost_marks(refusal.code))
+        {
             return Err(
                 "the broker is not refused for the loss of cluster/marks; see its problem in GET /api/v1/cluster"
                     .to_owned(),

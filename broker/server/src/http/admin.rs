@@ -27,7 +27,7 @@ use serde::Deserialize;
 
 use answer::{ApiError, BrokerView, StreamAnswer, StreamView, StreamsView};
 pub(crate) use peers::{Question, answer_peer};
-use storage::{ShardsView, Troubles};
+pub(crate) use storage::{ShardsView, Troubles};
 pub(crate) use token::AdminToken;
 pub use token::TokenError;
 

@@ -42,7 +42,7 @@ impl StorageView<u64> {
 
 /// The streams with whose logs something is wrong.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Troubles(BTreeMap<String, StorageView<Vec<usize>>>);
+pub(crate) struct Troubles(BTreeMap<String, StorageView<Vec<usize>>>);
 
 impl Troubles {
     /// Looks at this broker's shards of `only` one stream, or of all.
@@ -94,7 +94,7 @@ impl Troubles {
 
 /// The shards of a stream.
 #[derive(Serialize, Deserialize)]
-pub(super) struct ShardsView {
+pub(crate) struct ShardsView {
     shards: Vec<ShardView>,
 }
 
