@@ -230,3 +230,28 @@ async fn names_and_their_series_are_bounded() {
         1001
     );
 }
+
+#[tokio::test]
+async fn a_name_whose_only_entry_is_damaged_skips_nothing() {
+    let (dir, broker, client) = start(1).await;
+    drop(billing(&client).await);
+    // The later batch shows that the earlier ones were synced.
+    publish(&client, 0..1, 8).await;
+    publish(&client, 1..2, 8).await;
+    assert!(broker.terminate().await.success());
+    let mut folders = fs::read_dir(dir.path().join("logs"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let folder = folders.find(|path| path.is_dir()).unwrap();
+    fs::remove_file(folder.join("state")).unwrap();
+    let segment = folder.join("00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[30] ^= 1;
+    fs::write(segment, bytes).unwrap();
+
+    let broker = process::start(dir.path(), None).await;
+    let mut subscription = billing(&broker.client().await).await;
+    assert!(matches!(next(&mut subscription).await, Delivery::Gap(gap) if gap.reason == GapReason::Damaged));
+    assert_eq!(next_number(&mut subscription).await, 0);
+    assert_eq!(next_number(&mut subscription).await, 1);
+}

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use felix_client::{Delivery, GapReason, Lost};
+use felix_client::{Delivery, GapReason, Lost, Start};
 use hyper::Method;
 use serde_json::json;
 
@@ -126,4 +126,27 @@ async fn names_are_told_although_no_shard_is_left_that_knows_them() {
         );
         receive_all(&mut subscription, later.clone()).await;
     }
+}
+
+#[tokio::test]
+async fn a_shard_that_was_away_when_a_name_began_skips_nothing() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
+        .await;
+    let owners = site.owners(0, STREAM).await;
+    let stored = send(&publisher(&site[0].client().await, STREAM).await, 0..30, 8).await;
+    let (missed, served): (Stored, Stored) = stored.into_iter().partition(|(_, (shard, _))| *shard == 1);
+    assert!(!missed.is_empty());
+    site.stop(owners[1]).await;
+    let client = site[owners[0]].client().await;
+    let opening = client.subscribe(STREAM).name("billing").start(Start::Earliest);
+    let mut first = within(opening.open()).await.unwrap();
+    receive_all(&mut first, served).await;
+    within(first.commit()).await.unwrap();
+    drop((first, client));
+
+    site.start(owners[1]).await;
+    site.until_whole().await;
+    let client = site[owners[0]].client().await;
+    receive_all(&mut named(&client, STREAM, "billing").await, missed).await;
 }

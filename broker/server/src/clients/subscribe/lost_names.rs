@@ -1,4 +1,4 @@
-//! Brings back the names that shard 0 has lost with volumes. The positions in the other shards count only under
+//! Brings back the names that shard 0 has lost with volumes or by damage. The positions in the other shards count only under
 //! the generation that has created the name, so shard 0 asks them for it. Its own position is 0, where a gap is told.
 
 use std::collections::BTreeMap;
@@ -37,21 +37,24 @@ pub(crate) enum Trace {
     Unknown,
 }
 
-/// An offset behind all that a shard has lost with volumes; 0 if it has lost nothing.
-pub(super) fn lost_below(
-    broker: &Broker,
-    stream: &Stream,
-    (number, shard): (ShardId, &ShardHandle),
-) -> Offset {
+/// An offset behind all that a shard has lost with volumes or by damage; 0 if it has lost nothing.
+fn lost_below(broker: &Broker, stream: &Stream, (number, shard): (ShardId, &ShardHandle)) -> Offset {
     let catalogue = broker.catalogue.current();
     let entry = catalogue
         .streams()
         .get(stream.name().as_str())
         .and_then(|entry| entry.shards.get(number.0 as usize));
-    match entry.filter(|entry| entry.losses > 0) {
-        Some(entry) if entry.copies.is_some() => behind_lost_copies(shard.tail()),
-        Some(_) => start_of_life(shard.tail()),
-        None => Offset::ZERO,
+    match entry {
+        Some(entry) if entry.copies.is_none() => {
+            let damaged_to = shard
+                .status()
+                .damaged
+                .last()
+                .map_or(Offset::ZERO, |range| range.end);
+            start_of_life(shard.tail()).max(damaged_to)
+        }
+        Some(entry) if entry.losses > 0 => behind_lost_copies(shard.tail()),
+        Some(_) | None => Offset::ZERO,
     }
 }
 
@@ -136,7 +139,7 @@ async fn gather(broker: &Broker, stream: &Stream, name: &SubscriptionName) -> Re
     }
     if let Some(missing) = (0..stream.shard_count() as usize).find(|shard| !all.contains_key(shard)) {
         let message = format!(
-            "shard 0 of stream {} has lost its names with a volume, and needs shard {missing} to get them back; try again when that is served",
+            "shard 0 of stream {} may have lost names with a volume or by damage, and needs shard {missing} to get them back; try again when that is served",
             stream.name()
         );
         return Err(Refused::new(ErrorCode::NotLeader, message));

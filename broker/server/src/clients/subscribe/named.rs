@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{
     log_cursor::LogCursor,
-    lost_names::{self, forgotten_below, lost_below},
+    lost_names::{self, forgotten_below},
 };
 use crate::{
     access::{policy::Action, session::Session},
@@ -50,13 +50,14 @@ impl Named {
         let held = shard.with_names(|names, _| names.claim(name));
         // A position may lie behind a control batch that is not safe yet.
         let position = |claim| shard.with_names(|names, tail| Some(names.position(name, claim)?.min(tail)));
-        // A name that is older than this subscription may have had a position in a log that was lost.
+        // This shard does not know where an older name began: it was away at that time, or has lost the position. So nothing is skipped.
         let is_old = granted.is_some_and(|claim| claim.created != claim.generation);
-        let lost_position = (is_old && lost_below(broker, stream, (request.shard, shard)) > Offset::ZERO)
-            .then_some(Offset::ZERO);
         let mut request = request.clone();
         if self.committed.is_none()
-            && let Some(position) = granted.or(held).and_then(position).or(lost_position)
+            && let Some(position) = granted
+                .or(held)
+                .and_then(position)
+                .or(is_old.then_some(Offset::ZERO))
         {
             request.start = Start::Offset(position);
         }
