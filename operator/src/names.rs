@@ -29,6 +29,8 @@ pub(crate) const SPEC_HASH: &str = "felix.dev/spec-hash";
 pub(crate) const TEMPLATE_HASH: &str = "felix.dev/template-hash";
 /// On a FelixCluster: any new value restarts its brokers. On their pods: the value for which they were made.
 pub(crate) const RESTARTED_AT: &str = "felix.dev/restarted-at";
+/// On a FelixCluster: the number of the latest restore of its volumes from a backup.
+pub(crate) const RESTORES: &str = "felix.dev/restores";
 /// The annotation that `kubectl rollout restart` writes into a pod template.
 pub(crate) const ROLLOUT_RESTART: &str = "kubectl.kubernetes.io/restartedAt";
 /// On a FelixCluster: the names of streams to delete with their records, separated by commas.

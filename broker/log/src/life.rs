@@ -5,7 +5,13 @@ use std::io;
 
 use felix_wire::{Gap, GapReason, Lost, Offset};
 
-use crate::{machine::Access, paths::ShardKey, recovery::survey::Folder, volume::Volume};
+use crate::{
+    machine::{Access, if_found},
+    paths::ShardKey,
+    recovery::survey::Folder,
+    state_file::{Loaded, StateFile},
+    volume::Volume,
+};
 
 /// The offsets of one life. They last for thirty years at a million records a second, and those of the first nine lives are exact
 /// in programs that read JSON numbers as floats.
@@ -16,7 +22,7 @@ pub const fn start_of_life(offset: Offset) -> Offset {
     Offset(offset.0 - offset.0 % OFFSETS_OF_A_LIFE)
 }
 
-/// The gap for a reader at `from` in a log that begins at `first`, if a loss lies between the two.
+/// The gap for a reader at `from` whose next batch is at `first`, if a loss lies between the two.
 pub(crate) fn lost_between(from: Offset, first: Offset) -> Option<Gap> {
     let start = start_of_life(first);
     (from < start).then_some(Gap {
@@ -28,7 +34,21 @@ pub(crate) fn lost_between(from: Offset, first: Offset) -> Option<Gap> {
 }
 
 impl Volume {
-    /// Lets the log in a new folder begin behind so many lost lives, unless it has begun. Blocks.
+    /// How far a log that is not open is known to reach without reading it; `None` if its folder is missing. After a crash the log
+    /// may be up to a segment longer. Blocks.
+    pub fn known_end(&self, key: ShardKey) -> io::Result<Option<Offset>> {
+        let disk = self.disk();
+        let Some(folder) = if_found(Folder::list(&*disk.machine, &disk.root, key))? else {
+            return Ok(None);
+        };
+        let last_segment = folder.segments.last().map_or(Offset::ZERO, |(base, _)| *base);
+        Ok(Some(match StateFile::load(&*disk.machine, &disk.root, key)? {
+            Loaded::Good(state) => state.end.offset.max(last_segment),
+            Loaded::Missing | Loaded::Damaged => last_segment,
+        }))
+    }
+
+    /// Lets a log that is not open go on behind so many lost lives, unless it has done so. Its records stay. Blocks.
     pub fn begin_life(&self, key: ShardKey, losses: u32) -> io::Result<()> {
         let disk = self.disk();
         let start = OFFSETS_OF_A_LIFE.checked_mul(losses.into()).map(Offset);

@@ -71,7 +71,7 @@ impl Reader {
         }
         // This is asked after the read, because retention may have removed the segment meanwhile.
         let first = self.log.segments(Segments::first_offset);
-        if let Some(gap) = lost_between(from, first) {
+        if let Some(gap) = lost_between(from, first.max(missing_to)) {
             return Ok(Read::Gap(gap));
         }
         let (to, reason) = if from < first {

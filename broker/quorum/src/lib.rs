@@ -28,5 +28,8 @@ pub use message::{MAX_MESSAGE_BYTES, Message, MessageError};
 pub use output::{Cause, Event, Output};
 pub use placement::{Contact, CopyId, Placement};
 pub use read::{FinishedRead, LogRead};
-pub use replica::{Replica, ReplicaConfig, life::behind_lost_copies};
+pub use replica::{
+    Replica, ReplicaConfig,
+    life::{behind_lost_copies, floor_after_restores},
+};
 pub use status::{Progress, Role, Status};

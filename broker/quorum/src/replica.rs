@@ -48,6 +48,8 @@ pub struct Replica {
     log_fitness: Fitness,
     hangs: bool,
     is_retired: bool,
+    /// See [`Self::set_floor`].
+    floor: Offset,
 }
 
 enum Stage {
@@ -89,7 +91,13 @@ impl Replica {
             log_fitness: Fitness::Fit,
             hangs: false,
             is_retired: false,
+            floor: Offset::ZERO,
         }
+    }
+
+    /// As a leader it skips the offsets below `floor` before it serves. See [`crate::floor_after_restores`].
+    pub const fn set_floor(&mut self, floor: Offset) {
+        self.floor = floor;
     }
 
     /// Takes what the catalogue says now.

@@ -17,7 +17,7 @@ pub use http::admin::TokenError;
 pub use port::{lanes::LaneThreads, transport::ConfigError, udp::BindError};
 pub use process::{
     check::check,
-    data_dir::DataDirError,
+    data_dir::{DataDirError, restores::mark_restored},
     embedded::{EmbeddedBroker, EmbeddedConfig, EmbeddedError, FullStreamSpec, StreamSpec, embedded},
     logging, reference,
     server::{Addresses, Server, StartError},

@@ -20,13 +20,15 @@ use tokio::{
 };
 
 fn main() -> ExitCode {
-    let command = settings::command().subcommand(check_command());
+    let command = settings::command().subcommands([check_command(), restored_command()]);
     let flags = command.args_conflicts_with_subcommands(true).get_matches();
-    if let Some(data_dir) = flags
-        .subcommand()
-        .and_then(|(_, flags)| flags.get_one::<PathBuf>("DIR"))
+    if let Some((name, flags)) = flags.subcommand()
+        && let Some(data_dir) = flags.get_one::<PathBuf>("DIR")
     {
-        return check(data_dir);
+        return match name {
+            "restored" => restored(data_dir, flags.get_one("NUMBER").copied().unwrap_or(0)),
+            _ => check(data_dir),
+        };
     }
     let Invocation {
         settings,
@@ -67,16 +69,40 @@ fn start_again() -> std::io::Error {
     }
 }
 
-fn check_command() -> Command {
-    let directory = Arg::new("DIR")
+fn directory_argument() -> Arg {
+    Arg::new("DIR")
         .required(true)
-        .value_parser(value_parser!(PathBuf));
+        .value_parser(value_parser!(PathBuf))
+        .help("The broker's data directory")
+}
+
+fn restored_command() -> Command {
+    let number = Arg::new("NUMBER")
+        .required(true)
+        .value_parser(value_parser!(u32))
+        .help(
+            "1 for the cluster's first restore, and one more for each further one, also of the same backup",
+        );
+    Command::new("restored")
+        .about("Mark a data directory as restored from a backup, so that its offsets leap at the next start")
+        .args([directory_argument(), number])
+}
+
+fn restored(data_dir: &Path, number: u32) -> ExitCode {
+    if let Err(error) = felix_broker::mark_restored(data_dir, number) {
+        return fail(&error);
+    }
+    felix_logging::eprintln!("offsets leap at the next start, and subscribers get a gap");
+    ExitCode::SUCCESS
+}
+
+fn check_command() -> Command {
     Command::new("check")
         .about("Read the logs of a stopped broker and name every damage; nothing is changed")
         .after_help(
             "The exit code is 0 if all records can be read, 1 if not, and 2 if the check could not run.",
         )
-        .arg(directory.help("The broker's data directory"))
+        .arg(directory_argument())
 }
 
 fn check(data_dir: &Path) -> ExitCode {

@@ -325,6 +325,22 @@ impl Catalogue {
         changed
     }
 
+    /// A broker's volume was restored from a backup so many times. That counts as a loss for each shard that it leads or should lead.
+    pub fn note_restores(&mut self, broker: u64, restores: u32) {
+        let stored = self
+            .streams
+            .values_mut()
+            .filter(|entry| entry.spec.class.has_logs());
+        let mut has_changed = false;
+        for shard in stored.flat_map(|entry| &mut entry.shards) {
+            if shard.broker == broker && restores > 0 {
+                shard.losses += restores;
+                has_changed = true;
+            }
+        }
+        self.version += u64::from(has_changed);
+    }
+
     fn check_version(&self, expected: Option<u64>) -> Result<(), ChangeError> {
         match expected {
             Some(expected) if expected != self.version => Err(ChangeError::VersionConflict {

@@ -14,6 +14,7 @@ mod membership;
 mod outside;
 mod reconcile;
 mod restart;
+mod restores;
 mod status;
 mod storage;
 mod template;

@@ -48,6 +48,7 @@ pub(crate) struct ValidatedCluster {
     /// The last request for a restart, if there was one.
     pub(crate) restarted_at: Option<String>,
     pub(crate) hold_formats_at: Option<String>,
+    pub(crate) restores: Option<u32>,
     /// How many pods are to run now. That is more than the spec says until the other members have left.
     pub(crate) replicas: i32,
     /// How many are to run in the end.
@@ -142,6 +143,9 @@ pub(crate) enum InvalidCluster {
     /// A rule of the definition does not hold; an older definition in this Kubernetes let it through.
     #[error("{0}")]
     Rules(String),
+    /// An annotation cannot be followed.
+    #[error("{0}")]
+    Annotation(String),
     /// A quantity has no value.
     #[error("{field}: {error}")]
     Quantity {
@@ -169,6 +173,7 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         pods_hash: template::pods_hash(spec),
         restarted_at: restarted_at(observed),
         hold_formats_at: spec.hold_formats_at.clone(),
+        restores: super::restores::asked(observed).map_err(InvalidCluster::Annotation)?,
         replicas: at_least(min_replicas),
         final_replicas: at_least(min_replicas.and(Some(SMALLEST_CLUSTER))),
         evictions: build::evictions_of(observed.budget.as_ref()),

@@ -10,6 +10,7 @@ use felix_wire::Offset;
 
 use crate::{
     frame::{Framed, Place},
+    life::start_of_life,
     machine::{Access, FileInfo, Machine},
     owner::End,
     paths::{ShardKey, segment_base},
@@ -161,7 +162,10 @@ impl Survey {
 
     fn lose_until(&mut self, offset: Offset) {
         if offset > self.end.offset {
-            self.damaged.push(self.end.offset..offset);
+            // The offsets before a new life were skipped on purpose.
+            if offset != start_of_life(offset) {
+                self.damaged.push(self.end.offset..offset);
+            }
             self.end.skip_to(offset);
         }
     }

@@ -22,6 +22,12 @@ pub const fn behind_lost_copies(tail: Offset) -> Offset {
     Offset(tail.0 - tail.0 % ((LOSS_BATCHES as u64 / 2) << 32))
 }
 
+/// The offset that a log must pass after so many restores from a backup in which it ends near `end`. Each restore skips as many offsets
+/// as a forced group does. Half a batch less is asked for, so that the leap of a replica whose log was a little shorter satisfies all.
+pub const fn floor_after_restores(end: Offset, restores: u32) -> Offset {
+    Offset(end.0 + ((restores as u64 * LOSS_BATCHES as u64) << 32).saturating_sub(1 << 31))
+}
+
 impl Replica {
     pub(super) fn advance_life(&mut self, out: &mut Output) {
         let has_failed = self.log_fitness == Fitness::Failed;

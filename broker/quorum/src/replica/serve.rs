@@ -135,6 +135,17 @@ impl Replica {
         }
     }
 
+    /// Proposes batches that stand for lost offsets, until the log reaches its floor.
+    fn skip_to_floor(&mut self, out: &mut Output) {
+        while self.leads().is_some()
+            && self.outline().end().offset < self.floor
+            && let Some(loss) =
+                IncomingBatch::loss(self.local.now, &self.outline().end().number.to_le_bytes())
+        {
+            self.propose_control(loss, self.local.now, out);
+        }
+    }
+
     /// Makes the core follow the group.
     pub(super) fn advance_service(&mut self, out: &mut Output) {
         if self
@@ -153,6 +164,9 @@ impl Replica {
         if let Some(term) = self.serves.take_if(|term| Some(*term) != may_serve) {
             self.core = Shard::new(self.core.config());
             out.events.push(Event::Resigned { term });
+        }
+        if may_serve.is_some() && self.serves.is_none() {
+            self.skip_to_floor(out);
         }
         let (Stage::Member(group), Some(term)) = (&self.stage, may_serve) else {
             return;

@@ -29,6 +29,14 @@ pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
             .is_some_and(|own| own.run == cluster.started.run);
         let mut has_failed = false;
         if is_noted || cluster.has_begun.load(Relaxed) {
+            while let Err(error) = streams
+                .storage()
+                .finish_restore(&catalogue, cluster.key, prepared)
+                .await
+            {
+                tracing::error!(%error, "the offsets of the restored volume cannot leap, so nothing is served; free space in the data directory, or make it writable");
+                time::sleep(PAUSE).await;
+            }
             match prepare(cluster, streams.storage(), &catalogue, prepared).await {
                 Ok(version) => prepared = version,
                 Err(error) => {

@@ -1,6 +1,7 @@
 //! The data directory: locked by the live broker, marked with cluster and broker id, keeper of the broker's keys.
 
 pub(crate) mod renewal;
+pub(crate) mod restores;
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -25,7 +26,8 @@ pub(crate) const LOGS: &str = "logs";
 /// The folder with the files of a broker with peers.
 pub(crate) const CLUSTER: &str = "cluster";
 /// What the broker itself puts at the top; the store adds the catalogue.
-const KNOWN: [&str; 12] = [
+const KNOWN: [&str; 13] = [
+    restores::FILE,
     REMOVED,
     CLUSTER,
     LOCK,

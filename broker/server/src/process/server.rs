@@ -38,7 +38,7 @@ use crate::{
     port::udp::{self, BindError, BufferHandle},
     process::broker::{Broker, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS, Phase, Stopping},
     process::clock::Clock,
-    process::data_dir::{DataDir, DataDirError, QuicKeys},
+    process::data_dir::{DataDir, DataDirError, QuicKeys, restores::Restores},
     process::gauge::Gauge,
     process::limits::Limits,
     process::memory::{Budget, InFlight},
@@ -123,6 +123,7 @@ pub struct Addresses {
 /// What is read from files, and found out about the machine, before anything listens.
 struct Prepared {
     data_dir: DataDir,
+    restores: Restores,
     keys: QuicKeys,
     certificate: Arc<Certificate>,
     ca_file: Option<PathBuf>,
@@ -407,6 +408,7 @@ fn prepare(settings: &Settings) -> Result<(Prepared, Found), StartError> {
         None => Found::Alone(FileStore::open(data_dir.path(), cluster_id)?),
     };
     let prepared = Prepared {
+        restores: Restores::read(data_dir.path(), settings.restores)?,
         keys,
         certificate: Certificate::load(files)?,
         ca_file,
@@ -438,7 +440,8 @@ async fn assemble(
         prepared.data_dir.path(),
         budget.rings / 4,
         Arc::clone(&metrics.log),
-    );
+    )
+    .with_restores(prepared.restores.clone());
     let key = cluster.as_ref().map_or(0, |cluster| cluster.key);
     let pace = Arc::new(Pace::new(settings.catch_up_bytes_per_second.0));
     let copies = cluster.as_ref().map(|cluster| {

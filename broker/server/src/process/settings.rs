@@ -86,6 +86,9 @@ settings! {
     /// upgrade, and remove it when you trust the new version. The variable HOLD_FELIX_FORMATS_AT sets it too, and
     /// 0.2.0 ignores that one. Unset: the broker writes its newest formats.
     hold_formats_at: Option<Release> = None;
+    /// Number of the latest restore from a backup, 1 to 100. A start with a higher number than the data directory has
+    /// seen makes all offsets leap, as felix-broker restored does. Unset: the volume was not restored.
+    restores: Option<u32> = None;
     /// Address and UDP port for clients.
     quic_bind: SocketAddr = Some("0.0.0.0:5000");
     /// Address and TCP port for /livez, /readyz and /metrics, without encryption.
@@ -173,6 +176,8 @@ pub const SAFE_MTU: u16 = 1200;
 pub const LARGEST_MTU: u16 = 6500;
 /// Packets without an acknowledgement may be in this range: far above, a lost packet is noticed late.
 const ACK_THRESHOLD_RANGE: std::ops::RangeInclusive<u32> = 0..=1000;
+/// Restores are numbered in this range. Each costs the subscribers of a quorum shard 16 gaps.
+pub(crate) const RESTORE_RANGE: std::ops::RangeInclusive<u32> = 1..=100;
 /// Most that `max_connections` may be.
 pub(crate) const MAX_CONNECTIONS: u32 = 1_000_000;
 /// Connections may be limited in this range.
@@ -225,6 +230,12 @@ impl Settings {
         }
         if !CONNECTION_RANGE.contains(&self.max_connections) {
             return Err(("max_connections", "1 to 1000000".to_owned()));
+        }
+        if self
+            .restores
+            .is_some_and(|number| !RESTORE_RANGE.contains(&number))
+        {
+            return Err(("restores", "1 to 100".to_owned()));
         }
         if !BLOCK_RANGE.contains(&self.block_timeout_ms.0) {
             return Err(("block_timeout_ms", "100 to 30000".to_owned()));

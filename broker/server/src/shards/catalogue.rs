@@ -69,9 +69,14 @@ impl CatalogueService {
         }
         let begun = service.change(|next| {
             next.restart_streams(new_incarnation);
+            next.note_restores(0, storage.pending_restores());
             Ok(())
         });
         let ((), catalogue) = begun.await?;
+        storage
+            .finish_restore(&catalogue, 0, u64::MAX)
+            .await
+            .map_err(CatalogueError::Logs)?;
         service.streams.follow(&catalogue);
         Ok(service)
     }

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use felix_log::{ShardKey, Volume};
 use felix_quorum::{Commons, Limits, Message};
 use felix_store::{Catalogue, ShardRef};
-use felix_wire::{Incarnation, ShardId};
+use felix_wire::{Incarnation, Offset, ShardId};
 
 use crate::{cluster::traffic::Listener, shards::storage::parse};
 use homing::Turns;
@@ -102,8 +102,15 @@ impl Copies {
         self.counted.load(Relaxed)
     }
 
-    /// Opens, changes and closes copies. One that was placed after the version `prepared` waits for its folder.
-    pub(crate) fn follow(&self, catalogue: &Catalogue, prepared: u64, volume: &Volume) {
+    /// Opens, changes and closes copies. One that was placed after the version `prepared` waits for its folder. `floor` gives what
+    /// [`felix_quorum::Replica::set_floor`] takes.
+    pub(crate) fn follow(
+        &self,
+        catalogue: &Catalogue,
+        prepared: u64,
+        volume: &Volume,
+        floor: impl Fn(ShardKey) -> Offset,
+    ) {
         let (broker, mut named) = (self.outlets.broker, BTreeSet::new());
         for (name, stream) in catalogue.durable_streams() {
             let Ok(incarnation) = parse(&stream.incarnation) else {
@@ -124,7 +131,7 @@ impl Copies {
                 match self.get(key) {
                     Some(copy) => copy.place(roster),
                     None => {
-                        let shard = (key, ShardRef::new(name, stream, number));
+                        let shard = (key, ShardRef::new(name, stream, number), floor(key));
                         self.add(LocalCopy::open(self, volume, shard, &stream.spec, roster));
                     }
                 }

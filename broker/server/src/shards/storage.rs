@@ -1,6 +1,7 @@
 //! The broker's volume of logs. Its folder, journal and threads are made with the first durable stream.
 
 mod arrival;
+mod restore;
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -9,6 +10,7 @@ use std::{
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
+use arc_swap::ArcSwap;
 use felix_log::{Machine, ShardKey, Sizes, Space, ThisMachine, Volume, VolumeConfig};
 use felix_store::{Catalogue, ShardEntry, StreamEntry};
 use felix_wire::{Incarnation, ShardId};
@@ -18,7 +20,7 @@ use tokio::{
 };
 
 use crate::process::{
-    data_dir::{LOGS, NAMES_LOGGED},
+    data_dir::{LOGS, NAMES_LOGGED, restores::Restores},
     metrics::LogMetrics,
 };
 
@@ -31,6 +33,7 @@ pub(crate) struct Storage {
     /// Held while the volume is made, so that there are never two.
     opening: Mutex<()>,
     arriving: watch::Sender<BTreeSet<ShardKey>>,
+    restores: ArcSwap<Restores>,
 }
 
 impl Storage {
@@ -42,6 +45,14 @@ impl Storage {
             volume: OnceLock::new(),
             opening: Mutex::default(),
             arriving: watch::Sender::default(),
+            restores: ArcSwap::default(),
+        }
+    }
+
+    pub(crate) fn with_restores(self, restores: Restores) -> Self {
+        Self {
+            restores: ArcSwap::from_pointee(restores),
+            ..self
         }
     }
 

@@ -163,7 +163,7 @@ impl LiveStreams {
         }
         drop(live);
         if let Some((copies, volume)) = self.copies().zip(self.storage.volume()) {
-            copies.follow(catalogue, prepared, volume);
+            copies.follow(catalogue, prepared, volume, |key| self.storage.floor(key));
         }
         abandoned
     }

@@ -22,6 +22,7 @@ mod new_lives;
 mod passing_on;
 mod records;
 mod repairs;
+mod restores;
 mod scaling;
 mod site;
 mod stored_copies;

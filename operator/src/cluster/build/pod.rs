@@ -18,7 +18,7 @@ use super::{
     peers,
 };
 use crate::{
-    cluster::validate::ValidatedCluster,
+    cluster::{restores, validate::ValidatedCluster},
     names::{
         ADMIN_PORT, BROKER_CONTAINER, CLAIM_TEMPLATE, CONFIG_HASH, METRICS_PORT, PEER_PORT, QUIC_PORT,
         RESTARTED_AT,
@@ -92,13 +92,7 @@ fn container(cluster: &ValidatedCluster) -> Container {
             "--config".to_owned(),
             format!("{CONFIG_FOLDER}/{CONFIG_FILE}"),
         ]),
-        env: cluster.hold_formats_at.as_ref().map(|release| {
-            vec![EnvVar {
-                name: HOLD_VARIABLE.to_owned(),
-                value: Some(release.clone()),
-                value_from: None,
-            }]
-        }),
+        env: not_empty(variables(cluster)),
         ports: Some(vec![
             port("quic", "UDP", QUIC_PORT),
             port("peer", "UDP", PEER_PORT),
@@ -147,6 +141,16 @@ fn container(cluster: &ValidatedCluster) -> Container {
         }),
         ..Container::default()
     }
+}
+
+/// The settings that must not reach pods which are older than this template, as those of the shared file would.
+fn variables(cluster: &ValidatedCluster) -> Vec<EnvVar> {
+    let hold = cluster.hold_formats_at.iter().map(|release| EnvVar {
+        name: HOLD_VARIABLE.to_owned(),
+        value: Some(release.clone()),
+        value_from: None,
+    });
+    hold.chain(cluster.restores.map(restores::variable)).collect()
 }
 
 /// One projected volume: certificate and token change in it without a restart. The CA's key is not part of it.

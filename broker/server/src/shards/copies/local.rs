@@ -33,7 +33,7 @@ impl LocalCopy {
     pub(super) fn open(
         copies: &Copies,
         volume: &Volume,
-        (key, name): (ShardKey, ShardRef),
+        (key, name, floor): (ShardKey, ShardRef, Offset),
         spec: &StreamSpec,
         roster: Roster,
     ) -> Arc<Self> {
@@ -55,8 +55,10 @@ impl LocalCopy {
         };
         let copy = Arc::new_cyclic(|copy: &Weak<Self>| {
             let log = volume.log(key, retention(spec), copy.clone());
+            let mut replica = Replica::new(config, Arc::clone(&log));
+            replica.set_floor(floor);
             let member = Member::new(
-                Replica::new(config, Arc::clone(&log)),
+                replica,
                 shard,
                 roster,
                 Rest::new(key, Arc::clone(&copies.awake)),

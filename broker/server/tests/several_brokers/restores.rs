@@ -1,0 +1,111 @@
+//! Volumes that are restored from a backup use no offset twice, and every subscriber gets a gap.
+
+use std::{collections::BTreeSet, ffi::OsStr, path::Path};
+
+use felix_client::Client;
+use serde_json::json;
+
+use crate::{
+    records::{Stored, from_the_start, named, publisher, receive, receive_all, send},
+    site::{Site, copy_volume},
+    support::{process, within},
+};
+
+const CLASSES: [&str; 2] = ["durable", "quorum"];
+
+async fn mark_restored(volume: &Path, number: &str) -> (bool, String) {
+    let arguments = [OsStr::new("restored"), volume.as_os_str(), OsStr::new(number)];
+    let (status, errors) = process::run_to_end(process::command(&arguments)).await;
+    (status.success(), errors)
+}
+
+/// The shards that had a gap before these records came.
+async fn gaps_before(mut subscription: felix_client::Subscription, records: Stored) -> Vec<u32> {
+    let mut shards = receive(&mut subscription, records).await;
+    shards.dedup();
+    shards
+}
+
+async fn start_all(site: &mut Site) -> Client {
+    for number in 0..3 {
+        site.start(number).await;
+    }
+    site.until_all_copies().await;
+    site[0].client().await
+}
+
+async fn stop_all(site: &mut Site) {
+    for number in 0..3 {
+        site.kill(number).await;
+    }
+}
+
+#[tokio::test]
+async fn the_same_backup_is_restored_twice_and_no_offset_is_used_again() {
+    let mut site = Site::new().with_three_brokers().await;
+    let client = site[0].client().await;
+    let mut kept = Vec::new();
+    for class in CLASSES {
+        site.put_stream(0, class, json!({"class": class, "shards": 3}))
+            .await;
+        site.until_all_copies().await;
+        drop(named(&client, class, "billing").await);
+        kept.push(send(&publisher(&client, class).await, 0..30, 8).await);
+    }
+    let (is_marked, errors) = mark_restored(&site.volume(0), "1").await;
+    assert!(!is_marked && errors.contains("in use"), "{errors}");
+    stop_all(&mut site).await;
+    (0..3).for_each(|number| copy_volume(&site.volume(number), &site.volume(10 + number)));
+
+    let (mut positions, mut used) = ([None, None], BTreeSet::new());
+    for restore in 0..3_u64 {
+        for number in 0..3 {
+            copy_volume(&site.volume(10 + number), &site.volume(number));
+            if restore == 1 {
+                assert!(mark_restored(&site.volume(number), "1").await.0);
+            }
+        }
+        if restore == 2 {
+            site.flags.insert("restores", "2".to_owned());
+        }
+        let client = start_all(&mut site).await;
+        for ((class, kept), position) in CLASSES.into_iter().zip(&kept).zip(&mut positions) {
+            let numbers = 100 * (restore + 1)..100 * (restore + 1) + 60;
+            let new = send(&publisher(&client, class).await, numbers, 8).await;
+            assert!(
+                new.values().all(|place| used.insert((class, *place))),
+                "{class}: {new:?}"
+            );
+            let all: Stored = kept
+                .iter()
+                .chain(&new)
+                .map(|(number, place)| (*number, *place))
+                .collect();
+            if let Some(later_than_the_backup) = position.take() {
+                let resumed = within(client.subscribe(class).resume(later_than_the_backup).open()).await;
+                assert_eq!(gaps_before(resumed.unwrap(), new).await, [0, 1, 2], "{class}");
+                let billing = named(&client, class, "billing").await;
+                assert_eq!(gaps_before(billing, all.clone()).await, [0, 1, 2], "{class}");
+            }
+            let mut reader = from_the_start(&client, class).await;
+            receive(&mut reader, all).await;
+            *position = Some(reader.position());
+            let losses = &site.get(0, &format!("streams/{class}")).await["stream"]["losses"];
+            assert_eq!(losses.as_u64().unwrap_or(0), 3 * restore, "{class}");
+        }
+        stop_all(&mut site).await;
+    }
+
+    // The setting stays, and no offset leaps again. A leap is no damage.
+    let (is_marked, errors) = mark_restored(&site.volume(0), "2").await;
+    assert!(!is_marked && errors.contains("a higher number"), "{errors}");
+    assert!(felix_broker::check(&site.volume(0), &mut std::io::stdout()).unwrap());
+    let client = start_all(&mut site).await;
+    for (class, position) in CLASSES.into_iter().zip(positions) {
+        let mut reader = within(client.subscribe(class).resume(position.unwrap()).open())
+            .await
+            .unwrap();
+        let new = send(&publisher(&client, class).await, 900..930, 8).await;
+        receive_all(&mut reader, new).await;
+    }
+}
