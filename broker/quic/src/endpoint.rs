@@ -97,6 +97,16 @@ impl Endpoint {
         self.0.router.close(code, &Bytes::copy_from_slice(reason));
     }
 
+    /// Closes the present connections, also those whose handshake is under way. New ones are still made and accepted.
+    pub fn close_connections(&self, code: VarInt, reason: &[u8]) {
+        let reason = Bytes::copy_from_slice(reason);
+        self.0.router.change(|routes| {
+            for connection in routes.connections.values() {
+                connection.close(code, reason.clone());
+            }
+        });
+    }
+
     /// Waits until all connections have ended and their peers have had time to learn of that.
     pub async fn wait_idle(&self) {
         loop {

@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use felix_quic::{
     ClientConfig, Connection, Endpoint, IdleTimeout, MtuDiscoveryConfig, ServerConfig, TransportConfig,
-    congestion_control,
+    VarInt, congestion_control,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
     first_round_trip,
 };
@@ -40,10 +40,11 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// So many first packets may wait to be looked at, with so many bytes behind them.
 const MAX_INCOMING: usize = 128;
 const INCOMING_BYTES: u64 = 256 << 10;
+const WITHDRAWN: &str = "a CA was removed from peer_ca";
 
 pub(crate) struct PeerPort {
     pub(crate) endpoint: Endpoint,
-    pub(crate) tls: Arc<PeerTls>,
+    tls: Arc<PeerTls>,
     sizes: DatagramSizes,
     ack_threshold: u32,
     thread: LaneThreads,
@@ -123,16 +124,39 @@ impl PeerPort {
             .receive_window(window.into())
             // A stream that is not read leaves room for others.
             .stream_receive_window((window / 4).into());
+        let trust = self.tls.trust();
         let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(self.tls.client_config()?)?));
         config.transport_config(Arc::new(transport));
         let connecting = self
             .endpoint
             .connect_with(config, address, &self.tls.name.to_str())?;
+        // `reload` may have closed all connections just before this one was among them.
+        ensure!(self.tls.trust().includes(&trust), WITHDRAWN);
         let connected = time::timeout(PATIENTLY, connecting.established())
             .await
             .ok()
             .context("nobody answers")?;
         connected.context("this is no peer port of this cluster; check the port, cluster_id and peer_ca")
+    }
+
+    /// Reads certificate and CAs again, and says whether any has changed. Blocks.
+    ///
+    /// Certificates are checked only in handshakes. So all connections end when a CA is withdrawn, and real peers connect anew.
+    pub(crate) fn reload(&self) -> Result<bool, StartError> {
+        // The certificate comes first, so that the new connections show it. A fault in it must not keep a CA trusted.
+        let certificate = self.tls.reload_certificate();
+        let (before, now) = (self.tls.reload_trust()?, self.tls.trust());
+        if !now.includes(&before) {
+            tracing::info!("{WITHDRAWN}; all connections with peers are made anew");
+            self.endpoint
+                .close_connections(VarInt::default(), WITHDRAWN.as_bytes());
+        }
+        Ok(certificate? || now.fingerprints != before.fingerprints)
+    }
+
+    /// The SHA-256 of each CA that is accepted from peers.
+    pub(crate) fn trusted_cas(&self) -> Vec<String> {
+        self.tls.trust().fingerprints.clone()
     }
 
     pub(super) async fn close(&self) {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use ring::digest::{SHA256, digest};
 use rustls::{
     DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
     client::{
@@ -32,7 +33,22 @@ pub(crate) struct PeerTls {
     pub(super) name: ServerName<'static>,
     certificate: Arc<Certificate>,
     ca_file: PathBuf,
-    verifier: ArcSwap<WebPkiServerVerifier>,
+    trust: ArcSwap<Trust>,
+}
+
+/// The CAs of `peer_ca`.
+#[derive(Debug)]
+pub(super) struct Trust {
+    verifier: Arc<WebPkiServerVerifier>,
+    /// The SHA-256 of each in hexadecimal digits.
+    pub(super) fingerprints: Vec<String>,
+}
+
+impl Trust {
+    /// Whether each CA of `other` is among these.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        other.fingerprints.iter().all(|ca| self.fingerprints.contains(ca))
+    }
 }
 
 impl PeerTls {
@@ -53,7 +69,7 @@ impl PeerTls {
                 ))
             })?,
             certificate: Certificate::load(CertificateFiles { certificate, key }).map_err(unusable)?,
-            verifier: ArcSwap::new(read_verifier(&ca_file)?),
+            trust: ArcSwap::from_pointee(read_trust(&ca_file)?),
             ca_file,
         };
         let chain = &tls.certificate.key().cert;
@@ -63,9 +79,18 @@ impl PeerTls {
         Ok(Some(Arc::new(tls)))
     }
 
-    /// Reads the files again, and says whether the certificate is another one. Blocks.
-    pub(crate) fn reload(&self) -> Result<bool, StartError> {
-        self.verifier.store(read_verifier(&self.ca_file)?);
+    /// The CAs in use.
+    pub(super) fn trust(&self) -> Arc<Trust> {
+        self.trust.load_full()
+    }
+
+    /// Reads the CAs again, and returns those that were in use before. Blocks.
+    pub(super) fn reload_trust(&self) -> Result<Arc<Trust>, StartError> {
+        Ok(self.trust.swap(Arc::new(read_trust(&self.ca_file)?)))
+    }
+
+    /// Reads the certificate again, and says whether it is another one. Blocks.
+    pub(super) fn reload_certificate(&self) -> Result<bool, StartError> {
         self.certificate.reload().map_err(unusable)
     }
 
@@ -85,7 +110,7 @@ impl PeerTls {
     pub(super) fn client_config(&self) -> Result<rustls::ClientConfig, Error> {
         let mut config = rustls::ClientConfig::builder_with_provider(felix_tls::provider())
             .with_protocol_versions(&[&TLS13])?
-            .with_webpki_verifier(self.verifier.load_full())
+            .with_webpki_verifier(Arc::clone(&self.trust.load().verifier))
             .with_client_cert_resolver(Arc::new(rustls::sign::SingleCertAndKey::from(
                 self.certificate.key(),
             )));
@@ -106,8 +131,9 @@ impl ClientCertVerifier for PeerTls {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verifier
+        self.trust
             .load()
+            .verifier
             .verify_server_cert(own, chain, &self.name, &[], now)?;
         Ok(ClientCertVerified::assertion())
     }
@@ -118,7 +144,10 @@ impl ClientCertVerifier for PeerTls {
         own: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier.load().verify_tls12_signature(message, own, signed)
+        self.trust
+            .load()
+            .verifier
+            .verify_tls12_signature(message, own, signed)
     }
 
     fn verify_tls13_signature(
@@ -127,23 +156,31 @@ impl ClientCertVerifier for PeerTls {
         own: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier.load().verify_tls13_signature(message, own, signed)
+        self.trust
+            .load()
+            .verifier
+            .verify_tls13_signature(message, own, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.verifier.load().supported_verify_schemes()
+        self.trust.load().verifier.supported_verify_schemes()
     }
 }
 
-fn read_verifier(path: &Path) -> Result<Arc<WebPkiServerVerifier>, StartError> {
+fn read_trust(path: &Path) -> Result<Trust, StartError> {
     let read = || {
-        let mut roots = RootCertStore::empty();
+        let (mut roots, mut fingerprints) = (RootCertStore::empty(), Vec::new());
         for certificate in CertificateDer::pem_slice_iter(without_mark(&fs::read(path)?)) {
-            roots.add(certificate?)?;
+            let certificate = certificate?;
+            let hash = digest(&SHA256, &certificate);
+            fingerprints.push(hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect());
+            roots.add(certificate)?;
         }
-        anyhow::Ok(
-            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), felix_tls::provider()).build()?,
-        )
+        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), felix_tls::provider());
+        anyhow::Ok(Trust {
+            verifier: verifier.build()?,
+            fingerprints,
+        })
     };
     read().map_err(|error| {
         StartError::Cluster(format!(

@@ -131,11 +131,8 @@ pub(crate) async fn files(broker: Arc<Broker>, token: Arc<AdminToken>, stop: Can
         };
         certificate_failure.note(&broker, WatchedFile::Certificate, certificate);
         token_failure.note(&broker, WatchedFile::AdminToken, admin_token);
-        if let Some(tls) = broker
-            .cluster
-            .as_ref()
-            .map(|cluster| Arc::clone(&cluster.port.tls))
-            && let Ok(looked) = spawn_blocking(move || tls.reload()).await
+        if let Some(cluster) = broker.cluster.clone()
+            && let Ok(looked) = spawn_blocking(move || cluster.port.reload()).await
         {
             peer_failure.note(&broker, WatchedFile::Certificate, looked);
         }

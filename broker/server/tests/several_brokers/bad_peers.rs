@@ -1,6 +1,10 @@
 //! Wrong settings, and strangers at the peer port.
 
-use std::{fs, net::UdpSocket, sync::Arc};
+use std::{
+    fs,
+    net::{SocketAddr, UdpSocket},
+    sync::Arc,
+};
 
 use quinn::{ConnectionError, Endpoint, crypto::rustls::QuicClientConfig};
 use serde_json::json;
@@ -18,8 +22,14 @@ async fn with_a_founder() -> Site {
     site
 }
 
-/// Sends garbage to the peer port, and returns how the connection has ended.
-async fn knock(site: &Site, shown: Option<(rcgen::Certificate, rcgen::KeyPair)>) -> ConnectionError {
+type Shown = Option<(rcgen::Certificate, rcgen::KeyPair)>;
+
+async fn knock(site: &Site, shown: Shown) -> ConnectionError {
+    knock_at(site.address(0, PEER_PORT), site, shown).await
+}
+
+/// Sends garbage to a peer port, trusting the CA of `site`, and returns how the connection has ended.
+pub(crate) async fn knock_at(port: SocketAddr, site: &Site, shown: Shown) -> ConnectionError {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(site.ca.der().clone()).unwrap();
     let builder = rustls::ClientConfig::builder_with_provider(felix_tls::provider())
@@ -39,10 +49,7 @@ async fn knock(site: &Site, shown: Option<(rcgen::Certificate, rcgen::KeyPair)>)
     let config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()));
     let endpoint = Endpoint::client(site.address(9, 0)).unwrap();
     let ended = async {
-        let connection = endpoint
-            .connect_with(config, site.address(0, PEER_PORT), PEER_NAME)
-            .unwrap()
-            .await?;
+        let connection = endpoint.connect_with(config, port, PEER_NAME).unwrap().await?;
         connection.open_bi().await?.0.write_all(&[0xff; 100]).await.ok();
         Err::<(), _>(connection.closed().await)
     };

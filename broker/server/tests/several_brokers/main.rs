@@ -18,6 +18,7 @@ mod growing;
 mod leaders;
 mod lost_copies;
 mod moving;
+mod new_ca;
 mod new_lives;
 mod passing_on;
 mod records;

@@ -34,6 +34,9 @@ pub(super) struct BrokerView {
     udp_buffers: BuffersView,
     #[serde(skip_serializing_if = "Option::is_none")]
     storage: Option<StorageView<u64>>,
+    /// The SHA-256 of each CA of `peer_ca` that is in use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    peer_cas: Option<Vec<String>>,
 }
 
 #[derive(Serialize)]
@@ -60,6 +63,7 @@ impl BrokerView {
             authentication: broker.catalogue().current().mode(),
             udp_buffers: broker.buffers().into(),
             storage: StorageView::of_broker(broker.catalogue().streams()),
+            peer_cas: broker.cluster.as_ref().map(|cluster| cluster.port.trusted_cas()),
         }
     }
 }
