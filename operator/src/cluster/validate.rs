@@ -366,7 +366,10 @@ fn certificate_names(observed: &Observed, domain: Option<&str>) -> Vec<String> {
     let namespace = names.namespace();
     let mut all = Vec::new();
     for base in [names.client_service(), format!("*.{}", names.headless_service())] {
-        all.push(base.clone());
+        // TLS libraries ignore a wildcard with only one label behind it.
+        if !base.starts_with('*') {
+            all.push(base.clone());
+        }
         all.push(format!("{base}.{namespace}"));
         all.push(format!("{base}.{namespace}.svc"));
         all.extend(domain.map(|domain| format!("{base}.{namespace}.svc.{domain}")));

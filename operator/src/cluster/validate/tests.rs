@@ -100,7 +100,6 @@ fn without_a_known_domain_the_certificate_has_no_names_in_it() {
             "demo",
             "demo.ns",
             "demo.ns.svc",
-            "*.demo-brokers",
             "*.demo-brokers.ns",
             "*.demo-brokers.ns.svc"
         ]
