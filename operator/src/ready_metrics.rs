@@ -51,12 +51,37 @@ struct Told {
     lost_streams: i64,
 }
 
-/// What the status of a cluster says.
-#[derive(Clone, Copy)]
+/// The conditions that are exported as 1 or 0, where a cluster has them: type, name of the metric and help.
+const CONDITIONS: [(&str, &str, &str); 3] = [
+    (
+        "Available",
+        "felix_cluster_available",
+        "Condition Available of the FelixCluster, 1 or 0",
+    ),
+    (
+        "AuthenticationApplied",
+        "felix_cluster_authentication_applied",
+        "Condition AuthenticationApplied of the FelixCluster, 1 or 0",
+    ),
+    (
+        "CaReplaced",
+        "felix_cluster_ca_replaced",
+        "Condition CaReplaced of the FelixCluster, 1 or 0",
+    ),
+];
+
+/// What spec and status of a cluster say.
 struct ToldOfCluster {
-    ready: bool,
+    conditions: Vec<Condition>,
     /// Absent where the object cannot be read: its brokers may well serve.
     ready_brokers: Option<i32>,
+    desired_brokers: Option<i32>,
+}
+
+impl ToldOfCluster {
+    fn condition(&self, kind: &str) -> Option<&Condition> {
+        self.conditions.iter().find(|condition| condition.kind == kind)
+    }
 }
 
 /// By namespace and name of the cluster, those left out that are being deleted or stopped: nobody is to be woken by them. An object that cannot be read is not ready; the
@@ -81,7 +106,8 @@ fn summary(
         let readable = cluster.0.as_ref().ok();
         let status = readable.and_then(|cluster| cluster.status.as_ref());
         told.entry(key).or_default().cluster = Some(ToldOfCluster {
-            ready: status.is_some_and(|status| is_ready(&status.conditions)),
+            conditions: status.map(|status| status.conditions.clone()).unwrap_or_default(),
+            desired_brokers: readable.map(|cluster| cluster.spec.replicas),
             ready_brokers: readable.map(|_| status.map_or(0, |status| status.ready_replicas)),
         });
     }
@@ -120,7 +146,7 @@ fn encode(
     }
     let help = "Condition Ready of the FelixCluster, 1 or 0";
     encode_clusters(&mut encoder, "felix_cluster_ready", help, told, |cluster| {
-        Some(cluster.ready.into())
+        Some(is_ready(&cluster.conditions).into())
     })?;
     let help = "Brokers of the cluster that serve clients";
     encode_clusters(
@@ -130,22 +156,48 @@ fn encode(
         told,
         |cluster| cluster.ready_brokers.map(i64::from),
     )?;
+    let help = "Brokers that the spec asks for";
+    encode_clusters(
+        &mut encoder,
+        "felix_cluster_desired_brokers",
+        help,
+        told,
+        |cluster| cluster.desired_brokers.map(i64::from),
+    )?;
+    for (kind, name, help) in CONDITIONS {
+        encode_clusters(&mut encoder, name, help, told, |cluster| {
+            Some((cluster.condition(kind)?.status == ConditionStatus::True).into())
+        })?;
+    }
+    let help = "Whether the operator restarts the brokers as planned, 1 or 0";
+    encode_clusters(&mut encoder, "felix_cluster_restarting", help, told, |cluster| {
+        Some(
+            cluster
+                .condition("Available")
+                .is_some_and(|available| available.reason == "Restarting")
+                .into(),
+        )
+    })?;
+    encode_streams(&mut encoder, told)
+}
+
+fn encode_streams(
+    encoder: &mut DescriptorEncoder<'_>,
+    told: &BTreeMap<(String, String), Told>,
+) -> Result<(), fmt::Error> {
     let help = "FelixStreams of the cluster that are ready, or not";
     let mut streams = encoder.encode_descriptor("felix_cluster_streams", help, None, MetricType::Gauge)?;
-    for ((namespace, cluster), told) in told {
+    for (cluster, told) in told {
         for (ready, count) in [("true", told.ready_streams), ("false", told.other_streams)] {
-            let labels = [
-                ("namespace", namespace.as_str()),
-                ("cluster", cluster),
-                ("ready", ready),
-            ];
+            let mut labels = labels(cluster);
+            labels.push(("ready", ready));
             streams.encode_family(&labels)?.encode_gauge(&count)?;
         }
     }
     let help = "FelixStreams of the cluster that have lost records, until the loss is accepted";
     let mut lost = encoder.encode_descriptor("felix_cluster_lost_streams", help, None, MetricType::Gauge)?;
-    for ((namespace, cluster), told) in told {
-        lost.encode_family(&[("namespace", namespace), ("cluster", cluster)])?
+    for (cluster, told) in told {
+        lost.encode_family(&labels(cluster))?
             .encode_gauge(&told.lost_streams)?;
     }
     Ok(())
@@ -156,17 +208,24 @@ fn encode_clusters(
     name: &str,
     help: &str,
     told: &BTreeMap<(String, String), Told>,
-    value: fn(ToldOfCluster) -> Option<i64>,
+    value: impl Fn(&ToldOfCluster) -> Option<i64>,
 ) -> Result<(), fmt::Error> {
     let mut gauge = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-    for ((namespace, cluster), told) in told {
-        if let Some(value) = told.cluster.and_then(value) {
-            gauge
-                .encode_family(&[("namespace", namespace), ("cluster", cluster)])?
-                .encode_gauge(&value)?;
+    for (cluster, told) in told {
+        if let Some(value) = told.cluster.as_ref().and_then(&value) {
+            gauge.encode_family(&labels(cluster))?.encode_gauge(&value)?;
         }
     }
     Ok(())
+}
+
+/// `cluster` is released, but many installations use that label for the Kubernetes cluster, and overwrite it.
+fn labels((namespace, cluster): &(String, String)) -> Vec<(&'static str, &str)> {
+    vec![
+        ("namespace", namespace),
+        ("cluster", cluster),
+        ("felix_cluster", cluster),
+    ]
 }
 
 #[cfg(test)]
@@ -255,12 +314,16 @@ mod tests {
             &[],
         );
         for (name, ready) in [("down", 0), ("new", 0), ("odd", 0), ("up", 1), ("vague", 0)] {
-            let line = format!(r#"felix_cluster_ready{{namespace="team-a",cluster="{name}"}} {ready}"#);
+            let line = format!(
+                r#"felix_cluster_ready{{namespace="team-a",cluster="{name}",felix_cluster="{name}"}} {ready}"#
+            );
             assert!(
                 samples(&text).contains(&line.as_str()),
                 "{line} is not in\n{text}"
             );
-            let brokers = format!(r#"felix_cluster_ready_brokers{{namespace="team-a",cluster="{name}"}}"#);
+            let brokers = format!(
+                r#"felix_cluster_ready_brokers{{namespace="team-a",cluster="{name}",felix_cluster="{name}"}}"#
+            );
             assert_eq!(text.contains(&brokers), name != "odd", "{text}");
         }
     }
@@ -290,21 +353,59 @@ mod tests {
             ],
         );
         let expected = [
-            r#"felix_cluster_ready{namespace="team-a",cluster="empty"} 1"#,
-            r#"felix_cluster_ready{namespace="team-a",cluster="main"} 1"#,
-            r#"felix_cluster_ready_brokers{namespace="team-a",cluster="empty"} 1"#,
-            r#"felix_cluster_ready_brokers{namespace="team-a",cluster="main"} 1"#,
-            r#"felix_cluster_streams{namespace="team-a",cluster="empty",ready="true"} 0"#,
-            r#"felix_cluster_streams{namespace="team-a",cluster="empty",ready="false"} 0"#,
-            r#"felix_cluster_streams{namespace="team-a",cluster="gone",ready="true"} 0"#,
-            r#"felix_cluster_streams{namespace="team-a",cluster="gone",ready="false"} 1"#,
-            r#"felix_cluster_streams{namespace="team-a",cluster="main",ready="true"} 2"#,
-            r#"felix_cluster_streams{namespace="team-a",cluster="main",ready="false"} 2"#,
-            r#"felix_cluster_lost_streams{namespace="team-a",cluster="empty"} 0"#,
-            r#"felix_cluster_lost_streams{namespace="team-a",cluster="gone"} 0"#,
-            r#"felix_cluster_lost_streams{namespace="team-a",cluster="main"} 1"#,
+            r#"felix_cluster_ready{namespace="team-a",cluster="empty",felix_cluster="empty"} 1"#,
+            r#"felix_cluster_ready{namespace="team-a",cluster="main",felix_cluster="main"} 1"#,
+            r#"felix_cluster_ready_brokers{namespace="team-a",cluster="empty",felix_cluster="empty"} 1"#,
+            r#"felix_cluster_ready_brokers{namespace="team-a",cluster="main",felix_cluster="main"} 1"#,
+            r#"felix_cluster_desired_brokers{namespace="team-a",cluster="empty",felix_cluster="empty"} 1"#,
+            r#"felix_cluster_desired_brokers{namespace="team-a",cluster="main",felix_cluster="main"} 1"#,
+            r#"felix_cluster_restarting{namespace="team-a",cluster="empty",felix_cluster="empty"} 0"#,
+            r#"felix_cluster_restarting{namespace="team-a",cluster="main",felix_cluster="main"} 0"#,
+            r#"felix_cluster_streams{namespace="team-a",cluster="empty",felix_cluster="empty",ready="true"} 0"#,
+            r#"felix_cluster_streams{namespace="team-a",cluster="empty",felix_cluster="empty",ready="false"} 0"#,
+            r#"felix_cluster_streams{namespace="team-a",cluster="gone",felix_cluster="gone",ready="true"} 0"#,
+            r#"felix_cluster_streams{namespace="team-a",cluster="gone",felix_cluster="gone",ready="false"} 1"#,
+            r#"felix_cluster_streams{namespace="team-a",cluster="main",felix_cluster="main",ready="true"} 2"#,
+            r#"felix_cluster_streams{namespace="team-a",cluster="main",felix_cluster="main",ready="false"} 2"#,
+            r#"felix_cluster_lost_streams{namespace="team-a",cluster="empty",felix_cluster="empty"} 0"#,
+            r#"felix_cluster_lost_streams{namespace="team-a",cluster="gone",felix_cluster="gone"} 0"#,
+            r#"felix_cluster_lost_streams{namespace="team-a",cluster="main",felix_cluster="main"} 1"#,
         ];
         assert_eq!(samples(&text), expected);
+    }
+
+    #[test]
+    fn a_condition_is_exported_only_where_a_cluster_has_it() {
+        let with = |name, kind: &str, status, reason: &str| {
+            let mut cluster = cluster(name, Some(status));
+            cluster["status"]["conditions"][0]["type"] = json!(kind);
+            cluster["status"]["conditions"][0]["reason"] = json!(reason);
+            cluster
+        };
+        let text = scrape(
+            &[
+                with("a", "AuthenticationApplied", "False", "KeysUnreadable"),
+                with("b", "AuthenticationApplied", "Unknown", "NoAnswer"),
+                with("c", "AuthenticationApplied", "True", "Applied"),
+                with("d", "Available", "True", "Restarting"),
+                with("e", "CaReplaced", "False", "WaitingForClients"),
+            ],
+            &[],
+        );
+        let values = |metric: &str| {
+            let lines = samples(&text).into_iter().filter(|line| line.starts_with(metric));
+            Vec::from_iter(lines.map(|line| line.rsplit_once("=\"").unwrap().1.replace("\"}", "")))
+        };
+        assert_eq!(
+            values("felix_cluster_authentication_applied"),
+            ["a 0", "b 0", "c 1"]
+        );
+        assert_eq!(values("felix_cluster_available"), ["d 1"]);
+        assert_eq!(values("felix_cluster_ca_replaced"), ["e 0"]);
+        assert_eq!(
+            values("felix_cluster_restarting"),
+            ["a 0", "b 0", "c 0", "d 1", "e 0"]
+        );
     }
 
     #[test]
