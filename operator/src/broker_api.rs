@@ -67,6 +67,8 @@ pub(crate) struct BrokerInfo {
     pub(crate) storage: Option<BrokerStorage>,
     /// What it asks of clients. A broker that knows no tokens does not say.
     pub(crate) authentication: Option<Mode>,
+    /// The SHA-256 of each CA that it accepts from peers. A broker without peers does not say, nor does an older one.
+    pub(crate) peer_cas: Option<Vec<String>>,
 }
 
 /// What a broker asks of clients.

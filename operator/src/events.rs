@@ -35,7 +35,7 @@ const SAME_EVENT: Duration = Duration::from_secs(360);
 const MAX_TOLD: usize = 1024;
 
 /// Reasons that every start, or every stop that was asked for, goes through.
-const PASSING: [&str; 11] = [
+const PASSING: [&str; 12] = [
     "Founding",
     "Joining",
     "NoClaim",
@@ -47,6 +47,7 @@ const PASSING: [&str; 11] = [
     "Stopped",
     "Stopping",
     "Updating",
+    "WaitingForBrokers",
 ];
 
 /// Writes events. A failure to write one is logged and changes nothing else.

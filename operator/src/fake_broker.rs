@@ -45,6 +45,8 @@ pub(crate) struct FakeBroker {
     pub(crate) address: SocketAddr,
     /// Its CA in PEM.
     pub(crate) ca: String,
+    /// The key of that CA in PEM.
+    pub(crate) ca_key: String,
     seen: Arc<Mutex<Seen>>,
     silent: Arc<AtomicBool>,
 }
@@ -58,7 +60,7 @@ struct Seen {
 impl FakeBroker {
     /// Answers each request with the status and the body that `answer` gives.
     pub(crate) async fn start(answer: impl Fn(Asked<'_>) -> (u16, Value) + Send + Sync + 'static) -> Self {
-        let (ca, config) = certificates();
+        let (ca, ca_key, config) = certificates();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let tls = TlsAcceptor::from(Arc::new(config));
@@ -110,6 +112,7 @@ impl FakeBroker {
         Self {
             address,
             ca,
+            ca_key,
             seen,
             silent,
         }
@@ -152,12 +155,13 @@ fn hosts() -> [String; 5] {
     ["-0", "-1", "-2", "-3", "-4"].map(|ordinal| HOST.replace("-0", ordinal))
 }
 
-/// A CA (PEM) and a server configuration with a certificate of it for [`HOST`] and its peers.
-pub(crate) fn certificates() -> (String, ServerConfig) {
+/// A CA and its key (PEM), and a server configuration with a certificate of it for [`HOST`] and its peers.
+pub(crate) fn certificates() -> (String, String, ServerConfig) {
     let mut ca = CertificateParams::default();
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let ca_key = KeyPair::generate().unwrap();
     let ca_pem = ca.self_signed(&ca_key).unwrap().pem();
+    let ca_key_pem = ca_key.serialize_pem();
     let key = KeyPair::generate().unwrap();
     let server = CertificateParams::new(hosts()).unwrap();
     let certificate = server.signed_by(&key, &Issuer::new(ca, ca_key)).unwrap();
@@ -169,5 +173,10 @@ pub(crate) fn certificates() -> (String, ServerConfig) {
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], key)
         .unwrap();
-    (ca_pem, config)
+    (ca_pem, ca_key_pem, config)
+}
+
+/// A text as it stands in the data of a Secret.
+pub(crate) fn in_secret(text: &str) -> Value {
+    json!(k8s_openapi::ByteString(text.into()))
 }

@@ -35,6 +35,10 @@ pub(crate) const RESTORES: &str = "felix.dev/restores";
 pub(crate) const ROLLOUT_RESTART: &str = "kubectl.kubernetes.io/restartedAt";
 /// On a FelixCluster: the names of streams to delete with their records, separated by commas.
 pub(crate) const DELETE_STREAMS: &str = "felix.dev/delete-streams";
+/// On a FelixCluster: any new value replaces its CA.
+pub(crate) const REPLACE_CA: &str = "felix.dev/replace-ca";
+/// On a FelixCluster: the time that clients get to learn of that CA, before the brokers switch to it.
+pub(crate) const REPLACE_CA_DELAY: &str = "felix.dev/replace-ca-delay";
 /// On a FelixStream: the incarnation whose loss somebody has seen, so that the status need not tell it any longer.
 pub(crate) const ACCEPT_LOSS: &str = "felix.dev/accept-loss";
 /// On the CA's Secret, which outlives pods, volumes and the FelixCluster: the cluster was founded, and needs so many brokers.

@@ -41,7 +41,7 @@ async fn a_broker_is_asked_with_the_token_and_trusted_by_its_ca() {
 #[tokio::test]
 async fn another_ca_and_another_name_are_refused() {
     let broker = FakeBroker::start(always_well).await;
-    let (other_ca, _) = certificates();
+    let (other_ca, ..) = certificates();
     for (host, ca) in [
         (HOST, &other_ca),
         ("demo-broker-9.demo-brokers.ns.svc", &broker.ca),
@@ -71,7 +71,7 @@ async fn a_broker_that_is_not_there_is_unreachable() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     drop(listener);
-    let (ca, _) = certificates();
+    let (ca, ..) = certificates();
     let error = api(address, HOST, &ca, "secret")
         .unwrap()
         .broker()

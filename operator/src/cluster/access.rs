@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use felix_crds::{BrokerStatus, FelixCluster};
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::{ResourceExt, api::ListParams};
 
 use super::{dereference::secret_text, kept_streams::Held, membership::Views, restart::is_ready};
@@ -27,13 +27,11 @@ pub(crate) async fn credentials(
     context: &Context,
     names: &ClusterNames,
 ) -> Result<Option<Credentials>, kube::Error> {
-    let namespace = names.namespace();
-    let bundle = context.api::<ConfigMap>(namespace).get_opt(&names.ca()).await?;
-    let bundle = bundle.and_then(|map| map.data?.remove("ca.crt"));
-    let token = context
-        .api::<Secret>(namespace)
-        .get_opt(&names.admin_token())
-        .await?;
+    let secrets = context.api::<Secret>(names.namespace());
+    // Not from the ConfigMap: whoever may write that would get the token sent to a server of their own.
+    let server = secrets.get_opt(&names.server_certificate()).await?;
+    let bundle = secret_text(server.as_ref(), "ca.crt");
+    let token = secrets.get_opt(&names.admin_token()).await?;
     let token = secret_text(token.as_ref(), "token");
     Ok(bundle
         .zip(token)

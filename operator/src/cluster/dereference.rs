@@ -1,5 +1,7 @@
 //! Step one: reads everything that decides about a cluster, fresh from the API server. It only reads.
 
+use std::collections::BTreeMap;
+
 use felix_crds::FelixCluster;
 use k8s_openapi::{
     ByteString,
@@ -30,7 +32,7 @@ pub(crate) struct Observed {
     pub(crate) server_certificate: Option<Secret>,
     /// Token of the admin API.
     pub(crate) admin_token: Option<Secret>,
-    /// The CAs that clients trust.
+    /// The CAs that clients are given. The operator takes no trust from it.
     pub(crate) ca_bundle: Option<ConfigMap>,
     /// The Service for clients outside of Kubernetes.
     pub(crate) outside_service: Option<Service>,
@@ -38,6 +40,24 @@ pub(crate) struct Observed {
     pub(crate) budget: Option<PodDisruptionBudget>,
     /// The brokers' StatefulSet, pods and claims.
     pub(crate) workload: Workload,
+    /// What the running brokers show and trust, by pod. They are asked only when the replacement of a CA waits for them.
+    pub(crate) broker_trust: Option<BTreeMap<String, BrokerTrust>>,
+}
+
+/// Which CAs a broker uses.
+#[derive(Clone, Debug)]
+pub(crate) enum BrokerTrust {
+    /// Why it did not say.
+    NoAnswer(String),
+    /// What it said.
+    Answered {
+        /// Whether its certificate is from the newest CA.
+        shows_newest: bool,
+        /// Whether its pod is made for a cluster of several brokers.
+        has_peers: bool,
+        /// The fingerprints of the CAs that it accepts from peers. An older broker does not say.
+        peer_cas: Option<Vec<String>>,
+    },
 }
 
 /// The brokers' StatefulSet, pods and claims.
@@ -77,6 +97,7 @@ pub(crate) async fn dereference(
         outside_service: ours(services.get_opt(&names.outside_service()).await?, name),
         budget: ours(budgets.get_opt(&names.broker()).await?, name),
         workload: workload(context, &names).await?,
+        broker_trust: None,
         cluster,
         names,
     }))

@@ -1,27 +1,31 @@
 //! Keys, certificates and tokens of a cluster: which stay, which must be made, and making them.
 //!
-//! Deciding is pure (the time comes in); making draws random numbers. Nothing is ever replaced that is still good: a
-//! server certificate from an older CA stays until its own renewal, so that clients have time to learn of the new CA.
+//! Deciding is pure (the time comes in); making draws random numbers. Nothing is replaced that is still good, except in the steps
+//! by which a new CA takes over.
 
+mod authority;
 mod certificate;
 
+use k8s_openapi::api::core::v1::Secret;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use time::{Duration, OffsetDateTime};
 
-use self::certificate::{Parsed, issue, new_ca};
+pub(crate) use self::authority::{Authority, Replacement, Step, requested};
+use self::{
+    authority::Signer,
+    certificate::{Parsed, issue, new_ca},
+};
 use super::{
     dereference::{Observed, secret_text},
     validate::ValidatedCluster,
 };
 
-/// How long a CA is valid.
+/// How long a CA is valid. It is replaced after two thirds of that.
 const CA_LIFE: Duration = Duration::days(3650);
 /// How long a server certificate is valid.
 const SERVER_LIFE: Duration = Duration::days(90);
 /// Certificates are valid from a little before they are made: clocks differ.
 const CLOCK_SKEW: Duration = Duration::minutes(10);
-/// Most CAs in a bundle. Each stays until it expires; more than a few means that somebody deletes the key again and again.
-const MAX_BUNDLE: usize = 16;
 
 /// A certificate with its key, both PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +40,7 @@ pub(crate) struct Material {
     pub(crate) ca: KeyPairPem,
     /// The CAs that clients should trust, the present one first.
     pub(crate) bundle: Vec<String>,
+    pub(crate) replacement: Replacement,
     pub(crate) server: KeyPairPem,
     pub(crate) admin_token: String,
 }
@@ -50,8 +55,9 @@ impl Material {
 /// What is there, as far as it is still good.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Kept {
-    ca: Option<KeyPairPem>,
-    older_cas: Vec<String>,
+    authority: Authority,
+    /// The CA that signs instead of the newest one.
+    older_signer: Option<KeyPairPem>,
     server: Option<KeyPairPem>,
     admin_token: Option<String>,
 }
@@ -77,46 +83,22 @@ pub(crate) enum MaterialError {
 
 /// Decides what stays.
 pub(crate) fn keep(observed: &Observed, names: &[String], now: OffsetDateTime) -> Kept {
-    let pair = |secret, certificate: &str| {
-        let certificate = secret_text(secret, certificate)?;
-        Some(KeyPairPem {
-            certificate,
-            key: secret_text(secret, "tls.key")?,
-        })
-    };
-    let ca = pair(observed.ca.as_ref(), "tls.crt").filter(|ca| is_good_ca(ca, now));
-    let mut cas: Vec<String> = ca.iter().map(|ca| ca.certificate.clone()).collect();
-    let bundle = observed
-        .ca_bundle
-        .as_ref()
-        .and_then(|map| map.data.as_ref()?.get("ca.crt").cloned());
-    let sources = [
-        secret_text(observed.ca.as_ref(), "tls.crt"),
-        secret_text(observed.ca.as_ref(), "ca.crt"),
-        bundle,
-        secret_text(observed.server_certificate.as_ref(), "ca.crt"),
-    ];
-    for certificate in sources
-        .into_iter()
-        .flatten()
-        .flat_map(|pem| certificate::split(&pem))
-    {
-        let valid =
-            Parsed::from_pem(&certificate).is_some_and(|parsed| parsed.is_ca && parsed.not_after > now);
-        if valid && !cas.contains(&certificate) && cas.len() < MAX_BUNDLE {
-            cas.push(certificate);
-        }
-    }
-    let server = pair(observed.server_certificate.as_ref(), "tls.crt")
-        .filter(|server| is_good_server(server, names, &cas, now));
-    let admin_token = secret_text(observed.admin_token.as_ref(), "token").filter(|token| token.len() >= 32);
-    let older_cas = if ca.is_some() { cas.split_off(1) } else { cas };
+    let (authority, signer) = Authority::read(observed, now).advance(observed, now);
+    let as_before = signer == Signer::AsBefore;
+    let server = key_pair(observed.server_certificate.as_ref(), "tls.crt", "tls.key");
     Kept {
-        ca,
-        older_cas,
-        server,
-        admin_token,
+        older_signer: authority.replacement.previous.clone().filter(|_| as_before),
+        server: server.filter(|server| as_before && is_good_server(server, names, &authority.bundle, now)),
+        admin_token: secret_text(observed.admin_token.as_ref(), "token").filter(|token| token.len() >= 32),
+        authority,
     }
+}
+
+fn key_pair(secret: Option<&Secret>, certificate: &str, key: &str) -> Option<KeyPairPem> {
+    Some(KeyPairPem {
+        certificate: secret_text(secret, certificate)?,
+        key: secret_text(secret, key)?,
+    })
 }
 
 /// Makes what is missing.
@@ -126,23 +108,30 @@ pub(crate) fn make(
     now: OffsetDateTime,
 ) -> Result<(Material, Made), MaterialError> {
     let mut made = Made::default();
-    let ca = match kept.ca {
+    let Authority {
+        ca,
+        mut bundle,
+        replacement,
+    } = kept.authority;
+    let ca = match ca {
         Some(ca) => ca,
         None => {
             made.ca = true;
-            new_ca(
-                cluster.names.cluster(),
-                &cluster.cluster_id,
-                now - CLOCK_SKEW,
-                now + CA_LIFE,
-            )?
+            let (name, id) = (cluster.names.cluster(), &cluster.cluster_id);
+            let ca = new_ca(name, id, now - CLOCK_SKEW, now + CA_LIFE)?;
+            bundle.insert(0, ca.certificate.clone());
+            ca
         }
     };
     let server = match kept.server {
         Some(server) => server,
         None => {
             made.server = true;
-            issue_server(&ca, &cluster.certificate_names, now)?
+            issue_server(
+                kept.older_signer.as_ref().unwrap_or(&ca),
+                &cluster.certificate_names,
+                now,
+            )?
         }
     };
     let admin_token = match kept.admin_token {
@@ -152,12 +141,11 @@ pub(crate) fn make(
             new_token()?
         }
     };
-    let mut bundle = vec![ca.certificate.clone()];
-    bundle.extend(kept.older_cas);
     Ok((
         Material {
             ca,
             bundle,
+            replacement,
             server,
             admin_token,
         },
@@ -174,18 +162,15 @@ pub(crate) fn renew(observed: &Observed, now: OffsetDateTime) -> Result<Option<K
     };
     let names: Vec<String> = parsed.names.into_iter().collect();
     let kept = keep(observed, &names, now);
-    let ca = kept.ca.filter(|_| kept.server.is_none());
+    let ca = kept
+        .older_signer
+        .or(kept.authority.ca)
+        .filter(|_| kept.server.is_none());
     ca.map(|ca| issue_server(&ca, &names, now)).transpose()
 }
 
 fn issue_server(ca: &KeyPairPem, names: &[String], now: OffsetDateTime) -> Result<KeyPairPem, MaterialError> {
     issue(ca, names, now - CLOCK_SKEW, now + SERVER_LIFE)
-}
-
-/// A CA is renewed after two thirds of its life; it stays in the bundle until it expires.
-fn is_good_ca(ca: &KeyPairPem, now: OffsetDateTime) -> bool {
-    Parsed::from_pem(&ca.certificate)
-        .is_some_and(|parsed| parsed.is_ca && parsed.has_key(&ca.key) && !parsed.is_due(now))
 }
 
 /// Good while it has its key and all names, comes from a CA of the bundle, and is younger than two thirds of its life.
@@ -205,7 +190,11 @@ fn new_token() -> Result<String, MaterialError> {
     SystemRandom::new()
         .fill(&mut bytes)
         .map_err(|_| MaterialError::Random)?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex(&bytes))
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

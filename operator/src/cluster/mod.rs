@@ -3,6 +3,7 @@
 mod access;
 mod authentication;
 mod build;
+mod ca_replacement;
 mod deletion;
 mod dereference;
 mod disruption;

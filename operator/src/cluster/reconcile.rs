@@ -17,7 +17,7 @@ use time::OffsetDateTime;
 use super::{
     access,
     authentication::{self, Limits},
-    build,
+    build, ca_replacement,
     deletion::{self, Farewell},
     dereference::{Observed, dereference, workload},
     disruption, facts, growth, kept_streams, material, membership, outside,
@@ -179,6 +179,7 @@ async fn carry_out(
     cluster: &ValidatedCluster,
 ) -> Result<Option<Obstacle>, ReconcileError> {
     deletion::keep_finalizer(context, &mut observed.cluster).await?;
+    observed.broker_trust = ca_replacement::ask_brokers(context, observed).await?;
     let plan = storage::plan(cluster, &observed.workload);
     let claims = plan.clone().unwrap_or_else(|_| ClaimTemplate::wanted(cluster));
     let now = OffsetDateTime::now_utc();
@@ -346,7 +347,7 @@ async fn tell_what_was_made(context: &Context, observed: &Observed, made: materi
         .as_ref()
         .is_none_or(|status| status.cluster_id.is_none());
     if made.ca && !first {
-        let note = "made a new CA; the ones before stay in the bundle until they expire";
+        let note = "made a new CA; the condition CaReplaced tells until when copies of the bundle have to be renewed";
         context.events.warning(cluster, "CaMade", note).await;
     }
     if made.server && !first {
@@ -383,6 +384,7 @@ fn conditions(cluster: &FelixCluster) -> &[Condition] {
 
 /// Buffers may be granted later, a volume may fill up, and a broker that starts has not spoken yet; nothing but asking tells.
 fn next_look(status: &FelixClusterStatus, resync: Duration) -> Duration {
+    let resync = ca_replacement::next_look(&status.conditions).map_or(resync, |look| look.min(resync));
     let is = |kind: &str| {
         let condition = status.conditions.iter().find(|c| c.kind == kind);
         condition.map_or(ConditionStatus::Unknown, |c| c.status)

@@ -18,6 +18,7 @@ use self::{storage::storage_bound, workload::diagnose};
 use super::{
     access::Answers,
     authentication::Applied,
+    ca_replacement,
     dereference::{Observed, Workload},
     disruption::Evictions,
     growth::Refusal,
@@ -115,6 +116,7 @@ pub(crate) fn status(
     findings.extend(shards::replicated(outcome));
     findings.extend(logs);
     findings.extend(applied);
+    findings.extend(ca_replacement::finding(observed, now));
     findings.extend(outcome.outside.finding.clone());
     let known = observed.cluster.status.as_ref();
     let live = outcome.workload.stateful_set.as_ref();

@@ -40,6 +40,7 @@ pub(super) fn observed(spec: &Value) -> Observed {
         server_certificate: None,
         admin_token: None,
         ca_bundle: None,
+        broker_trust: None,
         outside_service: None,
         budget: None,
         workload: Workload::default(),

@@ -27,7 +27,7 @@ use crate::{
     context::{Context, Place},
     controllers::Reconciler as _,
     fake_api::FakeApi,
-    fake_broker::{Asked, FakeBroker, certificates},
+    fake_broker::{Asked, FakeBroker, certificates, in_secret},
     metrics::Metrics,
     retry::ReconcileError,
 };
@@ -36,7 +36,7 @@ const STREAMS: usize = 50;
 /// As many as a controller reconciles at once.
 const AT_ONCE: usize = 8;
 const CLUSTER: &str = "/apis/felix.dev/v1alpha1/namespaces/ns/felixclusters/demo";
-const CA: &str = "/api/v1/namespaces/ns/configmaps/demo-ca";
+const CA: &str = "/api/v1/namespaces/ns/secrets/demo-tls";
 const TOKEN: &str = "/api/v1/namespaces/ns/secrets/demo-admin-token";
 const POD: &str = "/api/v1/namespaces/ns/pods/demo-broker-0";
 const NO_CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----\nbm9uZQ==\n-----END CERTIFICATE-----\n";
@@ -131,7 +131,7 @@ async fn lab_with(
     api.put("/api/v1/namespaces/ns", json!({ "metadata": { "name": "ns" } }));
     api.put(
         CA,
-        json!({ "metadata": { "name": "demo-ca" }, "data": { "ca.crt": broker.ca } }),
+        json!({ "metadata": { "name": "demo-tls" }, "data": { "ca.crt": in_secret(&broker.ca) } }),
     );
     // "secret" in base64.
     api.put(
@@ -362,12 +362,12 @@ async fn another_token_and_another_ca_are_used_at_once_whether_a_watch_has_told_
             "none that was made with another token is used on"
         );
     }
-    let (other_ca, _) = certificates();
-    lab.edit(CA, "/data/ca.crt", json!(other_ca));
+    let (other_ca, ..) = certificates();
+    lab.edit(CA, "/data/ca.crt", in_secret(&other_ca));
     lab.change_is_told(CA);
     lab.reconcile("stream-0").await;
     assert_eq!(lab.ready("stream-0"), "ClusterNotReady");
-    lab.edit(CA, "/data/ca.crt", json!(lab.broker.ca));
+    lab.edit(CA, "/data/ca.crt", in_secret(&lab.broker.ca));
     lab.reconcile("stream-0").await;
     assert_eq!(lab.ready("stream-0"), "Serving");
 }
@@ -465,7 +465,7 @@ async fn a_release_that_is_never_answered_is_given_up() {
 async fn a_ca_bundle_that_cannot_be_used_is_told_and_looked_at_once_for_all() {
     let lab = lab(3).await;
     lab.reconcile_all().await;
-    lab.edit(CA, "/data/ca.crt", json!(NO_CERTIFICATE));
+    lab.edit(CA, "/data/ca.crt", in_secret(NO_CERTIFICATE));
     lab.change_is_told(CA);
     lab.count_from_here();
     lab.reconcile_all().await;
@@ -476,7 +476,7 @@ async fn a_ca_bundle_that_cannot_be_used_is_told_and_looked_at_once_for_all() {
     let asked = lab.api.take_requests();
     let looks = asked.iter().filter(|asked| asked.ends_with(CLUSTER)).count();
     assert_eq!(looks, 1, "{asked:#?}");
-    lab.edit(CA, "/data/ca.crt", json!(lab.broker.ca));
+    lab.edit(CA, "/data/ca.crt", in_secret(&lab.broker.ca));
     pass(Duration::from_secs(5)).await;
     lab.reconcile("stream-0").await;
     assert_eq!(lab.ready("stream-0"), "Serving");
@@ -488,7 +488,7 @@ async fn a_stream_that_goes_says_that_the_ca_bundle_cannot_be_used_and_ends_with
     let stream = path("stream-0");
     lab.edit(&stream, "/spec/deletionPolicy", json!("Delete"));
     lab.reconcile("stream-0").await;
-    lab.edit(CA, "/data/ca.crt", json!(NO_CERTIFICATE));
+    lab.edit(CA, "/data/ca.crt", in_secret(NO_CERTIFICATE));
     lab.edit(
         &stream,
         "/metadata/deletionTimestamp",

@@ -22,11 +22,14 @@ pub(super) fn ca(cluster: &ValidatedCluster, material: &Material) -> Secret {
     Secret {
         metadata,
         type_: Some("kubernetes.io/tls".to_owned()),
-        data: Some(data([
-            ("ca.crt", &material.bundle_pem()),
-            ("tls.crt", &material.ca.certificate),
-            ("tls.key", &material.ca.key),
-        ])),
+        data: Some(data(
+            [
+                ("ca.crt", &material.bundle_pem()),
+                ("tls.crt", &material.ca.certificate),
+                ("tls.key", &material.ca.key),
+            ],
+            material.replacement.entries(),
+        )),
         ..Secret::default()
     }
 }
@@ -45,11 +48,14 @@ pub(super) fn server_certificate(cluster: &ValidatedCluster, material: &Material
     Secret {
         metadata: owned(cluster, cluster.names.server_certificate()),
         type_: Some("kubernetes.io/tls".to_owned()),
-        data: Some(data([
-            ("ca.crt", &material.bundle_pem()),
-            ("tls.crt", &material.server.certificate),
-            ("tls.key", &material.server.key),
-        ])),
+        data: Some(data(
+            [
+                ("ca.crt", &material.bundle_pem()),
+                ("tls.crt", &material.server.certificate),
+                ("tls.key", &material.server.key),
+            ],
+            material.replacement.request_entry(),
+        )),
         ..Secret::default()
     }
 }
@@ -59,14 +65,19 @@ pub(super) fn admin_token(cluster: &ValidatedCluster, material: &Material) -> Se
     Secret {
         metadata: owned(cluster, cluster.names.admin_token()),
         type_: Some("Opaque".to_owned()),
-        data: Some(data([("token", &material.admin_token)])),
+        data: Some(data([("token", &material.admin_token)], None)),
         ..Secret::default()
     }
 }
 
-fn data<const N: usize>(entries: [(&str, &String); N]) -> BTreeMap<String, ByteString> {
+fn data<const N: usize>(
+    entries: [(&'static str, &String); N],
+    more: impl IntoIterator<Item = (&'static str, String)>,
+) -> BTreeMap<String, ByteString> {
     entries
+        .map(|(key, text)| (key, text.clone()))
         .into_iter()
-        .map(|(key, text)| (key.to_owned(), ByteString(text.clone().into_bytes())))
+        .chain(more)
+        .map(|(key, text)| (key.to_owned(), ByteString(text.into_bytes())))
         .collect()
 }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::build;
 use crate::cluster::{
-    material::{KeyPairPem, Material},
+    material::{KeyPairPem, Material, Replacement},
     storage::ClaimTemplate,
     template::choose,
     test_support::{defaults, observed, validated},
@@ -19,6 +19,7 @@ fn material() -> Material {
     Material {
         ca: pair("CA"),
         bundle: vec!["CA certificate\n".to_owned(), "older CA certificate\n".to_owned()],
+        replacement: Replacement::default(),
         server: pair("server"),
         admin_token: "token".to_owned(),
     }

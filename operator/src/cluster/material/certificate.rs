@@ -6,10 +6,11 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType,
 };
+use ring::digest::{SHA256, digest};
 use time::OffsetDateTime;
 use x509_parser::{extensions::GeneralName, parse_x509_certificate, pem::Pem};
 
-use super::{KeyPairPem, MaterialError};
+use super::{KeyPairPem, MaterialError, hex};
 
 /// A new CA for a cluster.
 pub(super) fn new_ca(
@@ -86,9 +87,9 @@ pub(super) fn split(pem: &str) -> Vec<String> {
 
 /// What is of interest in a certificate.
 pub(super) struct Parsed {
-    pub(super) is_ca: bool,
-    pub(super) not_before: OffsetDateTime,
-    pub(super) not_after: OffsetDateTime,
+    is_ca: bool,
+    not_before: OffsetDateTime,
+    not_after: OffsetDateTime,
     pub(super) names: BTreeSet<String>,
     public_key: Vec<u8>,
     der: Vec<u8>,
@@ -112,6 +113,16 @@ impl Parsed {
             public_key: certificate.public_key().raw.to_vec(),
             der: pem.contents.clone(),
         })
+    }
+
+    /// Whether it is a CA that has not expired.
+    pub(super) fn is_valid_ca(&self, now: OffsetDateTime) -> bool {
+        self.is_ca && self.not_after > now
+    }
+
+    /// Its SHA-256 in hexadecimal digits, as brokers name it.
+    pub(super) fn fingerprint(&self) -> String {
+        hex(digest(&SHA256, &self.der).as_ref())
     }
 
     /// Whether two thirds of its life have passed.

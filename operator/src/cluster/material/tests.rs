@@ -1,11 +1,14 @@
 //! Which keys stay and which are made, checked with the TLS library that brokers and clients use.
 
+mod replacement;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use k8s_openapi::{
     ByteString,
     api::core::v1::{ConfigMap, Secret},
 };
+use kube::ResourceExt as _;
 use rustls::{
     RootCertStore,
     client::{WebPkiServerVerifier, danger::ServerCertVerifier as _},
@@ -16,7 +19,7 @@ use time::{Duration, OffsetDateTime};
 
 use super::{Made, Material, SERVER_LIFE, keep, make};
 use crate::cluster::{
-    dereference::Observed,
+    dereference::{Observed, secret_text},
     test_support::{defaults, observed},
     validate::{ValidatedCluster, validate},
 };
@@ -46,15 +49,21 @@ fn secret(entries: &[(&str, &str)]) -> Secret {
 /// Puts the material where the operator puts it.
 fn store(observed: &mut Observed, material: &Material) {
     let bundle = material.bundle_pem();
-    let pair = |pair: &super::KeyPairPem| {
-        secret(&[
-            ("tls.crt", &pair.certificate),
+    let pair = |pair: &super::KeyPairPem, more: Vec<(&str, String)>| {
+        let mut entries = vec![
+            ("tls.crt", pair.certificate.as_str()),
             ("tls.key", &pair.key),
             ("ca.crt", &bundle),
-        ])
+        ];
+        entries.extend(more.iter().map(|(key, text)| (*key, text.as_str())));
+        secret(&entries)
     };
-    observed.ca = Some(pair(&material.ca));
-    observed.server_certificate = Some(pair(&material.server));
+    let replacement = &material.replacement;
+    observed.ca = Some(pair(&material.ca, replacement.entries()));
+    observed.server_certificate = Some(pair(
+        &material.server,
+        Vec::from_iter(replacement.request_entry()),
+    ));
     observed.admin_token = Some(secret(&[("token", &material.admin_token)]));
     let data = BTreeMap::from([("ca.crt".to_owned(), bundle)]);
     observed.ca_bundle = Some(ConfigMap {
@@ -214,7 +223,7 @@ fn a_lost_ca_key_is_made_again_and_old_clients_go_on() {
 }
 
 #[test]
-fn the_old_ca_is_known_from_any_one_of_the_places_that_hold_it() {
+fn the_old_ca_is_known_from_the_secret_of_the_server() {
     let (mut observed, cluster) = cluster();
     let (first, _) = renew(&observed, &cluster, now());
     store(&mut observed, &first);

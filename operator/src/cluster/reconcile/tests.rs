@@ -1,6 +1,7 @@
 //! Whole reconciles against an API server in memory: idle, healed, interrupted at every write.
 
 mod authentication;
+mod ca;
 mod claims;
 mod growth;
 mod maintenance;
@@ -21,6 +22,7 @@ use crate::{
     cluster::test_support::validated,
     config::{Cli, Command},
     fake_api::{FakeApi, Moment},
+    fake_broker::{FakeBroker, in_secret},
     metrics::Metrics,
 };
 
@@ -120,6 +122,18 @@ impl Lab {
         pod["status"] = json!({ "podIP": null, "conditions": [{ "type": "Ready", "status": "True" }] });
         self.api.put(STATEFUL_SET, set);
         self.api.put(POD, pod);
+        self.settle().await;
+    }
+
+    /// Makes the CA of this broker the cluster's only one.
+    async fn take_ca_of(&self, broker: &FakeBroker) {
+        let (ca, key) = (in_secret(&broker.ca), in_secret(&broker.ca_key));
+        self.edit(
+            CA,
+            "/data",
+            json!({ "ca.crt": ca, "tls.crt": ca, "tls.key": key }),
+        );
+        self.api.remove(SERVER);
         self.settle().await;
     }
 
@@ -231,7 +245,8 @@ async fn every_child_that_is_deleted_comes_back_as_it_was() {
         .into_iter()
         .filter(|path| path.ends_with("/demo") || path.contains("/demo-"))
     {
-        if path != CLUSTER {
+        // A lost CA is replaced, which takes time.
+        if path != CLUSTER && path != CA {
             lab.api.remove(&path);
             lab.settle().await;
             assert_eq!(lab.objects(), before, "{path}");

@@ -11,7 +11,7 @@ use crate::{
 /// A cluster whose broker answers.
 pub(super) struct Served {
     pub(super) lab: Lab,
-    broker: FakeBroker,
+    pub(super) broker: FakeBroker,
     /// The body of the last PUT. Null stands for a broker that knows no tokens.
     pub(super) put: Arc<Mutex<Value>>,
 }
@@ -40,11 +40,7 @@ pub(super) async fn served() -> Served {
     let mut lab = lab(&spec());
     lab.context.admin_port = broker.address.port();
     lab.serve().await;
-    lab.edit(
-        "/api/v1/namespaces/ns/configmaps/demo-ca",
-        "/data/ca.crt",
-        json!(broker.ca),
-    );
+    lab.take_ca_of(&broker).await;
     lab.edit(POD, "/status/podIP", json!("127.0.0.1"));
     lab.api
         .put(DISCOVERY_PATH, json!({ "issuer": "https://api.example.com" }));

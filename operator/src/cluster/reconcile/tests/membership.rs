@@ -36,11 +36,7 @@ pub(super) async fn single(broker: &FakeBroker) -> Lab {
     let mut lab = lab(&spec);
     lab.context.admin_port = broker.address.port();
     lab.serve().await;
-    lab.edit(
-        "/api/v1/namespaces/ns/configmaps/demo-ca",
-        "/data/ca.crt",
-        json!(broker.ca),
-    );
+    lab.take_ca_of(broker).await;
     // From here on, only the operator's own hash tells whether a pod is up to date.
     lab.edit(STATEFUL_SET, "/status/updateRevision", json!("another"));
     lab

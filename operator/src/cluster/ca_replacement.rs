@@ -1,0 +1,172 @@
+//! Asks the brokers how far they have followed the replacement of the CA, and words the condition that tells its step.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use felix_crds::{Condition, ConditionStatus, Finding};
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use time::OffsetDateTime;
+
+use super::{
+    access::{credentials, endpoint},
+    build::has_peers,
+    dereference::{BrokerTrust, Observed},
+    material::{Authority, Step, requested},
+    restart,
+};
+use crate::{
+    broker_api::{BrokerApi, BrokerApiError, BrokerInfo, Endpoint},
+    context::Context,
+    names::{REPLACE_CA, REPLACE_CA_DELAY},
+};
+
+/// Whether only the newest CA is trusted. A cluster has it while its CA is replaced, and while it has the annotation.
+pub(crate) const CA_REPLACED: &str = "CaReplaced";
+const WAITING_FOR_CLIENTS: &str = "WaitingForClients";
+const WAITING_FOR_BROKERS: &str = "WaitingForBrokers";
+
+/// No watch tells when a broker has read its files, or when the clients' time is over.
+const BROKERS_SOON: Duration = Duration::from_secs(3);
+const CLIENTS_LATER: Duration = Duration::from_secs(60);
+
+/// What each running broker shows and trusts, by its pod. `None`: the present step does not depend on that.
+pub(super) async fn ask_brokers(
+    context: &Context,
+    observed: &Observed,
+) -> Result<Option<BTreeMap<String, BrokerTrust>>, kube::Error> {
+    let now = OffsetDateTime::now_utc();
+    let authority = Authority::read(observed, now);
+    let step = authority.step(observed, now);
+    let (Step::Trusting | Step::Switching | Step::Withdrawing, Some(newest)) = (step, authority.newest())
+    else {
+        return Ok(None);
+    };
+    let Some(credentials) = credentials(context, &observed.names).await? else {
+        return Ok(None);
+    };
+    // A broker that starts later reads the files as they are then.
+    let running = observed.workload.pods.iter().filter(|pod| is_running(pod));
+    let answers = running.filter_map(|pod| {
+        let endpoint = endpoint(pod, context.admin_port, &observed.names, &credentials)?;
+        Some(async move { (pod.name_any(), ask(context, pod, endpoint, newest).await) })
+    });
+    Ok(Some(join_all(answers).await.into_iter().collect()))
+}
+
+fn is_running(pod: &Pod) -> bool {
+    let statuses = pod.status.iter();
+    let mut containers = statuses.flat_map(|status| status.container_statuses.iter().flatten());
+    let has_started = containers.any(|container| container.started == Some(true));
+    (has_started || restart::is_ready(pod)) && !restart::is_leaving(pod)
+}
+
+async fn ask(context: &Context, pod: &Pod, endpoint: Endpoint, newest: &str) -> BrokerTrust {
+    if let Some(error) = context.silences.of(&endpoint.pod) {
+        return BrokerTrust::NoAnswer(error);
+    }
+    let answer = about_itself(endpoint.clone()).await;
+    context.silences.heed(&endpoint.pod, answer.as_ref().err());
+    let only_newest = Endpoint {
+        ca_bundle: newest.to_owned(),
+        ..endpoint
+    };
+    match answer {
+        Ok(info) => BrokerTrust::Answered {
+            // The admin API shows the same certificate as the ports for clients and peers.
+            shows_newest: about_itself(only_newest).await.is_ok(),
+            has_peers: has_peers(pod.spec.as_ref()),
+            peer_cas: info.peer_cas,
+        },
+        Err(error) => BrokerTrust::NoAnswer(error.to_string()),
+    }
+}
+
+async fn about_itself(endpoint: Endpoint) -> Result<BrokerInfo, BrokerApiError> {
+    BrokerApi::new(endpoint)?.broker().await
+}
+
+/// The condition CaReplaced. `now` is an RFC 3339 time stamp.
+pub(super) fn finding(observed: &Observed, now: &str) -> Option<Finding> {
+    let now = OffsetDateTime::from_unix_timestamp(now.parse::<jiff::Timestamp>().ok()?.as_second()).ok()?;
+    let authority = Authority::read(observed, now);
+    let step = authority.step(observed, now);
+    let ca = observed.names.ca();
+    let no = |reason, message: String| Some(Finding::no(CA_REPLACED, reason, message));
+    let awaited = match &step {
+        Step::Settled => {
+            let value = requested(observed)?;
+            let message = format!("only the new CA is trusted, as {REPLACE_CA}={value} asks");
+            return Some(Finding::yes(CA_REPLACED, "Replaced", message));
+        }
+        // The first CA of a cluster replaces none.
+        Step::Making if observed.ca.is_none() && observed.server_certificate.is_none() => return None,
+        Step::Making | Step::Publishing => {
+            return no(
+                "Pending",
+                format!("step 1 of 3: a new CA is added to ConfigMap {ca}, unless spec.paused is true"),
+            );
+        }
+        Step::InvalidDelay(error) => {
+            return no("InvalidDelay", format!("annotation {REPLACE_CA_DELAY}: {error}"));
+        }
+        Step::WaitingForClients { until } => {
+            let until = jiff::Timestamp::from_second(until.unix_timestamp()).unwrap_or(jiff::Timestamp::MAX);
+            let earlier = if authority.has_previous_key() {
+                ""
+            } else {
+                ", or with their next certificate, because the old CA's key is lost"
+            };
+            return no(
+                WAITING_FOR_CLIENTS,
+                format!(
+                    "step 1 of 3: ConfigMap {ca} has a new CA beside the old one. Renew all copies of it: the brokers switch \
+                     to the new CA at {until}{earlier}"
+                ),
+            );
+        }
+        Step::Trusting => "step 1 of 3: all brokers have to trust the new CA",
+        Step::Switching => "step 2 of 3: all brokers have to show a certificate from the new CA",
+        Step::Withdrawing => "step 3 of 3: all brokers have to stop trusting the old CA",
+    };
+    let mut brokers = observed.broker_trust.iter().flatten();
+    let (reason, obstacle) = brokers
+        .find(|(_, broker)| !authority.is_followed_by(&step, broker))
+        .map_or((WAITING_FOR_BROKERS, String::new()), |(pod, broker)| {
+            explain(&step, pod, broker)
+        });
+    no(reason, format!("{awaited}{obstacle}"))
+}
+
+/// Why a broker has not followed.
+fn explain(step: &Step, pod: &str, broker: &BrokerTrust) -> (&'static str, String) {
+    match broker {
+        BrokerTrust::NoAnswer(error) => (
+            "NoAnswer",
+            format!(". Pod {pod} does not answer: {error}. If its node is gone, delete the pod"),
+        ),
+        BrokerTrust::Answered { peer_cas: None, .. } if *step == Step::Withdrawing => (
+            "BrokerTooOld",
+            format!(
+                ". The image of pod {pod} is too old to end the links that were made under the old CA. Set spec.image to a \
+                 newer one"
+            ),
+        ),
+        BrokerTrust::Answered { .. } => (
+            WAITING_FOR_BROKERS,
+            format!(". Kubernetes brings the files to pod {pod} within two minutes"),
+        ),
+    }
+}
+
+/// When a replacement needs the next look, if one is under way.
+pub(super) fn next_look(conditions: &[Condition]) -> Option<Duration> {
+    let condition = conditions
+        .iter()
+        .find(|condition| condition.kind == CA_REPLACED)?;
+    match condition.reason.as_str() {
+        _ if condition.status == ConditionStatus::True => None,
+        WAITING_FOR_BROKERS => Some(BROKERS_SOON),
+        _ => Some(CLIENTS_LATER),
+    }
+}
