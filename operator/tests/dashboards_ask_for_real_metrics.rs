@@ -47,10 +47,10 @@ fn known_metrics() -> BTreeSet<String> {
     known
 }
 
-/// Every word in a query that begins as our metrics do.
+/// Every word in a query that begins as our metrics do, except for the label.
 fn metrics_in(query: &str) -> impl Iterator<Item = &str> {
     let words = query.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
-    words.filter(|word| word.starts_with("felix_"))
+    words.filter(|word| word.starts_with("felix_") && *word != "felix_cluster")
 }
 
 fn panels(dashboard: &Value) -> impl Iterator<Item = &Value> {
@@ -63,6 +63,36 @@ fn panels(dashboard: &Value) -> impl Iterator<Item = &Value> {
 
 fn text<'a>(value: &'a Value, key: &str) -> &'a str {
     value[key].as_str().unwrap_or_default()
+}
+
+fn alert_queries() -> Vec<String> {
+    let alerts = fs::read_to_string(root().join("charts/felix/alerts.yaml")).unwrap();
+    let queries = alerts
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("expr: "));
+    queries.map(str::to_owned).collect()
+}
+
+#[test]
+fn the_label_cluster_is_read_only_for_an_older_operator_and_always_for_its_metrics() {
+    const RELEASED: [&str; 4] = [
+        "felix_cluster_ready",
+        "felix_cluster_ready_brokers",
+        "felix_cluster_streams",
+        "felix_cluster_lost_streams",
+    ];
+    let mut queries = alert_queries();
+    for (_, dashboard) in dashboards() {
+        let targets = panels(&dashboard).flat_map(|panel| panel["targets"].as_array().unwrap());
+        queries.extend(targets.map(|target| text(target, "expr").to_owned()));
+    }
+    for query in queries {
+        let words = query.split(|c: char| !(c.is_ascii_alphanumeric() || "_$".contains(c)));
+        let uses = words.filter(|word| *word == "cluster").count();
+        let fallbacks = query.matches(r#"felix_cluster="""#).count();
+        let released = metrics_in(&query).filter(|name| RELEASED.contains(name)).count();
+        assert_eq!((uses, released), (fallbacks, 2 * fallbacks), "{query}");
+    }
 }
 
 #[test]
@@ -93,13 +123,9 @@ fn every_query_asks_for_metrics_that_exist() {
 #[test]
 fn every_alert_asks_for_metrics_that_exist() {
     let known = known_metrics();
-    let alerts = fs::read_to_string(root().join("charts/felix/alerts.yaml")).unwrap();
-    let queries: Vec<_> = alerts
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix("expr: "))
-        .collect();
+    let queries = alert_queries();
     assert!(queries.len() >= 6, "{queries:?}");
-    for query in queries {
+    for query in &queries {
         assert!(
             metrics_in(query).count() >= 1 && metrics_in(query).all(|m| known.contains(m)),
             "{query}"
