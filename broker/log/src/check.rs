@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, io, ops::Range, path::Path};
 use felix_wire::Offset;
 
 use crate::{
-    journal::{file::read_entries, replay::is_journal},
-    machine::{Machine, if_found},
+    audit::{Audit, FileDamage},
+    machine::Machine,
+    notes::{Note, Notes},
     paths::ShardKey,
     recovery::survey::Folder,
     state_file::{Loaded, StateFile},
@@ -28,10 +29,32 @@ pub struct Checked {
 pub enum Finding {
     /// These records were safe once, and are lost.
     Damaged(Range<Offset>),
+    /// The last segment, which began at this offset, is missing. Nobody knows where it ended.
+    MissingLastSegment(Offset),
     /// The state file is damaged. That loses no record.
     DamagedStateFile,
+    /// The state file is missing. That loses no record.
+    MissingStateFile,
     /// So many bytes behind the last good batch are not known to have been safe. A crash leaves such bytes.
     IncompleteWrite(u64),
+}
+
+/// The batches that the journal has of one log.
+#[derive(Default)]
+struct InJournal {
+    offsets: Vec<Range<Offset>>,
+    /// The highest of their marks.
+    synced: Offset,
+}
+
+/// Checks the journal and the notes in the folder `root`.
+pub fn check_shared_files(machine: &dyn Machine, root: &Path) -> io::Result<Vec<FileDamage>> {
+    let mut audit = Audit::begin(machine, root)?;
+    audit.read_notes()?;
+    for name in audit.journals() {
+        audit.read_journal(&name)?;
+    }
+    Ok(audit.damage)
 }
 
 /// Checks logs in the folder `root`, each when the iterator comes to it.
@@ -40,41 +63,57 @@ pub fn check<'a>(
     root: &'a Path,
     shards: impl IntoIterator<Item = ShardKey> + 'a,
 ) -> io::Result<impl Iterator<Item = io::Result<Checked>> + 'a> {
-    let mut in_journal: BTreeMap<ShardKey, Vec<Range<Offset>>> = BTreeMap::new();
-    let names = if_found(machine.list(root))?.unwrap_or_default();
-    for name in names.iter().filter(|name| is_journal(name)) {
-        for entry in read_entries(machine, &root.join(name))?.0 {
+    let mut in_journal: BTreeMap<ShardKey, InJournal> = BTreeMap::new();
+    let (mut audit, notes) = (Audit::begin(machine, root)?, Notes::default());
+    notes.learn(audit.read_notes()?);
+    for name in audit.journals() {
+        let contents = audit.read_journal(&name)?;
+        notes.learn(contents.notes);
+        for entry in contents.batches {
             let offsets = entry.batch.base_offset()..entry.batch.next_offset();
-            in_journal
-                .entry(ShardKey::of(&entry.batch))
-                .or_default()
-                .push(offsets);
+            let own = in_journal.entry(ShardKey::of(&entry.batch)).or_default();
+            own.offsets.push(offsets);
+            own.synced = own.synced.max(entry.batch.stamp().synced);
         }
     }
     Ok(shards.into_iter().map(move |shard| {
         let mut in_journal = in_journal.remove(&shard).unwrap_or_default();
-        in_journal.sort_by_key(|offsets| offsets.start);
-        check_log(machine, root, shard, &in_journal)
+        in_journal.offsets.sort_by_key(|offsets| offsets.start);
+        let mut folder = Folder::list(machine, root, shard)?;
+        folder.marked_first.take_if(|_| !audit.trusts_markers);
+        check_log(
+            folder,
+            StateFile::load(machine, root, shard)?,
+            notes.of(shard),
+            &in_journal,
+        )
     }))
 }
 
 fn check_log(
-    machine: &dyn Machine,
-    root: &Path,
-    shard: ShardKey,
-    in_journal: &[Range<Offset>],
+    mut folder: Folder<'_>,
+    state: Loaded,
+    note: Note,
+    in_journal: &InJournal,
 ) -> io::Result<Checked> {
-    let folder = Folder::list(machine, root, shard)?;
-    let mut findings = Vec::new();
-    let mark = match StateFile::load(machine, root, shard)? {
-        Loaded::Good(state) => state.end.offset,
-        Loaded::Missing => Offset::ZERO,
-        Loaded::Damaged => {
-            findings.push(Finding::DamagedStateFile);
-            Offset::ZERO
-        }
+    let (state, finding) = match state {
+        Loaded::Good(state) => (state, None),
+        Loaded::NeverWritten => (StateFile::default(), None),
+        Loaded::Missing => (StateFile::default(), Some(Finding::MissingStateFile)),
+        Loaded::Damaged => (StateFile::default(), Some(Finding::DamagedStateFile)),
     };
-    let (start, mut batches) = (folder.start_for(Offset::ZERO), 0);
+    let mut findings = Vec::from_iter(finding);
+    let mut mark = state.end.offset.max(note.answered);
+    if note.copy > 0 {
+        folder.answered = Some(note.answered);
+    } else {
+        mark = mark.max(in_journal.synced);
+        findings.extend(folder.missing_last(&state).map(Finding::MissingLastSegment));
+    }
+    let (mut start, mut batches) = (folder.start_for(Offset::ZERO), 0);
+    if let Some(first) = folder.missing_first() {
+        start.0.offset = first;
+    }
     let survey = folder.survey(start, mark, |_| {
         batches += 1;
         Ok(())
@@ -83,7 +122,7 @@ fn check_log(
     let lost = survey
         .damaged
         .iter()
-        .flat_map(|damaged| without(damaged.clone(), in_journal));
+        .flat_map(|damaged| without(damaged.clone(), &in_journal.offsets));
     findings.extend(lost.map(Finding::Damaged));
     let rest = folder
         .segments

@@ -164,7 +164,7 @@ impl Disk {
         Ok(self.machine.space(&self.root)?.free >= bytes + self.sizes.margin)
     }
 
-    /// Makes a file that is whole or absent after a crash, in place of any file of that name.
+    /// Makes a file that is whole or absent after a crash, in place of any file of that name, and then its marker.
     pub(crate) fn replace(
         &self,
         path: &Path,
@@ -188,9 +188,13 @@ impl Disk {
             return Err(error);
         }
         self.machine.rename(&temporary, path)?;
-        self.machine
-            .sync_folder(path.parent().unwrap_or(&self.root))
-            .map(|()| self.note_progress())
+        let folder = path.parent().unwrap_or(&self.root);
+        self.machine.sync_folder(folder)?;
+        if self.mark(path)? {
+            self.machine.sync_folder(folder)?;
+        }
+        self.note_progress();
+        Ok(())
     }
 }
 

@@ -4,13 +4,18 @@
 //! nothing ever waits for the journal.
 
 pub(crate) mod file;
+mod head;
+pub(crate) mod read;
 pub(crate) mod replay;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     io, mem,
     path::PathBuf,
-    sync::{Arc, Mutex, Weak},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use crate::{
@@ -30,6 +35,7 @@ pub(crate) struct Journal {
     current: Mutex<Option<Current>>,
     empty: Mutex<Vec<JournalFile>>,
     full: Mutex<Vec<PathBuf>>,
+    is_progress_due: AtomicBool,
 }
 
 struct Current {
@@ -61,7 +67,22 @@ impl Journal {
     /// Takes the current file for full.
     pub(crate) fn close(&self) {
         let current = lock(&self.current).take();
-        lock(&self.full).extend(current.map(|current| current.file.path));
+        lock(&self.full).extend(current.map(Current::close));
+    }
+
+    /// Has the next call of [`Self::commit`] record the progress of the current file. Says whether that is news.
+    pub(crate) fn ask_for_progress(&self) -> bool {
+        !self.is_progress_due.swap(true, Relaxed)
+    }
+
+    /// Ends all commits. If both files are empty, each says so, and the loss of the other then costs nothing.
+    pub(crate) fn stop(&self) {
+        let files = mem::take(&mut *lock(&self.empty));
+        if files.len() == replay::FILES.len()
+            && let Err(error) = files.into_iter().try_for_each(JournalFile::record_stop)
+        {
+            tracing::warn!(%error, "the journal cannot record that the broker has stopped");
+        }
     }
 
     /// Whether the current file has batches of a shard, or if `or_notes` any entry of it.
@@ -74,11 +95,17 @@ impl Journal {
     /// Commits all notes, and what waits in these logs as far as it is small and fits. Says whether a file has become full.
     pub(crate) fn commit(&self, disk: &Disk, logs: &[Arc<ShardLog>]) -> bool {
         let mut current = lock(&self.current);
+        if self.is_progress_due.swap(false, Relaxed)
+            && let Some(current) = current.as_mut()
+        {
+            // The next tick tries again. If the disk has failed, the next commit finds that.
+            current.file.record_progress().ok();
+        }
         let mut notes = disk.notes.take_waiting();
         let note_bytes = (notes.len() * NOTE_ENTRY_LEN) as u64;
         let full = current.take_if(|current| current.file.room() < disk.sizes.small_commit.max(note_bytes));
         let mut has_become_full = full.is_some();
-        lock(&self.full).extend(full.map(|full| full.file.path));
+        lock(&self.full).extend(full.map(Current::close));
         if current.is_none() {
             *current = lock(&self.empty).pop().map(|file| Current {
                 file,
@@ -115,6 +142,8 @@ fn tell_of_notes(notes: &Waiting, failure: Option<&io::Error>) {
     for (note, log) in notes {
         match failure {
             None => log.noted(note.serial),
+            // Nothing waits for the note of a log without replicas.
+            Some(_) if !log.is_replicated() => {}
             Some(error) if is_lack(error) => log.stall(error, Some(*note)),
             Some(error) => log.fail(error),
         }
@@ -122,6 +151,12 @@ fn tell_of_notes(notes: &Waiting, failure: Option<&io::Error>) {
 }
 
 impl Current {
+    fn close(mut self) -> PathBuf {
+        // Without it, only damage to the last commit goes unnoticed.
+        self.file.record_progress().ok();
+        self.file.path
+    }
+
     /// After an error the file takes no more entries.
     fn commit<'a>(
         &mut self,
@@ -152,8 +187,7 @@ impl Current {
             return Ok(());
         }
         let numbered = notes.iter().map(|(note, _)| *note);
-        let noted = self.file.write_notes(numbered.clone());
-        if let Err(error) = noted.and_then(|()| self.file.commit(disk, &batches)) {
+        if let Err(error) = self.file.commit(disk, numbered.clone(), &batches) {
             // These fail before anybody else has their turn, who would write behind batches that are not safe.
             for (mut turn, own) in written {
                 turn.put_back(&batches[own]);
@@ -163,7 +197,9 @@ impl Current {
                 tell_of_notes(notes, Some(&error));
             } else {
                 let users = self.users.values().filter_map(Weak::upgrade);
-                users.for_each(|log| log.fail(&error));
+                users
+                    .filter(|log| self.with_batches.contains(&log.key) || log.is_replicated())
+                    .for_each(|log| log.fail(&error));
             }
             return Err(error);
         }

@@ -44,7 +44,7 @@ impl Volume {
         let last_segment = folder.segments.last().map_or(Offset::ZERO, |(base, _)| *base);
         Ok(Some(match StateFile::load(&*disk.machine, &disk.root, key)? {
             Loaded::Good(state) => state.end.offset.max(last_segment),
-            Loaded::Missing | Loaded::Damaged => last_segment,
+            Loaded::NeverWritten | Loaded::Missing | Loaded::Damaged => last_segment,
         }))
     }
 

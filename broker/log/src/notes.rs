@@ -1,10 +1,11 @@
-//! What replicated logs remember beside their batches. A note is made safe in the journal, with the sync of the small commits.
+//! What logs remember beside their batches: how far they were safe, and a replica's votes. A note is made safe in the journal, with the sync of the small commits.
 //! Before the journal forgets it, the newest notes of all logs are written to one file.
 
 use std::{
     collections::BTreeMap,
     io::{self, IoSlice},
     mem,
+    path::Path,
     sync::{Arc, Mutex, Weak},
 };
 
@@ -12,10 +13,11 @@ use bytes::{Buf, BufMut};
 use felix_wire::{Incarnation, Offset, ShardId, Term};
 
 use crate::{
+    audit::Cost,
     disk::Disk,
     frame::checksum,
     lock,
-    machine::{Access, if_found},
+    machine::{Access, Machine, if_found},
     paths::ShardKey,
     shard_log::ShardLog,
 };
@@ -28,7 +30,7 @@ const MAGIC: &[u8] = b"FLXN\x01\0\0\0";
 /// This is enough for a million logs, so no more is read.
 const MAX_BYTES: u64 = 64 << 20;
 
-/// What a copy of a shard has promised to the other copies.
+/// What a copy of a shard has promised to the other copies. A log without replicas uses only `answered`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Note {
     /// The copy that the log belongs to, or 0.
@@ -43,6 +45,23 @@ pub struct Note {
     pub committed: u64,
 }
 
+impl Note {
+    /// A lost copy notes this as committed, so that no log ever satisfies its note.
+    pub const LOST: u64 = u64::MAX;
+    /// This vote says that the journal has lost entries since the log was last opened.
+    const END_LOST: u64 = u64::MAX;
+
+    /// Whether the volume has lost notes, so that nobody knows which copy the log belongs to, or what that has promised.
+    pub const fn is_distrusted(&self) -> bool {
+        self.copy == 0 && self.committed == Self::LOST
+    }
+
+    /// Whether the log may have acknowledged more than its files show.
+    pub(crate) const fn is_end_lost(&self) -> bool {
+        self.vote == Self::END_LOST
+    }
+}
+
 /// A note as it is stored.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Numbered {
@@ -53,6 +72,10 @@ pub(crate) struct Numbered {
 }
 
 impl Numbered {
+    pub(crate) const fn is_of_replica(&self) -> bool {
+        self.note.copy > 0
+    }
+
     pub(crate) fn encode(&self, out: &mut impl BufMut) {
         out.put_u128_le(self.shard.incarnation.0);
         out.put_u32_le(self.shard.shard.0);
@@ -179,24 +202,26 @@ impl Notes {
         lock(&self.state).waiting.remove(&shard);
     }
 
-    pub(crate) fn load(&self, disk: &Disk) -> io::Result<()> {
-        let path = disk.root.join(FILE);
-        let Some(info) = if_found(disk.machine.info(&path))? else {
-            return Ok(());
-        };
-        let bytes = disk
-            .machine
-            .open(&path, Access::Read)?
-            .read_at(0, info.length.min(MAX_BYTES) as usize)?;
-        let body = bytes
-            .split_last_chunk()
-            .filter(|(covered, sum)| u32::from_le_bytes(**sum) == checksum(covered))
-            .and_then(|(covered, _)| covered.strip_prefix(MAGIC))
-            .ok_or_else(|| {
-                io::Error::other("the file `notes` is damaged, so votes are lost; replace the volume")
-            })?;
-        self.learn(body.as_chunks().0.iter().map(Numbered::decode));
-        Ok(())
+    /// Replaces the notes of all logs, and of `shards`, with ones that tell of a loss. It is not known here which logs have replicas.
+    pub(crate) fn distrust(&self, shards: impl Iterator<Item = ShardKey>, cost: Cost) {
+        let mut state = lock(&self.state);
+        state.serial += 1;
+        let known: Vec<ShardKey> = state.safe.keys().copied().collect();
+        for shard in shards.chain(known) {
+            let last = state.safe.get(&shard).map(|safe| safe.note).unwrap_or_default();
+            let note = Note {
+                copy: 0,
+                vote: if cost == Cost::Records {
+                    Note::END_LOST
+                } else {
+                    last.vote
+                },
+                committed: Note::LOST,
+                ..last
+            };
+            let serial = state.serial;
+            state.safe.insert(shard, Numbered { shard, serial, note });
+        }
     }
 
     /// Writes the file, unless the volume has never had a note.
@@ -220,4 +245,20 @@ impl Notes {
             .ok();
         Ok(())
     }
+}
+
+/// The notes in the file, if there is one; `None` if it is damaged.
+pub(crate) fn read(machine: &dyn Machine, root: &Path) -> io::Result<Option<Vec<Numbered>>> {
+    let path = root.join(FILE);
+    let Some(info) = if_found(machine.info(&path))? else {
+        return Ok(Some(Vec::new()));
+    };
+    let bytes = machine
+        .open(&path, Access::Read)?
+        .read_at(0, info.length.min(MAX_BYTES) as usize)?;
+    let body = bytes
+        .split_last_chunk()
+        .filter(|(covered, sum)| u32::from_le_bytes(**sum) == checksum(covered))
+        .and_then(|(covered, _)| covered.strip_prefix(MAGIC));
+    Ok(body.map(|body| body.as_chunks().0.iter().map(Numbered::decode).collect()))
 }

@@ -10,6 +10,7 @@ use crate::{
     frame::{Framed, Place},
     life::lost_between,
     machine::{Access, if_found},
+    recovery::LEAP,
     scanner::Scanner,
     segments::{Segments, Stretch},
     shard_log::ShardLog,
@@ -82,11 +83,18 @@ impl Reader {
         } else {
             return Ok(Read::Batches(Vec::new()));
         };
+        // Most offsets of a leap never had a record.
+        let is_leap =
+            reason == GapReason::Damaged && from.distance_to(to) >= LEAP && !self.log.is_replicated();
         Ok(Read::Gap(Gap {
             from,
             to: Some(to),
             reason,
-            lost: Lost::AtMost(from.distance_to(to)),
+            lost: if is_leap {
+                Lost::Unknown
+            } else {
+                Lost::AtMost(from.distance_to(to))
+            },
         }))
     }
 

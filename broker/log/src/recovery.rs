@@ -1,5 +1,6 @@
 //! Opens the log of a shard. There is no mark of a clean stop, so every opening is a recovery.
 
+mod leap;
 pub(crate) mod survey;
 
 use std::io;
@@ -17,6 +18,8 @@ use crate::{
     segments::{Segment, Segments},
     state_file::{Loaded, StateFile},
 };
+pub use leap::LEAP;
+use leap::{add_segment, leap, replace_first_segment};
 use survey::{Folder, Survey};
 
 /// A log that is safe up to its end.
@@ -37,7 +40,9 @@ pub(crate) fn recover(
     // Folders are made before their stream, so a missing one is lost and not new.
     let Some(mut folder) = if_found(Folder::list(&*disk.machine, &disk.root, shard))? else {
         if !owner.is_replicated() {
-            return Err(io::Error::other(format!("the folder {shard} is missing")));
+            return Err(io::Error::other(format!(
+                "the folder {shard} is missing; put it back and restart the broker, or delete the stream"
+            )));
         }
         owner.recall(Recalled::Hole);
         return Ok(Recovered {
@@ -50,30 +55,27 @@ pub(crate) fn recover(
     if state.place == Place::NOWHERE {
         begin_anew(disk, shard, &mut folder, &mut state)?;
     }
-    folder.answered = owner.is_replicated().then(|| disk.notes.of(shard).answered);
-    let survey = recall(&folder, &state, owner, stops)?;
-    if survey.ends_in_damage() {
+    let note = disk.notes.of(shard);
+    folder.answered = owner.is_replicated().then_some(note.answered);
+    let mut survey = recall(&folder, &state, note.answered, owner, stops)?;
+    // A log that has never had a segment has lost nothing with the journal.
+    let is_end_lost = survey.ends_in_damage()
+        || folder.missing_last(&state).is_some()
+        || (note.is_end_lost() && !folder.segments.is_empty());
+    if !survey.ends_in_damage() {
+        cut_torn_write(disk, shard, &mut folder, &survey)?;
+    }
+    if is_end_lost && !owner.is_replicated() {
+        leap(disk, shard, &mut folder, &mut survey)?;
+        owner.recall(Recalled::Hole);
+    } else if survey.ends_in_damage() {
         // The damaged bytes stay where they are, and the name of a new segment keeps their offsets from being used again.
-        disk.open_segment(shard, survey.end.offset, Access::Create)?;
-        folder.segments.push((
-            survey.end.offset,
-            FileInfo {
-                length: 0,
-                modified: disk.machine.wall_time(),
-            },
-        ));
-    } else if let Some((_, last)) = folder.segments.last_mut() {
-        make_tail_safe(disk, shard, &survey)?;
-        let torn_bytes = last.length - survey.place.position;
-        if torn_bytes > 0 {
-            tracing::info!(%shard, offset = survey.end.offset.0, torn_bytes, "an incomplete write was cut off the log");
-        }
-        last.length = survey.place.position;
+        add_segment(disk, shard, &mut folder, survey.end.offset)?;
     }
-    if !folder.segments.is_empty() {
-        // A killed process may have made a segment without syncing its name.
-        disk.sync_folder(shard)?;
-    }
+    survey
+        .damaged
+        .extend(replace_first_segment(disk, shard, &mut folder)?);
+    sync_names(disk, shard, &folder)?;
     let mut segments = Segments::new(with_ages(disk, shard, &folder.segments)?, survey.end);
     let is_saved = survey.end == state.end && survey.damaged.is_empty();
     for range in state.damaged.into_iter().chain(survey.damaged) {
@@ -87,6 +89,33 @@ pub(crate) fn recover(
     })
 }
 
+fn cut_torn_write(disk: &Disk, shard: ShardKey, folder: &mut Folder<'_>, survey: &Survey) -> io::Result<()> {
+    let Some((_, last)) = folder.segments.last_mut() else {
+        return Ok(());
+    };
+    make_tail_safe(disk, shard, survey)?;
+    let torn_bytes = last.length - survey.place.position;
+    if torn_bytes > 0 {
+        tracing::info!(%shard, offset = survey.end.offset.0, torn_bytes, "an incomplete write was cut off the log");
+    }
+    last.length = survey.place.position;
+    Ok(())
+}
+
+/// Makes the names of the segments last, and has the first one marked.
+fn sync_names(disk: &Disk, shard: ShardKey, folder: &Folder<'_>) -> io::Result<()> {
+    let Some(&(first, _)) = folder.segments.first() else {
+        return Ok(());
+    };
+    // A killed process may have made a segment without syncing its name.
+    disk.sync_folder(shard)?;
+    if folder.marked_first != Some(first) {
+        disk.unmark_first(shard)?;
+        disk.mark_first(shard, first)?;
+    }
+    Ok(())
+}
+
 /// Replaces all segments with an empty one at the end that the state file names.
 fn begin_anew(
     disk: &Disk,
@@ -96,6 +125,8 @@ fn begin_anew(
 ) -> io::Result<()> {
     // A killed process may have left the name of the state file unsynced.
     disk.sync_folder(shard)?;
+    disk.unmark_first(shard)?;
+    folder.marked_first = None;
     for (base, _) in folder.segments.drain(..) {
         disk.machine.remove(&shard.segment(&disk.root, base))?;
     }
@@ -112,9 +143,9 @@ fn begin_anew(
 fn load_state(disk: &Disk, shard: ShardKey) -> io::Result<StateFile> {
     Ok(match StateFile::load(&*disk.machine, &disk.root, shard)? {
         Loaded::Good(state) => state,
-        Loaded::Missing => StateFile::default(),
-        Loaded::Damaged => {
-            tracing::warn!(%shard, "the state file is damaged, so the whole log is read");
+        Loaded::NeverWritten => StateFile::default(),
+        Loaded::Missing | Loaded::Damaged => {
+            tracing::warn!(%shard, "the state file is missing or damaged, so the whole log is read");
             StateFile::default()
         }
     })
@@ -124,6 +155,7 @@ fn load_state(disk: &Disk, shard: ShardKey) -> io::Result<StateFile> {
 fn recall(
     folder: &Folder<'_>,
     state: &StateFile,
+    noted: Offset,
     owner: &dyn Owner,
     stops: impl Fn() -> bool,
 ) -> io::Result<Survey> {
@@ -134,7 +166,7 @@ fn recall(
     } else {
         folder.start_for(recalled_to)
     };
-    let mut survey = folder.survey(start, state.end.offset, |framed| {
+    let mut survey = folder.survey(start, state.end.offset.max(noted), |framed| {
         if stops() {
             return Err(io::Error::other("the broker stops"));
         }

@@ -14,6 +14,7 @@ use crate::{
     disk::Disk,
     frame::{Place, checksum},
     machine::{Access, Machine, if_found},
+    markers,
     owner::End,
     paths::ShardKey,
 };
@@ -35,6 +36,7 @@ pub(crate) struct StateFile {
 /// What was found in the place of a state file.
 pub(crate) enum Loaded {
     Good(StateFile),
+    NeverWritten,
     Missing,
     Damaged,
 }
@@ -43,7 +45,8 @@ impl StateFile {
     pub(crate) fn load(machine: &dyn Machine, root: &Path, shard: ShardKey) -> io::Result<Loaded> {
         let path = shard.state_file(root);
         let Some(info) = if_found(machine.info(&path))? else {
-            return Ok(Loaded::Missing);
+            let marker = if_found(machine.info(&markers::of(&path)))?;
+            return Ok(marker.map_or(Loaded::NeverWritten, |_| Loaded::Missing));
         };
         if info.length > MAX_BYTES {
             return Ok(Loaded::Damaged);

@@ -3,14 +3,23 @@
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     io,
-    path::{Path, PathBuf},
+    path::PathBuf,
+    sync::Arc,
 };
 
-use super::file::{JournalFile, read_entries, write_whole};
+use felix_wire::Offset;
+
+use super::{
+    file::{JournalFile, write_whole},
+    read::read,
+};
 use crate::{
+    audit::{Audit, Cost},
     disk::{Disk, write_in_place},
     frame::Framed,
-    machine::{Access, copy_of, if_found, is_lack},
+    machine::{Access, File, copy_of, if_found, is_lack, is_out_of_space},
+    markers,
+    notes::{self, Numbered},
     paths::ShardKey,
 };
 
@@ -28,37 +37,94 @@ pub(crate) fn is_journal(name: &str) -> bool {
 
 /// Empties all journal files of a former process, and gives those that commits can go to. After an error no log may be opened.
 pub(crate) fn empty_all(disk: &Disk, failures: &mut Failures) -> io::Result<Vec<JournalFile>> {
-    disk.notes.load(disk)?;
-    let mut names = disk.machine.list(&disk.root)?;
-    names.sort_unstable();
-    let mut files = Vec::new();
-    for name in names.iter().filter(|name| is_journal(name)) {
-        let path = disk.root.join(name);
-        if name.starts_with(KEPT) {
-            replay(disk, &path, failures)?;
-            disk.machine.remove(&path)?;
-        } else {
-            files.push(empty(disk, path, failures)?);
+    let mut audit = Audit::begin(&*disk.machine, &disk.root)?;
+    if !audit.trusts_markers {
+        for shard in audit.shards() {
+            match if_found(disk.unmark_first(shard)) {
+                Ok(_) => {}
+                Err(error) if is_lack(&error) => return Err(error),
+                Err(error) => drop(failures.insert(shard, error)),
+            }
         }
+    }
+    let saved_notes = audit.read_notes()?;
+    if !saved_notes.is_empty() {
+        disk.mark(&disk.root.join(notes::FILE))?;
+    }
+    disk.notes.learn(saved_notes);
+    let mut notes = Vec::new();
+    for name in audit.journals() {
+        let contents = audit.read_journal(&name)?;
+        notes.extend(contents.notes);
+        replay(disk, &contents.batches, failures)?;
+    }
+    for damage in &audit.damage {
+        tracing::error!(folder = %disk.root.display(), "{damage}");
+    }
+    // The notes remember a loss before its evidence is removed.
+    if audit.cost() == Cost::Nothing {
+        save_notes(disk, &notes)?;
+    } else {
+        disk.notes.learn(notes);
+        disk.notes.distrust(audit.shards(), audit.cost());
+        disk.notes.save(disk)?;
+    }
+    clear_files(disk, &audit)
+}
+
+/// Resets the good files of the journal, and removes the others.
+fn clear_files(disk: &Disk, audit: &Audit<'_>) -> io::Result<Vec<JournalFile>> {
+    let is_good = |name: &String| {
+        FILES.contains(&name.as_str()) && audit.damage.iter().all(|damage| damage.name != *name)
+    };
+    let (good, mut others): (Vec<_>, Vec<_>) = audit.journals().into_iter().partition(is_good);
+    others.extend(
+        audit
+            .marked_but_absent()
+            .into_iter()
+            .filter(|name| is_journal(name)),
+    );
+    for name in others {
+        disk.remove_marked(&disk.root.join(name))?;
     }
     // Also for what a killed process has made or removed.
     disk.machine.sync_folder(&disk.root)?;
-    Ok(files)
+    let reset = |name| {
+        let path = disk.root.join(name);
+        if disk.mark(&path)? {
+            disk.machine.sync_folder(&disk.root)?;
+        }
+        JournalFile::reset(disk, path)
+    };
+    good.into_iter().map(reset).collect()
 }
 
 /// Empties a journal file. The segments of shards in `failures` are not touched, and shards that fail are added.
 pub(crate) fn empty(disk: &Disk, path: PathBuf, failures: &mut Failures) -> io::Result<JournalFile> {
-    replay(disk, &path, failures)?;
+    let contents = read(&*disk.machine, &path, true)?;
+    save_notes(disk, &contents.notes)?;
+    replay(disk, &contents.batches, failures)?;
+    if contents.loses_entries {
+        // Only this file proves that the segments may lack something.
+        return Err(io::Error::other(format!("{} is damaged", path.display())));
+    }
     JournalFile::reset(disk, path)
 }
 
-/// Makes every entry of a file safe somewhere else.
-fn replay(disk: &Disk, path: &Path, failures: &mut Failures) -> io::Result<()> {
-    let (entries, notes) = read_entries(&*disk.machine, path)?;
-    if !notes.is_empty() {
-        disk.notes.learn(notes);
-        disk.notes.save(disk)?;
+fn save_notes(disk: &Disk, notes: &[Numbered]) -> io::Result<()> {
+    if notes.is_empty() {
+        return Ok(());
     }
+    disk.notes.learn(notes.iter().copied());
+    match disk.notes.save(disk) {
+        // Logs without replicas open on a full disk.
+        Err(error) if is_out_of_space(&error) && !notes.iter().any(Numbered::is_of_replica) => Ok(()),
+        saved => saved,
+    }
+}
+
+/// Makes these entries of a file safe somewhere else.
+fn replay(disk: &Disk, entries: &[Framed], failures: &mut Failures) -> io::Result<()> {
     let segment_of = |entry: &Framed| (ShardKey::of(&entry.batch), entry.place.segment);
     let mut kept = Vec::new();
     for batches in entries.chunk_by(|one, next| segment_of(one) == segment_of(next)) {
@@ -85,8 +151,7 @@ fn replay(disk: &Disk, path: &Path, failures: &mut Failures) -> io::Result<()> {
 /// The segment has most of these bytes already unless there was a crash. But it may have been closed since they were written, and
 /// then nobody would hear that they never reached the disk.
 fn write_again(disk: &Disk, shard: ShardKey, batches: &[Framed]) -> io::Result<()> {
-    // The name of a segment is synced before its first batch, so a missing one was removed.
-    let Some(segment) = if_found(disk.open_segment(shard, batches[0].place.segment, Access::Write))? else {
+    let Some(segment) = if_found(open_or_replace(disk, shard, batches[0].place.segment))? else {
         // The removal has to last, or the segment could come back without these batches.
         return if_found(disk.machine.sync_folder(&shard.folder(&disk.root))).map(drop);
     };
@@ -100,4 +165,18 @@ fn write_again(disk: &Disk, shard: ShardKey, batches: &[Framed]) -> io::Result<(
     let times = batches.iter().map(|framed| framed.batch.append_time());
     segment.set_modified(times.fold(modified, Ord::max)).ok();
     segment.sync()
+}
+
+/// Opens a segment. One that is missing although retention has not reached it is made again.
+fn open_or_replace(disk: &Disk, shard: ShardKey, base: Offset) -> io::Result<Arc<dyn File>> {
+    if let Some(segment) = if_found(disk.open_segment(shard, base, Access::Write))? {
+        return Ok(segment);
+    }
+    let names = disk.machine.list(&shard.folder(&disk.root))?;
+    if markers::first_offset(&names).is_none_or(|first| base < first) {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    tracing::error!(%shard, offset = base.0, "a segment is missing, and gets back what the journal has of it");
+    let segment = disk.open_segment(shard, base, Access::Create)?;
+    disk.sync_folder(shard).map(|()| segment)
 }

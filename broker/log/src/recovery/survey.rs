@@ -1,7 +1,7 @@
 //! Reads a log to find its end and its damage. It changes nothing.
 //!
-//! The *mark* is the highest offset below which the log is known to have been safe. The state file, the name of the last segment
-//! and each batch's field `synced` all give one. What is missing below the mark is damage. From the mark on, the first missing batch
+//! The *mark* is the highest offset below which the log is known to have been safe. The state file, the note, the name of the last
+//! segment and each batch's field `synced` all give one. What is missing below the mark is damage. From the mark on, the first missing batch
 //! was torn by a crash, and ends the log.
 
 use std::{collections::VecDeque, io, ops::Range, path::Path};
@@ -12,9 +12,11 @@ use crate::{
     frame::{Framed, Place},
     life::start_of_life,
     machine::{Access, FileInfo, Machine},
+    markers,
     owner::End,
     paths::{ShardKey, segment_base},
     scanner::Scanner,
+    state_file::StateFile,
 };
 
 /// The segments of a log, as its folder has them.
@@ -24,6 +26,8 @@ pub(crate) struct Folder<'a> {
     shard: ShardKey,
     /// Oldest first, each with its first offset.
     pub(crate) segments: Vec<(Offset, FileInfo)>,
+    /// The first segment, according to its marker.
+    pub(crate) marked_first: Option<Offset>,
     /// The mark of a replicated log, in place of those in its batches: they may be older than this copy.
     pub(crate) answered: Option<Offset>,
 }
@@ -52,8 +56,23 @@ impl<'a> Folder<'a> {
             root,
             shard,
             segments,
+            marked_first: markers::first_offset(&names),
             answered: None,
         })
+    }
+
+    /// The first segment, if that is missing.
+    pub(crate) fn missing_first(&self) -> Option<Offset> {
+        self.marked_first
+            .filter(|first| self.segments.first().is_none_or(|(base, _)| first < base))
+    }
+
+    /// A segment that is known to have followed all others. Only logs without replicas never give one up.
+    pub(crate) fn missing_last(&self, state: &StateFile) -> Option<Offset> {
+        let saved = (state.end.offset > Offset::ZERO).then_some(state.place.segment);
+        saved
+            .max(self.marked_first)
+            .filter(|known| self.segments.last().is_none_or(|(base, _)| base < known))
     }
 
     /// The beginning of the segment that holds `offset`, or else of the first one.
@@ -61,7 +80,7 @@ impl<'a> Folder<'a> {
         let holder = self.segments.iter().rfind(|(base, _)| *base <= offset);
         let base = holder
             .or_else(|| self.segments.first())
-            .map_or(Offset::ZERO, |(base, _)| *base);
+            .map_or(self.marked_first.unwrap_or_default(), |(base, _)| *base);
         let mut end = End::default();
         end.skip_to(base);
         (end, Place::start_of(base))
@@ -160,7 +179,7 @@ impl Survey {
         while self.unsure.pop_front_if(|(end, _)| *end <= self.mark).is_some() {}
     }
 
-    fn lose_until(&mut self, offset: Offset) {
+    pub(super) fn lose_until(&mut self, offset: Offset) {
         if offset > self.end.offset {
             // The offsets before a new life were skipped on purpose.
             if offset != start_of_life(offset) {

@@ -1,16 +1,31 @@
-//! What a replicated log knows of its damage: which records await repair, and which no copy has.
+//! What a log does about damage: it notes its end, and a replica knows which records await repair and which no copy has.
 
-use std::{io, sync::MutexGuard};
+use std::{
+    io,
+    sync::{Arc, MutexGuard},
+};
 
 use felix_wire::Offset;
 
 use super::ShardLog;
-use crate::{lock, segments::Segments};
+use crate::{lock, notes::Note, segments::Segments};
 
 impl ShardLog {
     /// Whether there are other copies from which it can be repaired.
     pub fn is_replicated(&self) -> bool {
         self.owner.upgrade().is_some_and(|owner| owner.is_replicated())
+    }
+
+    /// Has the end of an open log noted, so that a later loss of its last batches is not taken for a torn write. A replica takes
+    /// its own notes.
+    pub(super) fn note_end(self: &Arc<Self>) {
+        let note = Note {
+            answered: self.segments(|segments| segments.end().offset),
+            ..Note::default()
+        };
+        if self.owner.upgrade().is_some_and(|owner| !owner.is_replicated()) && self.note() != note {
+            self.take_note(note);
+        }
     }
 
     /// The first offset from `from` on that was found damaged, and that another copy may have.

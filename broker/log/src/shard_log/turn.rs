@@ -253,10 +253,14 @@ impl Turn<'_> {
         if !self.writer()?.begin_segment(&log.disk, base)? {
             return Ok(false);
         }
+        let is_first = log.segments(|segments| segments.last().is_none());
         let now = log.disk.machine.steady_time();
         log.shared().segments.begin_segment(now);
         if base.0 > 0 {
             self.prepare_state_file();
+        }
+        if is_first {
+            log.disk.mark_first(log.key, base)?;
         }
         Ok(true)
     }

@@ -35,6 +35,7 @@ impl ShardLog {
         shared.inbox.chores.reserve |= shared.inbox.is_full();
         let is_unfinished = shared.to_save.is_some() || shared.removing.is_some();
         self.ask_for_turn(shared);
+        self.note_end();
         if is_unfinished || self.expired().is_some() {
             self.ask_for_upkeep();
         }
@@ -96,6 +97,7 @@ impl ShardLog {
         (shared.saved_to, shared.removing) = (saved_to, None);
         shared.unsaved_for = (!is_saved).then_some(0);
         drop(shared);
+        self.note_end();
         owner.room_changed();
         Ok(())
     }
@@ -186,6 +188,8 @@ impl ShardLog {
         let Some(base) = self.shared().removing else {
             return Ok(());
         };
+        let first = self.segments(Segments::first_offset);
+        self.disk.move_first_marker(self.key, base, first)?;
         if_found(self.disk.machine.remove(&self.key.segment(&self.disk.root, base)))?;
         // If a crash brought back this segment but not the next one, that would look like damage too.
         self.disk.sync_folder(self.key)?;

@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use super::{Content, Head};
 use crate::{
     frame::{Framed, Place},
-    journal::{file::read_entries, replay::FILES},
+    journal::{read::read, replay::FILES},
     machine::{Access, if_found},
     paths::ShardKey,
     scanner::Scanner,
@@ -140,9 +140,12 @@ impl Export {
         // The kernel may have dropped pages that only the journal has made safe. It is read first: what it forgets, the segment has.
         end = end.min(from.position + self.piece_bytes);
         for name in FILES {
-            let (entries, _) =
-                if_found(read_entries(&*disk.machine, &disk.root.join(name)))?.unwrap_or_default();
-            for entry in entries.iter().filter(|entry| ShardKey::of(&entry.batch) == key) {
+            let contents = if_found(read(&*disk.machine, &disk.root.join(name), true))?.unwrap_or_default();
+            for entry in contents
+                .batches
+                .iter()
+                .filter(|entry| ShardKey::of(&entry.batch) == key)
+            {
                 if entry.place.segment != from.segment
                     || !(from.position..end).contains(&entry.place.position)
                 {

@@ -34,6 +34,7 @@ pub struct Import {
 impl Import {
     /// Makes an empty folder for a log of about `bytes`, in place of any that it had. The volume must not have that log open.
     pub fn begin(volume: &Volume, key: ShardKey, bytes: u64) -> io::Result<Self> {
+        volume.check_can_open(key)?;
         let disk = Arc::clone(volume.disk());
         check_space(&disk, bytes)?;
         if_found(disk.machine.remove_folder(&key.folder(&disk.root)))?;

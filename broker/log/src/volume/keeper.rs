@@ -3,7 +3,7 @@
 
 mod retry;
 
-use std::{cmp::Reverse, collections::BTreeMap, io, mem, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, io, sync::Arc};
 
 use felix_wire::Incarnation;
 
@@ -24,7 +24,6 @@ const SAVES_PER_TICK: usize = 32;
 
 pub(crate) enum Job {
     Start,
-    EraseJournal,
     Open(Arc<ShardLog>),
     EmptyJournal,
     Tick,
@@ -49,8 +48,6 @@ pub(super) struct Keeper {
     missing_files: Vec<&'static str>,
     /// Whether a journal file could not be emptied, so that the next start writes its entries again.
     has_left_file: bool,
-    /// The journal files of the former process, until they are erased. Meanwhile commits are synced in their segments.
-    old_files: Vec<JournalFile>,
 }
 
 impl Keeper {
@@ -65,14 +62,12 @@ impl Keeper {
             unreplayed: Failures::new(),
             missing_files: Vec::new(),
             has_left_file: false,
-            old_files: Vec::new(),
         }
     }
 
     pub(super) fn work(&mut self, job: Job) {
         match job {
             Job::Start => self.start(),
-            Job::EraseJournal => self.erase_journal(),
             Job::Open(log) => self.open(log),
             Job::EmptyJournal => drop(self.empty_journal()),
             Job::Cut(log, cut) => self.cut(log, cut),
@@ -87,7 +82,9 @@ impl Keeper {
             Ok(files) => {
                 let is_missing = |name: &&str| !files.iter().any(|file| file.path.ends_with(name));
                 self.missing_files = FILES.into_iter().filter(is_missing).collect();
-                self.old_files = files;
+                for file in files {
+                    self.journal.add_empty(&self.disk, file);
+                }
                 self.create_journal();
             }
             Err(error) if is_lack(&error) => {
@@ -98,18 +95,6 @@ impl Keeper {
                 self.journal_failure = Some(io::Error::other(format!(
                     "the journal cannot be replayed: {error}"
                 )))
-            }
-        }
-    }
-
-    fn erase_journal(&mut self) {
-        for file in mem::take(&mut self.old_files) {
-            match file.erase() {
-                Ok(()) => self.journal.add_empty(&self.disk, file),
-                Err(error) if is_lack(&error) => self.old_files.push(file),
-                Err(error) => {
-                    tracing::error!(%error, "a journal file cannot be erased, so small commits are slower")
-                }
             }
         }
     }
@@ -130,13 +115,16 @@ impl Keeper {
         }
     }
 
-    fn open(&mut self, log: Arc<ShardLog>) {
-        match self
-            .journal_failure
+    /// Why a log cannot be opened before the next start.
+    pub(super) fn obstacle(&self, key: ShardKey) -> Option<&io::Error> {
+        self.journal_failure
             .as_ref()
             .or(self.start_lack.as_ref())
-            .or_else(|| self.unreplayed.get(&log.key))
-        {
+            .or_else(|| self.unreplayed.get(&key))
+    }
+
+    fn open(&mut self, log: Arc<ShardLog>) {
+        match self.obstacle(log.key) {
             Some(error) => log.fail(error),
             None => log.ask_for_upkeep(),
         }
@@ -255,6 +243,7 @@ impl Keeper {
         if has_time() {
             self.journal.close();
             self.empty_journal().ok();
+            self.journal.stop();
         }
     }
 }

@@ -182,6 +182,10 @@ impl FileSystem {
         self.names.values().for_each(|inode| self.inodes[*inode].evict());
     }
 
+    pub(crate) fn sync_all(&mut self) {
+        self.lose_power(Loss::Nothing, &mut Dice::new(0));
+    }
+
     pub(crate) fn lose_power(&mut self, loss: Loss, dice: &mut Dice) {
         for change in self.unsynced.drain(..).filter(|_| loss.spares(dice)) {
             apply(&mut self.stored_names, change);

@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod broker;
+mod damage;
 mod dice;
 mod file_system;
+mod harm;
 mod lacks;
 mod machine;
 mod model;

@@ -14,7 +14,7 @@ pub(crate) struct Entry {
     pub(crate) origin: Origin,
     /// When it was taken, by the clock that does not jump.
     taken_at: Duration,
-    /// Whether a bit of it was flipped. Only then may it be told as damaged.
+    /// Whether it was damaged, or may have been lost with other batches. Only then may it be told as damaged.
     pub(crate) is_flipped: bool,
 }
 
@@ -23,6 +23,14 @@ pub(crate) struct Model {
     pub(crate) entries: Vec<Entry>,
     /// The records below were acknowledged or delivered, or a recovery has found them.
     pub(crate) promised: Offset,
+    /// The records below were promised before a tick that has taken effect, or before a stop.
+    pub(crate) vouched: Offset,
+    /// Damage from here on looks like a torn write to the next recovery.
+    pub(crate) may_end_at: Option<Offset>,
+    /// Whether there was damage after which the log cannot know its end.
+    pub(crate) may_leap: bool,
+    /// Where the log went on after it last lost its end.
+    resumed_at: Option<Offset>,
     /// Retention has removed the records below.
     pub(crate) removed: Offset,
     pub(crate) retention: Retention,
@@ -35,6 +43,10 @@ impl Model {
         Self {
             entries: Vec::new(),
             promised: Offset::ZERO,
+            vouched: Offset::ZERO,
+            may_end_at: None,
+            may_leap: false,
+            resumed_at: None,
             removed: Offset::ZERO,
             retention,
             ages_are_unknown: false,
@@ -42,7 +54,8 @@ impl Model {
     }
 
     pub(crate) fn end(&self) -> Offset {
-        self.entries.last().map_or(Offset::ZERO, |last| last.offsets.end)
+        let last = self.entries.last().map(|last| last.offsets.end);
+        last.max(self.resumed_at).unwrap_or_default()
     }
 
     pub(crate) fn has(&self, origin: Origin) -> bool {
@@ -55,7 +68,7 @@ impl Model {
 
     /// Whether the log must still have every batch.
     pub(crate) fn is_whole(&self) -> bool {
-        self.removed == Offset::ZERO && !self.has_flips()
+        self.removed == Offset::ZERO && !self.has_flips() && self.resumed_at.is_none()
     }
 
     /// The batches that have records in a range.
@@ -80,7 +93,12 @@ impl Model {
 
     pub(crate) fn taken(&mut self, batch: Batch, now: Duration) {
         let (origin, offsets) = (batch.header().origin, batch.base_offset()..batch.next_offset());
-        assert!(!self.has(origin), "a retry is stored twice: {origin:?}");
+        let may_be_gone = |entry: &Entry| entry.is_flipped && Some(entry.offsets.end) <= self.resumed_at;
+        let mut kept = self.entries.iter().filter(|entry| !may_be_gone(entry));
+        assert!(
+            kept.all(|entry| entry.origin != origin),
+            "a retry is stored twice: {origin:?}"
+        );
         assert_eq!(offsets.start, self.end(), "offsets are not dense");
         self.entries.push(Entry {
             batch,
@@ -113,12 +131,29 @@ impl Model {
     }
 
     pub(crate) fn told_damaged(&self, range: Range<Offset>) {
+        // A recovery may have leapt without telling its owner yet.
+        let leaps = self.may_leap && range.end > self.end();
+        let may_be_lost = |entry: &Entry| entry.is_flipped || (leaps && entry.offsets.end > self.promised);
         let is_true =
-            range.end <= self.end() && self.within(range.clone()).iter().all(|entry| entry.is_flipped);
+            (leaps || range.end <= self.end()) && self.within(range.clone()).iter().all(may_be_lost);
         assert!(is_true, "good records are told as damaged: {range:?}");
     }
 
-    pub(crate) fn recovered(&mut self, end: End) {
+    /// Says whether promised records are gone without a gap, as they may be in the window before a crash.
+    pub(crate) fn recovered(&mut self, end: End) -> bool {
+        let is_in_window = self
+            .may_end_at
+            .take()
+            .is_some_and(|least| (least..self.promised).contains(&end.offset));
+        if is_in_window {
+            (self.promised, self.resumed_at) = (end.offset, Some(end.offset));
+        } else if end.offset > self.end() {
+            assert!(self.may_leap, "offsets leap without damage");
+            for entry in &mut self.entries {
+                entry.is_flipped |= entry.offsets.end > self.promised;
+            }
+            self.resumed_at = Some(end.offset);
+        }
         assert!(
             end.offset >= self.promised,
             "promised records are gone: {:?}",
@@ -138,11 +173,13 @@ impl Model {
                 (count, stamp.term, stamp.append_time)
             );
         }
+        is_in_window
     }
 
     pub(crate) fn removed_below(&mut self, offset: Offset, now: Duration) {
-        let newest = self.within(Offset::ZERO..offset).last().unwrap();
-        let is_old = self.ages_are_unknown || now - newest.taken_at >= self.retention.age;
+        let newest = self.within(self.removed.min(offset)..offset).last();
+        let is_old =
+            self.ages_are_unknown || newest.is_none_or(|newest| now - newest.taken_at >= self.retention.age);
         let later = self.within(offset..self.end());
         let bytes: usize = later.iter().map(|entry| FRAME + entry.batch.len()).sum();
         // A segment that ends in damage keeps a torn write behind it, and those bytes count too.

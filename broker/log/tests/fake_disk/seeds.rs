@@ -8,7 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use felix_log::{Finding, Need, Retention, ShardKey, ShardState, Sizes, Worker, check, is_lack};
+use felix_log::{
+    Finding, Need, Retention, ShardKey, ShardState, Sizes, Worker, check, check_shared_files, is_lack,
+};
 use felix_wire::{Nanos, Offset};
 use memchr::memmem;
 
@@ -16,6 +18,7 @@ use crate::{
     broker::{Broker, Ending, ROOT},
     dice::Dice,
     file_system::Loss,
+    harm::{Harm, pick_file},
     machine::{FakeMachine, Fault, FaultKind, Lack, VOLUME},
     model::FRAME,
     shard::{PRODUCERS, Served},
@@ -58,6 +61,8 @@ struct Counts {
     unreadable: usize,
     damaged: usize,
     shortened: usize,
+    harmed_files: usize,
+    named_by_check: usize,
 }
 
 type Action = fn(&mut Run);
@@ -67,6 +72,9 @@ struct Run {
     dice: Dice,
     /// Whether state files are damaged. If not, the last batches of a log are, which only its state file vouches for.
     damages_state_files: bool,
+    /// Whether a bit of a journal's entry was flipped. Any later start may find that.
+    has_flipped_journal: bool,
+    has_harmed_file: bool,
     counts: Counts,
 }
 
@@ -88,6 +96,8 @@ impl Run {
         Self {
             broker: Broker::new(machine, sizes),
             damages_state_files: dice.one_in(2),
+            has_flipped_journal: false,
+            has_harmed_file: false,
             dice,
             counts,
         }
@@ -102,7 +112,8 @@ impl Run {
             (2, Self::restart),
         ];
         // Each run does without some of these, so that one kind of trouble does not always hide another.
-        let troubles: [Action; 9] = [
+        let troubles: [Action; 10] = [
+            Self::harm_file,
             Self::plan_fault,
             Self::plan_fault,
             Self::evict,
@@ -127,6 +138,7 @@ impl Run {
             } else {
                 self.dice.pick(&actions)(&mut self);
             }
+            self.allow_leaps_after_flips();
         }
         self.finish()
     }
@@ -219,6 +231,53 @@ impl Run {
         self.start();
     }
 
+    /// One file is harmed at a time, so the broker first gets a tick without faults to make up for earlier trouble.
+    fn harm_file(&mut self) {
+        self.broker.machine.state().capacity = VOLUME;
+        self.broker.end(Ending::Kill);
+        self.broker.machine.state().fault = None;
+        assert!(self.broker.start());
+        self.settle();
+        let work: [Action; 4] = [Self::act_as_client, Self::act_as_client, Self::step, Self::settle];
+        for actions in [self.dice.pick(&[0, 40]), self.dice.pick(&[0, 10, 40])] {
+            self.broker.tick_and_vouch();
+            (0..actions).for_each(|_| self.dice.pick(&work)(self));
+        }
+        let loss = self.dice.pick(&Loss::EACH);
+        let ending = self
+            .dice
+            .pick(&[Ending::Stop, Ending::Kill, Ending::PowerLoss(loss)]);
+        self.broker.end(ending);
+        for clients in self
+            .broker
+            .catalogue
+            .values()
+            .filter(|_| matches!(ending, Ending::Stop))
+        {
+            let model = &mut clients.lock().unwrap().model;
+            model.vouched = model.promised;
+        }
+        let state = self.broker.machine.state();
+        let file = pick_file(&state.files, &mut self.dice).map(|path| {
+            let length = state.files.inodes[state.files.names[&path]].cached.len();
+            (path, Harm::pick(&mut self.dice, length))
+        });
+        drop(state);
+        if let Some((path, harm)) = file {
+            self.trace(format_args!("{ending:?}, and then {harm:?} in {path}"));
+            self.has_harmed_file = true;
+            self.counts.harmed_files += 1;
+            self.counts.named_by_check += usize::from(self.broker.harm(&path, &harm));
+        }
+        self.start();
+    }
+
+    fn allow_leaps_after_flips(&self) {
+        for clients in self.broker.catalogue.values() {
+            clients.lock().unwrap().model.may_leap |= self.has_flipped_journal;
+        }
+    }
+
     fn start(&mut self) {
         loop {
             if self.dice.one_in(2) {
@@ -305,6 +364,7 @@ impl Run {
                 let found = header.find(&self.broker.machine.state().files.inodes[inode].cached);
                 if let Some(at) = found.filter(|_| !self.dice.one_in(4)) {
                     let position = at - FRAME + self.dice.index(FRAME + entry.batch.len());
+                    self.has_flipped_journal |= path.contains("journal");
                     self.flip_in(&path, position);
                 }
             }
@@ -410,6 +470,11 @@ impl Run {
     /// What a crash leaves is no damage to `felix-broker check`. Gives the bytes of torn writes.
     fn check_files(&self) -> u64 {
         let mut torn = 0;
+        let shared = check_shared_files(&self.broker.machine, ROOT.as_ref()).unwrap();
+        assert!(
+            shared.is_empty() || self.has_harmed_file || self.has_flipped_journal,
+            "a crash has caused {shared:?}"
+        );
         let keys: Vec<ShardKey> = self.broker.shards.iter().map(|shard| shard.key).collect();
         let checked = check(&self.broker.machine, ROOT.as_ref(), keys).unwrap();
         for (shard, checked) in self.broker.shards.iter().zip(checked) {
@@ -417,7 +482,13 @@ impl Run {
                 match finding {
                     Finding::Damaged(range) => shard.clients().model.told_damaged(range),
                     Finding::DamagedStateFile => {
-                        assert!(self.damages_state_files, "a crash has damaged a state file")
+                        assert!(
+                            self.damages_state_files || self.has_harmed_file,
+                            "a crash has damaged a state file"
+                        )
+                    }
+                    Finding::MissingStateFile | Finding::MissingLastSegment(_) => {
+                        assert!(self.has_harmed_file, "a crash has caused {finding:?}")
                     }
                     Finding::IncompleteWrite(bytes) => torn += bytes,
                 }

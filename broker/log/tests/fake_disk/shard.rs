@@ -30,6 +30,13 @@ struct Producer {
     unacknowledged: VecDeque<(Origin, Vec<usize>)>,
 }
 
+impl Producer {
+    fn begin_epoch(&mut self) {
+        (self.next.epoch, self.next.sequence) = (ProducerEpoch(self.next.epoch.0 + 1), Sequence(0));
+        self.unacknowledged.clear();
+    }
+}
+
 /// What outlives a process.
 pub(crate) struct Clients {
     pub(crate) model: Model,
@@ -229,9 +236,7 @@ impl Served {
                     !has_stored || !model.is_whole(),
                     "a producer is forgotten although the log has its batches"
                 );
-                (producer.next.epoch, producer.next.sequence) =
-                    (ProducerEpoch(origin.epoch.0 + 1), Sequence(0));
-                producer.unacknowledged.clear();
+                producer.begin_epoch();
                 state
                     .core
                     .open_publisher(origin.producer, producer.next.epoch, false);
@@ -332,7 +337,10 @@ impl Owner for Served {
 
     fn opened(&self, end: End) {
         let (core, mut clients) = (&mut self.state().core, self.clients());
-        clients.model.recovered(end);
+        if clients.model.recovered(end) {
+            // Their sequence numbers are ahead of the log.
+            clients.producers.iter_mut().for_each(Producer::begin_epoch);
+        }
         clients.model.ages_are_unknown = self.machine.state().clock_has_jumped;
         core.resume(end.offset, end.term, end.time);
         for Producer { next, .. } in &clients.producers {

@@ -10,8 +10,7 @@ use crate::{
     Event, Members, Message, Output, Role, group::Group, outline::Outline, status::Fitness, writes::Write,
 };
 
-/// A lost copy notes this as committed, so that no log ever satisfies its note.
-pub(super) const LOST: u64 = u64::MAX;
+pub(super) const LOST: u64 = Note::LOST;
 /// A forced group skips so many terms, and 2^32 offsets so many times. The lost copies cannot have been that far ahead.
 const SKIPPED_TERMS: u64 = 1 << 20;
 const LOSS_BATCHES: usize = 16;
@@ -60,6 +59,8 @@ impl Replica {
             let mut outline = mem::take(self.outline_mut());
             outline.settle(note.committed);
             self.stage = Stage::Member(Box::new(Group::open(outline, &self.local, self.seed)));
+        } else if note.is_distrusted() {
+            self.give_up(out);
         } else if note.copy < id.0 && self.local.placement.forced == Some(id) {
             self.found_anew();
         } else if note.copy == 0 && is_whole && end.number == 0 {

@@ -23,6 +23,9 @@ mod copy;
 mod dice;
 #[path = "../../../log/tests/fake_disk/file_system.rs"]
 mod file_system;
+mod files;
+#[path = "../../../log/tests/fake_disk/harm.rs"]
+mod harm;
 mod lacks;
 #[path = "../../../log/tests/fake_disk/machine.rs"]
 mod machine;

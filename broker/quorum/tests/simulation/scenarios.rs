@@ -446,7 +446,7 @@ fn with_damaged_follower(beats: u64) -> Cluster {
     cluster.get_ack(0);
     pass(&mut cluster, beats);
     let last = cluster.shards[0].shown.values().next_back().unwrap().clone();
-    damage_batch(&mut cluster, 1, 0, &last);
+    damage_batch(&mut cluster, 1, &last);
     cluster.network.cut.clear();
     cluster
 }
@@ -480,8 +480,11 @@ fn damage_that_no_copy_can_repair_does_not_hold_up_a_new_one() {
     let mut cluster = started(calm(0, 4, 1));
     (0..5).for_each(|_| cluster.get_ack(0));
     pass(&mut cluster, 5 * SECOND);
+    // A start empties the journal, whose damage would cost each copy its vote.
+    (0..3).for_each(|broker| cluster.kill(broker, None, 0));
+    pass(&mut cluster, 5 * SECOND);
     let batch = cluster.shards[0].shown.values().nth(3).unwrap().clone();
-    (0..3).for_each(|broker| damage_batch(&mut cluster, broker, 0, &batch));
+    (0..3).for_each(|broker| damage_batch(&mut cluster, broker, &batch));
     let shard = &mut cluster.shards[0];
     shard.may_have_gaps = true;
     shard.wanted.pop_last();
@@ -511,7 +514,7 @@ fn a_forced_group_keeps_what_is_left_and_uses_no_offset_again() {
                 .nth_back(seed as usize % 2)
                 .unwrap()
                 .clone();
-            damage_batch(&mut cluster, 2, 0, &batch);
+            damage_batch(&mut cluster, 2, &batch);
             cluster.shards[0].may_have_gaps = true;
         }
         cluster.isolate(2);

@@ -17,6 +17,7 @@ use crate::{
     cluster::Cluster,
     dice::Dice,
     file_system::Loss,
+    files::harm_file,
     machine::{FakeMachine, Fault, FaultKind, Lack, VOLUME},
     model::Counts,
 };
@@ -65,7 +66,7 @@ type Trouble = fn(&mut Cluster, usize, usize);
 fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
     let mut dice = Dice::new(seed);
     let (brokers, shards) = (dice.pick(&[3, 5]), 1 + dice.index(3));
-    let all: [Trouble; 19] = [
+    let all: [Trouble; 20] = [
         use_name,
         suspect,
         lag_behind_catalogue,
@@ -85,6 +86,7 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         turn_move_back,
         wipe,
         damage,
+        harm_file,
     ];
     // Each run does without some of these, so that one kind of trouble does not always hide another.
     let troubles: Vec<Trouble> = all
@@ -328,19 +330,19 @@ fn damage(cluster: &mut Cluster, broker: usize, number: usize) {
             .copy_on(broker)
             .is_some_and(|id| id.0 == copy.log.note().copy)
     });
-    let Some(copy) = copy.filter(|_| shard.harmed.is_none()) else {
+    let Some(copy) = copy.filter(|_| cluster.shards.iter().all(|shard| shard.harmed.is_none())) else {
         return;
     };
     let covered = shard.shown.range(..copy.log.note().answered);
     if let Some((_, batch)) = covered.rev().nth(cluster.dice.pick(&[0, 0, 1, 9])) {
         let batch = batch.clone();
-        damage_batch(cluster, broker, number, &batch);
+        damage_batch(cluster, broker, &batch);
     }
 }
 
 /// The broker loses power, and a bit flips wherever its disk has the batch.
-pub(crate) fn damage_batch(cluster: &mut Cluster, broker: usize, shard: usize, batch: &Batch) {
-    cluster.shards[shard].harmed = cluster.shards[shard].copy_on(broker);
+pub(crate) fn damage_batch(cluster: &mut Cluster, broker: usize, batch: &Batch) {
+    cluster.harm_replicas(broker);
     cluster.kill(broker, Some(Loss::Nothing), 0);
     let files = &mut cluster.brokers[broker].machine.state().files;
     for inode in &mut files.inodes {

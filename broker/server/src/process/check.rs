@@ -105,6 +105,12 @@ fn describe(finding: &Finding) -> String {
         Finding::DamagedStateFile => {
             "the state file is damaged; the next start reads the whole log instead".to_owned()
         }
+        Finding::MissingStateFile => {
+            "the state file is missing; the next start reads the whole log instead".to_owned()
+        }
+        Finding::MissingLastSegment(base) => {
+            format!("DAMAGED: the last segment, from offset {base} on, is missing")
+        }
         Finding::IncompleteWrite(bytes) => {
             format!(
                 "the last {bytes} bytes are an incomplete write; the next start repairs them from the journal or cuts them off"

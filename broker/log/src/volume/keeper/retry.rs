@@ -17,7 +17,6 @@ impl Keeper {
                 self.open(log);
             }
         }
-        self.erase_journal();
         // A lack is logged where it strikes, and the next tick goes on.
         self.retry_logs().ok();
     }

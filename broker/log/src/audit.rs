@@ -1,0 +1,174 @@
+//! Reads the files that all logs share, the journal and the notes, and finds their damage. It changes nothing. A start and
+//! [`check`](crate::check()) use it alike.
+
+use std::{fmt, io, path::Path};
+
+use crate::{
+    journal::{
+        read::{Contents, LastUse, last_use, read},
+        replay::{FILES, is_journal},
+    },
+    machine::{Machine, if_found},
+    markers::marked_file,
+    notes::{self, Numbered},
+    paths::ShardKey,
+};
+
+/// A file beside the folders of the logs that is not as it was written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileDamage {
+    /// The name of the file.
+    pub name: String,
+    /// What has happened to it.
+    pub fault: Fault,
+    /// What that may have cost.
+    pub cost: Cost,
+}
+
+/// What has happened to a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// It is gone.
+    Missing,
+    /// It is shorter than it was made.
+    CutShort,
+    /// Its bytes are wrong from this position on.
+    DamagedAt(u64),
+    /// Its checksum is wrong.
+    Damaged,
+}
+
+/// What damage to a shared file may have cost. Each includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cost {
+    /// Nothing.
+    Nothing,
+    /// The notes of any log, and with them the votes of every replica.
+    Notes,
+    /// The newest records of any log.
+    Records,
+}
+
+impl fmt::Display for FileDamage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} is ", self.name)?;
+        match self.fault {
+            Fault::Missing => f.write_str("missing"),
+            Fault::CutShort => f.write_str("cut short"),
+            Fault::DamagedAt(position) => write!(f, "damaged at byte {position}"),
+            Fault::Damaged => f.write_str("damaged"),
+        }?;
+        f.write_str(match self.cost {
+            Cost::Nothing => "; nothing is lost, and a start makes the file again",
+            Cost::Notes => "; no record is lost, but a start has every replica on this volume rebuilt from its peers",
+            Cost::Records => {
+                "; the newest records of any shard may be lost, so a start gives every durable shard a gap, and has every replica on this volume rebuilt from its peers"
+            }
+        })
+    }
+}
+
+pub(crate) struct Audit<'a> {
+    machine: &'a dyn Machine,
+    root: &'a Path,
+    names: Vec<String>,
+    /// Whether the last process kept all markers up to date. Release 0.2.0 removes files without their markers.
+    pub(crate) trusts_markers: bool,
+    /// Whether the last process stopped with an empty journal. Every start replaces both heads before it commits.
+    has_stopped: bool,
+    pub(crate) damage: Vec<FileDamage>,
+}
+
+impl<'a> Audit<'a> {
+    /// Finds the files that are missing.
+    pub(crate) fn begin(machine: &'a dyn Machine, root: &'a Path) -> io::Result<Self> {
+        let mut names = if_found(machine.list(root))?.unwrap_or_default();
+        names.sort_unstable();
+        let uses = names
+            .iter()
+            .filter(|name| FILES.contains(&name.as_str()))
+            .map(|name| last_use(machine, &root.join(name)))
+            .collect::<io::Result<Vec<_>>>()?;
+        let mut audit = Self {
+            machine,
+            root,
+            names,
+            trusts_markers: !uses.contains(&LastUse::OldRelease)
+                && uses.iter().any(|last| *last != LastUse::Unknown),
+            has_stopped: uses.contains(&LastUse::Stopped),
+            damage: Vec::new(),
+        };
+        for name in audit.marked_but_absent() {
+            if name == notes::FILE {
+                audit.report(&name, Fault::Missing, Cost::Notes);
+            } else if FILES.contains(&name.as_str()) || audit.trusts_markers {
+                audit.report(&name, Fault::Missing, Cost::Records);
+            }
+        }
+        Ok(audit)
+    }
+
+    /// The names of the files of which only the marker is left.
+    pub(crate) fn marked_but_absent(&self) -> Vec<String> {
+        let marked = self.names.iter().filter_map(|name| marked_file(name));
+        marked
+            .filter(|name| is_shared(name) && !self.names.iter().any(|found| found == name))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// The names of the journal's files.
+    pub(crate) fn journals(&self) -> Vec<String> {
+        self.names
+            .iter()
+            .filter(|name| is_journal(name))
+            .cloned()
+            .collect()
+    }
+
+    /// The logs that have a folder.
+    pub(crate) fn shards(&self) -> impl Iterator<Item = ShardKey> {
+        self.names.iter().filter_map(|name| ShardKey::of_folder(name))
+    }
+
+    pub(crate) fn read_journal(&mut self, name: &str) -> io::Result<Contents> {
+        let contents = read(self.machine, &self.root.join(name), self.trusts_markers)?;
+        if let Some(fault) = contents.fault {
+            let cost = if contents.loses_entries {
+                Cost::Records
+            } else {
+                Cost::Nothing
+            };
+            self.report(name, fault, cost);
+        }
+        Ok(contents)
+    }
+
+    pub(crate) fn read_notes(&mut self) -> io::Result<Vec<Numbered>> {
+        let notes = notes::read(self.machine, self.root)?;
+        if notes.is_none() {
+            self.report(notes::FILE, Fault::Damaged, Cost::Notes);
+        }
+        Ok(notes.unwrap_or_default())
+    }
+
+    /// The cost of all damage that was found so far.
+    pub(crate) fn cost(&self) -> Cost {
+        let costs = self.damage.iter().map(|damage| damage.cost);
+        costs.max().unwrap_or(Cost::Nothing)
+    }
+
+    fn report(&mut self, name: &str, fault: Fault, cost: Cost) {
+        let was_empty = self.has_stopped && FILES.contains(&name);
+        self.damage.push(FileDamage {
+            name: name.to_owned(),
+            fault,
+            cost: if was_empty { Cost::Nothing } else { cost },
+        });
+    }
+}
+
+/// Whether this is the name of a file that all logs share.
+pub(crate) fn is_shared(name: &str) -> bool {
+    is_journal(name) || name == notes::FILE
+}

@@ -1,0 +1,246 @@
+//! A file is zeroed in one block, cut short or missing. Acknowledged records may go without a gap only if they came after the last
+//! tick before a crash, and were in a segment or in the last commit of the journal.
+
+use std::time::Duration;
+
+use felix_log::{Cost, Finding, Import, LEAP, ShardState, check, check_shared_files};
+use felix_wire::{HEADER_LEN, Offset};
+use memchr::memmem;
+
+use crate::{
+    broker::{Broker, Ending, ROOT},
+    file_system::Loss,
+    harm::Harm,
+    machine::{Fault, FaultKind},
+    model::FRAME,
+    scenarios::{LARGE, POWER_LOSS, SIZES, SMALL, broker, publish, read_all},
+};
+
+/// Bytes before each batch in the journal.
+const JOURNAL_HEAD: usize = 48;
+
+impl Broker {
+    /// Harms a file of a broker that has ended, and tells the models what they have to allow. They allow no gap unless `check`
+    /// names a damage, which is the result.
+    pub(crate) fn harm(&self, path: &str, harm: &Harm) -> bool {
+        let mut state = self.machine.state();
+        state.fault = None;
+        state.lose_power(Loss::Nothing);
+        let bytes = state.files.inodes[state.files.names[path]].cached.clone();
+        harm.apply(&mut state.files, path);
+        drop(state);
+        let is_named = self.check_names_damage();
+        let is_journal = path.contains("/journal-");
+        let mut lost = match harm {
+            Harm::Zeros(block) => block.clone(),
+            Harm::CutAt(length) => *length..usize::MAX,
+            Harm::Missing => 0..usize::MAX,
+        };
+        let looks_torn = if is_journal {
+            harm.hits_last_commit(&bytes)
+        } else {
+            path.ends_with(".log")
+        };
+        if is_journal && lost.start < 1024 {
+            lost.end = usize::MAX;
+        }
+        let head = if is_journal { JOURNAL_HEAD } else { FRAME };
+        for (key, clients) in &self.catalogue {
+            let model = &mut clients.lock().unwrap().model;
+            model.may_leap |= is_named && (is_journal || path.contains(&key.to_string()));
+            let mut follows_loss = false;
+            for entry in &mut model.entries {
+                let mut places = memmem::find_iter(&bytes, &entry.batch.bytes()[..HEADER_LEN]);
+                let is_hit = places
+                    .any(|at| at.saturating_sub(head) < lost.end && lost.start < at + entry.batch.len());
+                let is_recent = entry.offsets.end > model.vouched;
+                if is_hit && is_recent && looks_torn {
+                    model.may_end_at.get_or_insert(entry.offsets.start);
+                }
+                entry.is_flipped |= is_named && (is_hit || (follows_loss && (is_recent || is_journal)));
+                follows_loss |= is_hit;
+            }
+        }
+        is_named
+    }
+
+    fn check_names_damage(&self) -> bool {
+        let logs = check(&self.machine, ROOT.as_ref(), self.catalogue.keys().copied()).unwrap();
+        let mut findings = logs.flat_map(|log| log.unwrap().findings);
+        findings.any(|finding| !matches!(finding, Finding::IncompleteWrite(_)))
+            || !check_shared_files(&self.machine, ROOT.as_ref())
+                .unwrap()
+                .is_empty()
+    }
+
+    /// Lets a tick take effect. All that was acknowledged before it is outside the window from then on.
+    pub(crate) fn tick_and_vouch(&self) {
+        let promised: Vec<Offset> = self
+            .shards
+            .iter()
+            .map(|shard| shard.clients().model.promised)
+            .collect();
+        self.tick_after(Duration::from_secs(1));
+        self.settle();
+        if self.machine.state().failures == 0 {
+            for (shard, promised) in self.shards.iter().zip(promised) {
+                shard.clients().model.vouched = promised;
+            }
+        }
+    }
+}
+
+/// Harms a file, starts the broker, and gives the damaged offsets of each shard.
+fn damaged_after(broker: &mut Broker, path: &str, harm: &Harm) -> Vec<Vec<(u64, u64)>> {
+    assert!(broker.harm(path, harm), "check does not name {harm:?} in {path}");
+    assert!(broker.start());
+    broker.settle();
+    read_all(broker);
+    let damaged = broker.shards.iter().map(|shard| shard.log.status().damaged);
+    damaged
+        .map(|ranges| ranges.iter().map(|range| (range.start.0, range.end.0)).collect())
+        .collect()
+}
+
+fn segment(broker: &Broker, base: u64) -> String {
+    format!("{ROOT}/{}/{base:020}.log", broker.shards[0].key)
+}
+
+#[test]
+fn the_entries_behind_a_zeroed_head_are_kept() {
+    let mut broker = broker(1, SIZES);
+    assert!((0..30).all(|_| publish(&broker, 0..1, SMALL)));
+    broker.end(POWER_LOSS);
+    let damaged = damaged_after(&mut broker, "logs/journal-0", &Harm::Zeros(0..4096));
+    assert!(
+        matches!(damaged[0][..], [(0, 15), (30, end)] if end == 30 + LEAP),
+        "{damaged:?}"
+    );
+}
+
+#[test]
+fn a_hole_in_the_journal_is_told_to_a_shard_that_has_no_entry_behind_it() {
+    let mut broker = broker(2, SIZES);
+    assert!(publish(&broker, 0..1, SMALL) && (0..10).all(|_| publish(&broker, 1..2, SMALL)));
+    broker.end(POWER_LOSS);
+    let damaged = damaged_after(&mut broker, "logs/journal-0", &Harm::Zeros(1024..1536));
+    assert_eq!(damaged[0], [(0, LEAP)]);
+    assert!(publish(&broker, 0..2, SMALL));
+    broker.restart(POWER_LOSS);
+    assert!(
+        broker.shards[0].log.status().offsets.end.0 < 2 * LEAP,
+        "one loss takes one leap"
+    );
+}
+
+#[test]
+fn no_gap_comes_of_files_that_held_no_records() {
+    for harm in [Harm::Zeros(0..4096), Harm::CutAt(100), Harm::Missing] {
+        for name in [
+            "journal-0",
+            "journal-1",
+            "notes",
+            "00000000000000000000000000000001-0/state",
+        ] {
+            if matches!(harm, Harm::CutAt(_)) && !name.starts_with("journal") {
+                continue;
+            }
+            let mut broker = broker(1, SIZES);
+            assert!(publish(&broker, 0..1, SMALL));
+            broker.tick_and_vouch();
+            broker.end(Ending::Stop);
+            assert_eq!(
+                damaged_after(&mut broker, &format!("{ROOT}/{name}"), &harm),
+                [[]],
+                "{name}"
+            );
+            broker.end(Ending::Stop);
+            assert!(
+                !broker.check_names_damage(),
+                "{name} is not made again after {harm:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_missing_first_segment_is_not_taken_for_retention() {
+    let mut broker = broker(1, SIZES);
+    assert!((0..7).all(|_| publish(&broker, 0..1, LARGE)));
+    let path = segment(&broker, 0);
+    broker.end(Ending::Stop);
+    assert_eq!(damaged_after(&mut broker, &path, &Harm::Missing), [[(0, 3)]]);
+}
+
+#[test]
+fn a_missing_segment_gets_back_what_the_journal_has() {
+    let mut broker = broker(1, SIZES);
+    assert!((0..3).all(|_| publish(&broker, 0..1, SMALL)));
+    let path = segment(&broker, 0);
+    broker.end(POWER_LOSS);
+    assert_eq!(damaged_after(&mut broker, &path, &Harm::Missing), [[]]);
+}
+
+#[test]
+fn a_busy_log_that_is_cut_short_skips_the_offsets_that_it_may_have_used() {
+    let mut broker = broker(1, SIZES);
+    assert!((0..2).all(|_| publish(&broker, 0..1, LARGE)));
+    broker.tick_and_vouch();
+    assert!(publish(&broker, 0..1, LARGE));
+    let path = segment(&broker, 0);
+    broker.end(POWER_LOSS);
+    assert_eq!(
+        damaged_after(&mut broker, &path, &Harm::CutAt(3000)),
+        [[(1, 2 + LEAP)]]
+    );
+}
+
+#[test]
+fn entries_that_were_set_aside_are_missed_too() {
+    let mut broker = broker(1, SIZES);
+    assert!(publish(&broker, 0..1, SMALL));
+    fail_for_good(&broker, "write", ".log");
+    broker.restart(POWER_LOSS);
+    broker.end(POWER_LOSS);
+    let names = broker.machine.state().files.list(ROOT);
+    let kept = names
+        .iter()
+        .find(|name| name.starts_with("journal-kept-"))
+        .unwrap();
+    assert_eq!(
+        damaged_after(&mut broker, &format!("{ROOT}/{kept}"), &Harm::Missing),
+        [[(0, LEAP)]]
+    );
+}
+
+#[test]
+fn damage_that_a_running_broker_finds_in_the_journal_is_left_for_the_next_start() {
+    let mut broker = broker(1, SIZES);
+    assert!(publish(&broker, 0..1, SMALL));
+    Harm::Zeros(1024..1536).apply(&mut broker.machine.state().files, "logs/journal-0");
+    broker.end(Ending::Stop);
+    let damage = check_shared_files(&broker.machine, ROOT.as_ref()).unwrap();
+    assert_eq!(damage[0].cost, Cost::Records);
+}
+
+#[test]
+fn a_volume_that_opens_no_log_imports_none() {
+    let mut broker = broker(1, SIZES);
+    fail_for_good(&broker, "read", "journal");
+    broker.restart(Ending::Stop);
+    assert_eq!(broker.shards[0].log.state(), ShardState::Unreadable);
+    let mut key = broker.shards[0].key;
+    key.shard.0 += 1;
+    let refusal = Import::begin(broker.volume(), key, 0).err().unwrap();
+    assert!(refusal.to_string().contains("cannot open the log"), "{refusal}");
+}
+
+fn fail_for_good(broker: &Broker, operation: &'static str, path: &'static str) {
+    broker.machine.state().fault = Some(Fault {
+        operation,
+        path,
+        after: 0,
+        kind: FaultKind::ForGood,
+        loss: Loss::All,
+    });
+}

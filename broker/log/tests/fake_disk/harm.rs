@@ -1,0 +1,59 @@
+//! What can happen to any file while no broker runs.
+
+use std::ops::Range;
+
+use memchr::memmem;
+
+use crate::{dice::Dice, file_system::FileSystem};
+
+#[derive(Clone, Debug)]
+pub(crate) enum Harm {
+    Zeros(Range<usize>),
+    CutAt(usize),
+    Missing,
+}
+
+/// The path of any file. Each kind comes up about as often as any other, however many segments there are.
+pub(crate) fn pick_file(files: &FileSystem, dice: &mut Dice) -> Option<String> {
+    let kind = dice.pick(&["/journal-", "/journal-", ".log", ".log", "/state", "/notes", ""]);
+    let is_file =
+        |path: &&String| path.matches('/').count() == 2 || !path.starts_with("logs/0") && *path != "logs";
+    let paths = files
+        .names
+        .keys()
+        .filter(is_file)
+        .filter(|path| path.contains(kind));
+    let paths: Vec<String> = paths.cloned().collect();
+    (!paths.is_empty()).then(|| dice.pick(&paths))
+}
+
+impl Harm {
+    /// Files are tiny here, so most blocks are too.
+    pub(crate) fn pick(dice: &mut Dice, length: usize) -> Self {
+        let (position, block) = (dice.index(length.max(1)), dice.pick(&[128, 128, 512, 1024, 4096]));
+        let start = position - position % block;
+        let zeros = Self::Zeros(start..start + block);
+        dice.pick(&[zeros.clone(), zeros, Self::CutAt(position), Self::Missing])
+    }
+
+    /// Whether this hits the last commit of a journal file and spares its head, which may look like a torn write.
+    pub(crate) fn hits_last_commit(&self, journal: &[u8]) -> bool {
+        let Self::Zeros(block) = self else { return false };
+        let marker: Vec<u8> = journal[512..520].iter().map(|byte| !byte).collect();
+        block.start >= 1024 && memmem::rfind(journal, &marker).is_none_or(|last| last < block.end)
+    }
+
+    /// The cache of the file system must hold nothing that the disk lacks.
+    pub(crate) fn apply(&self, files: &mut FileSystem, path: &str) {
+        let inode = &mut files.inodes[files.names[path]];
+        match self {
+            Self::Zeros(block) => {
+                let zeros = block.end.min(inode.cached.len()).saturating_sub(block.start);
+                inode.write(block.start, &vec![0; zeros]);
+            }
+            Self::CutAt(length) => inode.cut(*length),
+            Self::Missing => files.change(vec![(path.to_owned(), None)]),
+        }
+        files.sync_all();
+    }
+}
