@@ -1,5 +1,5 @@
 //! A path between clients and a broker on this machine that does what networks do: it loses datagrams, lets others overtake
-//! them, doubles them, and gives clients other addresses. [`Line`] decides, without IO; [`Path`] forwards.
+//! them, doubles them, and gives clients other addresses or another broker. [`Line`] decides, without IO; [`Path`] forwards.
 
 mod line;
 mod path;

@@ -54,7 +54,7 @@ pub struct Counts {
 
 #[derive(Debug)]
 struct Shared {
-    broker: SocketAddr,
+    broker: Mutex<SocketAddr>,
     faults: Faults,
     seed: u64,
     /// The largest datagram that does not vanish, in bytes.
@@ -77,7 +77,7 @@ impl Path {
         let client_socket = socket()?;
         let address = client_socket.local_addr()?;
         let shared = Arc::new(Shared {
-            broker,
+            broker: Mutex::new(broker),
             faults,
             seed,
             largest: AtomicUsize::new(DATAGRAM_BYTES),
@@ -114,6 +114,15 @@ impl Path {
             broker_socket.send_replace(self.shared.connect_to_broker()?);
         }
         Ok(())
+    }
+
+    /// Moves all flows to another broker, as a load balancer does whose backends have changed.
+    ///
+    /// # Errors
+    /// What the system says when it refuses a socket.
+    pub fn redirect(&self, broker: SocketAddr) -> io::Result<()> {
+        *self.shared.broker.lock().unwrap_or_else(PoisonError::into_inner) = broker;
+        self.rebind()
     }
 
     /// Lets every datagram vanish from now on, in both directions, as where a machine has lost its power: neither end is told.
@@ -160,7 +169,7 @@ impl Drop for Path {
 impl Shared {
     fn connect_to_broker(&self) -> io::Result<Arc<UdpSocket>> {
         let socket = std_socket()?;
-        socket.connect(self.broker)?;
+        socket.connect(*self.broker.lock().unwrap_or_else(PoisonError::into_inner))?;
         UdpSocket::from_std(socket).map(Arc::new)
     }
 
