@@ -121,7 +121,7 @@ impl Client {
         })
     }
 
-    /// What QUIC knows about the latest connection to the given address; `None` before there was one.
+    /// What QUIC knows about the latest connection to the broker at the given address; `None` before there was one.
     pub fn transport_stats(&self) -> Option<TransportStats> {
         let stats = self.links.latest()?.connection.stats().path;
         Some(TransportStats {

@@ -1,8 +1,9 @@
 //! The client's connection to the address that its user gave, which all its publishers and subscriptions share. When it is lost, the
-//! next one is made. Those to other brokers of a cluster are in `owners`.
+//! next one is made. Those to the brokers' own addresses are in `owners`.
 
 mod control;
 mod interest;
+mod metadata;
 mod owners;
 mod renewal;
 mod standby;
@@ -11,7 +12,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
@@ -33,9 +34,6 @@ use crate::route::RouteTable;
 use crate::watch::{AllWaiting, watch};
 use control::{Answer, CONTROL_QUEUE, Control, Request};
 use owners::Owners;
-
-/// How long a metadata request may take, reconnecting included.
-const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long closing a connection may take. The broker is told at once, and told again if that gets lost.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -74,6 +72,8 @@ struct Slot {
     failures: Failures,
     last_error: Option<ConnectError>,
     owners: Owners,
+    /// The connection that has answered in place of a silent one. Requests go there from then on.
+    responsive: Weak<Link>,
     /// The brokers that were last said to be alive.
     living: Vec<Owner>,
     /// The task that keeps a second connection.
@@ -105,7 +105,7 @@ impl Links {
             let mut connecting = {
                 let mut slot = self.connector.lock();
                 if let Some(link) = slot.link.as_ref().filter(|link| link.is_usable()) {
-                    return Ok(slot.trusted().next().unwrap_or(link).clone());
+                    return Ok(slot.preferred().unwrap_or(link).clone());
                 }
                 // A task that ended without a result was dropped with its runtime.
                 let running = slot.connecting.take().filter(|task| task.has_changed().is_ok());
@@ -113,7 +113,7 @@ impl Links {
                     .connecting
                     .insert(running.unwrap_or_else(|| self.connector.start()))
                     .clone();
-                if let Some(link) = slot.trusted().chain(slot.usable()).next() {
+                if let Some(link) = slot.preferred().or_else(|| slot.usable().next()) {
                     return Ok(link.clone());
                 }
                 connecting
@@ -171,31 +171,10 @@ impl Links {
         }
     }
 
-    /// Asks for a stream's metadata. If the connection is lost meanwhile, this asks again on the next one.
-    pub(crate) async fn metadata(&self, stream: &StreamName) -> Result<Metadata, MetadataError> {
-        let asked = async {
-            let mut failures = Backoff::default();
-            loop {
-                let link = self.get().await.map_err(MetadataError::Connect)?;
-                match self.unless_avoided(&link, link.metadata(stream.clone())).await {
-                    None => {}
-                    // The connection was lost before the answer came.
-                    Some(Err(MetadataError::Connect(_))) => {
-                        tokio::time::sleep(failures.next_pause(rand::random())).await;
-                    }
-                    Some(answered) => return answered.inspect(|metadata| self.follow(metadata)),
-                }
-            }
-        };
-        match tokio::time::timeout(METADATA_TIMEOUT, asked).await {
-            Ok(answered) => answered,
-            Err(_) => Err(self.timed_out(METADATA_TIMEOUT).into()),
-        }
-    }
-
-    /// The latest connection, which may be lost.
+    /// The latest connection to the broker behind the user's address, which may be lost. One to that broker's own address goes first.
     pub(crate) fn latest(&self) -> Option<Arc<Link>> {
-        self.connector.lock().link.clone()
+        let slot = self.connector.lock();
+        slot.own_of_first().or(slot.link.as_ref()).cloned()
     }
 
     /// Closes all connections. Everything that is under way fails, and there will be no other connection.
@@ -287,7 +266,7 @@ impl Connector {
             None => None,
         };
         let dialed = dialer.dial(preferred, token.as_ref()).await?;
-        let link = Link::start(dialed, self);
+        let link = Link::start(dialed, &dialer.address, self);
         if link.welcome.features & FEATURE_LEADERS != 0 {
             tokio::spawn(interest::run(
                 self.routes.followed(),
@@ -315,6 +294,7 @@ impl Connector {
         slot.connecting = None;
         slot.failures = Failures::default();
         slot.last_error = None;
+        slot.responsive = Weak::new();
         slot.link = Some(link.clone());
         self.changed.notify_waiters();
         Ok(link)
@@ -374,6 +354,8 @@ pub(crate) struct Link {
     pub(crate) connection: felix_quic::Connection,
     endpoint: felix_quic::Endpoint,
     pub(crate) welcome: Welcome,
+    /// What was dialed, as `host:port`.
+    address: String,
     requests: mpsc::Sender<Request>,
     /// The broker has said that it will close the connection, so nothing new is opened on it.
     leaving: Arc<AtomicBool>,
@@ -386,7 +368,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    fn start(dialed: Dialed, connector: &Arc<Connector>) -> Arc<Self> {
+    fn start(dialed: Dialed, address: &str, connector: &Arc<Connector>) -> Arc<Self> {
         let (requests, queue) = mpsc::channel(CONTROL_QUEUE);
         let leaving = Arc::new(AtomicBool::new(false));
         let doubted = watch::Sender::new(false);
@@ -400,7 +382,7 @@ impl Link {
             tell_heard,
             Arc::downgrade(connector),
         )
-        .run(dialed.connection.clone());
+        .run(dialed.connection.clone(), dialed.welcome.broker_id.clone());
         let asking = requests.clone();
         let ask = move |stream| {
             // Any answer will do, and a full queue means that enough questions are under way.
@@ -411,6 +393,7 @@ impl Link {
             connection: dialed.connection,
             endpoint: dialed.endpoint,
             welcome: dialed.welcome,
+            address: address.to_owned(),
             requests,
             leaving,
             doubted,
@@ -439,6 +422,13 @@ impl Link {
 
     pub(crate) fn leads_to(&self, owner: &Owner) -> bool {
         self.welcome.broker_id == owner.broker_id
+    }
+
+    /// Whether it was made to this owner's own address. Any other may be a load balancer's, which can move the flow to another broker.
+    pub(crate) fn is_at(&self, owner: &Owner) -> bool {
+        self.leads_to(owner)
+            && (self.address == owner.address
+                || owner.address.parse() == Ok(self.connection.remote_address()))
     }
 
     fn close(&self) {

@@ -37,7 +37,7 @@ pub(crate) struct Way {
 
 /// Why a shard should be opened again.
 pub(crate) enum Change {
-    /// It is passed on, and there is a connection to its owner.
+    /// There is a better connection: to its owner if it is forwarded, or else to that owner's own address.
     Shortcut,
     /// Another broker is said to own it.
     Owner,
@@ -221,13 +221,13 @@ impl Route {
         owner.map(|owner| Way {
             link: Arc::downgrade(link),
             is_direct: link.leads_to(&owner),
-            seeks_shortcut: !link.leads_to(&owner),
+            seeks_shortcut: !link.is_at(&owner),
             doubt: link.doubt(),
             owner,
         })
     }
 
-    /// Waits until there is a better way. Meanwhile the client tries to connect to the owner of a shard that is passed on.
+    /// Waits until there is a better way. Meanwhile the client tries to connect to the own address of the shard's owner.
     pub(crate) fn change(&self, way: Way) -> Changing {
         let (links, mut named) = (self.links.clone(), self.named.subscribe());
         let (stays_until, is_quorum) = (self.stays_until(), self.is_quorum());
@@ -248,6 +248,14 @@ impl Route {
                     }
                 }
             };
+            let shortcut = async {
+                stay().await;
+                if way.is_direct {
+                    links.reach_own_address(&way.owner).await;
+                } else {
+                    links.reach(&way.owner).await;
+                }
+            };
             if !is_quorum {
                 stay().await;
             }
@@ -258,7 +266,7 @@ impl Route {
                 }
                 () = dead, if is_quorum => Change::Failover,
                 () = links.until_detour(&way.link, Some(&way.owner)), if is_quorum && !way.is_direct => Change::Failover,
-                () = stay().then(|()| links.reach(&way.owner)), if way.seeks_shortcut => Change::Shortcut,
+                () = shortcut, if way.seeks_shortcut => Change::Shortcut,
             }
         })
     }

@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use felix_client::{Client, Delivery, ErrorKind, GapReason, Publisher, Record, Start, Subscription};
+use felix_path::{Faults, Path};
 use felix_wire::shard_of_key;
 use support::{Broker, STREAM};
 
@@ -98,7 +99,7 @@ async fn a_subscription_that_is_behind_keeps_what_the_shard_no_longer_has() {
     send(&publisher, 0..20).await;
     publisher.flush().await.unwrap();
     broker.accept(owner, 1);
-    broker.open_at([1, 1, 0]).await;
+    broker.open_at([1, 2, 0]).await;
     broker.trim(1);
     read(&mut subscription, 0..5).await;
     send(&publisher, 20..40).await;
@@ -200,6 +201,65 @@ async fn each_connection_gets_the_new_token() {
     broker.open_at([0, 1, 0]).await;
     issue.send_replace("second");
     assert_eq!(broker.tokens(4).await, ["first", "first", "second", "second"]);
+}
+
+/// A client whose address is that of a load balancer before member 0.
+async fn behind_balancer(broker: &Broker) -> (Client, Path) {
+    let balancer = Path::before(broker.address, Faults::NONE, 1).unwrap();
+    let builder = Client::builder(&balancer.address().to_string()).ca_pem(&broker.ca_pem);
+    (
+        builder.server_name("localhost").connect().await.unwrap(),
+        balancer,
+    )
+}
+
+#[tokio::test]
+async fn they_leave_a_load_balancer_for_the_same_brokers_own_address_without_being_read() {
+    let broker = Broker::start(1).await;
+    broker.place(0, 0, broker.address);
+    let (writer, reader) = (behind_balancer(&broker).await, behind_balancer(&broker).await);
+    let publisher = writer.0.publisher(STREAM).open().await.unwrap();
+    let mut subscription = reader.0.subscribe(STREAM).open().await.unwrap();
+    broker.openings(4).await;
+    writer.1.cut();
+    reader.1.cut();
+    tokio::join!(send(&publisher, 0..20), read(&mut subscription, 0..20));
+    let _more = open(&reader.0).await;
+    assert_eq!(broker.connections(), 4);
+}
+
+#[tokio::test]
+async fn they_stay_behind_a_load_balancer_if_the_brokers_own_address_is_silent() {
+    let broker = Broker::start(1).await;
+    let silent = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    broker.place(0, 0, silent.local_addr().unwrap());
+    let (publisher, mut subscription) = open(&broker.client().await).await;
+    silent.recv(&mut [0; 9000]).await.unwrap();
+    tokio::join!(send(&publisher, 0..20), read(&mut subscription, 0..20));
+    publisher.close().await.unwrap();
+    assert_eq!(broker.connections(), 1);
+}
+
+#[tokio::test]
+async fn another_broker_answers_while_the_first_is_silent() {
+    let broker = Broker::start(1).await;
+    let (client, publisher, subscription) = moved(&broker).await;
+    broker.mute(0);
+    // Without a route that names the owner, only the answer to the metadata request can lead there.
+    publisher.close().await.unwrap();
+    drop(subscription);
+    broker.open_at([0, 0, 0]).await;
+    let (publisher, mut subscription) = open(&client).await;
+    tokio::join!(send(&publisher, 0..20), read(&mut subscription, 0..20));
+}
+
+#[tokio::test]
+async fn the_second_broker_of_a_quorum_stream_is_reached_at_its_own_address_too() {
+    let broker = Broker::start(1).await;
+    broker.elect(1, &[(1, broker.new_member(1)), (0, broker.address)]);
+    let (client, _balancer) = behind_balancer(&broker).await;
+    let _open = open(&client).await;
+    broker.connected(3).await;
 }
 
 fn key_of_shard_0() -> String {

@@ -72,7 +72,7 @@ impl Control {
     }
 
     /// Runs until the stream ends. Then it closes the connection, so that everything that is open there moves to the next one.
-    pub(super) async fn run(mut self, connection: felix_quic::Connection) {
+    pub(super) async fn run(mut self, connection: felix_quic::Connection, broker_id: String) {
         loop {
             tokio::select! {
                 request = self.queue.recv(), if self.waiting.len() < CONTROL_QUEUE => {
@@ -84,7 +84,7 @@ impl Control {
                 }
                 frame = self.reader.next() => {
                     let Ok(frame) = frame else { break };
-                    if !self.take(frame) {
+                    if !self.take(frame, &broker_id) {
                         break;
                     }
                 }
@@ -104,7 +104,7 @@ impl Control {
         clippy::wildcard_enum_match_arm,
         reason = "every other frame is equally out of place"
     )]
-    fn take(&mut self, frame: Frame) -> bool {
+    fn take(&mut self, frame: Frame, broker_id: &str) -> bool {
         let answer = match frame {
             Frame::Metadata(_) | Frame::Committed | Frame::TokenRenewed => Ok(frame),
             Frame::Error(error) => Err(error),
@@ -117,7 +117,7 @@ impl Control {
             Frame::GoAway(going) => {
                 tracing::debug!(code = %going.code, message = going.message, "the broker leaves");
                 self.leaving.store(true, Ordering::Relaxed);
-                return self.tell(|client| client.changed.notify_waiters());
+                return self.tell(|client| client.note_leaving(broker_id));
             }
             other => {
                 tracing::warn!(kind = ?other.kind(), "a frame that has no place on the control stream");

@@ -1,15 +1,19 @@
 //! The connections to the owners of shards, beside the one to the address that the user gave. They only shorten the way, so they are
 //! made in the background, and no failure here reaches the user.
+//!
+//! The broker behind the user's address gets one too, unless that address is its own. A load balancer may move a flow to another
+//! broker at any time, and the connection is then silent.
 
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use felix_wire::Owner;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Connected, Connector, Link, Links};
+use super::{Connected, Connector, Link, Links, Slot};
 use crate::backoff::Backoff;
 use crate::error::ConnectError;
 
@@ -91,50 +95,107 @@ impl Owners {
     }
 }
 
+impl Slot {
+    /// The connection to the own address of the broker that the user's address has led to, if it stands.
+    pub(super) fn own_of_first(&self) -> Option<&Arc<Link>> {
+        let first = self.link.as_ref()?;
+        let mut entries = self.owners.0.iter();
+        entries.find_map(|(owner, entry)| {
+            entry
+                .usable()
+                .filter(|link| first.leads_to(owner) && link.address != first.address)
+        })
+    }
+
+    /// The trusted connection that requests go to.
+    pub(super) fn preferred(&self) -> Option<&Arc<Link>> {
+        self.trusted()
+            .find(|link| Arc::as_ptr(link) == self.responsive.as_ptr())
+            .or_else(|| self.own_of_first().filter(|link| !link.is_doubted()))
+            .or_else(|| self.trusted().next())
+    }
+}
+
 impl Links {
     /// A connection that was made to this owner, if it stands.
     pub(crate) fn to_owner(&self, owner: &Owner) -> Option<Arc<Link>> {
-        let slot = self.connector.lock();
-        let find = |owner: &Owner| slot.owners.0.get(owner)?.usable().cloned();
-        find(owner).or_else(|| find(&self.connector.behind_own_address(&owner.broker_id)))
+        self.connector.to_owner(owner)
     }
 
     /// The connection to the user's address, if it stands and leads to this owner.
     pub(crate) fn first_to(&self, owner: &Owner) -> Option<Arc<Link>> {
-        self.latest()
-            .filter(|link| link.is_usable() && link.leads_to(owner))
+        self.connector.first_to(owner)
     }
 
     /// Waits until a trusted connection leads to this owner. Attempts are made only while somebody waits here.
     pub(crate) async fn reach(&self, owner: &Owner) {
-        let connector = &self.connector;
-        while !connector.closed.is_cancelled() {
-            let mut changed = pin!(connector.changed.notified());
+        let find = || self.to_owner(owner).or_else(|| self.first_to(owner));
+        self.connector.connect_until(owner, find).await;
+    }
+
+    /// The same for a connection to the owner's own address.
+    pub(crate) async fn reach_own_address(&self, owner: &Owner) {
+        self.connector.reach_own_address(owner).await;
+    }
+}
+
+impl Connector {
+    fn to_owner(&self, owner: &Owner) -> Option<Arc<Link>> {
+        let slot = self.lock();
+        let find = |owner: &Owner| slot.owners.0.get(owner)?.usable().cloned();
+        find(owner).or_else(|| find(&self.behind_own_address(&owner.broker_id)))
+    }
+
+    fn first_to(&self, owner: &Owner) -> Option<Arc<Link>> {
+        let first = self.lock().link.clone();
+        first.filter(|link| link.is_usable() && link.leads_to(owner))
+    }
+
+    pub(super) async fn reach_own_address(self: &Arc<Self>, owner: &Owner) {
+        let find = || {
+            let link = self.to_owner(owner).or_else(|| self.first_to(owner));
+            link.filter(|link| link.is_at(owner))
+        };
+        self.connect_until(owner, find).await;
+    }
+
+    /// A broker has said that it leaves. Its other connections may not hear that, if their flow was moved.
+    pub(super) fn note_leaving(&self, broker_id: &str) {
+        for link in self.lock().usable() {
+            if link.welcome.broker_id == broker_id {
+                link.leaving.store(true, Ordering::Relaxed);
+            }
+        }
+        self.changed.notify_waiters();
+    }
+
+    /// Tries the owner's address until `find` gives a trusted connection.
+    async fn connect_until(self: &Arc<Self>, owner: &Owner, find: impl Fn() -> Option<Arc<Link>>) {
+        while !self.closed.is_cancelled() {
+            let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
-            if let Some(link) = self.to_owner(owner).or_else(|| self.first_to(owner)) {
+            if let Some(link) = find() {
                 if !link.is_doubted() {
                     return;
                 }
                 changed.await;
                 continue;
             }
-            let begun = connector.lock().owners.begin_attempt(owner, Instant::now());
+            let begun = self.lock().owners.begin_attempt(owner, Instant::now());
             match begun {
-                Ok(()) => drop(tokio::spawn(connector.clone().connect_to(owner.clone()))),
+                Ok(()) => drop(tokio::spawn(self.clone().connect_to(owner.clone()))),
                 Err(later) => drop(timeout_at(later, changed).await),
             }
         }
         std::future::pending().await
     }
-}
 
-impl Connector {
     pub(super) async fn connect_to(self: Arc<Self>, owner: Owner) {
         let Some(connected) = self.closed.run_until_cancelled(self.attempt_at(&owner)).await else {
             return;
         };
         if let Err(error) = &connected {
-            tracing::debug!(%error, "the owner of a shard is not reached; another broker passes the shard on");
+            tracing::debug!(%error, "a broker is not reached at its own address; its shards stay on another connection");
         }
         // A client that was closed meanwhile has no entry, so the connection is dropped.
         self.lock()

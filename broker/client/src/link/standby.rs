@@ -77,15 +77,6 @@ impl Links {
             changed.await;
         }
     }
-
-    /// Gives `None` in place of the outcome of `work` if its connection is to be avoided first.
-    pub(crate) async fn unless_avoided<T>(&self, link: &Link, work: impl Future<Output = T>) -> Option<T> {
-        tokio::select! {
-            biased;
-            done = work => Some(done),
-            () = self.until_avoided(link.doubt()) => None,
-        }
-    }
 }
 
 impl Slot {
@@ -134,13 +125,33 @@ impl Connector {
         {
             let changed = self.changed.notified();
             if self.lock().reaches_two() {
-                changed.await;
+                tokio::select! {
+                    () = changed => {}
+                    () = self.bypass_balancer() => {}
+                }
             } else if let Some(broker) = self.next_to_try() {
                 tokio::spawn(self.clone().connect_to(broker));
                 sleep(ROUND).await;
             } else {
                 timeout(ROUND, changed).await.ok();
             }
+        }
+    }
+
+    /// Connects to a broker that is reached only through a load balancer, which may move the flow just when another broker fails. Never
+    /// ends if there is none.
+    async fn bypass_balancer(self: &Arc<Self>) {
+        let balanced = {
+            let slot = self.lock();
+            let is_balanced = |broker: &&Owner| {
+                slot.trusted().any(|link| link.leads_to(broker))
+                    && !slot.usable().any(|link| link.is_at(broker))
+            };
+            slot.living.iter().find(is_balanced).cloned()
+        };
+        match balanced {
+            Some(broker) => self.reach_own_address(&broker).await,
+            None => std::future::pending().await,
         }
     }
 

@@ -8,8 +8,8 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use felix_wire::{ErrorCode, ErrorKind, FrameKind, ShardId, Subscribed};
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 
 use super::Take;
 use super::opening::{Lives, Opened, Wish, open_again, open_once};
@@ -215,9 +215,11 @@ impl ShardReader {
     }
 
     fn resume_after(&mut self, pause: Duration) {
-        self.moving = Move::None;
+        let moving = std::mem::replace(&mut self.moving, Move::None);
+        // A memory shard keeps records for a successor, which may be all that holds them until the next stream is open.
+        let successor = matches!(moving, Move::Ready(_)).then_some(moving);
         let opening = open_again(self.wish.clone(), self.shard, self.cursor, pause);
-        self.state = State::Opening(Box::pin(opening));
+        self.state = State::Opening(Box::pin(opening.inspect(|_| drop(successor))));
     }
 }
 

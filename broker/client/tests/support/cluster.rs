@@ -207,6 +207,11 @@ impl Broker {
         self.until(|world| world.cluster.open == open).await;
     }
 
+    /// Waits until clients have made so many connections.
+    pub(crate) async fn connected(&self, connections: usize) {
+        self.until(|world| world.connections.len() >= connections).await;
+    }
+
     pub(crate) fn batches_received(&self) -> usize {
         self.world.lock().unwrap().received
     }

@@ -3,10 +3,19 @@
 //! A memory shard keeps records only for the subscriptions that it has, so closing and opening again could lose some. The successor
 //! therefore begins at the shard's end, and takes over when the present stream has been read up to there. In a durable shard it
 //! begins where the subscription stands, and takes over at once.
+//!
+//! What a subscription lags behind when its successor begins has to come over the old connection. So a task opens the successor in a
+//! memory shard as early as it can, also while the program does not read.
 
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+
+use felix_wire::{Start, Subscribed};
+use tokio::runtime::Handle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::ShardReader;
 use crate::cursor::Cursor;
@@ -19,6 +28,11 @@ pub(super) enum Move {
     None,
     /// There is no better way yet.
     Awaited(Changing),
+    /// A task waits for a better way, and then opens the successor. From then on this is like `Opening`.
+    Background {
+        task: AbortOnDropHandle<Option<Opened>>,
+        is_opening: Arc<AtomicBool>,
+    },
     /// The successor is being opened. Nothing is read meanwhile, so that the subscription does not pass the successor's start.
     Opening(Pin<Box<dyn Future<Output = Option<Opened>> + Send + Sync>>),
     /// The successor waits for the subscription to reach its start.
@@ -28,25 +42,60 @@ pub(super) enum Move {
 impl ShardReader {
     /// Begins to wait for a better way.
     pub(super) fn await_move(&mut self) {
-        let changing = self
-            .way
-            .clone()
-            .map(|way| self.wish.route(self.shard).change(way));
-        self.moving = changing.map_or(Move::None, Move::Awaited);
+        let Some(way) = self.way.clone() else {
+            self.moving = Move::None;
+            return;
+        };
+        let is_urgent = way.seeks_shortcut && self.in_present_life().is_some_and(is_memory);
+        let changing = self.wish.route(self.shard).change(way);
+        // Buffered records may be taken outside of a runtime.
+        self.moving = match Handle::try_current() {
+            Ok(runtime) if is_urgent => self.in_background(changing, &runtime),
+            Ok(_) | Err(_) => Move::Awaited(changing),
+        };
+    }
+
+    fn in_background(&self, changing: Changing, runtime: &Handle) -> Move {
+        let is_opening = Arc::new(AtomicBool::new(false));
+        let (wish, shard, flag) = (self.wish.clone(), self.shard, is_opening.clone());
+        let task = runtime.spawn(async move {
+            changing.await;
+            flag.store(true, SeqCst);
+            open_beside(wish, shard, Cursor::new(Start::Latest)).await
+        });
+        let task = AbortOnDropHandle::new(task);
+        Move::Background { task, is_opening }
+    }
+
+    /// The broker's answer, once the gap that ends a former life of the shard was read. No move begins before.
+    fn in_present_life(&self) -> Option<&Subscribed> {
+        let subscribed = self.subscribed.as_ref();
+        subscribed.filter(|at| self.cursor.life() == Some(at.incarnation))
+    }
+
+    /// Takes the outcome of opening the successor.
+    fn take_successor(&mut self, successor: Option<Opened>) {
+        // A read on another thread may have overtaken the task. The present stream then stays, and loses nothing.
+        let is_passed = |start: &Subscribed| {
+            let place = self.cursor.place().filter(|_| is_memory(start));
+            place.is_some_and(|place| place.life == start.incarnation && place.next > start.from)
+        };
+        if let Some(successor) = successor.filter(|successor| !is_passed(&successor.subscribed)) {
+            self.moving = Move::Ready(Box::new(successor));
+        } else {
+            self.wish.route(self.shard).stay();
+            self.await_move();
+        }
     }
 
     /// Brings a move forward between two frames. Ready when the next frame may be read.
     pub(super) fn poll_move(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
+            let in_memory = self.in_present_life().map(is_memory);
             match &mut self.moving {
                 Move::None => break,
                 Move::Awaited(changing) => {
-                    // The gap that ends a former life is read first.
-                    let in_present = self
-                        .subscribed
-                        .as_ref()
-                        .filter(|at| self.cursor.life() == Some(at.incarnation));
-                    let Some(subscribed) = in_present else { break };
+                    let Some(in_memory) = in_memory else { break };
                     match changing.as_mut().poll(cx) {
                         Poll::Pending => break,
                         Poll::Ready(Change::Failover) => {
@@ -55,19 +104,22 @@ impl ShardReader {
                         }
                         Poll::Ready(Change::Owner | Change::Shortcut) => {}
                     }
-                    // Only memory shards have a policy.
-                    let start = subscribed
-                        .policy
-                        .map_or(self.cursor, |_| Cursor::new(felix_wire::Start::Latest));
+                    let start = if in_memory {
+                        Cursor::new(Start::Latest)
+                    } else {
+                        self.cursor
+                    };
                     self.moving = Move::Opening(Box::pin(open_beside(self.wish.clone(), self.shard, start)));
                 }
+                Move::Background { task, is_opening } => match Pin::new(task).poll(cx) {
+                    // A task that has failed was dropped with its runtime.
+                    Poll::Ready(successor) => self.take_successor(successor.ok().flatten()),
+                    Poll::Pending if is_opening.load(SeqCst) => return Poll::Pending,
+                    Poll::Pending => break,
+                },
                 Move::Opening(opening) => {
-                    if let Some(successor) = ready!(opening.as_mut().poll(cx)) {
-                        self.moving = Move::Ready(Box::new(successor));
-                    } else {
-                        self.wish.route(self.shard).stay();
-                        self.await_move();
-                    }
+                    let successor = ready!(opening.as_mut().poll(cx));
+                    self.take_successor(successor);
                 }
                 Move::Ready(_) => {
                     if !self.hand_over() {
@@ -103,4 +155,9 @@ impl ShardReader {
         }
         true
     }
+}
+
+/// Only memory shards have a policy.
+fn is_memory(subscribed: &Subscribed) -> bool {
+    subscribed.policy.is_some()
 }

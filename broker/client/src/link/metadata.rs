@@ -1,0 +1,70 @@
+//! Asks for a stream's metadata, on whichever connection answers.
+//!
+//! A connection is silent for seconds before the watch closes it, such as one whose flow a load balancer has moved. Every publisher and
+//! subscription begins with this request, so it also finds the connection on which they are opened.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use felix_wire::{Metadata, StreamName};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::{sleep, timeout};
+
+use super::{Link, Links};
+use crate::backoff::Backoff;
+use crate::error::MetadataError;
+
+/// How long a metadata request may take, reconnecting included.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long one connection is asked alone.
+const HEAD_START: Duration = Duration::from_millis(500);
+
+impl Links {
+    /// Asks for a stream's metadata. If the connection is lost meanwhile, this asks again on the next one.
+    pub(crate) async fn metadata(&self, stream: &StreamName) -> Result<Metadata, MetadataError> {
+        let asked = async {
+            let mut failures = Backoff::default();
+            loop {
+                let link = self.get().await.map_err(MetadataError::Connect)?;
+                let answered = tokio::select! {
+                    biased;
+                    answered = link.metadata(stream.clone()) => answered,
+                    () = self.until_avoided(link.doubt()) => continue,
+                    metadata = self.ask_others(&link, stream) => Ok(metadata),
+                };
+                match answered {
+                    // The connection was lost before the answer came.
+                    Err(MetadataError::Connect(_)) => sleep(failures.next_pause(rand::random())).await,
+                    answered => return answered.inspect(|metadata| self.follow(metadata)),
+                }
+            }
+        };
+        match timeout(METADATA_TIMEOUT, asked).await {
+            Ok(answered) => answered,
+            Err(_) => Err(self.timed_out(METADATA_TIMEOUT).into()),
+        }
+    }
+
+    /// Repeats the request on the other connections if `first` is slow. Never ends unless one of them gives the metadata.
+    async fn ask_others(&self, first: &Arc<Link>, stream: &StreamName) -> Metadata {
+        sleep(HEAD_START).await;
+        let mut requests: FuturesUnordered<_> = self
+            .connector
+            .lock()
+            .trusted()
+            .filter(|link| !Arc::ptr_eq(link, first))
+            .cloned()
+            .map(|link| async move { (link.metadata(stream.clone()).await, link) })
+            .collect();
+        while let Some((answer, link)) = requests.next().await {
+            if let Ok(metadata) = answer {
+                self.connector.lock().responsive = Arc::downgrade(&link);
+                return metadata;
+            }
+        }
+        pending().await
+    }
+}
