@@ -23,13 +23,17 @@ pub(crate) fn router(broker: Arc<Broker>) -> Router {
         .with_state(broker)
 }
 
+/// Succeeds during the drain, too: kube-proxy and load balancers drop the UDP flows to a backend that fails, and subscribers would lose
+/// what is stored for them. A new client is refused in its handshake, and tries again from another port.
 async fn ready(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
     if broker.is_ready() {
         (StatusCode::OK, "ok\n")
+    } else if broker.is_serving() {
+        (StatusCode::OK, "draining\n")
     } else {
         (
             StatusCode::SERVICE_UNAVAILABLE,
-            "the broker does not serve clients: it starts or stops\n",
+            "the broker does not serve clients: it starts, or its cluster has not accepted it\n",
         )
     }
 }

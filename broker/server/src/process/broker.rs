@@ -71,7 +71,7 @@ pub(crate) struct Broker {
     /// How long a subscription may make publishers wait with too little progress.
     pub(crate) block_timeout: Duration,
     pub(crate) buffers: ArcSwap<Buffers>,
-    pub(crate) ready: AtomicBool,
+    pub(crate) has_started: AtomicBool,
     pub(crate) stopping: Stopping,
     /// A lane lets no more clients in, for whatever reason.
     pub(crate) lane_lost: CancellationToken,
@@ -82,6 +82,8 @@ pub(crate) struct Broker {
 pub(crate) enum Phase {
     /// Clients are served.
     Serving,
+    /// Quorum shards get other leaders. Peers forward no new client.
+    HandingOver,
     /// Clients are asked to leave; publishers are ended, newcomers refused.
     Leaving,
     /// Subscriptions deliver what there is, then end.
@@ -140,9 +142,14 @@ impl Broker {
         **self.buffers.load()
     }
 
-    /// Whether clients are served. A probe that sees a change a moment late does no harm.
+    /// Whether clients are served, and the broker does not stop.
     pub(crate) fn is_ready(&self) -> bool {
-        self.ready.load(Relaxed) && self.may_serve()
+        self.is_serving() && !self.stopping.has_reached(Phase::HandingOver)
+    }
+
+    /// Whether clients are served, if only those that it drains. A probe that sees a change a moment late does no harm.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.has_started.load(Relaxed) && self.may_serve()
     }
 
     /// Whether its cluster, if it has one, lets it serve.

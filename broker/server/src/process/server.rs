@@ -201,7 +201,7 @@ impl Server {
             background.spawn(upkeep::buffers(Arc::clone(&broker), handle, stop_serving.clone())),
         ]);
         tasks.extend(look_after(&broker, prepared.token, background, &stop_serving));
-        broker.ready.store(true, Relaxed);
+        broker.has_started.store(true, Relaxed);
         Ok(Self {
             member: take_part(&broker, background),
             broker,
@@ -254,7 +254,7 @@ impl Server {
         &self.broker
     }
 
-    /// Stops: not ready, leaderships handed over, nobody new, publishers told to leave, what is stored delivered, connections closed with a code
+    /// Stops: leaderships handed over, nobody new, publishers told to leave, what is stored delivered, connections closed with a code
     /// that says so, then HTTP, and the logs last. Takes little longer than the drain time-out at most.
     pub async fn shutdown(self) {
         let broker = &self.broker;
@@ -262,7 +262,7 @@ impl Server {
             cluster.begin_to_stop().await;
         }
         let deadline = time::Instant::now() + self.drain_timeout;
-        broker.ready.store(false, Relaxed);
+        broker.stopping.enter(Phase::HandingOver);
         if let Some(copies) = broker.catalogue.streams().copies()
             && broker.may_serve()
         {
@@ -487,7 +487,7 @@ async fn assemble(
         sizes: prepared.sizes,
         block_timeout: settings.block_timeout_ms.0,
         buffers: ArcSwap::from_pointee(buffers),
-        ready: AtomicBool::new(false),
+        has_started: AtomicBool::new(false),
         stopping: Stopping::new(),
         lane_lost: CancellationToken::new(),
     })

@@ -9,6 +9,7 @@ mod support;
 
 mod bad_disks;
 mod bad_peers;
+mod balancers;
 mod checked_load;
 mod copies;
 mod durable_moves;

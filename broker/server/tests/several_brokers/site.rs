@@ -357,6 +357,7 @@ impl Site {
         })
         .await;
         assert_eq!(self.metric(number, "felix_ready").await, 0);
+        assert_eq!(self[number].get_plain("/readyz").await.0, 503);
         assert_eq!(self.get(number, "streams").await["code"], "NotServing");
     }
 

@@ -190,16 +190,22 @@ impl Process {
 
     /// What the broker's metrics say.
     pub(crate) async fn metrics_text(&self) -> String {
+        self.get_plain("/metrics").await.1
+    }
+
+    /// Status and body of a route of the plain port.
+    pub(crate) async fn get_plain(&self, path: &str) -> (u16, String) {
         let stream = within(TcpStream::connect(self.metrics)).await.unwrap();
         let (mut sender, connection) = within(http1::handshake(TokioIo::new(stream))).await.unwrap();
         tokio::spawn(connection);
-        let request = Request::get("/metrics")
+        let request = Request::get(path)
             .header("host", "localhost")
             .body(Empty::<Bytes>::new())
             .unwrap();
         let answer = within(sender.send_request(request)).await.unwrap();
+        let status = answer.status().as_u16();
         let body = within(answer.into_body().collect()).await.unwrap();
-        String::from_utf8(body.to_bytes().to_vec()).unwrap()
+        (status, String::from_utf8(body.to_bytes().to_vec()).unwrap())
     }
 
     pub(crate) fn ca_pem(&self) -> Vec<u8> {

@@ -8,6 +8,7 @@ mod chart_definitions;
 mod closing;
 mod command_line;
 mod crash_points;
+mod draining;
 mod durable;
 mod idle;
 mod life;

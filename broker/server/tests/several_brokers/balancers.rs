@@ -1,0 +1,104 @@
+//! Clients whose address is that of a load balancer, such as a Service, while the leader of their memory shard stops.
+
+use std::pin::pin;
+
+use felix_client::{Builder, Client, Subscription};
+use felix_path::{Faults, Path};
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::{
+    records::{Stored, publisher, receive_all, send},
+    site::{CLIENT_PORT, Site, until},
+    support::{STREAM, within},
+};
+
+/// A subscription that is not read, by a load balancer that leads to its leader.
+struct Lagging {
+    site: Site,
+    leader: u8,
+    balancer: Path,
+    subscription: Subscription,
+}
+
+/// It buffers as little as it can, so that the broker holds what it lags behind.
+fn client_of(balancer: &Path, site: &Site) -> Builder {
+    let builder = Client::builder(&balancer.address().to_string()).ca_pem(site.ca.pem());
+    builder.server_name("localhost").unread_bytes(0)
+}
+
+impl Lagging {
+    async fn at(mut site: Site) -> Self {
+        site.flags
+            .insert("shutdown-drain-timeout-ms", "120000".to_owned());
+        let site = site.with_three_brokers().await;
+        site.put_stream(0, STREAM, json!({"slowSubscriber": {"windowBytes": 4 << 20}}))
+            .await;
+        let leader = site.owners(0, STREAM).await[0];
+        let balancer = Path::before(site.address(leader, CLIENT_PORT), Faults::NONE, 1).unwrap();
+        let client = within(client_of(&balancer, &site).connect()).await.unwrap();
+        let subscription = within(client.subscribe(STREAM).open()).await.unwrap();
+        Self {
+            site,
+            leader,
+            balancer,
+            subscription,
+        }
+    }
+
+    /// Publishes, and lets the leader begin its drain.
+    async fn publish_and_stop(&self) -> Stored {
+        let client = self.site[self.leader].client().await;
+        let stored = send(&publisher(&client, STREAM).await, 0..100, 16 << 10).await;
+        self.site.signal(self.leader, Signal::TERM);
+        self.site.until_metric(self.leader, "felix_ready", 0).await;
+        stored
+    }
+
+    fn move_flows(&self) {
+        let other = self.site.address((self.leader + 1) % 3, CLIENT_PORT);
+        self.balancer.redirect(other).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_subscriber_that_lags_gets_all_records_although_its_flow_is_moved() {
+    let mut lagging = Lagging::at(Site::new()).await;
+    // The second one is its successor at the leader's own address.
+    lagging
+        .site
+        .until_metric(lagging.leader, "felix_subscriptions", 2)
+        .await;
+    let stored = lagging.publish_and_stop().await;
+    lagging.move_flows();
+    receive_all(&mut lagging.subscription, stored).await;
+}
+
+#[tokio::test]
+async fn a_draining_broker_passes_its_probe_for_subscribers_from_outside_and_sends_new_clients_away() {
+    let mut lagging = Lagging::at(Site::new().without_direct_routes()).await;
+    let stored = lagging.publish_and_stop().await;
+    let (site, leader) = (&lagging.site, lagging.leader);
+    assert_eq!(
+        site[leader].get_plain("/readyz").await,
+        (200, "draining\n".into())
+    );
+
+    let balancer = Path::before(site.address(leader, CLIENT_PORT), Faults::NONE, 1).unwrap();
+    let other = site.address((leader + 1) % 3, CLIENT_PORT);
+    let connect = async || within(client_of(&balancer, site).connect()).await.unwrap();
+    // The leader takes clients for a moment longer. One that it refuses tries from another port, and so can reach another broker.
+    loop {
+        let before = balancer.clients();
+        let mut connecting = pin!(connect());
+        tokio::select! {
+            _ = &mut connecting => continue,
+            _ = until(async || balancer.clients(), |ports| *ports > before + 1) => {}
+        }
+        balancer.redirect(other).unwrap();
+        connecting.await;
+        break;
+    }
+
+    receive_all(&mut lagging.subscription, stored).await;
+}
