@@ -53,8 +53,8 @@ enum Who {
     User {
         issuer: String,
         name: String,
-        /// One on each line, so that they never take more memory than the token.
-        groups: String,
+        /// One on each line, so that they never take more memory than the token. `None` if the token only says where they are.
+        groups: Option<String>,
     },
 }
 
@@ -71,17 +71,28 @@ impl Identity {
     }
 
     /// A user of an identity provider. Groups that no rule could name are left out.
-    pub(crate) fn user<'a>(issuer: &str, name: &str, groups: impl Iterator<Item = &'a str>) -> Option<Self> {
+    pub(crate) fn user<'a>(
+        issuer: &str,
+        name: &str,
+        groups: Option<impl Iterator<Item = &'a str>>,
+    ) -> Option<Self> {
         is_text(name).then(|| {
             Self(Who::User {
                 issuer: issuer.to_owned(),
                 name: name.to_owned(),
-                groups: groups
-                    .filter(|group| is_text(group))
-                    .collect::<Vec<_>>()
-                    .join("\n"),
+                groups: groups.map(|groups| {
+                    groups
+                        .filter(|group| is_text(group))
+                        .collect::<Vec<_>>()
+                        .join("\n")
+                }),
             })
         })
+    }
+
+    /// Whether the token has `_claim_names` in place of the user's groups, so that no rule for a group can match.
+    pub const fn has_groups_elsewhere(&self) -> bool {
+        matches!(self.0, Who::User { groups: None, .. })
     }
 }
 
@@ -111,6 +122,7 @@ impl Rule {
             Who::ServiceAccount { namespace, name } => split(&self.service_account, '/')
                 .is_some_and(|(of, account)| of == namespace && (account == "*" || account == name)),
             Who::User { issuer, name, groups } => {
+                let groups = groups.as_deref().unwrap_or_default();
                 split(&self.user, ':') == Some((issuer, name))
                     || split(&self.group, ':')
                         .is_some_and(|(of, group)| of == issuer && groups.lines().any(|own| own == group))

@@ -13,7 +13,7 @@ use crate::{
 /// By how many seconds the clocks of issuer and broker may differ.
 const SKEW: u64 = 60;
 /// A token cannot be revoked, so it has to expire within so many seconds.
-const MAX_LIFE: u64 = 24 * 60 * 60;
+pub(crate) const MAX_LIFE: u64 = 24 * 60 * 60;
 /// Most keys of an issuer that are tried for a token that names none, since a stranger can ask for this work.
 const MAX_TRIES: usize = 4;
 
@@ -182,8 +182,12 @@ impl Signer {
         {
             return Err(bad_claim("email_verified", "true"));
         }
-        let groups = texts(&claims[provider.groups_claim.as_deref().unwrap_or("groups")]);
-        let user = claims[user_claim]
+        let groups_claim = provider.groups_claim.as_deref().unwrap_or("groups");
+        let groups = claim(claims, groups_claim);
+        // OpenID Connect lets a provider name a source in place of a claim. Entra ID does so for more than 200 groups.
+        let is_elsewhere = groups.is_null() && claims["_claim_names"].get(groups_claim).is_some();
+        let groups = (!is_elsewhere).then(|| texts(groups));
+        let user = claim(claims, user_claim)
             .as_str()
             .and_then(|name| Identity::user(&provider.name, name, groups));
         user.ok_or_else(|| bad_claim(user_claim, "the name of the user"))
@@ -232,6 +236,13 @@ impl Checked {
             .ok()
             .map(|signed| printable(&signed.identity.to_string()))
     }
+}
+
+/// The claim of this name, or else the nested one that its dots lead to, such as Keycloak's `realm_access.roles`.
+fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
+    claims
+        .get(name)
+        .unwrap_or_else(|| name.split('.').fold(claims, |outer, part| &outer[part]))
 }
 
 /// The texts of a claim that is a text or a list.

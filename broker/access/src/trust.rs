@@ -8,19 +8,22 @@ use serde_json::Value;
 use crate::{
     Authentication, Issuer, Kubernetes, Verifier,
     key::{Key, MAX_KEYS},
-    token::Signer,
+    token::{MAX_LIFE, Signer},
 };
 
 /// For so many seconds a key of Kubernetes still counts when it is no longer named. Several API servers change theirs one after the
 /// other.
 const GRACE: u64 = 10 * 60;
+/// For so many seconds a former name of the issuer counts, with the keys that are still published. No token lives longer, and
+/// Kubernetes replaces none because of the new name.
+const FORMER_NAME: u64 = MAX_LIFE;
 
 /// All that a broker needs to check tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Trust {
     spec: Authentication,
-    /// Keys of Kubernetes that the document no longer names, newest first.
+    /// Keys of Kubernetes that the document no longer names, or names for another issuer. Newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     retired: Vec<RetiredKey>,
     /// An entry for each identity provider, by its name.
@@ -89,12 +92,18 @@ impl Trust {
             present.keys.iter().map(|key| RetiredKey {
                 issuer: present.issuer.clone(),
                 key: key.clone(),
-                until: now + GRACE,
+                until: now + FORMER_NAME,
             })
         });
         present
             .chain(self.retired_at(now).cloned())
             .filter(|old| old.issuer != next.issuer || !next.keys.contains(&old.key))
+            .map(|mut old| {
+                if !next.keys.contains(&old.key) {
+                    old.until = old.until.min(now + GRACE);
+                }
+                old
+            })
             .take(MAX_KEYS)
             .collect()
     }

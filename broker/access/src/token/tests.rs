@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::{
-    Authentication, Identity, Issuer, Mode, ProviderKeys, Right, Rule, TokenRefusal, Trust, testing::TestKey,
+    Authentication, Identity, Issuer, Kubernetes, Mode, ProviderKeys, Right, Rule, TokenRefusal, Trust,
+    testing::TestKey,
 };
 
 const NOW: u64 = 500;
@@ -156,4 +157,83 @@ fn an_issuer_with_a_new_url_keeps_no_keys_and_takes_none_that_come_late() {
     );
     assert!(!trust.set_keys(&company(), former));
     assert!(trust.providers()["company"].keys.is_empty());
+}
+
+#[test]
+fn a_claim_is_found_by_its_whole_name_or_else_by_its_dotted_path() {
+    let issuer = Issuer {
+        user_claim: Some("account.name".into()),
+        groups_claim: Some("realm_access.roles".into()),
+        ..company()
+    };
+    let rule: Rule =
+        serde_json::from_value(json!({"group": "company:platform", "may": ["publish"]})).unwrap();
+    for (mut own, matches) in [
+        (json!({"realm_access": {"roles": ["platform"]}}), true),
+        (json!({"realm_access.roles": ["platform"]}), true),
+        (
+            json!({"realm_access.roles": [], "realm_access": {"roles": ["platform"]}}),
+            false,
+        ),
+        (json!({"realm_access": ["platform"]}), false),
+    ] {
+        own["account"] = json!({"name": "ann"});
+        let who = check(&trust(&issuer, &KEY.jwk()), &KEY.sign(&claims(own.clone()))).unwrap();
+        assert_eq!(who.to_string(), "company:ann");
+        assert_eq!(rule.allows(&who, Right::Publish), matches, "{own}");
+    }
+}
+
+#[test]
+fn groups_that_a_token_only_points_to_are_noticed() {
+    for (mut own, is_elsewhere) in [
+        (json!({"_claim_names": {"groups": "src1"}}), true),
+        (json!({"_claim_names": {"address": "src1"}}), false),
+        (json!({"_claim_names": {"groups": "src1"}, "groups": []}), false),
+    ] {
+        own["sub"] = json!("ann");
+        let who = check(&trust(&company(), &KEY.jwk()), &KEY.sign(&claims(own.clone()))).unwrap();
+        assert_eq!(who.has_groups_elsewhere(), is_elsewhere, "{own}");
+    }
+}
+
+#[test]
+fn a_former_issuer_of_kubernetes_counts_for_a_day_with_the_keys_that_are_still_published() {
+    const DAY: u64 = 24 * 3600;
+    let [kept, withdrawn, withdrawn_later] = ["a", "b", "c"].map(TestKey);
+    let mut trust = Trust::default();
+    for (now, issuer, keys) in [
+        (0, "old", &[kept, withdrawn, withdrawn_later][..]),
+        (NOW, "new", &[kept, withdrawn_later]),
+        (NOW + 100, "new", &[kept]),
+    ] {
+        let kubernetes = Some(Kubernetes {
+            issuer: issuer.into(),
+            audience: "felix".into(),
+            keys: keys.iter().map(|key| key.jwk()).collect(),
+        });
+        trust.set_spec(
+            Authentication {
+                kubernetes,
+                ..Authentication::default()
+            },
+            now,
+        );
+    }
+    let counts = |key: TestKey<'_>, now: u64| {
+        let sub = "system:serviceaccount:shop:checkout";
+        let token = key.sign(&json!({"iss": "old", "aud": "felix", "exp": now + 60, "sub": sub}));
+        trust.verifier(now).check(token.as_bytes()).at(now).is_ok()
+    };
+    for (key, until) in [
+        (kept, NOW + DAY),
+        (withdrawn, NOW + 600),
+        (withdrawn_later, NOW + 700),
+    ] {
+        assert_eq!(
+            [counts(key, until - 1), counts(key, until)],
+            [true, false],
+            "{key:?}"
+        );
+    }
 }

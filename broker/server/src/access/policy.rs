@@ -56,8 +56,14 @@ impl Policy {
             Action::Metadata => (may(Right::Publish) || may(Right::Subscribe), "use"),
         };
         (!is_allowed).then(|| {
+            let remedy = if who.has_groups_elsewhere() {
+                "the token has _claim_names in place of its groups, as Entra ID writes for more than 200; \
+                 have only the application's groups put into tokens, or use app roles with groupsClaim: roles"
+            } else {
+                "check the stream's name, or add a rule to its spec.access"
+            };
             let who = felix_access::printable(&who.to_string());
-            format!("{who} may not {verb} stream {stream}; check the stream's name, or add a rule to its spec.access")
+            format!("{who} may not {verb} stream {stream}; {remedy}")
         })
     }
 }

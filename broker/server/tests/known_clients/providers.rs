@@ -62,6 +62,23 @@ async fn rules_name_users_and_groups_until_their_issuer_is_removed() {
 }
 
 #[tokio::test]
+async fn a_user_whose_groups_are_not_in_the_token_is_told_so() {
+    let broker = closed_broker(json!({})).await;
+    let provider = trusted_by(&broker).await;
+    set_rules(
+        &broker,
+        &[json!({"group": "company:platform", "may": ["publish"]})],
+    )
+    .await;
+    let mut claims = provider.claims();
+    claims.as_object_mut().unwrap().remove("roles");
+    claims["_claim_names"] = json!({"roles": "src1"});
+    let user = hello(&broker, Provider::KEY.sign(&claims)).await.unwrap();
+    let refusal = user.open(wire::open_publish(7)).await.err().unwrap();
+    assert!(format!("{refusal:?}").contains("_claim_names"), "{refusal:?}");
+}
+
+#[tokio::test]
 async fn a_new_key_is_fetched_when_a_token_names_it_and_otherwise_after_ten_minutes() {
     let broker = start(|_| {}).await;
     let provider = trusted_by(&broker).await;
