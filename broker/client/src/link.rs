@@ -14,12 +14,12 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Waker};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use felix_quic::{RecvStream, SendStream, VarInt};
 use felix_wire::{
-    Commit, ErrorFrame, ErrorKind, FEATURE_LEADERS, FEATURE_RENEWAL, Frame, Metadata, MetadataRequest, Owner,
-    StreamName, Welcome,
+    Commit, ErrorCode, ErrorFrame, ErrorKind, FEATURE_LEADERS, FEATURE_RENEWAL, Frame, Metadata,
+    MetadataRequest, Owner, StreamName, Welcome,
 };
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle};
@@ -39,7 +39,8 @@ use owners::Owners;
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a client that was connected before tries again although the broker refuses it for good. A certificate or token may just be
-/// renewed, and Kubernetes takes minutes to bring a new one to a pod.
+/// renewed, and Kubernetes takes minutes to bring a new one to a pod. The time in which the client has only an expired token does not
+/// count: its issuer may be away for longer.
 const PATIENCE: Duration = Duration::from_secs(5 * 60);
 
 /// Makes the connection and keeps the latest.
@@ -312,14 +313,18 @@ impl Connector {
             tracing::debug!(%error, failures, "connecting failed");
         }
         let patience = slot.link.as_ref().map_or(Duration::ZERO, |_| PATIENCE);
-        let refused = slot.failures.refused(error.kind(), Instant::now());
+        let tokens = self.dialer.tokens.as_ref();
+        let awaits_token = matches!(
+            error,
+            ConnectError::Refused {
+                code: ErrorCode::Unauthenticated,
+                ..
+            }
+        ) && tokens.is_some_and(|tokens| tokens.has_expired(SystemTime::now()));
+        let refused = slot.failures.refused(error.kind(), awaits_token, Instant::now());
         // A token that nobody waits for has to be there.
-        let lacks_token = matches!(error, ConnectError::Token { .. })
-            && self
-                .dialer
-                .tokens
-                .as_ref()
-                .is_some_and(|tokens| !tokens.is_awaited);
+        let lacks_token =
+            matches!(error, ConnectError::Token { .. }) && tokens.is_some_and(|tokens| !tokens.is_awaited);
         if lacks_token || refused.is_some_and(|refused| refused >= patience) {
             slot.connecting = None;
             return Err(error);
@@ -339,11 +344,15 @@ struct Failures {
 }
 
 impl Failures {
-    /// Notes one more failure. Returns for how long the broker has only refused for good.
-    fn refused(&mut self, kind: ErrorKind, now: Instant) -> Option<Duration> {
+    /// Notes one more failure. Returns for how long the broker has only refused for good. That time begins anew while the client
+    /// `awaits_token` in place of an expired one.
+    fn refused(&mut self, kind: ErrorKind, awaits_token: bool, now: Instant) -> Option<Duration> {
         if kind != ErrorKind::DoNotRetry {
             self.refused_since = None;
             return None;
+        }
+        if awaits_token {
+            self.refused_since = None;
         }
         Some(now - *self.refused_since.get_or_insert(now))
     }
@@ -540,11 +549,24 @@ mod tests {
         let mut failures = Failures::default();
         let (start, minute) = (Instant::now(), Duration::from_secs(60));
         for begun in [start, start + 10 * minute] {
-            assert_eq!(failures.refused(ErrorKind::Retry, begun), None);
+            assert_eq!(failures.refused(ErrorKind::Retry, false, begun), None);
             for later in [0, 1, 3] {
-                let refused = failures.refused(ErrorKind::DoNotRetry, begun + later * minute);
+                let refused = failures.refused(ErrorKind::DoNotRetry, false, begun + later * minute);
                 assert_eq!(refused, Some(later * minute));
             }
         }
+    }
+
+    #[test]
+    fn refusals_of_an_expired_token_do_not_count() {
+        let (mut failures, start) = (Failures::default(), Instant::now());
+        let mut refused = |awaits_token, later| {
+            failures.refused(ErrorKind::DoNotRetry, awaits_token, start + later * PATIENCE)
+        };
+        assert_eq!(
+            [0, 1, 9].map(|later| refused(true, later)),
+            [Some(Duration::ZERO); 3]
+        );
+        assert_eq!(refused(false, 10), Some(PATIENCE));
     }
 }

@@ -5,8 +5,9 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use felix_wire::MAX_TOKEN_BYTES;
 use tokio::io::AsyncReadExt;
@@ -103,6 +104,23 @@ impl Tokens {
             (Err(error), None) => Err(error),
         }
     }
+
+    /// Whether the last token says that it has expired.
+    pub(crate) fn has_expired(&self, now: SystemTime) -> bool {
+        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        last.as_deref()
+            .and_then(expiry)
+            .is_some_and(|expiry| expiry <= now)
+    }
+}
+
+/// The claim `exp` of a JSON Web Token. Only the broker checks the signature.
+fn expiry(token: &[u8]) -> Option<SystemTime> {
+    let claims = URL_SAFE_NO_PAD
+        .decode(token.split(|byte| *byte == b'.').nth(1)?)
+        .ok()?;
+    let seconds = serde_json::from_slice::<serde_json::Value>(&claims).ok()?["exp"].as_f64()?;
+    SystemTime::UNIX_EPOCH.checked_add(Duration::try_from_secs_f64(seconds).ok()?)
 }
 
 async fn read(path: &Path) -> std::io::Result<Vec<u8>> {
@@ -161,6 +179,27 @@ mod tests {
         ] {
             let reason = token_in(text).unwrap_err();
             assert!(reason.contains(told) && !reason.contains("secret"), "{reason}");
+        }
+    }
+
+    #[test]
+    fn only_a_token_that_says_so_has_expired() {
+        let has_expired = |claims: &str| {
+            let tokens = Tokens::new(Source::File(PathBuf::new()), RENEWAL_INTERVAL, false);
+            *tokens.last.lock().unwrap() =
+                Some(format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(claims)).into());
+            tokens.has_expired(SystemTime::UNIX_EPOCH + Duration::from_secs(1000))
+        };
+        assert!(has_expired(r#"{"sub":"ann","exp":999.5}"#));
+        for claims in [
+            r#"{"exp":1001}"#,
+            r#"{"exp":1e300}"#,
+            r#"{"exp":"1"}"#,
+            "{}",
+            "[]",
+            "text",
+        ] {
+            assert!(!has_expired(claims), "{claims}");
         }
     }
 }
