@@ -98,3 +98,16 @@ async fn new_handshakes_use_the_new_files_and_old_connections_go_on() {
     assert_eq!(old.call(Method::GET, "/api/v1/broker", None).await.0, 401);
     broker.shutdown().await;
 }
+
+#[tokio::test]
+async fn the_brokers_own_certificate_names_its_address_and_its_advertised_host() {
+    let mut config = EmbeddedConfig::default();
+    config.settings.quic_bind = "127.0.0.7:0".parse().unwrap();
+    config.settings.advertised_host = Some("felix.test".into());
+    let broker = embedded(config).await.unwrap();
+    for name in ["127.0.0.7", "felix.test", "localhost", "::1", "other.test"] {
+        let builder = Client::builder(&broker.addr().to_string()).ca_pem(broker.ca_pem());
+        let connected = within(builder.server_name(name).connect()).await;
+        assert_eq!(connected.is_ok(), name != "other.test", "{name}");
+    }
+}

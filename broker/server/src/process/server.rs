@@ -393,7 +393,9 @@ fn prepare(settings: &Settings) -> Result<(Prepared, Found), StartError> {
         (Some(_) | None, Some(_) | None) => {
             let directory = data_dir.tls_directory()?;
             (
-                with_reserve(data_dir.path(), || tls::write_own_certificate(&directory))?,
+                with_reserve(data_dir.path(), || {
+                    tls::write_own_certificate(&directory, settings)
+                })?,
                 Some(directory.join(CA_FILE)),
             )
         }

@@ -1,7 +1,7 @@
 //! A CA of the broker's own, for runs by hand: made once, kept in the data directory, its certificate handed to clients.
 
 use std::{
-    net::IpAddr,
+    collections::BTreeSet,
     path::{Path, PathBuf},
 };
 
@@ -9,9 +9,13 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
+use rustls::pki_types::ServerName;
 
 use super::{CertificateFiles, TlsError};
-use crate::process::files::{self, PRIVATE, PUBLIC};
+use crate::process::{
+    files::{self, PRIVATE, PUBLIC},
+    settings::Settings,
+};
 
 /// The file that clients are given.
 pub(crate) const CA_FILE: &str = "ca.crt";
@@ -19,9 +23,12 @@ const CA_KEY_FILE: &str = "ca.key";
 const CERTIFICATE_FILE: &str = "tls.crt";
 const KEY_FILE: &str = "tls.key";
 
-/// Writes a server certificate for this machine's names, signed by the CA of `directory`, which is made if there is
-/// none. A new certificate at each start needs no renewal. Blocks.
-pub(crate) fn write_own_certificate(directory: &Path) -> Result<CertificateFiles, TlsError> {
+/// Writes a server certificate for the names of this machine and of the settings, signed by the CA of `directory`, which is made if
+/// there is none. A new certificate at each start needs no renewal. Blocks.
+pub(crate) fn write_own_certificate(
+    directory: &Path,
+    settings: &Settings,
+) -> Result<CertificateFiles, TlsError> {
     let ca_key_pem = file(directory, CA_KEY_FILE, PRIVATE, || {
         Ok(KeyPair::generate()?.serialize_pem())
     })?;
@@ -31,7 +38,7 @@ pub(crate) fn write_own_certificate(directory: &Path) -> Result<CertificateFiles
     })?;
     let issuer = Issuer::from_ca_cert_pem(&ca_pem, ca_key)?;
     let key = KeyPair::generate()?;
-    let certificate = server_params()?.signed_by(&key, &issuer)?;
+    let certificate = server_params(settings)?.signed_by(&key, &issuer)?;
     let written = CertificateFiles {
         certificate: directory.join(CERTIFICATE_FILE),
         key: directory.join(KEY_FILE),
@@ -76,23 +83,31 @@ fn ca_params() -> CertificateParams {
     params
 }
 
-fn server_params() -> Result<CertificateParams, rcgen::Error> {
-    let mut names = vec!["localhost".to_owned()];
+/// The names and addresses by which clients may reach this broker.
+fn names(settings: &Settings) -> BTreeSet<String> {
+    let mut names = BTreeSet::from(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let is_name = !host.is_empty()
         && host
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
-    if is_name && host != "localhost" {
-        names.push(host);
-    }
-    let mut params = CertificateParams::new(names)?;
-    for address in [
-        IpAddr::from([127, 0, 0, 1]),
-        IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1]),
-    ] {
-        params.subject_alt_names.push(rcgen::SanType::IpAddress(address));
-    }
+    names.extend(is_name.then_some(host));
+    // A broker without peers has not checked this setting.
+    let advertised = settings.advertised_host.clone();
+    names.extend(advertised.filter(|host| ServerName::try_from(host.as_str()).is_ok()));
+    // The address in `peer_bind` is advertised where no host is.
+    let bound = [settings.quic_bind, settings.admin_bind, settings.peer_bind].map(|bind| bind.ip());
+    names.extend(
+        bound
+            .iter()
+            .filter(|ip| !ip.is_unspecified())
+            .map(ToString::to_string),
+    );
+    names
+}
+
+fn server_params(settings: &Settings) -> Result<CertificateParams, rcgen::Error> {
+    let mut params = CertificateParams::new(Vec::from_iter(names(settings)))?;
     params.distinguished_name.push(DnType::CommonName, "Felix broker");
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
