@@ -61,6 +61,8 @@ prepare_base() {
   import_base "$dir/root.tar"
 }
 
+# Scanners learn the system from os-release, and its packages from status.d, as in distroless images. The files that name the system
+# are this machine's, because their package would bring awk along.
 # shellcheck disable=SC2016 # the hooks expand $1, the folder, themselves
 make_base() { # suite folder
   local suite=$1 out=$2 mode=unshare
@@ -68,6 +70,9 @@ make_base() { # suite folder
   mmdebstrap --quiet --mode="$mode" --variant=extract --include=libc6,libgcc-s1,ca-certificates,tzdata \
     --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-include=/usr/share/doc/*/copyright' \
     --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
+    --extract-hook='mkdir -p "$1/var/lib/dpkg/status.d"' \
+    --extract-hook='for deb in "$1"/var/cache/apt/archives/*.deb; do dpkg-deb -f "$deb" >"$1/var/lib/dpkg/status.d/$(dpkg-deb -f "$deb" Package)" || exit; done' \
+    --customize-hook='for file in os-release debian_version lsb-release; do [ ! -e "/etc/$file" ] || cp "/etc/$file" "$1/etc/"; done' \
     --customize-hook='cat "$1"/usr/share/ca-certificates/mozilla/*.crt >"$1/etc/ssl/certs/ca-certificates.crt"' \
     --customize-hook='printf "root:x:0:0:root:/:/sbin/nologin\nfelix:x:65532:65532:felix:/:/sbin/nologin\n" >"$1/etc/passwd"' \
     --customize-hook='printf "root:x:0:\nfelix:x:65532:\n" >"$1/etc/group"' \
