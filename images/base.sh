@@ -63,6 +63,7 @@ prepare_base() {
 
 # Scanners learn the system from os-release, and its packages from status.d, as in distroless images. The files that name the system
 # are this machine's, because their package would bring awk along.
+# With this variant, mmdebstrap skips all hooks after the extraction.
 # shellcheck disable=SC2016 # the hooks expand $1, the folder, themselves
 make_base() { # suite folder
   local suite=$1 out=$2 mode=unshare
@@ -72,11 +73,11 @@ make_base() { # suite folder
     --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
     --extract-hook='mkdir -p "$1/var/lib/dpkg/status.d"' \
     --extract-hook='for deb in "$1"/var/cache/apt/archives/*.deb; do dpkg-deb -f "$deb" >"$1/var/lib/dpkg/status.d/$(dpkg-deb -f "$deb" Package)" || exit; done' \
-    --customize-hook='for file in os-release debian_version lsb-release; do [ ! -e "/etc/$file" ] || cp "/etc/$file" "$1/etc/"; done' \
-    --customize-hook='cat "$1"/usr/share/ca-certificates/mozilla/*.crt >"$1/etc/ssl/certs/ca-certificates.crt"' \
-    --customize-hook='printf "root:x:0:0:root:/:/sbin/nologin\nfelix:x:65532:65532:felix:/:/sbin/nologin\n" >"$1/etc/passwd"' \
-    --customize-hook='printf "root:x:0:\nfelix:x:65532:\n" >"$1/etc/group"' \
-    --customize-hook='test "$(grep -c BEGIN "$1/etc/ssl/certs/ca-certificates.crt")" -gt 100' \
+    --extract-hook='for file in os-release debian_version lsb-release; do [ ! -e "/etc/$file" ] || cp "/etc/$file" "$1/etc/"; done' \
+    --extract-hook='cat "$1"/usr/share/ca-certificates/mozilla/*.crt >"$1/etc/ssl/certs/ca-certificates.crt"' \
+    --extract-hook='printf "root:x:0:0:root:/:/sbin/nologin\nfelix:x:65532:65532:felix:/:/sbin/nologin\n" >"$1/etc/passwd"' \
+    --extract-hook='printf "root:x:0:\nfelix:x:65532:\n" >"$1/etc/group"' \
+    --extract-hook='test "$(grep -c BEGIN "$1/etc/ssl/certs/ca-certificates.crt")" -gt 100' \
     "$suite" "$out/root.tar" >&2
 }
 
