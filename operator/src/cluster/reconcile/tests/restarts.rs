@@ -101,8 +101,13 @@ async fn an_upgrade_from_a_released_version_restarts_nothing() {
         .iter()
         .find(|object| object["kind"] == "StatefulSet")
         .unwrap();
-    let lab = lab(&json!({ "storage": { "size": "1Gi" } }));
+    let mut lab = lab(&json!({ "storage": { "size": "1Gi" } }));
+    let default_today = std::mem::replace(
+        &mut lab.context.broker_image,
+        "localhost/felix-broker:0.1.0".to_owned(),
+    );
     lab.serve().await;
+    lab.context.broker_image = default_today;
     let mut annotations = released["metadata"]["annotations"].clone();
     annotations["felix.dev/spec-generation"] = json!("1");
     lab.edit(STATEFUL_SET, "/metadata/annotations", annotations);
