@@ -10,13 +10,16 @@ use k8s_openapi::{
         core::v1::{
             Affinity, Capabilities, ConfigMap, ConfigMapVolumeSource, Container, ContainerPort, EnvVar,
             EnvVarSource, NodeAffinity, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity,
-            PodSecurityContext, PodSpec, PodTemplateSpec, ProjectedVolumeSource, SeccompProfile,
-            SecurityContext, ServiceAccount, ServiceAccountTokenProjection, Volume, VolumeMount,
-            VolumeProjection, WeightedPodAffinityTerm,
+            PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ProjectedVolumeSource, SeccompProfile,
+            SecurityContext, ServiceAccount, ServiceAccountTokenProjection, TCPSocketAction, Volume,
+            VolumeMount, VolumeProjection, WeightedPodAffinityTerm,
         },
         rbac::v1::{PolicyRule, Role, RoleBinding, RoleRef, Subject},
     },
-    apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta},
+    apimachinery::pkg::{
+        apis::meta::v1::{LabelSelector, ObjectMeta},
+        util::intstr::IntOrString,
+    },
 };
 
 use super::validate::ValidatedRun;
@@ -278,6 +281,8 @@ fn container(run: &ValidatedRun) -> Container {
             protocol: Some("TCP".to_owned()),
             ..ContainerPort::default()
         }]),
+        liveness_probe: Some(listens()),
+        readiness_probe: Some(listens()),
         resources: Some(run.resources.clone()),
         security_context: Some(SecurityContext {
             allow_privilege_escalation: Some(false),
@@ -292,6 +297,21 @@ fn container(run: &ValidatedRun) -> Container {
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(volumes(run).into_iter().map(mount).collect()),
         ..Container::default()
+    }
+}
+
+/// Some policies demand probes of every container. The kernel answers this one, so it neither disturbs a run nor ends a busy one.
+fn listens() -> Probe {
+    Probe {
+        tcp_socket: Some(TCPSocketAction {
+            port: IntOrString::Int(METRICS_PORT.into()),
+            host: None,
+        }),
+        // The process needs a moment to listen, and a probe that fails is a warning.
+        initial_delay_seconds: Some(5),
+        timeout_seconds: Some(5),
+        failure_threshold: Some(6),
+        ..Probe::default()
     }
 }
 
