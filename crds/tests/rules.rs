@@ -589,6 +589,23 @@ fn issuers_and_access_from_outside_are_checked() {
     ] {
         refused(&cluster(&with(good.clone(), pointer, value)), message);
     }
+    let balancer = json!({ "type": "LoadBalancer", "className": "example.com/lb", "sourceRanges": ["192.0.2.0/24", "fd00::/8"], "names": ["a"] });
+    let good = with(good, "/external", balancer);
+    check(&cluster(&good)).unwrap();
+    for (pointer, value, message) in [
+        (
+            "/external/sourceRanges",
+            json!(["192.0.2.1"]),
+            "length of their prefix",
+        ),
+        (
+            "/external/type",
+            json!("NodePort"),
+            "set external.type to LoadBalancer",
+        ),
+    ] {
+        refused(&cluster(&with(good.clone(), pointer, value)), message);
+    }
 }
 
 fn small_benchmark() -> Value {

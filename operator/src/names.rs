@@ -14,7 +14,7 @@ pub(crate) const CLUSTER_LABEL: &str = "felix.dev/cluster";
 /// The label with the identity of a cluster, on what outlives the FelixCluster object.
 pub(crate) const CLUSTER_ID_LABEL: &str = "felix.dev/cluster-id";
 /// The label that names the instance of an application, here the FelixCluster.
-const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
+pub(crate) const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
 /// The label that names who manages an object.
 pub(crate) const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 /// The hash of what was last applied, on every applied object.
@@ -45,6 +45,8 @@ pub(crate) const ACCEPT_LOSS: &str = "felix.dev/accept-loss";
 pub(crate) const MIN_REPLICAS: &str = "felix.dev/min-replicas";
 /// What a claim was made for (class and size), on the claim template and so on each claim.
 pub(crate) const REQUESTED_STORAGE: &str = "felix.dev/requested-storage";
+/// On the Service for outside clients: the class of load balancer that it was made for.
+pub(crate) const REQUESTED_CLASS: &str = "felix.dev/requested-class";
 /// The ConfigMap with the largest UDP buffers that any FelixCluster asks for, in the namespace of the node tuner.
 pub(crate) const UDP_BUFFERS_CONFIG_MAP: &str = "felix-udp-buffers";
 /// The name of the claim template, and so the first part of each claim's name.

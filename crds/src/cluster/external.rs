@@ -14,6 +14,9 @@ use crate::bounds;
 #[x_kube(validation = Rule::new("self.type != 'NodePort' || (has(self.names) && size(self.names) > 0)").message(
     "external.names: with NodePort, list the DNS names or IP addresses by which clients reach the nodes; the certificate needs them"
 ))]
+#[x_kube(validation = Rule::new("self.type == 'LoadBalancer' || !(has(self.className) || has(self.sourceRanges))").message(
+    "external.className and external.sourceRanges: remove them, or set external.type to LoadBalancer"
+))]
 pub struct ExternalSpec {
     /// Type of the Service.
     #[serde(rename = "type")]
@@ -30,6 +33,17 @@ pub struct ExternalSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "bounds::annotations")]
     pub annotations: BTreeMap<String, String>,
+    /// The loadBalancerClass of the Service, which chooses the controller of the load balancer. A change makes the Service
+    /// anew, usually with another address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 317))]
+    pub class_name: Option<String>,
+    /// The networks from which the load balancer takes clients, such as 192.0.2.0/24. By default all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 49)))]
+    #[x_kube(validation = Rule::new("self.all(r, isCIDR(r))")
+        .message("external.sourceRanges: write networks with the length of their prefix, such as 192.0.2.0/24"))]
+    pub source_ranges: Vec<String>,
     /// The UDP port on each node, usually from 30000 to 32767. By default Kubernetes chooses one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]

@@ -323,6 +323,13 @@ spec:
                     description: Annotations of the Service, by which a cloud chooses the kind of load balancer.
                     maxProperties: 32
                     type: object
+                  className:
+                    description: |-
+                      The loadBalancerClass of the Service, which chooses the controller of the load balancer. A change makes the Service
+                      anew, usually with another address.
+                    maxLength: 317
+                    minLength: 1
+                    type: string
                   names:
                     description: |-
                       DNS names and IP addresses that clients connect to. The server certificate gets them, and what the load
@@ -342,6 +349,17 @@ spec:
                     maximum: 65535.0
                     minimum: 1.0
                     type: integer
+                  sourceRanges:
+                    description: The networks from which the load balancer takes clients, such as 192.0.2.0/24. By default all.
+                    items:
+                      maxLength: 49
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-validations:
+                    - message: 'external.sourceRanges: write networks with the length of their prefix, such as 192.0.2.0/24'
+                      rule: self.all(r, isCIDR(r))
                   type:
                     description: Type of the Service.
                     enum:
@@ -354,6 +372,8 @@ spec:
                 x-kubernetes-validations:
                 - message: 'external.names: with NodePort, list the DNS names or IP addresses by which clients reach the nodes; the certificate needs them'
                   rule: self.type != 'NodePort' || (has(self.names) && size(self.names) > 0)
+                - message: 'external.className and external.sourceRanges: remove them, or set external.type to LoadBalancer'
+                  rule: self.type == 'LoadBalancer' || !(has(self.className) || has(self.sourceRanges))
               holdFormatsAt:
                 description: |-
                   A release that the brokers must stay able to return to, such as 0.2.0. They then write no newer formats. Set it

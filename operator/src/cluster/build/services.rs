@@ -1,5 +1,7 @@
 //! The Services of a cluster.
 
+use std::collections::BTreeMap;
+
 use felix_crds::{ExternalKind, ExternalSpec};
 use k8s_openapi::{
     api::core::v1::{Service, ServicePort, ServiceSpec},
@@ -9,7 +11,9 @@ use k8s_openapi::{
 use super::metadata::{owned, with_common};
 use crate::{
     cluster::validate::ValidatedCluster,
-    names::{ADMIN_PORT, METRICS_PORT, PEER_PORT, QUIC_PORT},
+    names::{
+        ADMIN_PORT, INSTANCE_LABEL, MANAGED_BY_LABEL, METRICS_PORT, PEER_PORT, QUIC_PORT, REQUESTED_CLASS,
+    },
 };
 
 /// One DNS name for each broker pod, also for those that are not ready: brokers must find each other to become so.
@@ -45,7 +49,7 @@ pub(super) fn client(cluster: &ValidatedCluster) -> Service {
         metadata,
         spec: Some(ServiceSpec {
             type_: Some("ClusterIP".to_owned()),
-            selector: Some(cluster.names.selector()),
+            selector: Some(selector_with(cluster, INSTANCE_LABEL)),
             ports: Some(vec![port("quic", "UDP", QUIC_PORT)]),
             ..ServiceSpec::default()
         }),
@@ -56,9 +60,13 @@ pub(super) fn client(cluster: &ValidatedCluster) -> Service {
 /// Where clients outside of Kubernetes connect.
 pub(crate) fn outside(cluster: &ValidatedCluster, spec: &ExternalSpec) -> Service {
     let mut metadata = owned(cluster, cluster.names.outside_service());
-    if !spec.annotations.is_empty() {
-        metadata.annotations = Some(spec.annotations.clone());
-    }
+    let mut annotations = spec.annotations.clone();
+    annotations.extend(
+        spec.class_name
+            .clone()
+            .map(|class| (REQUESTED_CLASS.to_owned(), class)),
+    );
+    metadata.annotations = Some(annotations).filter(|annotations| !annotations.is_empty());
     let (kind, traffic_policy) = match spec.kind {
         // Clouds cannot probe UDP. With Local, each node has an HTTP port that says whether a broker is there.
         ExternalKind::LoadBalancer => ("LoadBalancer", "Local"),
@@ -70,7 +78,9 @@ pub(crate) fn outside(cluster: &ValidatedCluster, spec: &ExternalSpec) -> Servic
         spec: Some(ServiceSpec {
             type_: Some(kind.to_owned()),
             external_traffic_policy: Some(traffic_policy.to_owned()),
-            selector: Some(cluster.names.selector()),
+            selector: Some(selector_with(cluster, MANAGED_BY_LABEL)),
+            load_balancer_class: spec.class_name.clone(),
+            load_balancer_source_ranges: Some(spec.source_ranges.clone()).filter(|ranges| !ranges.is_empty()),
             ports: Some(vec![ServicePort {
                 node_port: spec.node_port,
                 ..port("quic", "UDP", QUIC_PORT)
@@ -79,6 +89,14 @@ pub(crate) fn outside(cluster: &ValidatedCluster, spec: &ExternalSpec) -> Servic
         }),
         status: None,
     }
+}
+
+/// Selects the same pods by one more of their labels. Some policies, such as those of AKS Automatic, refuse two Services with the
+/// same selector.
+fn selector_with(cluster: &ValidatedCluster, label: &str) -> BTreeMap<String, String> {
+    let mut selector = cluster.names.selector();
+    selector.extend(cluster.names.labels().remove_entry(label));
+    selector
 }
 
 fn port(name: &str, protocol: &str, port: u16) -> ServicePort {

@@ -1,8 +1,10 @@
 //! Golden tests: the objects of two clusters, and the rules that every pod template keeps.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
-use super::build;
+use super::{build, services};
 use crate::cluster::{
     material::{KeyPairPem, Material, Replacement},
     storage::ClaimTemplate,
@@ -110,7 +112,10 @@ fn objects_of_a_released_operator_are_taken_over() {
             "/spec/serviceName",
             "/spec/volumeClaimTemplates",
         ] {
-            assert_eq!(old.pointer(field), new.pointer(field), "{kind} {name}{field}");
+            // That of a Service may change; see the next test.
+            if (kind.as_str(), field) != (Some("Service"), "/spec/selector") {
+                assert_eq!(old.pointer(field), new.pointer(field), "{kind} {name}{field}");
+            }
         }
         for key in old["data"].as_object().into_iter().flat_map(|data| data.keys()) {
             assert!(!new["data"][key].is_null(), "{kind} {name} has no {key}");
@@ -118,6 +123,30 @@ fn objects_of_a_released_operator_are_taken_over() {
         for port in old["spec"]["ports"].as_array().into_iter().flatten() {
             let ports = new["spec"]["ports"].as_array().unwrap();
             assert!(ports.contains(port), "{kind} {name} has no port {port}");
+        }
+    }
+}
+
+#[test]
+fn each_service_has_a_selector_of_its_own_which_selects_released_pods() {
+    let released = include_str!("../../../../tests/released/0.1.0/cluster-objects.yaml");
+    let released: Vec<Value> = serde_yaml::from_str(released).unwrap();
+    let released = released
+        .iter()
+        .find(|object| object["kind"] == "StatefulSet")
+        .unwrap();
+    let cluster = validated();
+    let external = serde_json::from_value(json!({ "type": "LoadBalancer" })).unwrap();
+    let services = [
+        services::headless(&cluster),
+        services::client(&cluster),
+        services::outside(&cluster, &external),
+    ];
+    let selectors = BTreeSet::from(services.map(|service| service.spec.unwrap().selector.unwrap()));
+    assert_eq!(selectors.len(), 3);
+    for template in [&released["spec"]["template"], &template(&cluster)] {
+        for (key, value) in selectors.iter().flatten() {
+            assert_eq!(template["metadata"]["labels"][key], value.as_str());
         }
     }
 }
