@@ -61,7 +61,7 @@ pub const MAX_CLUSTER_NAME: usize = 40;
         name = "Ready",
         type_ = "string",
         json_path = r#".status.conditions[?(@.type=="Ready")].status"#,
-        description = "Whether clients can use the cluster"
+        description = "Whether all brokers serve as the spec says"
     ),
     printcolumn(
         name = "Reason",
@@ -74,6 +74,12 @@ pub const MAX_CLUSTER_NAME: usize = 40;
         type_ = "integer",
         json_path = ".status.readyReplicas",
         description = "Brokers that serve clients"
+    ),
+    printcolumn(
+        name = "Health",
+        type_ = "string",
+        json_path = r#".status.conditions[?(@.type=="Available")].reason"#,
+        description = "Healthy, Starting, Restarting, Degraded, Down or Stopped"
     ),
     printcolumn(
         name = "Access",

@@ -16,7 +16,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Whether clients can use the cluster
+    - description: Whether all brokers serve as the spec says
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -28,6 +28,10 @@ spec:
       jsonPath: .status.readyReplicas
       name: Brokers
       type: integer
+    - description: Healthy, Starting, Restarting, Degraded, Down or Stopped
+      jsonPath: .status.conditions[?(@.type=="Available")].reason
+      name: Health
+      type: string
     - description: 'What the brokers ask of clients: Open, Audit or Token'
       jsonPath: .status.authentication
       name: Access
@@ -720,7 +724,9 @@ spec:
                 description: The volume of each broker.
                 properties:
                   className:
-                    description: The StorageClass. By default that of this Kubernetes cluster; an empty text means volumes without a class.
+                    description: |-
+                      The StorageClass. By default that of this Kubernetes cluster; an empty text means volumes without a class.
+                      A change holds for new volumes only.
                     maxLength: 253
                     type: string
                   deletionPolicy:
@@ -902,9 +908,10 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Ready, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
+                  Ready, Available, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
                   LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
-                  brokers BrokersConnected, and with quorum streams ShardsReplicated.
+                  brokers BrokersConnected, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
+                  keeps the disruption budget from forbidding evictions.
                 items:
                   description: One aspect of an object's state.
                   properties:

@@ -17,6 +17,11 @@ pub(crate) fn is_forbidden(error: &Error) -> bool {
     matches!(error, Error::Api(status) if status.is_forbidden())
 }
 
+/// Whether permissions or admission deny the request. Policies and webhooks choose among these codes.
+pub(crate) fn is_denied(error: &Error) -> bool {
+    matches!(error, Error::Api(status) if [400, 403, 422].contains(&status.code))
+}
+
 /// Whether the API server says that the object is not what the request takes it for: changed, replaced, or there already.
 pub(crate) fn is_conflict(error: &Error) -> bool {
     matches!(error, Error::Api(status) if status.is_conflict() || status.is_already_exists())

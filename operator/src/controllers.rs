@@ -1,4 +1,4 @@
-//! Running controllers: one loop for every kind, with time limit, back-off, metrics and unreadable objects handled once.
+//! Running controllers: one loop for every kind, with back-off, metrics and unreadable objects handled once.
 
 use std::{fmt::Debug, sync::Arc, time::Duration};
 
@@ -45,7 +45,7 @@ pub(crate) trait Reconciler: Send + Sync + 'static {
     /// Its name, for metrics and messages.
     const KIND: &'static str;
 
-    /// Brings one object to what it should be.
+    /// Brings one object to what it should be, through [`crate::failure::reporting`].
     fn reconcile(
         &self,
         object: Arc<Self::Object>,
@@ -111,13 +111,7 @@ async fn reconcile<R: Reconciler>(
 ) -> Result<Action, ReconcileError> {
     let started = tokio::time::Instant::now();
     let result = match &object.0 {
-        Ok(readable) => {
-            within(
-                TIME_LIMIT,
-                shared.reconciler.reconcile(Arc::new(readable.clone())),
-            )
-            .await
-        }
+        Ok(readable) => shared.reconciler.reconcile(Arc::new(readable.clone())).await,
         Err(invalid) => {
             // Where even that is refused, the log has it.
             if let Err(error) = status::write_unreadable(&shared.context, &object, &invalid.error).await {

@@ -1,12 +1,14 @@
 //! Events on our objects: what happened, for people who look with `kubectl describe`.
 
+mod transitions;
+
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use felix_crds::{Condition, ConditionStatus};
+use felix_crds::Condition;
 use jiff::Timestamp;
 use k8s_openapi::{
     api::{
@@ -33,22 +35,6 @@ const MAX_NAME_BYTES: usize = 253;
 const SAME_EVENT: Duration = Duration::from_secs(360);
 /// Most events that are remembered, 1 MB of notes: what is told beyond them is not counted but told again.
 const MAX_TOLD: usize = 1024;
-
-/// Reasons that every start, or every stop that was asked for, goes through.
-const PASSING: [&str; 12] = [
-    "Founding",
-    "Joining",
-    "NoClaim",
-    "NoPod",
-    "Pending",
-    "ScalingDown",
-    "ShuttingDown",
-    "Starting",
-    "Stopped",
-    "Stopping",
-    "Updating",
-    "WaitingForBrokers",
-];
 
 /// Writes events. A failure to write one is logged and changes nothing else.
 ///
@@ -109,23 +95,18 @@ impl Events {
             .await;
     }
 
-    /// Conditions that turned. One that held and does not any more is a warning, and so is a trouble that does not pass
-    /// by itself; what belongs to every start is none.
-    pub(crate) async fn transitions<K>(&self, object: &K, before: &[Condition], after: &[Condition])
-    where
+    /// Conditions that turned. `planned`: brokers start or restart because somebody has asked for it.
+    pub(crate) async fn transitions<K>(
+        &self,
+        object: &K,
+        before: &[Condition],
+        after: &[Condition],
+        planned: bool,
+    ) where
         K: Resource<DynamicType = ()>,
     {
-        for condition in after {
-            let old = before.iter().find(|old| old.kind == condition.kind);
-            if old.is_some_and(|old| old.status == condition.status && old.reason == condition.reason) {
-                continue;
-            }
-            let reason = format!("{}{}", condition.kind, condition.reason);
-            match severity(old, condition) {
-                Some(EventType::Warning) => self.warning(object, &reason, &condition.message).await,
-                Some(EventType::Normal) => self.normal(object, &reason, &condition.message).await,
-                None => {}
-            }
+        for (type_, reason, note) in transitions::events(before, after, planned) {
+            self.publish(object, type_, &reason, note.to_owned()).await;
         }
     }
 
@@ -226,23 +207,6 @@ fn event_name(object: &str, time: Timestamp) -> String {
     // Names are ASCII, and each of their parts ends with a letter or a digit.
     let shortened = object.get(..room).unwrap_or(object);
     format!("{}.{time}", shortened.trim_end_matches(['.', '-']))
-}
-
-/// Whether somebody has asked for what makes the condition not hold any more.
-fn is_wanted(condition: &Condition) -> bool {
-    condition.kind == "Progressing"
-        || ["ScalingDown", "ShuttingDown", "Stopped", "Updating"].contains(&condition.reason.as_str())
-}
-
-/// Nothing is told of what nobody can tell at present.
-fn severity(old: Option<&Condition>, new: &Condition) -> Option<EventType> {
-    let passes = PASSING.contains(&new.reason.as_str()) || new.kind == "Progressing";
-    let held = old.is_some_and(|old| old.status == ConditionStatus::True);
-    match new.status {
-        ConditionStatus::Unknown => None,
-        ConditionStatus::False if !passes || (held && !is_wanted(new)) => Some(EventType::Warning),
-        ConditionStatus::True | ConditionStatus::False => Some(EventType::Normal),
-    }
 }
 
 #[cfg(test)]
@@ -351,63 +315,5 @@ mod tests {
         events_of.warning(&stream, "ReadyRefused", "no").await;
         events_of.normal(&stream, "ReadyServing", "yes").await;
         assert_eq!(events(&api).len(), 2);
-    }
-
-    fn condition(kind: &str, status: ConditionStatus, reason: &str) -> Condition {
-        Condition {
-            kind: kind.to_owned(),
-            status,
-            observed_generation: 1,
-            last_transition_time: String::new(),
-            reason: reason.to_owned(),
-            message: String::new(),
-        }
-    }
-
-    #[test]
-    fn a_start_is_no_warning_but_trouble_and_the_end_of_ready_are() {
-        use ConditionStatus::{False, True, Unknown};
-        let ready = condition("Ready", True, "Serving");
-        for (old, new, expected) in [
-            (
-                None,
-                condition("Ready", False, "Starting"),
-                Some(EventType::Normal),
-            ),
-            (
-                None,
-                condition("StorageBound", False, "Pending"),
-                Some(EventType::Normal),
-            ),
-            (
-                None,
-                condition("Ready", False, "UnknownStorageClass"),
-                Some(EventType::Warning),
-            ),
-            (
-                Some(&ready),
-                condition("Ready", False, "Starting"),
-                Some(EventType::Warning),
-            ),
-            (
-                Some(&ready),
-                condition("Ready", False, "Updating"),
-                Some(EventType::Normal),
-            ),
-            (
-                None,
-                condition("UdpBuffersGranted", False, "Clamped"),
-                Some(EventType::Warning),
-            ),
-            (None, condition("UdpBuffersGranted", Unknown, "NoBroker"), None),
-            (
-                None,
-                condition("Progressing", False, "Settled"),
-                Some(EventType::Normal),
-            ),
-            (None, condition("Ready", True, "Serving"), Some(EventType::Normal)),
-        ] {
-            assert_eq!(severity(old, &new), expected, "{new:?}");
-        }
     }
 }

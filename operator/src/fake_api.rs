@@ -39,6 +39,9 @@ pub(crate) struct FakeApi {
 /// What somebody else does.
 type Deed = Box<dyn FnOnce(&mut State) + Send>;
 
+/// An admission policy. It may change the body of a write like `PATCH /path`, or return the message with which it denies it.
+type Policy = Box<dyn Fn(&str, &mut Value) -> Option<String> + Send>;
+
 #[derive(Default)]
 pub(crate) struct State {
     objects: BTreeMap<String, Value>,
@@ -50,6 +53,7 @@ pub(crate) struct State {
     crash: Option<(usize, Moment)>,
     deed: Option<(usize, Deed)>,
     refusals: Vec<(String, u16, String)>,
+    policy: Option<Policy>,
     unanswered: Option<String>,
     watchers: Watchers,
 }
@@ -200,6 +204,11 @@ impl FakeApi {
             .push((request.to_owned(), code, message.to_owned()));
     }
 
+    /// From now on: each write passes this admission policy.
+    pub(crate) fn admit(&self, policy: impl Fn(&str, &mut Value) -> Option<String> + Send + 'static) {
+        self.lock().policy = Some(Box::new(policy));
+    }
+
     /// From now on: refuses nothing.
     pub(crate) fn refuse_no_more(&self) {
         self.lock().refusals.clear();
@@ -245,6 +254,12 @@ impl State {
         if *method == Method::GET {
             return refused.unwrap_or_else(|| self.read(uri));
         }
+        let mut body: Value = serde_json::from_slice(body).unwrap_or_default();
+        let denied = self
+            .policy
+            .as_ref()
+            .and_then(|policy| policy(&request, &mut body));
+        let refused = refused.or_else(|| denied.map(|message| refusal(422, &message)));
         self.writes.push(request);
         match (dead(self), refused) {
             (Some(Moment::Before), _) => refusal(500, "dead"),
@@ -289,9 +304,8 @@ impl State {
             .open(Selection::new(uri), uri.query().unwrap_or_default())
     }
 
-    fn write(&mut self, method: &Method, uri: &Uri, body: &[u8]) -> (u16, Value) {
+    fn write(&mut self, method: &Method, uri: &Uri, body: Value) -> (u16, Value) {
         let path = uri.path();
-        let body: Value = serde_json::from_slice(body).unwrap_or_default();
         if *method == Method::POST {
             let name = body["metadata"]["name"].as_str().unwrap_or_default().to_owned();
             return (201, self.store(&format!("{path}/{name}"), body));

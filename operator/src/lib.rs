@@ -12,6 +12,7 @@ mod context;
 mod controllers;
 mod difference;
 mod events;
+mod failure;
 #[cfg(test)]
 mod fake_api;
 #[cfg(test)]

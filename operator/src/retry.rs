@@ -36,6 +36,14 @@ pub(crate) enum ReconcileError {
     /// The object that something was to be made for is gone, or about to go.
     #[error("FelixCluster {0} was deleted meanwhile")]
     OwnerGone(String),
+    /// A step has failed, and the status says so.
+    #[error("{error}")]
+    Reported {
+        /// Why.
+        error: Box<ReconcileError>,
+        /// The longest wait for the next try: the other steps and the status must not fall behind.
+        requeue: Duration,
+    },
     /// A fault of ours, with what is known about it.
     #[error("{0}")]
     Internal(String),
@@ -48,13 +56,18 @@ impl ReconcileError {
             Self::OwnerGone(_) => true,
             Self::Apply(error) => error.is_race(),
             Self::Kube(error) => is_conflict(error),
-            Self::Broker(_) | Self::TimedOut(_) | Self::Unreadable(_) | Self::Internal(_) => false,
+            Self::Broker(_)
+            | Self::TimedOut(_)
+            | Self::Unreadable(_)
+            | Self::Reported { .. }
+            | Self::Internal(_) => false,
         }
     }
 
     /// In one word, for a status.
     pub(crate) fn reason(&self) -> &'static str {
         match self {
+            Self::Reported { error, .. } => error.reason(),
             Self::Apply(ApplyError::Taken { .. }) => "NameTaken",
             Self::Apply(ApplyError::Leaving { .. }) => "WaitingForDeletion",
             Self::Apply(
@@ -94,7 +107,11 @@ impl<K: Eq + Hash> Retries<K> {
         let mut failures = self.lock();
         let count = failures.entry(key).or_insert(0);
         *count = count.saturating_add(1);
-        Action::requeue(wait_after(*count, jitter))
+        let wait = wait_after(*count, jitter);
+        if let ReconcileError::Reported { requeue, .. } = error {
+            return Action::requeue(wait.min(*requeue));
+        }
+        Action::requeue(wait)
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<K, u32>> {
@@ -133,6 +150,16 @@ mod tests {
         );
         retries.succeeded(&"a");
         assert_eq!(retries.failed("a", &error, 0.0), seconds(0.5));
+    }
+
+    #[test]
+    fn a_step_that_keeps_failing_does_not_slow_down_the_others() {
+        let (retries, requeue) = (Retries::default(), Duration::from_secs(3));
+        let error = Box::new(ReconcileError::Internal("x".to_owned()));
+        let error = ReconcileError::Reported { error, requeue };
+        let waits: Vec<Action> = (0..9).map(|_| retries.failed("a", &error, 0.0)).collect();
+        assert_eq!(waits[0], Action::requeue(FIRST_WAIT));
+        assert_eq!(waits[8], Action::requeue(requeue));
     }
 
     #[test]

@@ -14,9 +14,10 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
-    /// Ready, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
+    /// Ready, Available, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
     /// LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
-    /// brokers BrokersConnected, and with quorum streams ShardsReplicated.
+    /// brokers BrokersConnected, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
+    /// keeps the disruption budget from forbidding evictions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]

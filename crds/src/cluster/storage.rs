@@ -19,6 +19,7 @@ pub struct StorageSpec {
     ))]
     pub size: ByteQuantity,
     /// The StorageClass. By default that of this Kubernetes cluster; an empty text means volumes without a class.
+    /// A change holds for new volumes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub class_name: Option<String>,

@@ -26,6 +26,7 @@ use crate::{
     apply::{Desired, apply, delete_unchanged},
     context::Context,
     controllers::Reconciler,
+    failure::{Failures, Obstacle, reporting},
     names::FIELD_MANAGER,
     retry::ReconcileError,
     status::write,
@@ -45,30 +46,34 @@ impl Reconciler for BenchmarkReconciler {
     const KIND: &'static str = "FelixBenchmark";
 
     async fn reconcile(&self, benchmark: Arc<FelixBenchmark>) -> Result<Action, ReconcileError> {
+        let benchmark = &*benchmark;
+        let report = |obstacle| self.report(benchmark, obstacle);
+        reporting(&self.context, benchmark, self.steps(benchmark), report).await
+    }
+}
+
+impl BenchmarkReconciler {
+    async fn steps(&self, benchmark: &FelixBenchmark) -> Result<Action, ReconcileError> {
         // Everything of a run goes with its benchmark by owner references.
         if benchmark.metadata.deletion_timestamp.is_some() {
             return Ok(Action::await_change());
         }
-        let run = dereference::run(&self.context, &benchmark).await?;
-        if is_over(&benchmark) {
-            self.end_job(&benchmark, run.job).await?;
+        let run = dereference::run(&self.context, benchmark).await?;
+        if is_over(benchmark) {
+            self.end_job(benchmark, run.job).await?;
             return Ok(Action::await_change());
         }
-        let mut refused = None;
-        let progress = match &run.job {
-            None if !has_begun(&benchmark) => {
+        let mut failures = Failures::default();
+        let mut progress = match &run.job {
+            None if !has_begun(benchmark) => {
                 // What was written a moment ago may not have come back yet, and a run is made once.
-                if !self.is_current(&benchmark).await? {
+                if !self.is_current(benchmark).await? {
                     return Ok(Action::await_change());
                 }
-                match self.begin(&benchmark).await {
-                    Ok(progress) => progress,
-                    Err(error) if error.is_race() => return Err(error),
-                    Err(error) => not_begun(refused.insert(error)),
-                }
+                self.begin(benchmark).await?
             }
             job => {
-                self.follow_suspend(&benchmark, &run).await?;
+                failures.record(self.follow_suspend(benchmark, &run).await)?;
                 verdict::progress(&Evidence {
                     job: job.as_ref(),
                     pods: &run.pods,
@@ -77,19 +82,38 @@ impl Reconciler for BenchmarkReconciler {
                 })
             }
         };
-        self.write_status(&benchmark, &progress, &run).await?;
-        if let Some(error) = refused {
-            return Err(error);
+        let obstacle = failures.obstacle(None).filter(|_| !progress.phase.is_final());
+        if let Some(Obstacle { reason, message }) = &obstacle {
+            progress = Progress::new(progress.phase, reason, message);
         }
+        self.write_status(benchmark, &progress, &run, obstacle.is_some())
+            .await?;
         if progress.phase.is_final() {
-            self.end_job(&benchmark, run.job).await?;
+            self.end_job(benchmark, run.job).await?;
             return Ok(Action::await_change());
         }
-        Ok(Action::requeue(LOOK_AGAIN))
+        failures.into_result(LOOK_AGAIN)
     }
-}
 
-impl BenchmarkReconciler {
+    /// Writes why a reconcile has ended early. The verdict of a run that is over stays, so only an event can say it then.
+    async fn report(&self, benchmark: &FelixBenchmark, obstacle: Obstacle) -> Result<(), ReconcileError> {
+        if is_over(benchmark) {
+            self.context
+                .events
+                .warning(benchmark, obstacle.reason, obstacle.message)
+                .await;
+            return Ok(());
+        }
+        let phase = benchmark.status.as_ref().and_then(|status| status.phase);
+        let progress = Progress::new(
+            phase.unwrap_or(BenchmarkPhase::Pending),
+            obstacle.reason,
+            obstacle.message,
+        );
+        self.write_status(benchmark, &progress, &Run::default(), true)
+            .await
+    }
+
     /// Whether the API server, too, knows this object as one whose run has not begun.
     async fn is_current(&self, benchmark: &FelixBenchmark) -> Result<bool, ReconcileError> {
         let api = self
@@ -190,12 +214,13 @@ impl BenchmarkReconciler {
         Ok(delete_unchanged(&api, &job, PropagationPolicy::Background).await?)
     }
 
-    /// Writes the status where it differs, and an event where the phase does.
+    /// Writes the status where it differs, and an event where the phase does or a step has newly `failed`.
     async fn write_status(
         &self,
         benchmark: &FelixBenchmark,
         progress: &Progress,
         run: &Run,
+        failed: bool,
     ) -> Result<(), ReconcileError> {
         let before = benchmark.status.clone().unwrap_or_default();
         let name = run_name(benchmark);
@@ -217,32 +242,17 @@ impl BenchmarkReconciler {
             Err(error) if is_not_found(&error) => return Ok(()),
             result => result?,
         };
-        if before.phase == after.phase {
+        if before.phase == after.phase && !(failed && before.message != after.message) {
             return Ok(());
         }
-        let events = &self.context.events;
-        match progress.phase {
-            BenchmarkPhase::Failed => {
-                events
-                    .warning(benchmark, progress.reason, progress.message.as_str())
-                    .await
-            }
-            BenchmarkPhase::Pending
-            | BenchmarkPhase::Running
-            | BenchmarkPhase::Suspended
-            | BenchmarkPhase::Succeeded => {
-                events
-                    .normal(benchmark, progress.reason, progress.message.as_str())
-                    .await;
-            }
+        let (events, message) = (&self.context.events, progress.message.as_str());
+        if failed || progress.phase == BenchmarkPhase::Failed {
+            events.warning(benchmark, progress.reason, message).await;
+        } else {
+            events.normal(benchmark, progress.reason, message).await;
         }
         Ok(())
     }
-}
-
-/// What a run says of which something could not be made; it is tried again.
-fn not_begun(error: &ReconcileError) -> Progress {
-    Progress::new(BenchmarkPhase::Pending, error.reason(), error.to_string())
 }
 
 /// Whether a Job was made for it once.
@@ -366,6 +376,30 @@ mod tests {
             api.refuse_no_more();
             reconcile(&api, there()).await.unwrap();
             assert_eq!(there()["status"]["jobName"], "b-1", "{object}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_refusal_during_a_run_is_told_and_the_phase_still_follows_the_job() {
+        const JOB: &str = "/apis/batch/v1/namespaces/ns/jobs/b-1";
+        for (method, phase) in [("PATCH", "Suspended"), ("GET", "Running")] {
+            let api = FakeApi::default();
+            api.put(
+                PATH,
+                benchmark("1", &json!({ "phase": "Running", "jobName": "b-1" })),
+            );
+            let suspended = json!({ "conditions": [{ "type": "Suspended", "status": "True" }] });
+            let spec = json!({ "suspend": true, "template": {} });
+            api.put(
+                JOB,
+                json!({ "metadata": { "name": "b-1" }, "spec": spec, "status": suspended }),
+            );
+            api.refuse(&format!("{method} {JOB}"), 403, "the policy says no");
+            reconcile(&api, api.get(PATH).unwrap()).await.unwrap_err();
+            let status = api.get(PATH).unwrap()["status"].take();
+            assert_eq!([&status["phase"], &status["reason"]], [phase, "ApiRefused"]);
+            let warns = |event: &Value| event["type"] == "Warning" && event["note"] == status["message"];
+            assert!(api.all().values().any(warns), "{method}");
         }
     }
 

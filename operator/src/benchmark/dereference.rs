@@ -14,6 +14,7 @@ use super::{
 use crate::context::Context;
 
 /// What there is of a run.
+#[derive(Default)]
 pub(crate) struct Run {
     /// The Job.
     pub(crate) job: Option<Job>,

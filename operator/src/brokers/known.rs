@@ -94,6 +94,8 @@ pub(crate) struct Seen {
     pub(crate) is_open: bool,
     /// See [`SharedBroker`].
     pub(crate) replicas: u32,
+    /// Whether its brokers start or restart as planned.
+    pub(crate) is_planned: bool,
     /// Or why none can be asked.
     pub(crate) broker: Result<BrokerApi, String>,
     /// What the broker holds.

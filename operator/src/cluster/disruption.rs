@@ -14,12 +14,14 @@ use super::{
 };
 
 /// What the disruption budget allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Evictions {
     /// One broker may be away.
     OneAtATime,
     /// No broker that is ready may be evicted.
     Forbidden,
+    /// One broker may be away, and that is reserved for this pod. Restarts use it where a policy does not allow `Forbidden`.
+    Only(String),
 }
 
 /// The next step for the pods, as far as the cluster can bear it.
@@ -46,20 +48,45 @@ pub(super) fn restart(cluster: &ValidatedCluster, workload: &Workload, views: &V
     }
 }
 
-/// Any outdated broker will do: while one lags, it is the only one that may stop, and the restart may be its cure.
 fn with_consent(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> RestartStep {
     let once = |what: &str| RestartStep::Wait(format!("the next pod is restarted once {what}"));
-    // The budget was read before the pods. If it forbade evictions then, none can have slipped in between.
-    if cluster.evictions != Evictions::Forbidden {
-        return once("evictions are forbidden");
-    }
-    match restart::outdated(workload).find(|pod| views.may_stop(&pod.name_any())) {
-        Some(pod) => RestartStep::Restart(Box::new(pod.clone())),
-        None => once("all brokers reach each other and have caught up"),
+    let Some(pod) = next_to_restart(workload, views) else {
+        return once("all brokers reach each other and have caught up");
+    };
+    // The budget was read before the pods. If it protected the others then, no eviction can have slipped in between.
+    if [Evictions::Forbidden, Evictions::Only(pod.name_any())].contains(&cluster.evictions) {
+        RestartStep::Restart(Box::new(pod.clone()))
+    } else {
+        once("the others cannot be evicted")
     }
 }
 
-/// A budget cannot name the pods that may go, so it allows an eviction only while each of them may.
+/// Any outdated broker will do: while one lags, it is the only one that may stop, and the restart may be its cure.
+fn next_to_restart<'a>(workload: &'a Workload, views: &Views) -> Option<&'a Pod> {
+    restart::outdated(workload).find(|pod| views.may_stop(&pod.name_any()))
+}
+
+/// What stands in for `Forbidden` under a policy against `maxUnavailable: 0`. Such a policy wants one broker to be evictable, so
+/// only a restart takes that one eviction. Its pod keeps it until it has caught up.
+pub(super) fn without_zero(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> Evictions {
+    let serves = |name: &str| {
+        workload
+            .pods
+            .iter()
+            .any(|pod| pod.name_any() == name && is_ready(pod))
+    };
+    // The budget does not protect this pod, even when another one fails.
+    let others_serve = |pod: &String| cluster.pods().all(|other| other == *pod || serves(&other));
+    let before = match &cluster.evictions {
+        Evictions::Only(pod) => Some(pod.clone()),
+        Evictions::OneAtATime | Evictions::Forbidden => None,
+    };
+    let next = next_to_restart(workload, views).map(ResourceExt::name_any);
+    let pod = next.into_iter().chain(before).find(others_serve);
+    pod.map_or(Evictions::OneAtATime, Evictions::Only)
+}
+
+/// Allows an eviction only while each of the pods may go.
 pub(super) fn evictions(cluster: &ValidatedCluster, views: &Views, step: &RestartStep) -> Evictions {
     let has_majority_to_lose = cluster.replicas > 1 && views.min_replicas(cluster).is_some();
     let is_calm = *step == RestartStep::Settled && cluster.pods().all(|pod| views.may_stop(&pod));

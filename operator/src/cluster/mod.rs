@@ -2,6 +2,7 @@
 
 mod access;
 mod authentication;
+mod budget;
 mod build;
 mod ca_replacement;
 mod deletion;
@@ -12,6 +13,7 @@ mod growth;
 mod kept_streams;
 mod material;
 mod membership;
+mod objects;
 mod outside;
 mod reconcile;
 mod restart;
@@ -50,6 +52,7 @@ pub(crate) use self::kept_streams::delete_asked as delete_streams_asked;
 pub(crate) use self::{
     access::any_broker,
     kept_streams::{how_to_delete as how_to_delete_streams, refresh as refresh_kept_streams},
+    status::is_planned,
     udp_buffers::keep as keep_udp_buffers,
 };
 use crate::{

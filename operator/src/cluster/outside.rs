@@ -10,7 +10,7 @@ use crate::{
     apply::{Desired, apply, delete_same},
     broker_api::{BrokerApi, Endpoint, Mode},
     context::Context,
-    names::QUIC_PORT,
+    names::{QUIC_PORT, REQUESTED_CLASS},
     retry::ReconcileError,
 };
 
@@ -30,23 +30,21 @@ pub(crate) struct Outside {
 }
 
 /// Deletes the Service if the spec asks for none, and tells whether there still is one. A cloud holds it with a finalizer until its
-/// load balancer is gone. A failure counts as a Service that is still there, and must not hold up keys and rules.
+/// load balancer is gone.
 pub(super) async fn remove_unwanted(
     context: &Context,
     observed: &Observed,
     cluster: &ValidatedCluster,
-) -> bool {
+) -> Result<bool, kube::Error> {
     let Some(service) = &observed.outside_service else {
-        return false;
+        return Ok(false);
     };
     if cluster.external.is_some() || observed.cluster.spec.paused {
-        return true;
+        return Ok(true);
     }
-    if let Err(error) = remove(context, service).await {
-        tracing::warn!(service = service.name_any(), %error, "the Service was not deleted; trying again");
-    }
+    remove(context, service).await?;
     let api: Api<Service> = context.api(cluster.names.namespace());
-    !matches!(api.get_opt(&service.name_any()).await, Ok(None))
+    Ok(api.get_opt(&service.name_any()).await?.is_some())
 }
 
 async fn remove(context: &Context, service: &Service) -> Result<(), kube::Error> {
@@ -79,29 +77,33 @@ pub(super) async fn keep(
     let Some((broker, applied)) = broker else {
         return pending("no broker answers at present");
     };
-    if applied.mode != Mode::Token {
-        if let Some(service) = service.filter(|_| may_write) {
-            remove(context, service).await?;
-        }
-        return pending("the broker does not ask for tokens yet; condition AuthenticationApplied says why");
-    }
-    let desired = Desired::new(&build::outside_service(cluster, spec))?;
-    if may_write && let Err(error) = apply(&context.client, &desired).await {
-        let error = ReconcileError::from(error);
+    let refused = |error: ReconcileError| {
         if error.is_race() {
             return Err(error);
         }
-        return Ok(told(Finding::no(
-            EXTERNAL_READY,
-            error.reason(),
-            format!("spec.external: {error}"),
-        )));
+        let message = format!("spec.external: {error}");
+        Ok(told(Finding::no(EXTERNAL_READY, error.reason(), message)))
+    };
+    if let Some(why) = why_none(spec, service, applied) {
+        if let Some(service) = service.filter(|_| may_write)
+            && let Err(error) = remove(context, service).await
+        {
+            return refused(error.into());
+        }
+        return pending(why);
+    }
+    let desired = Desired::new(&build::outside_service(cluster, spec))?;
+    if may_write && let Err(error) = apply(&context.client, &desired).await {
+        return refused(error.into());
     }
     let Some((host, port)) = &target else {
-        return pending(&format!(
-            "{} has no address yet; its events say why. Without a load balancer for UDP, use the type NodePort",
-            desired.label()
-        ));
+        let advice = match spec.kind {
+            ExternalKind::LoadBalancer => {
+                "; its events say why. Without a load balancer for UDP, use the type NodePort"
+            }
+            ExternalKind::NodePort => "",
+        };
+        return pending(&format!("{} has no address yet{advice}", desired.label()));
     };
     if !has_certificate_for(broker, host).await {
         return pending(&format!(
@@ -110,6 +112,22 @@ pub(super) async fn keep(
     }
     let message = format!("clients outside connect to {}", address(host, *port));
     Ok(told(Finding::yes(EXTERNAL_READY, "Serving", message)))
+}
+
+/// Why there must be no Service at present. Kubernetes lets nobody change the class of a load balancer.
+fn why_none(spec: &ExternalSpec, service: Option<&Service>, applied: &Applied) -> Option<&'static str> {
+    if applied.mode != Mode::Token {
+        return Some("the broker does not ask for tokens yet; condition AuthenticationApplied says why");
+    }
+    let (service, wanted) = (service?, spec.class_name.as_ref());
+    let live = service.spec.as_ref()?;
+    // A webhook may have set a class that nobody asked for.
+    let has_other_class =
+        service.annotations().get(REQUESTED_CLASS) != wanted && live.load_balancer_class.as_ref() != wanted;
+    let stays_load_balancer =
+        spec.kind == ExternalKind::LoadBalancer && live.type_.as_deref() == Some("LoadBalancer");
+    (stays_load_balancer && has_other_class)
+        .then_some("the Service is made again for another spec.external.className")
 }
 
 /// The admin API shows the same certificate as the port for clients. The request goes to the pod, not to `host`.

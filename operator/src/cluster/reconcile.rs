@@ -3,36 +3,30 @@
 use std::time::Duration;
 
 use felix_crds::{AuthenticationKind, Condition, ConditionStatus, FelixCluster, FelixClusterStatus};
-use k8s_openapi::{
-    ByteString,
-    api::{
-        apps::v1::StatefulSet,
-        core::v1::{PersistentVolumeClaim, Pod, Secret},
-    },
-    apimachinery::pkg::apis::meta::v1::ObjectMeta,
-};
+use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt, api::PropagationPolicy, runtime::controller::Action};
-use time::OffsetDateTime;
 
 use super::{
     access,
     authentication::{self, Limits},
-    build, ca_replacement,
+    budget, ca_replacement,
     deletion::{self, Farewell},
-    dereference::{Observed, dereference, workload},
-    disruption, facts, growth, kept_streams, material, membership, outside,
-    restart::{self, RestartStep},
-    status::{self, Obstacle, Outcome},
-    storage::{self, ClaimTemplate, Correction},
-    template,
+    dereference::{Observed, Workload, dereference, workload},
+    disruption, facts, growth, kept_streams, membership,
+    objects::{self, Applied},
+    outside,
+    restart::RestartStep,
+    status::{self, Outcome},
+    storage::FOREIGN_CLAIM,
     validate::{Defaults, InvalidCluster, ValidatedCluster, validate},
 };
 use crate::{
-    apply::{Desired, apply, apply_if_unchanged, delete_same, delete_unchanged},
+    apply::delete_same,
     broker_api::Mode,
     context::Context,
+    failure::{Failures, Obstacle, reporting},
     finalizer,
-    lasting::{self, Owner},
+    names::ClusterNames,
     retry::ReconcileError,
 };
 
@@ -53,6 +47,20 @@ const PEERS_SOON: Duration = Duration::from_secs(3);
 
 /// Brings one cluster to what its object says.
 pub(crate) async fn reconcile(context: &Context, cluster: &FelixCluster) -> Result<Action, ReconcileError> {
+    let report = |obstacle| report(context, cluster, obstacle);
+    // On the stack, the copies of so large a future overflow it in a build without optimisation.
+    reporting(context, cluster, Box::pin(steps(context, cluster)), report).await
+}
+
+/// Writes why a reconcile has ended early, and what the pods alone tell.
+async fn report(context: &Context, cluster: &FelixCluster, obstacle: Obstacle) -> Result<(), ReconcileError> {
+    let names = ClusterNames::new(cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let workload = workload(context, &names).await.ok();
+    let status = status::interrupted(cluster, workload.as_ref(), &obstacle, &crate::status::now());
+    Ok(write_status(context, cluster, status).await?)
+}
+
+async fn steps(context: &Context, cluster: &FelixCluster) -> Result<Action, ReconcileError> {
     let namespace = cluster.namespace().unwrap_or_default();
     // First of all: the rights for it may be gone in a moment. Nothing can be made there any more.
     if finalizer::let_go_where_namespace_ends(context, &namespace).await? {
@@ -67,7 +75,7 @@ pub(crate) async fn reconcile(context: &Context, cluster: &FelixCluster) -> Resu
             Farewell::WaitingForStreams => Action::requeue(STREAMS_LATER),
             Farewell::Waiting => {
                 if !observed.workload.pods.is_empty() {
-                    write_status(context, &observed, leaving(&observed)).await?;
+                    write_status(context, &observed.cluster, leaving(&observed)).await?;
                 }
                 Action::requeue(SOON)
             }
@@ -83,28 +91,39 @@ pub(crate) async fn reconcile(context: &Context, cluster: &FelixCluster) -> Resu
         Ok(validated) => validated,
         Err(invalid) => return refuse(context, &observed, &invalid).await,
     };
-    let (obstacle, error) = if observed.cluster.spec.paused {
-        (None, None)
-    } else {
-        match carry_out(context, &mut observed, &validated).await {
-            Ok(obstacle) => (obstacle, None),
-            Err(error) if error.is_race() => return Err(error),
-            Err(error) => (Some(obstacle_of(&error)), Some(error)),
-        }
-    };
-    if !observed.cluster.spec.paused
-        && let Err(error) = kept_streams::delete_asked(context, &mut observed.cluster).await
-    {
-        tracing::warn!(cluster = %observed.names.cluster(), %error, "streams were not deleted; trying again");
+    Box::pin(keep(context, &mut observed, &validated)).await
+}
+
+/// Takes every step that does not depend on one that has failed, and writes the status.
+async fn keep(
+    context: &Context,
+    observed: &mut Observed,
+    cluster: &ValidatedCluster,
+) -> Result<Action, ReconcileError> {
+    let mut failures = Failures::default();
+    let mut applied = Applied::default();
+    if !observed.cluster.spec.paused {
+        failures.record(deletion::keep_finalizer(context, &mut observed.cluster).await)?;
+        let trust = failures.record(ca_replacement::ask_brokers(context, observed).await)?;
+        observed.broker_trust = trust.unwrap_or_default();
+        let result = Box::pin(objects::apply_all(context, observed, cluster, &mut failures)).await;
+        applied = failures.record(result)?.unwrap_or_default();
+        failures.record(kept_streams::delete_asked(context, &mut observed.cluster).await)?;
     }
-    let outcome = look_again(context, &observed, &validated, obstacle).await?;
-    let mut status = status::status(&observed, &validated, &outcome, &crate::status::now());
+    let mut outcome = Box::pin(look_again(context, observed, cluster, &applied, &mut failures)).await?;
+    let mut kept = observed.cluster.status.clone().unwrap_or_default();
     if let Some(held) = &outcome.answers.streams {
-        kept_streams::list(context, &observed.names, held, &mut status).await?;
+        failures.record(kept_streams::list(context, &observed.names, held, &mut kept).await)?;
     }
-    let action = Action::requeue(next_look(&status, context.resync));
-    write_status(context, &observed, status).await?;
-    error.map_or(Ok(action), Err)
+    outcome.obstacle = failures.obstacle(applied.obstacle);
+    let status = FelixClusterStatus {
+        kept_stream_count: kept.kept_stream_count,
+        kept_streams: kept.kept_streams,
+        ..status::status(observed, cluster, &outcome, &crate::status::now())
+    };
+    let requeue = next_look(&status, context.resync);
+    write_status(context, &observed.cluster, status).await?;
+    failures.into_result(requeue)
 }
 
 /// Says what is wrong with a spec. Its brokers go on: it may have been valid for the operator before this one.
@@ -113,49 +132,18 @@ async fn refuse(
     observed: &Observed,
     invalid: &InvalidCluster,
 ) -> Result<Action, ReconcileError> {
-    let obstacle = Obstacle {
+    let mut failures = Failures::default();
+    if !observed.cluster.spec.paused {
+        failures.record(objects::renew_certificate(context, observed).await)?;
+    }
+    let invalid = Obstacle {
         reason: "Invalid",
         message: invalid.to_string(),
     };
+    let obstacle = failures.obstacle(Some(invalid.clone())).unwrap_or(invalid);
     let status = status::refused(observed, &obstacle, &crate::status::now());
-    write_status(context, observed, status).await?;
-    if !observed.cluster.spec.paused {
-        renew_certificate(context, observed).await?;
-    }
-    Ok(Action::requeue(context.resync))
-}
-
-/// Renews the server certificate alone, from what there is.
-async fn renew_certificate(context: &Context, observed: &Observed) -> Result<(), ReconcileError> {
-    let renewed = material::renew(observed, OffsetDateTime::now_utc()).map_err(internal)?;
-    let (Some(before), Some(renewed)) = (&observed.server_certificate, renewed) else {
-        return Ok(());
-    };
-    let mut secret = Secret {
-        metadata: ObjectMeta {
-            name: before.metadata.name.clone(),
-            namespace: before.metadata.namespace.clone(),
-            labels: before.metadata.labels.clone(),
-            owner_references: before.metadata.owner_references.clone(),
-            ..ObjectMeta::default()
-        },
-        ..before.clone()
-    };
-    secret.data.get_or_insert_default().extend([
-        ("tls.crt".to_owned(), ByteString(renewed.certificate.into_bytes())),
-        ("tls.key".to_owned(), ByteString(renewed.key.into_bytes())),
-    ]);
-    apply_if_unchanged(&context.client, &Desired::new(&secret)?, Some(before)).await?;
-    let made = material::Made {
-        server: true,
-        ..material::Made::default()
-    };
-    tell_what_was_made(context, observed, made).await;
-    Ok(())
-}
-
-fn internal(error: material::MaterialError) -> ReconcileError {
-    ReconcileError::Internal(error.to_string())
+    write_status(context, &observed.cluster, status).await?;
+    failures.into_result(context.resync)
 }
 
 /// What a cluster says while its pods stop.
@@ -172,164 +160,123 @@ fn leaving(observed: &Observed) -> FelixClusterStatus {
     status::leaving(observed, &obstacle, &crate::status::now())
 }
 
-/// Applies everything. An obstacle is something that only time or a person can remove.
-async fn carry_out(
-    context: &Context,
-    observed: &mut Observed,
-    cluster: &ValidatedCluster,
-) -> Result<Option<Obstacle>, ReconcileError> {
-    deletion::keep_finalizer(context, &mut observed.cluster).await?;
-    observed.broker_trust = ca_replacement::ask_brokers(context, observed).await?;
-    let plan = storage::plan(cluster, &observed.workload);
-    let claims = plan.clone().unwrap_or_else(|_| ClaimTemplate::wanted(cluster));
-    let now = OffsetDateTime::now_utc();
-    let kept = material::keep(observed, &cluster.certificate_names, now);
-    let (material, made) = material::make(kept, cluster, now).map_err(internal)?;
-    let pods = template::choose(observed.workload.stateful_set.as_ref(), cluster);
-    let objects = build::build(cluster, &material, &claims, pods)?;
-    let owner = Owner::new(context, cluster.names.namespace(), &cluster.owner);
-    let client = &context.client;
-    lasting::apply_lasting(&owner, &objects.ca, observed.ca.as_ref()).await?;
-    apply_if_unchanged(
-        client,
-        &objects.server_certificate,
-        observed.server_certificate.as_ref(),
-    )
-    .await?;
-    apply_if_unchanged(client, &objects.admin_token, observed.admin_token.as_ref()).await?;
-    for desired in &objects.supporting {
-        apply(client, desired).await?;
-    }
-    tell_what_was_made(context, observed, made).await;
-    match plan {
-        Ok(_) => {
-            if observed.workload.stateful_set.is_none() {
-                // Its claims have no owner either.
-                owner.must_live().await?;
-            }
-            apply(client, &objects.stateful_set).await?;
-            Ok(None)
-        }
-        Err(correction) => correct_storage(context, observed, correction).await.map(Some),
-    }
-}
-
-/// One step towards claims that can be bound. Everything else has been applied by then.
-async fn correct_storage(
-    context: &Context,
-    observed: &Observed,
-    correction: Correction,
-) -> Result<Obstacle, ReconcileError> {
-    let namespace = observed.names.namespace();
-    let message = match correction {
-        Correction::Orphan => {
-            let api: Api<StatefulSet> = context.api(namespace);
-            if let Some(stateful_set) = &observed.workload.stateful_set {
-                delete_same(&api, stateful_set, PropagationPolicy::Orphan).await?;
-            }
-            "the StatefulSet is made again for another class or size of volumes".to_owned()
-        }
-        Correction::DeleteUnbound(claims) => {
-            delete_waiting_pods(context, observed).await?;
-            let api: Api<PersistentVolumeClaim> = context.api(namespace);
-            for claim in &claims {
-                delete_unchanged(&api, claim, PropagationPolicy::Background).await?;
-            }
-            "claims without a volume are made again for another class or size".to_owned()
-        }
-        Correction::Wait(message) => message,
-        Correction::Foreign(message) => {
-            return Ok(Obstacle {
-                reason: "ForeignClaim",
-                message,
-            });
-        }
-    };
-    Ok(Obstacle {
-        reason: "CorrectingStorage",
-        message,
-    })
-}
-
-/// Pods that wait for a claim without a volume; they come back with the StatefulSet.
-async fn delete_waiting_pods(context: &Context, observed: &Observed) -> Result<(), kube::Error> {
-    let api: Api<Pod> = context.api(observed.names.namespace());
-    for pod in &observed.workload.pods {
-        if !restart::is_ready(pod) && !restart::is_leaving(pod) {
-            delete_same(&api, pod, PropagationPolicy::Background).await?;
-        }
-    }
-    Ok(())
-}
-
 /// Reads what has become of it, asks the brokers, tells them whom to let in, and restarts a pod if one must be.
 async fn look_again(
     context: &Context,
     observed: &Observed,
     cluster: &ValidatedCluster,
-    obstacle: Option<Obstacle>,
+    applied: &Applied,
+    failures: &mut Failures,
 ) -> Result<Outcome, ReconcileError> {
+    let paused = observed.cluster.spec.paused;
     let mut workload = workload(context, &cluster.names).await?;
     access::end_silences_for_new_spec(context, &observed.cluster, &workload.pods);
-    let may_write = obstacle.is_none() && !observed.cluster.spec.paused;
-    let views = membership::keep(context, observed, cluster, &workload.pods, may_write).await?;
+    let views = membership::keep(
+        context,
+        observed,
+        cluster,
+        &workload.pods,
+        applied.has_stateful_set,
+    )
+    .await?;
     let answers =
         access::ask_brokers(context, &cluster.names, &workload.pods, &observed.cluster, &views).await?;
+    // A Service that cannot be deleted is still there.
+    let exposed = failures.record(outside::remove_unwanted(context, observed, cluster).await)?;
     let limits = Limits {
-        paused: observed.cluster.spec.paused,
-        exposed: outside::remove_unwanted(context, observed, cluster).await,
+        paused,
+        exposed: exposed.unwrap_or(true),
     };
     let authentication = match &answers.reached {
         Some(broker) => Some(authentication::keep(context, cluster, broker, limits).await),
         None => None,
     };
-    let mut restart = disruption::restart(cluster, &workload, &views);
-    // The restart may bring an older image, which reads only the catalogue of an open, single broker.
-    let is_closed = authentication
-        .as_ref()
-        .is_some_and(|applied| applied.mode != Mode::None);
-    if is_closed
-        && !cluster.has_peers()
-        && cluster.authentication.kind == AuthenticationKind::None
-        && matches!(restart, RestartStep::Restart(_))
-    {
-        restart = RestartStep::Wait(
-            "the broker is restarted once it is open; see condition AuthenticationApplied".to_owned(),
-        );
+    let step = disruption::restart(cluster, &workload, &views);
+    let step = once_open(step, cluster, authentication.as_ref());
+    let evictions = disruption::evictions(cluster, &views, &step);
+    let mut budget = None;
+    if !paused {
+        let fallback = disruption::without_zero(cluster, &workload, &views);
+        let kept = budget::keep(context, observed, cluster, &evictions, &fallback).await;
+        budget = failures.record(kept)?.flatten();
     }
-    let mut refusals = Vec::new();
-    let evictions = disruption::evictions(cluster, &views, &restart);
-    if may_write {
-        if evictions != cluster.evictions {
-            let budget = build::disruption_budget(cluster, evictions);
-            apply(&context.client, &Desired::new(&budget)?).await?;
-        }
-        let generation = observed.cluster.metadata.generation.unwrap_or_default();
-        let refused = growth::refused_before(conditions(&observed.cluster), generation);
-        refusals = growth::grow(context, cluster, &mut workload, refused).await?;
-        restart_pod(context, observed, &restart).await?;
-    }
+    let refusals = failures.record(grow(context, observed, cluster, applied, &mut workload).await)?;
+    let restart = failures.record(restart_pod(context, observed, applied, step).await)?;
     let broker = answers.reached.as_ref().map(|broker| &broker.api);
     let outside = outside::keep(context, observed, cluster, broker.zip(authentication.as_ref())).await?;
-    let said = facts::gather(context, cluster, &workload).await?;
+    let said = failures.record(facts::gather(context, cluster, &workload).await)?;
     Ok(Outcome {
         workload,
-        obstacle,
-        restart,
+        obstacle: None,
+        restart: restart.unwrap_or_else(|| RestartStep::Wait("a pod cannot be deleted".to_owned())),
         evictions,
+        budget,
         answers,
         views,
         authentication,
         outside,
-        refusals,
-        said,
+        refusals: refusals.unwrap_or_default(),
+        said: said.unwrap_or_default(),
     })
 }
 
-async fn restart_pod(context: &Context, observed: &Observed, step: &RestartStep) -> Result<(), kube::Error> {
-    let RestartStep::Restart(pod) = step else {
-        return Ok(());
+/// The restart may bring an older image, which reads only the catalogue of an open, single broker.
+fn once_open(
+    step: RestartStep,
+    cluster: &ValidatedCluster,
+    authentication: Option<&authentication::Applied>,
+) -> RestartStep {
+    let is_closed = authentication.is_some_and(|applied| applied.mode != Mode::None);
+    if is_closed
+        && !cluster.has_peers()
+        && cluster.authentication.kind == AuthenticationKind::None
+        && matches!(step, RestartStep::Restart(_))
+    {
+        let why = "the broker is restarted once it is open; see condition AuthenticationApplied";
+        return RestartStep::Wait(why.to_owned());
+    }
+    step
+}
+
+/// Asks for larger volumes, unless they may be those of another cluster.
+async fn grow(
+    context: &Context,
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+    applied: &Applied,
+    workload: &mut Workload,
+) -> Result<Vec<growth::Refusal>, kube::Error> {
+    let is_foreign = applied
+        .obstacle
+        .as_ref()
+        .is_some_and(|o| o.reason == FOREIGN_CLAIM);
+    if observed.cluster.spec.paused || is_foreign {
+        return Ok(Vec::new());
+    }
+    let refused = growth::refused_before(conditions(&observed.cluster), cluster.generation);
+    growth::grow(context, cluster, workload, refused).await
+}
+
+/// Returns the step that was taken.
+async fn restart_pod(
+    context: &Context,
+    observed: &Observed,
+    applied: &Applied,
+    step: RestartStep,
+) -> Result<RestartStep, kube::Error> {
+    let RestartStep::Restart(pod) = &step else {
+        return Ok(step);
     };
+    if !applied.has_stateful_set {
+        let once = if observed.cluster.spec.paused {
+            "spec.paused is false"
+        } else {
+            "the StatefulSet is applied"
+        };
+        return Ok(RestartStep::Wait(format!(
+            "the next pod is restarted once {once}"
+        )));
+    }
     let api: Api<Pod> = context.api(observed.names.namespace());
     delete_same(&api, pod.as_ref(), PropagationPolicy::Background).await?;
     let note = format!("restarted pod {} to take the change", pod.name_any());
@@ -337,41 +284,23 @@ async fn restart_pod(context: &Context, observed: &Observed, step: &RestartStep)
         .events
         .normal(&observed.cluster, "PodRestarted", note)
         .await;
-    Ok(())
-}
-
-async fn tell_what_was_made(context: &Context, observed: &Observed, made: material::Made) {
-    let cluster = &observed.cluster;
-    let first = cluster
-        .status
-        .as_ref()
-        .is_none_or(|status| status.cluster_id.is_none());
-    if made.ca && !first {
-        let note = "made a new CA; the condition CaReplaced tells until when copies of the bundle have to be renewed";
-        context.events.warning(cluster, "CaMade", note).await;
-    }
-    if made.server && !first {
-        context
-            .events
-            .normal(cluster, "CertificateMade", "made a new server certificate")
-            .await;
-    }
+    Ok(step)
 }
 
 /// Writes the status where it differs, and tells what has turned.
 async fn write_status(
     context: &Context,
-    observed: &Observed,
+    cluster: &FelixCluster,
     status: FelixClusterStatus,
 ) -> Result<(), kube::Error> {
-    let cluster = &observed.cluster;
-    let api: Api<FelixCluster> = context.api(observed.names.namespace());
+    let api: Api<FelixCluster> = context.api(&cluster.namespace().unwrap_or_default());
     if !crate::status::write(&api, cluster, cluster.status.as_ref(), &status).await? {
         return Ok(());
     }
+    let planned = status::is_planned(&status.conditions);
     context
         .events
-        .transitions(cluster, conditions(cluster), &status.conditions)
+        .transitions(cluster, conditions(cluster), &status.conditions, planned)
         .await;
     kept_streams::tell(context, cluster, &status).await;
     Ok(())
@@ -424,13 +353,6 @@ fn next_look(status: &FelixClusterStatus, resync: Duration) -> Duration {
         (ConditionStatus::True, ConditionStatus::True) => resync,
         (ConditionStatus::True, ConditionStatus::False) => BUFFERS_LATER.min(resync),
         (_, _) => SOON.min(resync),
-    }
-}
-
-fn obstacle_of(error: &ReconcileError) -> Obstacle {
-    Obstacle {
-        reason: error.reason(),
-        message: error.to_string(),
     }
 }
 

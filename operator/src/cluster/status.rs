@@ -1,20 +1,23 @@
 //! Step five: from what is there now to conditions and status. Pure.
 
 mod authentication;
+mod health;
 mod logs;
 mod membership;
 mod shards;
 mod storage;
 mod workload;
 
-use felix_crds::{BrokerStatus, FelixClusterStatus, Finding, UdpBufferSpec, merge};
+use felix_crds::{
+    BrokerStatus, Condition, ConditionStatus, FelixCluster, FelixClusterStatus, Finding, UdpBufferSpec, merge,
+};
 use kube::ResourceExt;
 
 pub(crate) use self::{
-    authentication::AUTHENTICATION_APPLIED, logs::tells_of_logs, membership::BROKERS_CONNECTED,
-    shards::SHARDS_REPLICATED,
+    authentication::AUTHENTICATION_APPLIED, health::is_planned, logs::tells_of_logs,
+    membership::BROKERS_CONNECTED, shards::SHARDS_REPLICATED,
 };
-use self::{storage::storage_bound, workload::diagnose};
+use self::{health::Health, storage::storage_bound, workload::diagnose};
 use super::{
     access::Answers,
     authentication::Applied,
@@ -29,11 +32,12 @@ use super::{
     validate::ValidatedCluster,
 };
 use crate::{
+    failure::Obstacle,
     log_conditions::point_out,
     names::{ADMIN_PORT, RESTARTED_AT, selector_text},
 };
 
-/// Whether clients can use the cluster as it is written.
+/// Whether all brokers serve as the spec says. Scripts wait for it after a change, so it is False until a restart is over.
 pub(crate) const READY: &str = "Ready";
 /// Whether the operator or Kubernetes is still at work.
 pub(crate) const PROGRESSING: &str = "Progressing";
@@ -56,6 +60,8 @@ pub(crate) struct Outcome {
     pub(crate) restart: RestartStep,
     /// What the disruption budget should allow.
     pub(crate) evictions: Evictions,
+    /// The condition BudgetApplied, while a policy keeps the budget from that.
+    pub(crate) budget: Option<Finding>,
     /// What the brokers said of themselves.
     pub(crate) answers: Answers,
     /// What they said of their cluster.
@@ -70,15 +76,6 @@ pub(crate) struct Outcome {
     pub(crate) said: Explanations,
 }
 
-/// Something that keeps the operator from going on.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Obstacle {
-    /// In one word.
-    pub(crate) reason: &'static str,
-    /// What and what to do.
-    pub(crate) message: String,
-}
-
 /// What Kubernetes says about claims without a volume and pods that do not come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Explanations {
@@ -90,7 +87,7 @@ pub(crate) struct Explanations {
     pub(crate) pod_refused: Option<String>,
 }
 
-/// The status of a cluster that was built.
+/// The status of a cluster that was built, without its kept streams.
 pub(crate) fn status(
     observed: &Observed,
     cluster: &ValidatedCluster,
@@ -102,13 +99,22 @@ pub(crate) fn status(
     let held_back = observed.cluster.spec.paused && change == Change::Wanted;
     let logs = logs::findings(observed, &outcome.answers);
     let applied = authentication::finding(observed, cluster, outcome);
-    let ready = readiness(cluster, outcome, &storage, held_back);
     let connected = membership::finding(cluster, outcome);
+    let health = Health::of(observed, cluster, outcome, connected.as_ref(), now);
+    let connected = connected.map(|connected| health.explain(connected));
+    let ready = hindrance(cluster, outcome, &storage, held_back);
+    let ready = ready.unwrap_or_else(|| readiness(cluster, outcome, &health));
     let ready = membership::readiness(ready, connected.as_ref(), observed, cluster);
     let ready = shards::readiness(ready, cluster, outcome);
     let mut findings = vec![
         point_out(authentication::readiness(ready, applied.as_ref(), outcome), &logs),
-        shards::progress(progress(observed, outcome, change), observed, cluster, outcome),
+        shards::progress(
+            progress(observed, outcome, &health, change),
+            observed,
+            cluster,
+            outcome,
+        ),
+        health.available(),
         storage,
         udp_buffers(cluster, &outcome.answers),
     ];
@@ -118,7 +124,7 @@ pub(crate) fn status(
     findings.extend(applied);
     findings.extend(ca_replacement::finding(observed, now));
     findings.extend(outcome.outside.finding.clone());
-    let known = observed.cluster.status.as_ref();
+    findings.extend(outcome.budget.clone());
     let live = outcome.workload.stateful_set.as_ref();
     let image = live.and_then(|set| template::image(template::template_of(set)?));
     // One that no broker was ready with may be a mistake in the operator's settings, which is corrected there.
@@ -135,10 +141,7 @@ pub(crate) fn status(
         external_address: outcome.outside.address.clone(),
         authentication: authentication::column(observed, cluster, outcome),
         brokers: outcome.answers.brokers.clone(),
-        // What was known stays until a broker lists its streams again.
-        kept_stream_count: known.and_then(|known| known.kept_stream_count),
-        kept_streams: known.map(|known| known.kept_streams.clone()).unwrap_or_default(),
-        ..with_findings(observed, &findings, now)
+        ..with_findings(&observed.cluster, &findings, now)
     }
 }
 
@@ -149,34 +152,89 @@ pub(crate) fn refused(observed: &Observed, obstacle: &Obstacle, now: &str) -> Fe
         obstacle.reason,
         "until the object is changed, nothing is done but to renew the server certificate",
     );
-    not_kept(observed, obstacle, progressing, now)
+    not_kept(
+        &observed.cluster,
+        Some(&observed.workload),
+        obstacle,
+        progressing,
+        now,
+    )
 }
 
 /// The status of a cluster that is being deleted: what is known stays, Ready says what is waited for.
 pub(crate) fn leaving(observed: &Observed, obstacle: &Obstacle, now: &str) -> FelixClusterStatus {
     let progressing = Finding::yes(PROGRESSING, obstacle.reason, "it is being deleted");
-    not_kept(observed, obstacle, progressing, now)
+    not_kept(
+        &observed.cluster,
+        Some(&observed.workload),
+        obstacle,
+        progressing,
+        now,
+    )
 }
 
-fn not_kept(observed: &Observed, obstacle: &Obstacle, progressing: Finding, now: &str) -> FelixClusterStatus {
+/// The status after a reconcile that has ended before it asked the brokers. What it could not check is Unknown.
+pub(crate) fn interrupted(
+    cluster: &FelixCluster,
+    workload: Option<&Workload>,
+    obstacle: &Obstacle,
+    now: &str,
+) -> FelixClusterStatus {
+    let mut status = not_kept(cluster, workload, obstacle, retrying(obstacle), now);
+    for old in cluster.status.iter().flat_map(|status| &status.conditions) {
+        if status.conditions.iter().all(|new| new.kind != old.kind) {
+            let since = if old.status == ConditionStatus::Unknown {
+                &old.last_transition_time
+            } else {
+                now
+            };
+            status.conditions.push(Condition {
+                kind: old.kind.clone(),
+                status: ConditionStatus::Unknown,
+                observed_generation: cluster.metadata.generation.unwrap_or_default(),
+                last_transition_time: since.to_owned(),
+                reason: obstacle.reason.to_owned(),
+                message: "the operator cannot check this; condition Ready says why".to_owned(),
+            });
+        }
+    }
+    status
+}
+
+fn retrying(obstacle: &Obstacle) -> Finding {
+    Finding::yes(
+        PROGRESSING,
+        obstacle.reason,
+        format!("it is tried again: {}", obstacle.message),
+    )
+}
+
+fn not_kept(
+    cluster: &FelixCluster,
+    workload: Option<&Workload>,
+    obstacle: &Obstacle,
+    progressing: Finding,
+    now: &str,
+) -> FelixClusterStatus {
     let ready = Finding::no(READY, obstacle.reason, &obstacle.message);
-    let findings = with_findings(observed, &[ready, progressing], now);
+    let available = health::by_pods(cluster, workload, obstacle);
+    let findings = with_findings(cluster, &[ready, progressing, available], now);
+    let known = cluster.status.clone().unwrap_or_default();
     FelixClusterStatus {
         conditions: findings.conditions,
         observed_generation: findings.observed_generation,
-        replicas: count(observed.workload.pods.len()),
-        ready_replicas: ready_pods(&observed.workload),
-        ..observed.cluster.status.clone().unwrap_or_default()
+        replicas: workload.map_or(known.replicas, |workload| count(workload.pods.len())),
+        ready_replicas: workload.map_or(known.ready_replicas, ready_pods),
+        ..known
     }
 }
 
-fn with_findings(observed: &Observed, findings: &[Finding], now: &str) -> FelixClusterStatus {
-    let before = observed
-        .cluster
+fn with_findings(cluster: &FelixCluster, findings: &[Finding], now: &str) -> FelixClusterStatus {
+    let before = cluster
         .status
         .as_ref()
         .map_or(&[][..], |status| &status.conditions);
-    let generation = observed.cluster.metadata.generation.unwrap_or_default();
+    let generation = cluster.metadata.generation.unwrap_or_default();
     FelixClusterStatus {
         observed_generation: Some(generation),
         conditions: merge(before, findings, generation, now),
@@ -184,37 +242,39 @@ fn with_findings(observed: &Observed, findings: &[Finding], now: &str) -> FelixC
     }
 }
 
-/// `held_back`: the brokers are not as the spec says, because the cluster is paused.
-fn readiness(cluster: &ValidatedCluster, outcome: &Outcome, storage: &Finding, held_back: bool) -> Finding {
+/// Why the cluster is not ready, whatever its pods do. `held_back`: the brokers are not as the spec says, because the cluster is paused.
+fn hindrance(
+    cluster: &ValidatedCluster,
+    outcome: &Outcome,
+    storage: &Finding,
+    held_back: bool,
+) -> Option<Finding> {
     if let Some(obstacle) = &outcome.obstacle {
-        return Finding::no(READY, obstacle.reason, &obstacle.message);
+        return Some(Finding::no(READY, obstacle.reason, &obstacle.message));
     }
     if held_back {
-        return Finding::no(
-            READY,
-            "Paused",
-            "the brokers are not as the spec says: set spec.paused to false to carry it out",
-        );
+        let message = "the brokers are not as the spec says: set spec.paused to false to carry it out";
+        return Some(Finding::no(READY, "Paused", message));
     }
     if cluster.replicas == 0 {
-        return if outcome.workload.pods.is_empty() {
-            Finding::no(
-                READY,
-                STOPPED,
-                format!(
-                    "spec.replicas is 0: set it to {} to start the cluster again",
-                    cluster.min_replicas.unwrap_or(1)
-                ),
-            )
+        return Some(if outcome.workload.pods.is_empty() {
+            let fewest = cluster.min_replicas.unwrap_or(1);
+            let message = format!("spec.replicas is 0: set it to {fewest} to start the cluster again");
+            Finding::no(READY, STOPPED, message)
         } else {
             Finding::no(READY, "ShuttingDown", "spec.replicas is 0: a pod is stopping")
-        };
+        });
     }
     // Without its pod a claim may wait for ever: the refusal of the pod is what matters then.
     let pod_refused =
         outcome.workload.pods.len() < cluster.pods().count() && outcome.said.pod_refused.is_some();
-    if storage.status != felix_crds::ConditionStatus::True && !pod_refused {
-        return Finding::no(READY, storage.reason, &storage.message);
+    (storage.status != ConditionStatus::True && !pod_refused)
+        .then(|| Finding::no(READY, storage.reason, &storage.message))
+}
+
+fn readiness(cluster: &ValidatedCluster, outcome: &Outcome, health: &Health) -> Finding {
+    if let Some(finding) = health.unready() {
+        return finding;
     }
     match &outcome.restart {
         RestartStep::Restart(pod) => {
@@ -238,7 +298,7 @@ fn readiness(cluster: &ValidatedCluster, outcome: &Outcome, storage: &Finding, h
     }
 }
 
-fn progress(observed: &Observed, outcome: &Outcome, change: Change) -> Finding {
+fn progress(observed: &Observed, outcome: &Outcome, health: &Health, change: Change) -> Finding {
     if observed.cluster.spec.paused {
         return Finding::no(
             PROGRESSING,
@@ -247,7 +307,7 @@ fn progress(observed: &Observed, outcome: &Outcome, change: Change) -> Finding {
         );
     }
     if let Some(obstacle) = &outcome.obstacle {
-        return Finding::yes(PROGRESSING, obstacle.reason, "it is tried again");
+        return retrying(obstacle);
     }
     if observed.cluster.spec.replicas == 0 && outcome.workload.pods.is_empty() {
         return Finding::no(
@@ -255,6 +315,9 @@ fn progress(observed: &Observed, outcome: &Outcome, change: Change) -> Finding {
             STOPPED,
             "no broker runs; volumes and certificates are kept",
         );
+    }
+    if let Some(finding) = health.progress() {
+        return finding;
     }
     match &outcome.restart {
         RestartStep::Restart(pod) => Finding::yes(

@@ -2,7 +2,8 @@
 //!
 //! A bound claim is never made anew (see `growth.rs` for its size), nor one for which somebody has named a source of data
 //! or a volume. Claims that never found a volume are made again when class or size is corrected: the StatefulSet is
-//! orphaned first (its pods stay), then the unbound claims go, then the StatefulSet is made anew.
+//! orphaned first (its pods stay), then the unbound claims go, then the StatefulSet is made anew. With bound claims alone it is
+//! made anew too, so that later claims get the new class and size.
 //! Each step is decided from what is there, so it may be interrupted anywhere.
 
 use felix_crds::ByteQuantity;
@@ -13,10 +14,16 @@ use k8s_openapi::api::{
 use kube::ResourceExt;
 
 use super::{
-    dereference::Workload,
+    dereference::{Observed, Workload},
+    growth::is_leaving,
+    restart::is_ready,
+    template::is_reproducible,
     validate::{StorageRequest, ValidatedCluster},
 };
 use crate::names::{CLUSTER_ID_LABEL, REQUESTED_STORAGE};
+
+/// The reason of conditions while a claim of another cluster has the name of one of ours.
+pub(crate) const FOREIGN_CLAIM: &str = "ForeignClaim";
 
 /// What stands before the class in what a claim was made for.
 const CLASS_MARK: &str = " class=";
@@ -32,7 +39,7 @@ pub(crate) struct ClaimTemplate {
 /// What must be done before the StatefulSet can be applied.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Correction {
-    /// Delete the StatefulSet and leave its pods: its template is wrong and a claim has no volume.
+    /// Delete the StatefulSet and leave its pods: its claim template is wrong.
     Orphan,
     /// Delete these claims without a volume, and the pods that wait for them.
     DeleteUnbound(Vec<PersistentVolumeClaim>),
@@ -53,7 +60,26 @@ impl ClaimTemplate {
 }
 
 /// The claim template to apply the StatefulSet with, or what must be done first.
-pub(crate) fn plan(cluster: &ValidatedCluster, workload: &Workload) -> Result<ClaimTemplate, Correction> {
+pub(crate) fn plan_for(observed: &Observed, cluster: &ValidatedCluster) -> Result<ClaimTemplate, Correction> {
+    let (live, wanted) = (plan(cluster, &observed.workload)?, ClaimTemplate::wanted(cluster));
+    let claims = &observed.workload.claims;
+    let stays = |name: String| {
+        claims
+            .iter()
+            .any(|claim| claim.name_any() == name && !is_leaving(claim))
+    };
+    let needs_claim = !(0..cluster.replicas)
+        .map(|ordinal| cluster.names.claim(ordinal))
+        .all(stays);
+    // A new StatefulSet may restart the brokers. Only a volume of the wrong class is worth that; a small one can grow.
+    if live != wanted && (is_reproducible(observed, cluster) || (live.class != wanted.class && needs_claim)) {
+        return Err(Correction::Orphan);
+    }
+    Ok(live)
+}
+
+/// The same, as far as the claims that exist decide it.
+fn plan(cluster: &ValidatedCluster, workload: &Workload) -> Result<ClaimTemplate, Correction> {
     let wanted = ClaimTemplate::wanted(cluster);
     if let Some(message) = foreign(cluster, workload) {
         return Err(Correction::Foreign(message));
@@ -68,10 +94,16 @@ pub(crate) fn plan(cluster: &ValidatedCluster, workload: &Workload) -> Result<Cl
             Err(Correction::Orphan)
         };
     }
+    // One that a running broker uses stays until somebody deletes the pod.
+    let is_used = |claim: &PersistentVolumeClaim| {
+        let ordinals = workload.pods.iter().filter(|pod| is_ready(pod));
+        let mut ordinals = ordinals.filter_map(|pod| cluster.names.ordinal(&pod.name_any()));
+        ordinals.any(|ordinal| cluster.names.claim(ordinal) == claim.name_any())
+    };
     if let Some(leaving) = workload
         .claims
         .iter()
-        .find(|claim| claim.metadata.deletion_timestamp.is_some())
+        .find(|claim| is_leaving(claim) && !is_used(claim))
     {
         return Err(Correction::Wait(format!(
             "claim {} is being deleted",

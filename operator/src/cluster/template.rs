@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::{
     build::{has_peers, pod_template},
+    dereference::Observed,
     validate::ValidatedCluster,
 };
 use crate::{
@@ -113,6 +114,22 @@ pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> 
     }
 }
 
+/// Whether the StatefulSet can be made anew without a restart that nobody has asked for. It may be the only one to know the
+/// template of an older operator, or a request for a restart.
+pub(crate) fn is_reproducible(observed: &Observed, cluster: &ValidatedCluster) -> bool {
+    let live = observed.workload.stateful_set.as_ref();
+    let is_from_spec = |template: &PodTemplateSpec| {
+        hash_in(template).is_some()
+            && rollout_restart(template).is_none()
+            && restarted_at(template) == observed.cluster.annotations().get(RESTARTED_AT)
+    };
+    match choose(live, cluster).change {
+        Change::Wanted => true,
+        Change::Nothing => live.and_then(template_of).is_some_and(is_from_spec),
+        Change::Postponed => false,
+    }
+}
+
 /// A hash of what decides about pods in a spec.
 pub(crate) fn pods_hash(spec: &FelixClusterSpec) -> String {
     let mut spec = json!(spec);
@@ -135,12 +152,8 @@ pub(crate) fn is_made_from_template(pod: &Pod, stateful_set: &StatefulSet) -> bo
         return false;
     };
     if let Some(hash) = hash_in(template) {
-        let restart_asked = template
-            .metadata
-            .as_ref()
-            .and_then(|metadata| metadata.annotations.as_ref()?.get(ROLLOUT_RESTART));
         return pod.annotations().get(TEMPLATE_HASH) == Some(hash)
-            && pod.annotations().get(ROLLOUT_RESTART) == restart_asked;
+            && pod.annotations().get(ROLLOUT_RESTART) == rollout_restart(template);
     }
     let mut said = json!({ "metadata": template.metadata, "spec": template.spec });
     // Kubernetes appends tolerations to those of the template.
@@ -154,6 +167,16 @@ pub(crate) fn is_made_from_template(pod: &Pod, stateful_set: &StatefulSet) -> bo
         said["spec"]["tolerations"] = json!(has);
     }
     said["spec"].is_object() && difference(&pod, &without_nulls(said)).is_none()
+}
+
+/// When `kubectl rollout restart` was last run.
+fn rollout_restart(template: &PodTemplateSpec) -> Option<&String> {
+    template
+        .metadata
+        .as_ref()?
+        .annotations
+        .as_ref()?
+        .get(ROLLOUT_RESTART)
 }
 
 /// The hash that an operator has written into a template.

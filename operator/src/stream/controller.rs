@@ -1,6 +1,6 @@
 //! Brings the broker's stream to what a FelixStream says.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use felix_crds::{AuthenticationKind, FelixStream, StreamClass};
 use kube::{ResourceExt, runtime::controller::Action};
@@ -9,30 +9,25 @@ use tokio::time::Instant;
 
 use super::{
     deletion::{self, Claim, Progress},
-    dereference::find,
+    dereference::{find, is_cluster_starting},
     logs,
     plan::{self, Plan, ValidatedStream},
     rules,
-    status::{self, Outcome},
+    status::{self, NOT_YET, Outcome},
 };
 use crate::{
-    api_error::is_not_found,
+    api_error::{is_conflict, is_not_found},
     broker_api::{BrokerApiError, Mode, Refusal},
     brokers::{Broker, ClusterView, HeldStream, Look, SharedBroker, StreamAnswer, StreamSettings},
     cluster::how_to_delete_streams,
     context::Context,
     controllers::Reconciler,
+    failure::{Failures, reporting},
     names::stream_name,
     retry::ReconcileError,
     status::{now, write},
 };
 
-/// How often the broker is asked whether a stream still is as it should be: only a look, nothing is written.
-const DRIFT_CHECK: Duration = Duration::from_secs(60);
-/// How often a broker that cannot be asked, or a name that is taken, is looked at again.
-const NOT_YET: Duration = Duration::from_secs(5);
-/// How often a stream is looked at while some of its shards wait for their broker.
-const SHARDS_WAIT: Duration = Duration::from_secs(15);
 /// How often a change is tried again at once when changes of other streams have come in between.
 const CONFLICTS: usize = 16;
 
@@ -47,30 +42,34 @@ impl Reconciler for StreamReconciler {
     const KIND: &'static str = "FelixStream";
 
     async fn reconcile(&self, stream: Arc<FelixStream>) -> Result<Action, ReconcileError> {
-        if stream.metadata.deletion_timestamp.is_some() {
-            return self.finish(&stream).await;
-        }
-        let mut stream = Arc::unwrap_or_clone(stream);
-        let outcome = match plan::validate(&stream) {
-            Ok(validated) => self.keep(&mut stream, &validated).await?,
-            Err(message) => Outcome::Invalid(message),
-        };
-        self.write_status(&stream, &outcome).await?;
-        Ok(Action::requeue(match outcome {
-            Outcome::Ready { waiting: Some(_), .. } => self.context.resync.min(SHARDS_WAIT),
-            Outcome::Ready { .. } => self.context.resync.min(DRIFT_CHECK),
-            Outcome::ClusterNotReady(_) | Outcome::NameTaken { .. } => NOT_YET,
-            Outcome::Invalid(_)
-            | Outcome::ClusterMissing(_)
-            | Outcome::BrokerTooOld
-            | Outcome::TooFewBrokers
-            | Outcome::Refused(_)
-            | Outcome::Leaving(_) => self.context.resync,
-        }))
+        let stream = &*stream;
+        let report =
+            |obstacle| async move { self.write_status(stream, &Outcome::Failed(obstacle, None)).await };
+        reporting(&self.context, stream, self.steps(stream.clone()), report).await
     }
 }
 
 impl StreamReconciler {
+    async fn steps(&self, mut stream: FelixStream) -> Result<Action, ReconcileError> {
+        if stream.metadata.deletion_timestamp.is_some() {
+            return self.finish(&stream).await;
+        }
+        let mut outcome = match plan::validate(&stream) {
+            Ok(validated) => self.keep(&mut stream, &validated).await?,
+            Err(message) => Outcome::Invalid(message),
+        };
+        let requeue = outcome.requeue(self.context.resync);
+        let mut failures = Failures::default();
+        if matches!(outcome, Outcome::Ready { .. }) {
+            failures.record(deletion::keep_finalizer(&self.context, &mut stream).await)?;
+        }
+        if let Some(obstacle) = failures.obstacle(None) {
+            outcome = Outcome::Failed(obstacle, Some(Box::new(outcome)));
+        }
+        self.write_status(&stream, &outcome).await?;
+        failures.into_result(requeue)
+    }
+
     /// Makes the broker's stream as it should be and tells what came of it.
     async fn keep(
         &self,
@@ -83,7 +82,6 @@ impl StreamReconciler {
             Err(outcome) => return Ok(outcome),
         };
         if let Some(outcome) = listed_as_told(stream, wanted, &broker).await {
-            deletion::keep_finalizer(&self.context, stream).await?;
             return Ok(outcome);
         }
         let error = match self.carry_out(stream, wanted, &broker).await {
@@ -161,13 +159,13 @@ impl StreamReconciler {
         }
         let wanted = &wanted.with_rules(stream, checks);
         match plan::plan(wanted, found.as_ref()) {
-            Plan::Keep(held) => {
-                deletion::keep_finalizer(&self.context, stream).await?;
-                Ok(ready(stream, wanted, held, shared))
-            }
+            Plan::Keep(held) => Ok(ready(stream, wanted, held, shared)),
             Plan::Put(request) => {
-                // First, so that nothing is made that nobody would delete.
-                deletion::keep_finalizer(&self.context, stream).await?;
+                // First, so that nothing is made that nobody would delete. A change may take a right away, and does not wait.
+                let kept = deletion::keep_finalizer(&self.context, stream).await;
+                if found.is_none() || kept.as_ref().is_err_and(is_conflict) {
+                    kept?;
+                }
                 tracing::info!(stream = %wanted.name, owner = %wanted.owner, "putting the stream");
                 let answer = broker.put_stream::<_, StreamAnswer>(&wanted.name, &request).await;
                 match (answer, found) {
@@ -256,9 +254,14 @@ impl StreamReconciler {
             Err(error) if is_not_found(&error) => return Ok(()),
             result => result?,
         };
+        let waits = matches!(
+            outcome,
+            Outcome::ClusterNotReady(_) | Outcome::Ready { waiting: Some(_), .. }
+        );
+        let planned = waits && before != after && is_cluster_starting(&self.context, stream).await;
         self.context
             .events
-            .transitions(stream, &before.conditions, &after.conditions)
+            .transitions(stream, &before.conditions, &after.conditions, planned)
             .await;
         Ok(())
     }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::{
     broker_api::BrokerApi,
     brokers::{Broker, Look, Seen},
-    cluster::any_broker,
+    cluster::{any_broker, is_planned},
     context::Context,
     controllers::{TIME_LIMIT, within},
     finalizer,
@@ -29,10 +29,7 @@ pub(crate) async fn find(
     stream: &FelixStream,
     look: Look,
 ) -> Result<Broker, ReconcileError> {
-    let names = ClusterNames::new(
-        stream.namespace().unwrap_or_default(),
-        stream.spec.cluster_ref.name.as_str(),
-    );
+    let names = names_of(stream);
     let known = context.brokers.known(&names);
     let mut seen = known.lock().await;
     if let Some(seen) = seen.as_ref() {
@@ -57,11 +54,30 @@ pub(crate) async fn find(
         memory: memory(&cluster),
         replicas: cluster.spec.replicas.unsigned_abs(),
         is_open: is_open(&cluster),
+        is_planned: cluster
+            .status
+            .as_ref()
+            .is_none_or(|status| is_planned(&status.conditions)),
         authentication: Arc::new(cluster.spec.authentication),
         broker,
         list: Arc::default(),
     });
     Ok(seen.broker(context.resync))
+}
+
+/// Whether the brokers of a stream's cluster start or restart as planned. Their absence then needs no warning.
+pub(crate) async fn is_cluster_starting(context: &Context, stream: &FelixStream) -> bool {
+    let known = context.brokers.known(&names_of(stream));
+    let seen = known.lock().await;
+    // A look is forgotten when a pod changes. If that was a failure, the cluster warns of it.
+    seen.as_ref().is_none_or(|seen| seen.is_planned)
+}
+
+fn names_of(stream: &FelixStream) -> ClusterNames {
+    ClusterNames::new(
+        stream.namespace().unwrap_or_default(),
+        stream.spec.cluster_ref.name.as_str(),
+    )
 }
 
 /// A cluster with one of its brokers, or why none can be asked. `None`: there is no such cluster, or it is being deleted.

@@ -1,9 +1,18 @@
 //! From what came of a stream to the status of its FelixStream. Pure.
 
+use std::time::Duration;
+
 use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, merge};
 
 use super::logs;
-use crate::{brokers::StreamStorage, log_conditions::point_out};
+use crate::{brokers::StreamStorage, failure::Obstacle, log_conditions::point_out};
+
+/// How often the broker is asked whether a stream still is as it should be: only a look, nothing is written.
+const DRIFT_CHECK: Duration = Duration::from_secs(60);
+/// How often a broker that cannot be asked, or a name that is taken, is looked at again.
+pub(super) const NOT_YET: Duration = Duration::from_secs(5);
+/// How often a stream is looked at while some of its shards wait for their broker.
+const SHARDS_WAIT: Duration = Duration::from_secs(15);
 
 /// What came of a reconcile.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,9 +57,26 @@ pub(crate) enum Outcome {
     Refused(String),
     /// The object is being deleted and the broker cannot be asked.
     Leaving(String),
+    /// A step has failed. With it comes what the other steps found, if they ran.
+    Failed(Obstacle, Option<Box<Outcome>>),
 }
 
 impl Outcome {
+    /// When to look at the stream again.
+    pub(super) fn requeue(&self, resync: Duration) -> Duration {
+        match self {
+            Self::Ready { waiting: Some(_), .. } => resync.min(SHARDS_WAIT),
+            Self::Ready { .. } => resync.min(DRIFT_CHECK),
+            Self::ClusterNotReady(_) | Self::NameTaken { .. } | Self::Failed(..) => NOT_YET,
+            Self::Invalid(_)
+            | Self::ClusterMissing(_)
+            | Self::BrokerTooOld
+            | Self::TooFewBrokers
+            | Self::Refused(_)
+            | Self::Leaving(_) => resync,
+        }
+    }
+
     fn ready(&self) -> Finding {
         match self {
             Self::Invalid(message)
@@ -94,6 +120,7 @@ impl Outcome {
             ),
             Self::Refused(message) => Finding::no("Ready", "Refused", message.as_str()),
             Self::Leaving(message) => Finding::no("Ready", "Leaving", message.as_str()),
+            Self::Failed(obstacle, _) => Finding::no("Ready", obstacle.reason, &obstacle.message),
         }
     }
 }
@@ -103,6 +130,11 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
     let mut status = stream.status.clone().unwrap_or_default();
     let (mut troubles, mut remarks) = (Vec::new(), Vec::new());
     let mut lost_shards = None;
+    let found = if let Outcome::Failed(_, Some(found)) = outcome {
+        found
+    } else {
+        outcome
+    };
     if let Outcome::Ready {
         name,
         incarnation,
@@ -111,7 +143,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
         storage,
         unchecked,
         ..
-    } = outcome
+    } = found
     {
         status.stream_name = Some(name.clone());
         status.incarnation = Some(incarnation.clone());

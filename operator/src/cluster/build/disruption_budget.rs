@@ -2,36 +2,60 @@
 
 use k8s_openapi::{
     api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
-    apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
+    apimachinery::pkg::{
+        apis::meta::v1::{LabelSelector, LabelSelectorRequirement},
+        util::intstr::IntOrString,
+    },
 };
 
 use super::metadata::owned;
 use crate::cluster::{disruption::Evictions, validate::ValidatedCluster};
 
+/// The label in which the StatefulSet controller repeats the name of a pod.
+const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
+
 /// What a budget allows.
 pub(crate) fn evictions_of(budget: Option<&PodDisruptionBudget>) -> Evictions {
-    let most = budget.and_then(|budget| budget.spec.as_ref()?.max_unavailable.as_ref());
-    if most == Some(&IntOrString::Int(0)) {
-        Evictions::Forbidden
-    } else {
-        Evictions::OneAtATime
+    let Some(spec) = budget.and_then(|budget| budget.spec.as_ref()) else {
+        return Evictions::OneAtATime;
+    };
+    let mut requirements = spec
+        .selector
+        .iter()
+        .flat_map(|selector| selector.match_expressions.iter().flatten());
+    let left_out =
+        requirements.find(|requirement| requirement.key == POD_NAME_LABEL && requirement.operator == "NotIn");
+    match (
+        &spec.max_unavailable,
+        left_out.and_then(|left_out| left_out.values.as_deref()),
+    ) {
+        (Some(IntOrString::Int(0)), None) => Evictions::Forbidden,
+        (Some(IntOrString::Int(1)), Some([pod])) => Evictions::Only(pod.clone()),
+        _ => Evictions::OneAtATime,
     }
 }
 
 /// A maximum, because a minimum of one would never let a single broker go. One that is not ready does not keep its own node from
 /// being drained.
-pub(crate) fn disruption_budget(cluster: &ValidatedCluster, evictions: Evictions) -> PodDisruptionBudget {
-    let most = match evictions {
-        Evictions::OneAtATime => 1,
-        Evictions::Forbidden => 0,
+pub(crate) fn disruption_budget(cluster: &ValidatedCluster, evictions: &Evictions) -> PodDisruptionBudget {
+    let (most, left_out) = match evictions {
+        Evictions::OneAtATime => (1, None),
+        Evictions::Forbidden => (0, None),
+        // Kubernetes expects as many pods as the StatefulSet has, so the one that is not selected counts as unavailable.
+        Evictions::Only(pod) => (1, Some(pod)),
     };
+    let left_out = left_out.map(|pod| LabelSelectorRequirement {
+        key: POD_NAME_LABEL.to_owned(),
+        operator: "NotIn".to_owned(),
+        values: Some(vec![pod.clone()]),
+    });
     PodDisruptionBudget {
         metadata: owned(cluster, cluster.names.broker()),
         spec: Some(PodDisruptionBudgetSpec {
             max_unavailable: Some(IntOrString::Int(most)),
             selector: Some(LabelSelector {
                 match_labels: Some(cluster.names.selector()),
-                ..LabelSelector::default()
+                match_expressions: left_out.map(|requirement| vec![requirement]),
             }),
             unhealthy_pod_eviction_policy: Some("AlwaysAllow".to_owned()),
             ..PodDisruptionBudgetSpec::default()

@@ -22,7 +22,7 @@ pub(crate) use self::{
 use super::{material::Material, storage::ClaimTemplate, template::Template, validate::ValidatedCluster};
 use crate::apply::{ApplyError, Desired};
 
-/// Every object of a cluster.
+/// The objects of a cluster that do not depend on what its brokers say.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Objects {
     /// The CA with its key, which outlives the cluster.
@@ -31,8 +31,16 @@ pub(crate) struct Objects {
     pub(crate) server_certificate: Desired,
     /// The token of the admin API.
     pub(crate) admin_token: Desired,
-    /// What else the pods mount and use.
-    pub(crate) supporting: Vec<Desired>,
+    /// The CAs that clients trust.
+    pub(crate) ca_bundle: Desired,
+    /// ServiceAccount, Role and RoleBinding, which must not bind an account or a Role of somebody else.
+    pub(crate) identity: [Desired; 3],
+    /// The settings of the brokers.
+    pub(crate) config: Desired,
+    /// The Service through which brokers find each other.
+    pub(crate) headless_service: Desired,
+    /// The Service that clients connect to.
+    pub(crate) client_service: Desired,
     /// The brokers, last.
     pub(crate) stateful_set: Desired,
 }
@@ -49,22 +57,20 @@ pub(crate) fn build(
     claims: &ClaimTemplate,
     pods: Template,
 ) -> Result<Objects, ApplyError> {
-    let supporting = vec![
-        Desired::new(&secrets::ca_bundle(cluster, material))?,
-        Desired::new(&identity::service_account(cluster))?,
-        Desired::new(&identity::role(cluster))?,
-        Desired::new(&identity::role_binding(cluster))?,
-        Desired::new(&config::config_map(cluster))?,
-        Desired::new(&services::headless(cluster))?,
-        Desired::new(&services::client(cluster))?,
-        Desired::new(&disruption_budget(cluster, cluster.evictions))?,
-    ];
     let stateful_set = Desired::new(&stateful_set::stateful_set(cluster, claims, pods))?;
     Ok(Objects {
         ca: Desired::new(&secrets::ca(cluster, material))?,
         server_certificate: Desired::new(&secrets::server_certificate(cluster, material))?,
         admin_token: Desired::new(&secrets::admin_token(cluster, material))?,
-        supporting,
+        ca_bundle: Desired::new(&secrets::ca_bundle(cluster, material))?,
+        identity: [
+            Desired::new(&identity::service_account(cluster))?,
+            Desired::new(&identity::role(cluster))?,
+            Desired::new(&identity::role_binding(cluster))?,
+        ],
+        config: Desired::new(&config::config_map(cluster))?,
+        headless_service: Desired::new(&services::headless(cluster))?,
+        client_service: Desired::new(&services::client(cluster))?,
         stateful_set,
     })
 }

@@ -38,18 +38,25 @@ fn claims(cluster: &ValidatedCluster) -> ClaimTemplate {
     }
 }
 
-/// Every object, in the order of application.
+/// Every object, the StatefulSet last.
 fn objects(cluster: &ValidatedCluster) -> Vec<Value> {
     let objects = build(cluster, &material(), &claims(cluster), choose(None, cluster)).unwrap();
     // The order of the snapshots: the bundle stands behind the CA that it comes from.
-    let (bundle, rest) = objects.supporting.split_first().unwrap();
+    let budget = super::Desired::new(&super::disruption_budget(cluster, &cluster.evictions)).unwrap();
     let keys = [
         &objects.ca,
-        bundle,
+        &objects.ca_bundle,
         &objects.server_certificate,
         &objects.admin_token,
     ];
-    let all = keys.into_iter().chain(rest).chain([&objects.stateful_set]);
+    let rest = [
+        &objects.config,
+        &objects.headless_service,
+        &objects.client_service,
+        &budget,
+        &objects.stateful_set,
+    ];
+    let all = keys.into_iter().chain(&objects.identity).chain(rest);
     all.map(|desired| desired.value().clone()).collect()
 }
 

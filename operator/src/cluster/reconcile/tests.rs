@@ -4,10 +4,12 @@ mod authentication;
 mod ca;
 mod claims;
 mod growth;
+mod health;
 mod maintenance;
 mod membership;
 mod outside;
 mod races;
+mod refusals;
 mod restarts;
 mod silence;
 
@@ -16,10 +18,11 @@ use std::collections::BTreeMap;
 use clap::Parser as _;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
+use time::OffsetDateTime;
 
 use super::*;
 use crate::{
-    cluster::test_support::validated,
+    cluster::{build, material, storage::ClaimTemplate, template, test_support::validated},
     config::{Cli, Command},
     fake_api::{FakeApi, Moment},
     fake_broker::{FakeBroker, in_secret},
@@ -102,6 +105,27 @@ impl Lab {
     fn condition(&self, kind: &str) -> Condition {
         let conditions = self.cluster().unwrap().status.unwrap().conditions;
         conditions.into_iter().find(|c| c.kind == kind).unwrap()
+    }
+
+    /// Reason and note of each event of this type, which is taken away.
+    fn take_events(&self, type_: &str) -> Vec<String> {
+        let mut events = self.api.all();
+        events.retain(|path, event| path.contains("/events/") && event["type"] == type_);
+        let take = |(path, event): (String, Value)| {
+            self.api.remove(&path);
+            format!(
+                "{}: {}",
+                event["reason"].as_str().unwrap(),
+                event["note"].as_str().unwrap()
+            )
+        };
+        events.into_iter().map(take).collect()
+    }
+
+    /// Status and reason of a condition.
+    fn state(&self, kind: &str) -> String {
+        let condition = self.condition(kind);
+        format!("{:?} {}", condition.status, condition.reason)
     }
 
     /// Until its broker serves on a volume, as Kubernetes would bring it about.

@@ -3,7 +3,7 @@
 use felix_crds::{ConditionStatus, Finding};
 use k8s_openapi::api::core::v1::Pod;
 
-use super::{Outcome, READY};
+use super::{Outcome, READY, workload};
 use crate::{
     brokers::{ClusterView, MemberState},
     cluster::{
@@ -19,7 +19,7 @@ use crate::{
 pub(crate) const BROKERS_CONNECTED: &str = "BrokersConnected";
 
 /// Reasons that only the brokers know of, and that may need a person.
-const GRAVE: [&str; 4] = ["BrokerTooOld", "VolumeLost", "VolumeRefused", "VolumesEmpty"];
+pub(super) const GRAVE: [&str; 4] = ["BrokerTooOld", "VolumeLost", "VolumeRefused", "VolumesEmpty"];
 
 /// The condition, unless there is one broker or none.
 pub(super) fn finding(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<Finding> {
@@ -31,7 +31,7 @@ pub(super) fn finding(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<F
     let finding = too_old(outcome, is_founded).or_else(|| refused_volume(cluster, outcome));
     Some(
         finding.unwrap_or_else(|| match (views.of_majority(), &views.failure) {
-            (Some((_, view)), _) => with_majority(cluster, view, views),
+            (Some((_, view)), _) => with_majority(cluster, view, outcome),
             (None, Some(failure)) if views.by_pod.is_empty() || !is_founded => {
                 let message =
                     format!("{failure}. Let the operator connect to TCP port {ADMIN_PORT} of the brokers");
@@ -153,21 +153,30 @@ fn without_majority(cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
     Finding::no(BROKERS_CONNECTED, "NoMajority", message)
 }
 
-fn with_majority(cluster: &ValidatedCluster, view: &ClusterView, views: &Views) -> Finding {
+fn with_majority(cluster: &ValidatedCluster, view: &ClusterView, outcome: &Outcome) -> Finding {
     let missing = cluster.pods().filter(|pod| !view.is_up(pod));
     let (away, mut new): (Vec<_>, Vec<_>) = missing.partition(|pod| view.pods().contains(pod.as_str()));
     new.retain(|pod| cluster.keeps(pod));
     let check = format!("If the pods run, let them reach each other at UDP port {PEER_PORT}");
     if !away.is_empty() {
+        let pods = &outcome.workload.pods;
+        let advice = workload::lost_nodes(pods).unwrap_or_else(|| {
+            format!("If their nodes and pods run, let them reach each other at UDP port {PEER_PORT}")
+        });
+        let away: Vec<_> = away.iter().map(|name| workload::with_node(name, pods)).collect();
         let message = format!(
             "the cluster serves without {}. Quorum shards go on with their other copies, durable shards there wait, and memory \
-             shards begin anew on other brokers. {check}",
+             shards begin anew on other brokers. {advice}",
             away.join(", ")
         );
         return Finding::no(BROKERS_CONNECTED, "BrokerAway", message);
     }
     if let Some(lost) = view.replaced().find(|member| member.has_logs()) {
-        let message = format!("pod {} has a new volume. {}", lost.name, after_loss(view, views));
+        let message = format!(
+            "pod {} has a new volume. {}",
+            lost.name,
+            after_loss(view, &outcome.views)
+        );
         return Finding::no(BROKERS_CONNECTED, "VolumeLost", message);
     }
     if !new.is_empty() {

@@ -77,8 +77,12 @@ pub(super) fn progress(
         );
     }
     if outcome.evictions == Evictions::Forbidden {
-        let message =
-            "evictions are forbidden until all brokers say that they reach each other and have caught up";
+        let what = if outcome.budget.is_none() {
+            "evictions are forbidden"
+        } else {
+            "an eviction can pause shards"
+        };
+        let message = format!("{what} until all brokers say that they reach each other and have caught up");
         return Finding::yes(PROGRESSING, "CatchingUp", message);
     }
     pods

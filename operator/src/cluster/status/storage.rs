@@ -7,17 +7,17 @@ use kube::ResourceExt;
 use super::{Outcome, STORAGE_BOUND, workload::unscheduled};
 use crate::cluster::{
     growth::{CANNOT_GROW, Size, is_leaving, size},
-    storage::{is_bound, is_lost, other_class},
+    storage::{FOREIGN_CLAIM, is_bound, is_lost, other_class},
     validate::ValidatedCluster,
 };
 
 /// Whether every broker has its volume, and whether it is the one that is asked for.
 pub(super) fn storage_bound(cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
     let claims = &outcome.workload.claims;
-    if let Some(obstacle) = outcome.obstacle.as_ref().filter(|o| o.reason == "ForeignClaim") {
+    if let Some(obstacle) = outcome.obstacle.as_ref().filter(|o| o.reason == FOREIGN_CLAIM) {
         return Finding::unknown(STORAGE_BOUND, obstacle.reason, &obstacle.message);
     }
-    let mut remark = None;
+    let (mut refusal, mut remark) = (None, None);
     // A cluster that was made stopped has no claim either, and its size may still be lowered.
     for ordinal in 0..cluster.replicas.max(1) {
         let name = cluster.names.claim(ordinal);
@@ -34,11 +34,14 @@ pub(super) fn storage_bound(cluster: &ValidatedCluster, outcome: &Outcome) -> Fi
         }
         match trouble(claim, cluster, outcome) {
             Some(finding) if finding.status == ConditionStatus::False => return finding,
-            // It must not hide that a later claim has no volume.
+            // These must not hide that a later claim has no volume, and no other remark may hide a refusal.
+            Some(finding) if finding.reason == CANNOT_GROW => refusal = refusal.or(Some(finding)),
             finding => remark = remark.or(finding),
         }
     }
-    remark.unwrap_or_else(|| Finding::yes(STORAGE_BOUND, "Bound", "every broker has its volume"))
+    refusal
+        .or(remark)
+        .unwrap_or_else(|| Finding::yes(STORAGE_BOUND, "Bound", "every broker has its volume"))
 }
 
 /// What there is to say of a claim that has found its volume.

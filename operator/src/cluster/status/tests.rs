@@ -62,6 +62,7 @@ fn serving() -> Outcome {
         obstacle: None,
         restart: RestartStep::Settled,
         evictions: super::Evictions::OneAtATime,
+        budget: None,
         views: super::Views::default(),
         authentication: None,
         outside: Outside::default(),

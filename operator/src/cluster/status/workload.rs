@@ -34,17 +34,57 @@ pub(super) fn diagnose(cluster: &ValidatedCluster, outcome: &Outcome, why: &str)
     Finding::no(READY, reason, message)
 }
 
+/// The name of a pod with that of its node, if it has one.
+pub(super) fn with_node(name: &str, pods: &[Pod]) -> String {
+    let node = pods.iter().find(|pod| pod.name_any() == name).and_then(node_of);
+    node.map_or_else(|| name.to_owned(), |node| format!("{name} on node {node}"))
+}
+
+fn node_of(pod: &Pod) -> Option<&String> {
+    pod.spec.as_ref()?.node_name.as_ref()
+}
+
+/// Names the nodes that do not answer, if there are any, with the remedy.
+pub(super) fn lost_nodes(pods: &[Pod]) -> Option<String> {
+    let lost = pods.iter().filter(|pod| has_lost_node(pod));
+    let lost = lost.filter_map(|pod| {
+        Some(format!(
+            "Node {} of pod {} is not ready",
+            node_of(pod)?,
+            pod.name_any()
+        ))
+    });
+    let lost = lost.collect::<Vec<_>>().join(". ");
+    (!lost.is_empty()).then(|| {
+        format!("{lost}. Bring it back; if it is gone for good, make sure that the machine is off, then delete the Node")
+    })
+}
+
+/// The operator may not read nodes. Kubernetes takes Ready from the pods of a node that does not answer, but leaves what the
+/// kubelet last said about their containers. Apart from that, only a readiness gate makes the two differ.
+fn has_lost_node(pod: &Pod) -> bool {
+    let conditions = || {
+        pod.status
+            .iter()
+            .flat_map(|status| status.conditions.iter().flatten())
+    };
+    conditions().any(|c| c.type_ == "ContainersReady" && c.status == "True")
+        && conditions().any(|c| {
+            c.type_ == "Ready" && c.status == "False" && c.reason.as_deref() != Some("ReadinessGatesNotReady")
+        })
+}
+
+/// Whether a pod says that it will not become ready by itself.
+pub(super) fn is_stuck(pod: &Pod) -> bool {
+    !restart::is_leaving(pod) && trouble(pod).is_some()
+}
+
 /// What a pod itself says about its trouble.
 fn trouble(pod: &Pod) -> Option<(&'static str, String)> {
     let name = pod.name_any();
     if restart::is_leaving(pod) {
-        return Some((
-            "Stopping",
-            format!(
-                "pod {name} is stopping; if that never ends because its node is gone for good, make sure that the machine is \
-                 off, then delete the Node"
-            ),
-        ));
+        let pod = with_node(&name, std::slice::from_ref(pod));
+        return Some(("Stopping", format!("pod {pod} is stopping")));
     }
     if let Some(message) = unscheduled(pod) {
         return Some(("Unschedulable", format!("pod {name} finds no node: {message}")));

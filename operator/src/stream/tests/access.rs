@@ -112,3 +112,25 @@ async fn a_field_that_the_broker_refuses_holds_up_no_revocation() {
     assert_eq!(lab.ready(NAME), "Refused");
     assert_eq!(lab.held.0.lock().unwrap()[NAME]["spec"]["access"], json!([]));
 }
+
+#[tokio::test]
+async fn a_refusal_is_told_and_a_refused_finalizer_holds_up_no_rule() {
+    let lab = lab_of("Token", json!("token")).await;
+    write(&lab, &Value::Null).await;
+    let spec = json!({ "clusterRef": { "name": "demo" }, "access": [], "deletionPolicy": "Delete" });
+    lab.edit(&path(NAME), "/spec", spec);
+    for request in [format!("PATCH {}", path(NAME)), format!("GET {TOKEN}")] {
+        lab.api.refuse(&request, 403, &request);
+        lab.change_is_told(POD);
+        let reconciler = StreamReconciler {
+            context: lab.context.clone(),
+        };
+        reconciler
+            .reconcile(Arc::new(lab.stream(NAME)))
+            .await
+            .unwrap_err();
+        assert_eq!(lab.ready(NAME), "ApiRefused");
+        assert!(lab.message(NAME).contains(&request));
+        assert_eq!(lab.held.0.lock().unwrap()[NAME]["spec"]["access"], json!([]));
+    }
+}

@@ -121,3 +121,24 @@ async fn a_new_incarnation_of_a_memory_stream_is_no_trouble() {
     lab.edit_held(NAME, "/incarnation", json!("second"));
     assert!(troubles(&lab).await.is_empty());
 }
+
+#[tokio::test]
+async fn a_stream_warns_of_its_absent_broker_unless_that_is_restarted() {
+    for (reason, expected) in [("Restarting", "Normal"), ("Down", "Warning")] {
+        let lab = durable().await;
+        let available = felix_crds::Finding::no("Available", reason, "");
+        let mut cluster = lab.api.get(CLUSTER).unwrap();
+        cluster["status"] =
+            json!({ "conditions": felix_crds::merge(&[], &[available], 1, "2026-01-01T00:00:00Z") });
+        lab.api.put(CLUSTER, cluster);
+        lab.change_is_told(POD);
+        lab.api.remove(POD);
+        lab.reconcile(NAME).await;
+        let event = lab
+            .api
+            .all()
+            .into_values()
+            .find(|event| event["reason"] == "ReadyClusterNotReady");
+        assert_eq!(event.unwrap()["type"], expected);
+    }
+}

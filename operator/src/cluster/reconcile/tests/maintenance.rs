@@ -1,11 +1,11 @@
 //! Restarts, evictions, scaling down and lost volumes in a cluster with quorum shards.
 
-mod model;
+pub(super) mod model;
 
 use self::model::{MOST_STEPS, Model};
 use super::*;
 
-fn ask_for_restart(model: &Model) {
+pub(super) fn ask_for_restart(model: &Model) {
     model.lab.edit(
         CLUSTER,
         "/metadata/annotations",
@@ -76,6 +76,41 @@ async fn a_broker_that_lags_forbids_evictions_and_is_restarted_first() {
     assert_eq!(model.lab.reconcile().await.unwrap(), Action::requeue(PEERS_SOON));
     ask_for_restart(&model);
     assert_eq!(model.finish().await, ["restart 2", "restart 0", "restart 1"]);
+}
+
+#[tokio::test]
+async fn restarts_go_on_and_no_drain_gets_in_between_under_a_policy_against_a_budget_of_zero() {
+    for (rewrites, words) in [(false, "zero is not allowed"), (true, "a policy rewrites it")] {
+        let model = Model::of(3).await;
+        model.lab.api.admit(move |_, object| {
+            let most = object
+                .pointer_mut("/spec/maxUnavailable")
+                .filter(|most| **most == 0)?;
+            *most = json!(1);
+            (!rewrites).then(|| "zero is not allowed".to_owned())
+        });
+        ask_for_restart(&model);
+        assert_eq!(model.finish().await, ["restart 0", "restart 1", "restart 2"]);
+        let warnings = model.lab.take_events("Warning");
+        assert!(
+            matches!(&warnings[..], [only] if only.starts_with("BudgetAppliedApiRefused") && only.contains(words)),
+            "{warnings:#?}"
+        );
+
+        // The pod that is next loses its reservation when another one fails.
+        model.lab.edit(
+            CLUSTER,
+            "/metadata/annotations",
+            json!({ "felix.dev/restarted-at": "again" }),
+        );
+        model.lab.reconcile().await.unwrap();
+        assert_eq!(model.evictable(), [0]);
+        model.lose_node(2);
+        model.lab.reconcile().await.unwrap();
+        assert!(model.evictable().is_empty() && model.lab.api.get(POD).is_some());
+        assert_eq!(model.lab.state("Available"), "True Degraded");
+        assert!(model.lab.condition("BudgetApplied").message.contains(words));
+    }
 }
 
 #[tokio::test]

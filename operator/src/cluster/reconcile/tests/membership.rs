@@ -272,6 +272,13 @@ async fn a_broker_is_restarted_only_while_the_others_keep_a_majority() {
 }
 
 #[tokio::test]
+async fn a_cluster_without_a_majority_is_down_although_its_pods_are_ready() {
+    let three = connected().await;
+    three.all_say(&cluster_view(&[true, false, false])).await;
+    assert_eq!(three.lab.state("Available"), "False Down");
+}
+
+#[tokio::test]
 async fn rules_go_to_the_majority_while_the_first_broker_is_cut_off() {
     let three = connected().await;
     let majority = cluster_view(&[false, true, true]);
@@ -280,6 +287,7 @@ async fn rules_go_to_the_majority_while_the_first_broker_is_cut_off() {
         .await;
     assert_eq!(three.told(), "BrokerAway BrokerAway");
     three.says("without demo-broker-0.");
+    assert_eq!(three.lab.state("Available"), "True Degraded");
     three.views.lock().unwrap()[1]["streams"] = json!([]);
     three
         .lab

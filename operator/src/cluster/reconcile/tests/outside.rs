@@ -109,11 +109,56 @@ async fn a_service_that_cannot_be_deleted_holds_up_a_restart_but_no_rule() {
     open["image"] = json!({ "repository": "localhost/felix-broker", "tag": "older" });
     lab.edit(CLUSTER, "/spec", open);
     lab.edit(STATEFUL_SET, "/status/updateRevision", json!("two"));
-    lab.reconcile().await.unwrap();
+    lab.reconcile().await.unwrap_err();
+    assert!(lab.condition("Ready").message.contains("a webhook says no"));
     assert_eq!(served.document()["access"], access);
     assert!(lab.api.get(POD).is_some());
     lab.api.refuse_no_more();
     lab.reconcile().await.unwrap();
     assert_eq!(served.document(), json!({ "type": "none" }));
     assert_eq!(lab.api.get(POD), None);
+}
+
+#[tokio::test]
+async fn the_service_is_made_again_only_for_another_class_of_load_balancer() {
+    let served = served().await;
+    let lab = &served.lab;
+    lab.api.admit(|request, service| {
+        if request.ends_with(SERVICE)
+            && service["spec"].is_object()
+            && service["spec"]["loadBalancerClass"].is_null()
+        {
+            service["spec"]["loadBalancerClass"] = json!("default");
+        }
+        None
+    });
+    expose(&served, json!({ "type": "LoadBalancer" })).await;
+    for (class, has, is_new) in [
+        (Some("default"), "default", false),
+        (Some("other"), "other", true),
+        (None, "default", true),
+    ] {
+        let before = lab.api.get(SERVICE).unwrap();
+        expose(
+            &served,
+            json!({ "type": "LoadBalancer", "className": class, "sourceRanges": ["192.0.2.0/24"] }),
+        )
+        .await;
+        let after = lab.api.get(SERVICE).unwrap();
+        assert_eq!(after["spec"]["loadBalancerClass"], has);
+        assert_eq!(after["spec"]["loadBalancerSourceRanges"], json!(["192.0.2.0/24"]));
+        assert_eq!(
+            after["metadata"]["uid"] != before["metadata"]["uid"],
+            is_new,
+            "{class:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn nobody_who_uses_a_node_port_is_told_to_use_one() {
+    let served = served().await;
+    expose(&served, json!({ "type": "NodePort", "names": ["192.0.2.1"] })).await;
+    let message = served.lab.condition("ExternalReady").message;
+    assert_eq!(message, "Service demo-outside has no address yet");
 }

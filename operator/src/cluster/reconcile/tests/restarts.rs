@@ -192,3 +192,32 @@ async fn kubectl_rollout_restart_restarts_brokers() {
     }
     assert!(lab.api.get(POD).is_none());
 }
+
+fn class_of_new_claims(lab: &Lab) -> Value {
+    lab.api.get(STATEFUL_SET).unwrap()["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"].take()
+}
+
+#[tokio::test]
+async fn another_storage_class_reaches_the_stateful_set_at_once_and_restarts_nothing() {
+    let lab = lab(&spec());
+    lab.serve().await;
+    let before = (template(&lab), lab.api.get(POD), lab.api.get(CLAIM));
+    lab.edit(CLUSTER, "/spec/storage/className", json!("other"));
+    lab.settle().await;
+    assert_eq!(class_of_new_claims(&lab), "other");
+    assert_eq!((template(&lab), lab.api.get(POD), lab.api.get(CLAIM)), before);
+}
+
+#[tokio::test]
+async fn the_template_of_an_older_operator_is_given_up_only_for_a_claim_of_another_class() {
+    let lab = made_by_an_older_operator().await;
+    let older = template(&lab);
+    lab.edit(CLUSTER, "/spec/storage/className", json!("other"));
+    lab.settle().await;
+    assert_eq!(template(&lab), older);
+    let mut claim = lab.api.get(CLAIM).unwrap();
+    claim["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    lab.api.put(CLAIM, claim);
+    lab.settle().await;
+    assert_eq!(class_of_new_claims(&lab), "other");
+}

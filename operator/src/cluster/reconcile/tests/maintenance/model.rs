@@ -10,36 +10,36 @@ use super::{
 use crate::fake_broker::{Asked, FakeBroker, about_itself};
 
 /// No procedure takes more.
-pub(super) const MOST_STEPS: usize = 30;
+pub(crate) const MOST_STEPS: usize = 30;
 const BUDGET: &str = "/apis/policy/v1/namespaces/ns/poddisruptionbudgets/demo-broker";
 
 #[derive(Clone, Default)]
-pub(super) struct Member {
+pub(crate) struct Member {
     id: usize,
     ordinal: usize,
     draining: bool,
     empty: bool,
     /// Number of steps until its copies have caught up.
-    pub(super) behind: u32,
+    pub(crate) behind: u32,
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Brokers {
-    pub(super) members: Vec<Member>,
+pub(crate) struct Brokers {
+    pub(crate) members: Vec<Member>,
     /// The id on the volume of each pod. Ids count from 0, in the order of joining.
-    pub(super) volumes: BTreeMap<usize, usize>,
+    pub(crate) volumes: BTreeMap<usize, usize>,
     joined: usize,
     /// The pod that does not answer the operator.
-    pub(super) mute: Option<usize>,
+    pub(crate) mute: Option<usize>,
     /// Whether changes of members are refused.
-    pub(super) refuses: bool,
+    pub(crate) refuses: bool,
     /// The changes of members and the restarts.
-    pub(super) history: Vec<String>,
+    pub(crate) history: Vec<String>,
 }
 
 impl Brokers {
     /// A pod joins with an empty volume.
-    pub(super) fn join(&mut self, ordinal: usize) {
+    pub(crate) fn join(&mut self, ordinal: usize) {
         self.volumes.insert(ordinal, self.joined);
         self.members.push(Member {
             id: self.joined,
@@ -120,14 +120,14 @@ impl Brokers {
     }
 }
 
-pub(super) struct Model {
-    pub(super) lab: Lab,
+pub(crate) struct Model {
+    pub(crate) lab: Lab,
     brokers: Arc<Mutex<Brokers>>,
 }
 
 impl Model {
     /// So many brokers serve.
-    pub(super) async fn of(replicas: usize) -> Self {
+    pub(crate) async fn of(replicas: usize) -> Self {
         let brokers = Arc::<Mutex<Brokers>>::default();
         let shared = brokers.clone();
         let fake = FakeBroker::start(move |asked| shared.lock().unwrap().answer(&asked)).await;
@@ -141,21 +141,58 @@ impl Model {
         model
     }
 
-    pub(super) fn brokers(&self) -> MutexGuard<'_, Brokers> {
+    pub(crate) fn brokers(&self) -> MutexGuard<'_, Brokers> {
         self.brokers.lock().unwrap()
     }
 
-    pub(super) fn scale(&self, replicas: usize) {
+    pub(crate) fn scale(&self, replicas: usize) {
         self.lab.edit(CLUSTER, "/spec/replicas", json!(replicas));
     }
 
-    pub(super) fn allows_evictions(&self) -> bool {
+    pub(crate) fn allows_evictions(&self) -> bool {
         self.lab.api.get(BUDGET).unwrap()["spec"]["maxUnavailable"] == 1
+    }
+
+    /// The ready pods that Kubernetes would let a drain evict.
+    pub(crate) fn evictable(&self) -> Vec<usize> {
+        let budget = self.lab.api.get(BUDGET).unwrap()["spec"].take();
+        let left_out = &budget["selector"]["matchExpressions"][0]["values"][0];
+        let is_selected = |ordinal: &usize| *left_out != format!("demo-broker-{ordinal}").as_str();
+        let replicas = self.lab.api.get(STATEFUL_SET).unwrap()["spec"]["replicas"]
+            .as_u64()
+            .unwrap() as usize;
+        let is_ready = |ordinal: &usize| {
+            let pod = self.lab.api.get(&pod(*ordinal));
+            pod.is_some_and(|pod| pod["status"]["conditions"][0]["status"] == "True")
+        };
+        let healthy = (0..replicas).filter(is_ready).filter(is_selected).count();
+        let has_room = healthy + budget["maxUnavailable"].as_u64().unwrap() as usize > replicas;
+        (0..replicas)
+            .filter(is_ready)
+            .filter(|ordinal| has_room || !is_selected(ordinal))
+            .collect()
+    }
+
+    /// A broker stops answering its peers and the operator. Its pod is still ready, as it is for a while after its node has died.
+    pub(crate) fn kill(&self, ordinal: usize) {
+        let mut brokers = self.brokers();
+        brokers.volumes.insert(ordinal, usize::MAX);
+        brokers.mute = Some(ordinal);
+    }
+
+    /// The same, after Kubernetes has noticed that the node does not answer.
+    pub(crate) fn lose_node(&self, ordinal: usize) {
+        self.kill(ordinal);
+        let mut lost = self.lab.api.get(&pod(ordinal)).unwrap();
+        lost["spec"]["nodeName"] = json!("node-b");
+        lost["status"]["conditions"] =
+            json!([{ "type": "Ready", "status": "False" }, { "type": "ContainersReady", "status": "True" }]);
+        self.lab.api.put(&pod(ordinal), lost);
     }
 
     /// A reconcile, after which a dead operator is started again, and what follows from it. Returns whether the cluster is as its
     /// spec says and the operator had nothing to do.
-    pub(super) async fn step(&self) -> bool {
+    pub(crate) async fn step(&self) -> bool {
         let before = self.lab.api.all();
         let has_died = self.lab.reconcile().await.is_err();
         if has_died {
@@ -176,10 +213,17 @@ impl Model {
                     brokers.join(ordinal);
                     continue;
                 };
-                assert!(brokers.may_stop(ordinal) && !self.allows_evictions());
+                assert!(brokers.may_stop(ordinal));
                 brokers.members[member].behind = 2;
                 brokers.history.push(format!("restart {ordinal}"));
             }
+        }
+        for lagging in brokers.members.iter().filter(|member| member.behind > 0) {
+            let evictable = self.evictable();
+            assert!(
+                evictable.iter().all(|pod| *pod == lagging.ordinal),
+                "{evictable:?}"
+            );
         }
         for member in &mut brokers.members {
             member.behind = member.behind.saturating_sub(1);
@@ -189,10 +233,10 @@ impl Model {
     }
 
     /// Steps until there is nothing to do. Returns what happened to the brokers.
-    pub(super) async fn finish(&self) -> Vec<String> {
+    pub(crate) async fn finish(&self) -> Vec<String> {
         for _ in 0..MOST_STEPS {
             if self.step().await {
-                assert!(self.allows_evictions());
+                assert!(self.evictable().len() >= 3);
                 return std::mem::take(&mut self.brokers().history);
             }
         }
@@ -200,7 +244,7 @@ impl Model {
     }
 
     /// The reasons of Ready, Progressing and ShardsReplicated.
-    pub(super) fn told(&self) -> String {
+    pub(crate) fn told(&self) -> String {
         ["Ready", "Progressing", "ShardsReplicated"]
             .map(|kind| self.lab.condition(kind).reason)
             .join(" ")

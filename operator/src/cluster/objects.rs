@@ -1,0 +1,211 @@
+//! Step four: applies the objects of a cluster. One that is refused holds back only those that depend on it.
+
+use k8s_openapi::{
+    ByteString,
+    api::{
+        apps::v1::StatefulSet,
+        core::v1::{PersistentVolumeClaim, Pod, Secret},
+    },
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
+use kube::{Api, api::PropagationPolicy};
+use time::OffsetDateTime;
+
+use super::{
+    build::{self, Objects},
+    dereference::Observed,
+    material, restart,
+    storage::{self, ClaimTemplate, Correction, FOREIGN_CLAIM},
+    template,
+    validate::ValidatedCluster,
+};
+use crate::{
+    apply::{Desired, apply, apply_if_unchanged, delete_same, delete_unchanged},
+    context::Context,
+    failure::{Failures, Obstacle},
+    lasting::{self, Owner},
+    retry::ReconcileError,
+};
+
+/// What came of applying the objects.
+#[derive(Debug, Default)]
+pub(super) struct Applied {
+    /// Whether the StatefulSet, and all that its pods need, is as the spec says.
+    pub(super) has_stateful_set: bool,
+    /// Why the claims keep the StatefulSet from being applied.
+    pub(super) obstacle: Option<Obstacle>,
+}
+
+/// Applies everything but the disruption budget and the Service for outside clients, which depend on the brokers' answers.
+pub(super) async fn apply_all(
+    context: &Context,
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+    failures: &mut Failures,
+) -> Result<Applied, ReconcileError> {
+    let plan = storage::plan_for(observed, cluster);
+    let claims = plan.clone().unwrap_or_else(|_| ClaimTemplate::wanted(cluster));
+    let now = OffsetDateTime::now_utc();
+    let kept = material::keep(observed, &cluster.certificate_names, now);
+    let (material, made) = material::make(kept, cluster, now).map_err(internal)?;
+    let pods = template::choose(observed.workload.stateful_set.as_ref(), cluster);
+    let objects = build::build(cluster, &material, &claims, pods)?;
+    let owner = Owner::new(context, cluster.names.namespace(), &cluster.owner);
+    let client = &context.client;
+    let certificates = failures.record(apply_certificates(context, &owner, observed, &objects).await)?;
+    if certificates.is_some() {
+        tell_what_was_made(context, observed, made).await;
+    }
+    let token = apply_if_unchanged(client, &objects.admin_token, observed.admin_token.as_ref()).await;
+    let needed_by_pods = [
+        certificates,
+        failures.record(token)?.map(drop),
+        failures.record(apply_in_order(context, &objects.identity).await)?,
+        failures.record(apply(client, &objects.config).await)?.map(drop),
+        failures
+            .record(apply(client, &objects.headless_service).await)?
+            .map(drop),
+    ];
+    failures.record(apply(client, &objects.client_service).await)?;
+    let mut applied = Applied::default();
+    match plan {
+        Err(Correction::Foreign(message)) => {
+            let reason = FOREIGN_CLAIM;
+            applied.obstacle = Some(Obstacle { reason, message });
+        }
+        // A pod that is made from the new template with the old settings would count as up to date.
+        _ if needed_by_pods.contains(&None) => {}
+        Ok(_) => {
+            if observed.workload.stateful_set.is_none() {
+                // Its claims have no owner either.
+                owner.must_live().await?;
+            }
+            applied.has_stateful_set = failures
+                .record(apply(client, &objects.stateful_set).await)?
+                .is_some();
+        }
+        Err(correction) => {
+            applied.obstacle = failures.record(correct_storage(context, observed, correction).await)?
+        }
+    }
+    Ok(applied)
+}
+
+/// Nobody may get a certificate of a CA that is not stored.
+async fn apply_certificates(
+    context: &Context,
+    owner: &Owner<'_>,
+    observed: &Observed,
+    objects: &Objects,
+) -> Result<(), ReconcileError> {
+    let client = &context.client;
+    lasting::apply_lasting(owner, &objects.ca, observed.ca.as_ref()).await?;
+    apply_if_unchanged(
+        client,
+        &objects.server_certificate,
+        observed.server_certificate.as_ref(),
+    )
+    .await?;
+    apply(client, &objects.ca_bundle).await?;
+    Ok(())
+}
+
+async fn apply_in_order(context: &Context, objects: &[Desired]) -> Result<(), ReconcileError> {
+    for desired in objects {
+        apply(&context.client, desired).await?;
+    }
+    Ok(())
+}
+
+/// One step towards claims that can be bound. Everything else has been applied by then.
+async fn correct_storage(
+    context: &Context,
+    observed: &Observed,
+    correction: Correction,
+) -> Result<Obstacle, ReconcileError> {
+    let namespace = observed.names.namespace();
+    let message = match correction {
+        Correction::Orphan => {
+            let api: Api<StatefulSet> = context.api(namespace);
+            if let Some(stateful_set) = &observed.workload.stateful_set {
+                delete_same(&api, stateful_set, PropagationPolicy::Orphan).await?;
+            }
+            "the StatefulSet is made again for another class or size of volumes".to_owned()
+        }
+        Correction::DeleteUnbound(claims) => {
+            delete_waiting_pods(context, observed).await?;
+            let api: Api<PersistentVolumeClaim> = context.api(namespace);
+            for claim in &claims {
+                delete_unchanged(&api, claim, PropagationPolicy::Background).await?;
+            }
+            "claims without a volume are made again for another class or size".to_owned()
+        }
+        Correction::Wait(message) | Correction::Foreign(message) => message,
+    };
+    Ok(Obstacle {
+        reason: "CorrectingStorage",
+        message,
+    })
+}
+
+/// Pods that wait for a claim without a volume; they come back with the StatefulSet.
+async fn delete_waiting_pods(context: &Context, observed: &Observed) -> Result<(), kube::Error> {
+    let api: Api<Pod> = context.api(observed.names.namespace());
+    for pod in &observed.workload.pods {
+        if !restart::is_ready(pod) && !restart::is_leaving(pod) {
+            delete_same(&api, pod, PropagationPolicy::Background).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Renews the server certificate alone, from what there is.
+pub(super) async fn renew_certificate(context: &Context, observed: &Observed) -> Result<(), ReconcileError> {
+    let renewed = material::renew(observed, OffsetDateTime::now_utc()).map_err(internal)?;
+    let (Some(before), Some(renewed)) = (&observed.server_certificate, renewed) else {
+        return Ok(());
+    };
+    let mut secret = Secret {
+        metadata: ObjectMeta {
+            name: before.metadata.name.clone(),
+            namespace: before.metadata.namespace.clone(),
+            labels: before.metadata.labels.clone(),
+            owner_references: before.metadata.owner_references.clone(),
+            ..ObjectMeta::default()
+        },
+        ..before.clone()
+    };
+    secret.data.get_or_insert_default().extend([
+        ("tls.crt".to_owned(), ByteString(renewed.certificate.into_bytes())),
+        ("tls.key".to_owned(), ByteString(renewed.key.into_bytes())),
+    ]);
+    apply_if_unchanged(&context.client, &Desired::new(&secret)?, Some(before)).await?;
+    let made = material::Made {
+        server: true,
+        ..material::Made::default()
+    };
+    tell_what_was_made(context, observed, made).await;
+    Ok(())
+}
+
+fn internal(error: material::MaterialError) -> ReconcileError {
+    ReconcileError::Internal(error.to_string())
+}
+
+async fn tell_what_was_made(context: &Context, observed: &Observed, made: material::Made) {
+    let cluster = &observed.cluster;
+    let first = cluster
+        .status
+        .as_ref()
+        .is_none_or(|status| status.cluster_id.is_none());
+    if made.ca && !first {
+        let note = "made a new CA; the condition CaReplaced tells until when copies of the bundle have to be renewed";
+        context.events.warning(cluster, "CaMade", note).await;
+    }
+    if made.server && !first {
+        context
+            .events
+            .normal(cluster, "CertificateMade", "made a new server certificate")
+            .await;
+    }
+}

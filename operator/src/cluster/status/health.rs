@@ -1,0 +1,308 @@
+//! The condition Available, which tells a planned start or restart from a failure, and degraded from down. Pure.
+//!
+//! The last pod of a restart looks like one that has failed. So the reason that the condition had before decides, too.
+
+use felix_crds::{Condition, ConditionStatus, FelixCluster, Finding};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+
+use super::{Outcome, PROGRESSING, READY, STOPPED, membership::GRAVE, shards, workload};
+use crate::{
+    cluster::{
+        dereference::{Observed, Workload},
+        restart::{self, RestartStep, is_leaving, is_ready},
+        validate::ValidatedCluster,
+    },
+    failure::Obstacle,
+};
+
+/// Whether clients are served: by the single broker, or by a majority of several.
+const AVAILABLE: &str = "Available";
+const STARTING: &str = "Starting";
+const RESTARTING: &str = "Restarting";
+
+/// How long a broker may take to stop, start or catch up before that counts as a failure.
+const PLANNED_FOR: SignedDuration = SignedDuration::from_mins(5);
+
+/// Whether these conditions of a cluster say that brokers are away because somebody has asked for a start or a restart.
+pub(crate) fn is_planned(conditions: &[Condition]) -> bool {
+    reason_in(conditions).is_none_or(|reason| [STARTING, RESTARTING].contains(&reason))
+}
+
+fn reason_in(conditions: &[Condition]) -> Option<&str> {
+    let available = conditions.iter().find(|c| c.kind == AVAILABLE)?;
+    Some(&available.reason)
+}
+
+/// Why brokers are away.
+#[derive(Debug, PartialEq, Eq)]
+enum Plan {
+    Start,
+    /// With its progress in words.
+    Restart(String),
+}
+
+/// Which brokers serve, and why the others do not.
+#[derive(Debug)]
+pub(super) struct Health {
+    wanted: usize,
+    /// The pods that should serve and do not.
+    away: Vec<String>,
+    /// The same, each with its node.
+    away_text: String,
+    outdated: Vec<String>,
+    /// Whether the catalogue has a leader, or needs none. If no broker answers, the ready pods decide.
+    has_majority: bool,
+    /// Whether quorum shards lack a copy or a leader.
+    lacks_copies: bool,
+    lost_nodes: Option<String>,
+    plan: Option<Plan>,
+}
+
+impl Health {
+    /// `connected` is the condition BrokersConnected.
+    pub(super) fn of(
+        observed: &Observed,
+        cluster: &ValidatedCluster,
+        outcome: &Outcome,
+        connected: Option<&Finding>,
+        now: &str,
+    ) -> Self {
+        let (views, pods) = (&outcome.views, &outcome.workload.pods);
+        let members = views.min_replicas(cluster);
+        let wanted: Vec<String> = cluster.pods().filter(|pod| cluster.keeps(pod)).collect();
+        let away = wanted
+            .iter()
+            .filter(|pod| !serves(pod, outcome, members.is_some()));
+        let away: Vec<String> = away.cloned().collect();
+        let with_nodes: Vec<_> = away.iter().map(|pod| workload::with_node(pod, pods)).collect();
+        let outdated =
+            restart::outdated(&outcome.workload).filter(|_| outcome.workload.stateful_set.is_some());
+        let mut health = Self {
+            wanted: wanted.len(),
+            away,
+            away_text: with_nodes.join(", "),
+            outdated: outdated
+                .map(ResourceExt::name_any)
+                .filter(|pod| wanted.contains(pod))
+                .collect(),
+            has_majority: members.is_none_or(|members| {
+                let ready = super::ready_pods(&outcome.workload);
+                views.of_majority().is_some() || (views.by_pod.is_empty() && ready * 2 > members)
+            }),
+            lacks_copies: shards::replicated(outcome)
+                .is_some_and(|found| found.status == ConditionStatus::False),
+            lost_nodes: workload::lost_nodes(pods),
+            plan: None,
+        };
+        let before = observed
+            .cluster
+            .status
+            .as_ref()
+            .map_or(&[][..], |status| &status.conditions);
+        let is_grave = connected.is_some_and(|connected| GRAVE.contains(&connected.reason));
+        if is_grave || health.lost_nodes.is_some() || health.is_overdue(before, pods, now) {
+            return health;
+        }
+        let was_starting = before.is_empty() || matches!(reason_in(before), Some(STARTING | STOPPED));
+        let grows = members.unwrap_or(1) < cluster.replicas;
+        if (was_starting || grows) && !(health.away.is_empty() && health.has_majority) {
+            health.plan = Some(Plan::Start);
+        } else if !grows && health.is_restarting(before, outcome, observed.cluster.spec.paused) {
+            health.plan = Some(Plan::Restart(health.restart_progress(outcome)));
+        }
+        health
+    }
+
+    /// Whether a pod has been away, or copies have been behind, for longer than a start explains.
+    fn is_overdue(&self, before: &[Condition], pods: &[Pod], now: &str) -> bool {
+        let is_old = |time: Option<Timestamp>| {
+            let both = time.zip(now.parse::<Timestamp>().ok());
+            both.is_some_and(|(time, now)| now.duration_since(time) > PLANNED_FOR)
+        };
+        let changed = |pod: &Pod| {
+            let metadata = &pod.metadata;
+            Some(
+                metadata
+                    .deletion_timestamp
+                    .as_ref()
+                    .or(metadata.creation_timestamp.as_ref())?
+                    .0,
+            )
+        };
+        let unready = before
+            .iter()
+            .find(|c| c.kind == READY && c.status == ConditionStatus::False);
+        let unready_since = unready.and_then(|ready| ready.last_transition_time.parse().ok());
+        let all_are_old = !pods.is_empty() && pods.iter().all(|pod| is_old(changed(pod)));
+        let is_overdue = |name: &String| match pods.iter().find(|pod| pod.name_any() == *name) {
+            Some(pod) => is_old(changed(pod)),
+            None => all_are_old && is_old(unready_since),
+        };
+        if self.away.is_empty() {
+            all_are_old && (self.lacks_copies || !self.has_majority)
+        } else {
+            self.away.iter().any(is_overdue)
+        }
+    }
+
+    /// Whether a restart is under way, and explains all that is missing.
+    fn is_restarting(&self, before: &[Condition], outcome: &Outcome, paused: bool) -> bool {
+        let pods = &outcome.workload.pods;
+        let is_over = self.away.is_empty() && !self.lacks_copies;
+        let is_due = !self.outdated.is_empty() || (reason_in(before) == Some(RESTARTING) && !is_over);
+        let is_explained = match &self.away[..] {
+            [] => self.has_majority,
+            [name] => match pods.iter().find(|pod| pod.name_any() == *name) {
+                Some(pod) => is_leaving(pod) || !self.outdated.contains(name),
+                None => outcome.said.pod_refused.is_none(),
+            },
+            _ => false,
+        };
+        // A restart that is held back disturbs nobody.
+        let is_held = is_over
+            && (paused || outcome.obstacle.is_some())
+            && !matches!(outcome.restart, RestartStep::Restart(_));
+        is_due && is_explained && !is_held && !pods.iter().any(workload::is_stuck)
+    }
+
+    fn restart_progress(&self, outcome: &Outcome) -> String {
+        let starting = self.away.iter().filter(|pod| !self.outdated.contains(pod));
+        let restarted = self.wanted - self.outdated.len() - starting.count();
+        let step = match (self.away.first(), &outcome.restart) {
+            (Some(pod), _) => format!("pod {pod} is restarting"),
+            (None, RestartStep::Restart(pod)) => format!("pod {} is restarting", pod.name_any()),
+            (None, RestartStep::Wait(why)) => why.clone(),
+            (None, RestartStep::Settled) => "the last one catches up".to_owned(),
+        };
+        format!("{restarted} of {} restarted; {step}", self.wanted)
+    }
+
+    /// The condition Ready, if a lost node or a restart is why it is False.
+    pub(super) fn unready(&self) -> Option<Finding> {
+        match (&self.lost_nodes, &self.plan) {
+            (Some(nodes), _) => Some(Finding::no(READY, "NodeNotReady", nodes)),
+            (None, Some(Plan::Restart(progress))) if !self.away.is_empty() || !self.outdated.is_empty() => {
+                Some(Finding::no(READY, "Updating", progress))
+            }
+            (None, _) => None,
+        }
+    }
+
+    /// The same for Progressing.
+    pub(super) fn progress(&self) -> Option<Finding> {
+        match (&self.lost_nodes, &self.plan) {
+            (Some(nodes), _) => Some(Finding::yes(PROGRESSING, "Waiting", nodes)),
+            (None, Some(Plan::Restart(progress))) => Some(Finding::yes(PROGRESSING, RESTARTING, progress)),
+            (None, _) => None,
+        }
+    }
+
+    /// The condition BrokersConnected without advice for a failure, if a broker is away as planned.
+    pub(super) fn explain(&self, connected: Finding) -> Finding {
+        let (reason, message) = match (&self.plan, connected.reason) {
+            (Some(Plan::Restart(progress)), "BrokerAway") => (connected.reason, progress.clone()),
+            (Some(Plan::Start), "BrokerAway") => {
+                ("Joining", format!("the cluster waits for {}", self.away_text))
+            }
+            _ => return connected,
+        };
+        Finding {
+            reason,
+            message,
+            ..connected
+        }
+    }
+
+    /// The condition Available.
+    pub(super) fn available(&self) -> Finding {
+        if self.wanted == 0 {
+            return stopped();
+        }
+        let serving = self.wanted - self.away.len();
+        // The broker that stops may have led the catalogue, and the election takes a moment.
+        let is_electing = matches!(self.plan, Some(Plan::Restart(_)));
+        let is_up = serving > 0 && (self.has_majority || is_electing);
+        let mut message = format!("{serving} of {} brokers serve", self.wanted);
+        let reason = match &self.plan {
+            Some(Plan::Start) => STARTING,
+            Some(Plan::Restart(progress)) => {
+                message.clone_from(progress);
+                RESTARTING
+            }
+            None if !is_up => "Down",
+            None if self.away.is_empty() && !self.lacks_copies => "Healthy",
+            None => "Degraded",
+        };
+        if self.plan.is_none() {
+            let details = [
+                (!self.away.is_empty()).then(|| format!("; away: {}", self.away_text)),
+                (!self.has_majority).then(|| "; no majority is connected".to_owned()),
+                self.lacks_copies
+                    .then(|| "; see condition ShardsReplicated".to_owned()),
+            ];
+            message.extend(details.into_iter().flatten());
+        }
+        available(is_up, reason, message)
+    }
+}
+
+/// A pod stays ready for a while after its node has died. Its peers notice sooner.
+fn serves(name: &str, outcome: &Outcome, is_founded: bool) -> bool {
+    let views = &outcome.views;
+    let is_up = match views.of_majority() {
+        Some((_, view)) => view.is_up(name),
+        None => !is_founded || views.by_pod.is_empty() || views.by_pod.contains_key(name),
+    };
+    is_up
+        && outcome
+            .workload
+            .pods
+            .iter()
+            .any(|pod| pod.name_any() == name && is_ready(pod))
+}
+
+/// The condition Available of a cluster whose brokers were not asked.
+pub(super) fn by_pods(cluster: &FelixCluster, workload: Option<&Workload>, obstacle: &Obstacle) -> Finding {
+    let Some(workload) = workload else {
+        return Finding::unknown(
+            AVAILABLE,
+            obstacle.reason,
+            "the operator cannot read the pods, their claims or their StatefulSet",
+        );
+    };
+    let replicas = workload
+        .stateful_set
+        .as_ref()
+        .and_then(|set| set.spec.as_ref()?.replicas);
+    let wanted = replicas.map_or(workload.pods.len(), |replicas| {
+        usize::try_from(replicas).unwrap_or_default()
+    });
+    let serving = workload.pods.iter().filter(|pod| is_ready(pod)).count();
+    if wanted == 0 || (serving == 0 && cluster.metadata.deletion_timestamp.is_some()) {
+        return stopped();
+    }
+    let is_up = serving * 2 > wanted;
+    let reason = match (is_up, serving < wanted) {
+        (false, _) => "Down",
+        (true, true) => "Degraded",
+        (true, false) => "Healthy",
+    };
+    let lost = workload::lost_nodes(&workload.pods).map(|nodes| format!(". {nodes}"));
+    let message = format!("{serving} of {wanted} pods are ready{}", lost.unwrap_or_default());
+    available(is_up, reason, message)
+}
+
+fn stopped() -> Finding {
+    Finding::no(AVAILABLE, STOPPED, "no broker is to run")
+}
+
+fn available(is_up: bool, reason: &'static str, message: String) -> Finding {
+    Finding {
+        kind: AVAILABLE,
+        status: ConditionStatus::from_bool(is_up),
+        reason,
+        message,
+    }
+}

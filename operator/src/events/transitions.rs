@@ -1,0 +1,180 @@
+//! Which events the conditions that have turned are worth, and which of them are warnings. Pure.
+
+use felix_crds::{Condition, ConditionStatus};
+use kube::runtime::events::EventType;
+
+/// Reasons that every start goes through. They are a warning only where the condition held before.
+const PASSING: [&str; 8] = [
+    "Founding",
+    "Joining",
+    "NoClaim",
+    "NoPod",
+    "Pending",
+    "ShardsWaiting",
+    "Starting",
+    "WaitingForBrokers",
+];
+/// Reasons that somebody has asked for.
+const WANTED: [&str; 6] = [
+    "CorrectingStorage",
+    "Restarting",
+    "ScalingDown",
+    "ShuttingDown",
+    "Stopped",
+    "Updating",
+];
+/// Reasons that follow from the absence of a broker.
+const ABSENCE: [&str; 7] = [
+    "BrokerAway",
+    "ClusterNotReady",
+    "NoAnswer",
+    "NoLeader",
+    "NoMajority",
+    "Stopping",
+    "TooFewCopies",
+];
+
+/// Type, reason and note of each event.
+pub(super) fn events<'a>(
+    before: &[Condition],
+    after: &'a [Condition],
+    planned: bool,
+) -> Vec<(EventType, String, &'a str)> {
+    let are_connected = after
+        .iter()
+        .any(|c| c.kind == "BrokersConnected" && c.status == ConditionStatus::True);
+    let mut events = Vec::new();
+    for new in after {
+        let old = before.iter().find(|old| old.kind == new.kind);
+        // Nothing is told of what nobody can tell at present.
+        if new.status == ConditionStatus::Unknown || old.is_some_and(|old| is_same(old, new)) {
+            continue;
+        }
+        let warns = match (new.kind.as_str(), new.reason.as_str()) {
+            ("Progressing", _) => false,
+            // With all brokers connected, shards elect their first leader or catch up. Trouble with a disk has its own condition.
+            ("Available", "Degraded") | ("ShardsReplicated", _) if are_connected => false,
+            ("Available", "Degraded") | ("StorageBound", "CannotGrow") => true,
+            _ => is_trouble(old, new, planned),
+        };
+        let type_ = if warns {
+            EventType::Warning
+        } else {
+            EventType::Normal
+        };
+        let mut reason = new.kind.clone();
+        if !reason.ends_with(&new.reason) {
+            reason += &new.reason;
+        }
+        events.push((type_, reason, new.message.as_str()));
+    }
+    events
+}
+
+/// One refusal can follow another under the same reason.
+fn is_same(old: &Condition, new: &Condition) -> bool {
+    old.status == new.status
+        && old.reason == new.reason
+        && (new.reason != "ApiRefused" || old.message == new.message)
+}
+
+fn is_trouble(old: Option<&Condition>, new: &Condition, planned: bool) -> bool {
+    let reason = new.reason.as_str();
+    if new.status == ConditionStatus::True || WANTED.contains(&reason) {
+        false
+    } else if PASSING.contains(&reason) {
+        !planned && old.is_some_and(|old| old.status == ConditionStatus::True)
+    } else {
+        !(planned && ABSENCE.contains(&reason))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// From texts like `Ready=False/Starting`.
+    fn conditions(text: &str) -> Vec<Condition> {
+        let condition = |text: &str| {
+            let [kind, status, reason] = text.split(['=', '/']).collect::<Vec<_>>()[..] else {
+                panic!("{text}")
+            };
+            Condition {
+                kind: kind.to_owned(),
+                status: serde_json::from_value(status.into()).unwrap(),
+                observed_generation: 1,
+                last_transition_time: String::new(),
+                reason: reason.to_owned(),
+                message: String::new(),
+            }
+        };
+        text.split_whitespace().map(condition).collect()
+    }
+
+    #[test]
+    fn a_start_and_a_restart_are_no_warning_but_trouble_and_the_end_of_ready_are() {
+        let ready = "Ready=True/Serving";
+        let away = "Ready=False/BrokerAway";
+        for (before, after, planned, expected) in [
+            ("", "Ready=False/Starting", false, "Normal ReadyStarting"),
+            (
+                "",
+                "StorageBound=False/Pending",
+                false,
+                "Normal StorageBoundPending",
+            ),
+            ("", "StorageBound=True/Bound", false, "Normal StorageBound"),
+            (
+                "",
+                "Ready=False/UnknownStorageClass",
+                true,
+                "Warning ReadyUnknownStorageClass",
+            ),
+            (
+                "",
+                "UdpBuffersGranted=False/Clamped",
+                false,
+                "Warning UdpBuffersGrantedClamped",
+            ),
+            ("", "UdpBuffersGranted=Unknown/NoBroker", false, ""),
+            (
+                "",
+                "Progressing=False/Settled",
+                false,
+                "Normal ProgressingSettled",
+            ),
+            ("", "Available=True/Degraded", false, "Warning AvailableDegraded"),
+            (
+                "",
+                "ShardsReplicated=False/NoLeader",
+                false,
+                "Warning ShardsReplicatedNoLeader",
+            ),
+            (
+                "BrokersConnected=True/Connected",
+                "BrokersConnected=True/Connected ShardsReplicated=False/NoLeader",
+                false,
+                "Normal ShardsReplicatedNoLeader",
+            ),
+            (ready, ready, false, ""),
+            (ready, "Ready=False/Starting", false, "Warning ReadyStarting"),
+            (ready, "Ready=False/Updating", false, "Normal ReadyUpdating"),
+            (ready, away, false, "Warning ReadyBrokerAway"),
+            (ready, away, true, "Normal ReadyBrokerAway"),
+            (
+                ready,
+                "Ready=False/ApiRefused Progressing=True/ApiRefused",
+                true,
+                "Warning ReadyApiRefused, Normal ProgressingApiRefused",
+            ),
+        ] {
+            let after = conditions(after);
+            let told = events(&conditions(before), &after, planned);
+            let told: Vec<_> = told
+                .iter()
+                .map(|(type_, reason, _)| format!("{type_:?} {reason}"))
+                .collect();
+            assert_eq!(told.join(", "), expected, "{after:?}");
+        }
+    }
+}
