@@ -45,7 +45,7 @@ fn read(path: &Path) -> anyhow::Result<Vec<ResultLine>> {
             path.display()
         );
     }
-    let text = std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
+    let text = felix_text::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
     let numbered = text
         .lines()
         .enumerate()

@@ -82,7 +82,7 @@ impl Dialer {
     /// Trusts the certificate in `ca_pem`.
     pub(crate) fn new(ca_pem: &[u8]) -> anyhow::Result<Self> {
         let mut roots = rustls::RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(ca_pem) {
+        for certificate in CertificateDer::pem_slice_iter(&felix_text::decode(ca_pem)) {
             roots.add(certificate.context("reading a certificate")?)?;
         }
         let mut config = rustls::ClientConfig::builder_with_provider(felix_tls::provider())

@@ -2,7 +2,6 @@
 
 use std::{
     convert::Infallible,
-    fs,
     future::ready,
     path::{Path, PathBuf},
     time::Duration,
@@ -135,7 +134,7 @@ fn address(text: &str) -> Result<String, &'static str> {
 }
 
 fn read(path: &Path, what: &str, flag: &str) -> Result<String, Failure> {
-    fs::read_to_string(path).map_err(|error| {
+    felix_text::read_to_string(path).map_err(|error| {
         let path = path.display();
         Failure::permanent(format!(
             "{what} cannot be read from {path}: {error}; name its file with {flag}"

@@ -86,18 +86,21 @@ impl FromStr for Position {
 
 /// The places that a text names; `None` for what is none.
 fn places(text: &str) -> impl Iterator<Item = Option<Place>> {
-    // Files end in a line feed.
-    text.trim_end().split('/').flat_map(|part| {
-        let (life, offsets) = part.split_once(':').unwrap_or_default();
-        // 0 stands for any life, so that another one would go unnoticed.
-        let life = life.parse().ok().filter(|life| *life != Incarnation::default());
-        offsets.split(',').map(move |offset| {
-            Some(Place {
-                life: life?,
-                next: Offset(offset.parse().ok()?),
+    // The text may be that of a file, with a byte order mark and blank lines.
+    text.trim_start_matches('\u{feff}')
+        .trim()
+        .split('/')
+        .flat_map(|part| {
+            let (life, offsets) = part.split_once(':').unwrap_or_default();
+            // 0 stands for any life, so that another one would go unnoticed.
+            let life = life.parse().ok().filter(|life| *life != Incarnation::default());
+            offsets.split(',').map(move |offset| {
+                Some(Place {
+                    life: life?,
+                    next: Offset(offset.parse().ok()?),
+                })
             })
         })
-    })
 }
 
 #[cfg(test)]

@@ -24,9 +24,6 @@ const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Most bytes that are read of a file: the longest token, and room for white space around it.
 const FILE_BYTES: usize = MAX_TOKEN_BYTES + 1024;
 
-/// Some editors begin a file in UTF-8 with this.
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-
 type Fetching = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
 
 /// What the user has named as the source of tokens.
@@ -132,15 +129,14 @@ async fn read(path: &Path) -> std::io::Result<Vec<u8>> {
 
 /// The token without what editors and shells put around it. Other text is refused, so that a wrong file is not sent to the broker.
 fn token_in(text: &[u8]) -> Result<Bytes, String> {
-    let token = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text).trim_ascii();
+    let decoded = felix_text::decode(text);
+    let token = decoded.trim_ascii();
     if token.len() > MAX_TOKEN_BYTES || text.len() >= FILE_BYTES {
         Err(format!(
             "it is longer than {MAX_TOKEN_BYTES} bytes; ask for a token with fewer claims"
         ))
     } else if token.is_empty() {
         Err("it is empty".into())
-    } else if matches!(token, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
-        Err("it is written in UTF-16; save it as UTF-8".into())
     } else if !token.iter().all(u8::is_ascii_graphic) {
         Err("it is not one word of ASCII; give the token alone, on one line and without \"Bearer\"".into())
     } else {
@@ -154,6 +150,7 @@ mod tests {
 
     #[test]
     fn what_stands_around_a_token_is_left_out() {
+        assert_eq!(token_in(b"\xff\xfea\0\r\0\n\0").unwrap(), "a");
         for token in ["a.b.c", &"x".repeat(MAX_TOKEN_BYTES)] {
             for (before, behind) in [("", ""), ("", "\n"), ("\u{feff}", "\r\n"), (" \t", "\n\n")] {
                 assert_eq!(
@@ -172,7 +169,6 @@ mod tests {
             (b"\xef\xbb\xbf\r\n", "empty"),
             (&[b'x'; MAX_TOKEN_BYTES + 1], "longer"),
             (cut_off.as_bytes(), "longer"),
-            (b"\xff\xfea\0", "UTF-16"),
             (b"Bearer secret", "one word"),
             (b"secret\nsecret", "one word"),
             (b"secret\xff", "one word"),

@@ -215,3 +215,14 @@ async fn bad_requests_name_the_field() {
     );
     broker.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_body_may_be_a_file_saved_on_windows() {
+    let (broker, api) = broker_and_api().await;
+    let body = "\u{feff}{\r\n\r\n\"owner\": \"a\"\r\n}\r\n\r\n";
+    let (status, answer) = api
+        .call_raw(Method::PUT, "/api/v1/streams/orders", body.into())
+        .await;
+    assert_eq!(status, 201, "{answer}");
+    broker.shutdown().await;
+}

@@ -32,7 +32,7 @@ pub(crate) async fn credentials(
     let server = secrets.get_opt(&names.server_certificate()).await?;
     let bundle = secret_text(server.as_ref(), "ca.crt");
     let token = secrets.get_opt(&names.admin_token()).await?;
-    let token = secret_text(token.as_ref(), "token");
+    let token = secret_text(token.as_ref(), "token").map(|token| token.trim().to_owned());
     Ok(bundle
         .zip(token)
         .map(|(bundle, token)| Credentials { bundle, token }))

@@ -160,7 +160,7 @@ async fn wanted(
 
 /// It is checked here, because for a bad CA the broker would refuse the whole document.
 fn ca_in(config_map: ConfigMap) -> Option<String> {
-    let pem = config_map.data?.remove("ca.crt")?;
+    let pem = felix_text::decode_to_string(config_map.data?.get("ca.crt")?.as_bytes())?;
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         roots.add(certificate.ok()?).ok()?;

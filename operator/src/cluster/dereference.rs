@@ -156,8 +156,8 @@ fn ours<K: kube::Resource>(object: Option<K>, cluster: &str) -> Option<K> {
     })
 }
 
-/// A text in a Secret.
+/// A text in a Secret, without byte order marks.
 pub(crate) fn secret_text(secret: Option<&Secret>, key: &str) -> Option<String> {
     let ByteString(bytes) = secret?.data.as_ref()?.get(key)?;
-    String::from_utf8(bytes.clone()).ok()
+    felix_text::decode_to_string(bytes)
 }

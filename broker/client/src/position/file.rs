@@ -11,7 +11,7 @@ impl Position {
     /// Reads what [`save`](Self::save) has written; `None` where there is no such file, as before the first run.
     pub fn load(path: impl AsRef<Path>) -> io::Result<Option<Self>> {
         let path = path.as_ref();
-        let text = match fs::read_to_string(path) {
+        let text = match felix_text::read_to_string(path) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(named(path, error)),
@@ -98,6 +98,8 @@ mod tests {
             position.save(&path).unwrap();
             assert_eq!(Position::load(&path).unwrap(), Some(position));
         }
+        fs::write(&path, format!("\u{feff}\r\n{}\r\n\r\n", texts[0])).unwrap();
+        assert_eq!(Position::load(&path).unwrap(), texts[0].parse().ok());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
         fs::write(&path, "").unwrap();
         let error = Position::load(&path).unwrap_err();

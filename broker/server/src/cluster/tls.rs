@@ -20,7 +20,6 @@ use rustls::{
 };
 
 use crate::process::{
-    files::without_mark,
     server::StartError,
     settings::Settings,
     tls::{Certificate, CertificateFiles, TlsError},
@@ -170,7 +169,7 @@ impl ClientCertVerifier for PeerTls {
 fn read_trust(path: &Path) -> Result<Trust, StartError> {
     let read = || {
         let (mut roots, mut fingerprints) = (RootCertStore::empty(), Vec::new());
-        for certificate in CertificateDer::pem_slice_iter(without_mark(&fs::read(path)?)) {
+        for certificate in CertificateDer::pem_slice_iter(&felix_text::decode(&fs::read(path)?)) {
             let certificate = certificate?;
             let hash = digest(&SHA256, &certificate);
             fingerprints.push(hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect());

@@ -2,6 +2,7 @@
 
 mod access;
 mod answer;
+mod body;
 mod cluster;
 mod peers;
 mod storage;
@@ -12,10 +13,7 @@ use std::sync::Arc;
 
 use axum::{
     Json, Router,
-    extract::{
-        DefaultBodyLimit, Path, Query, Request, State,
-        rejection::{JsonRejection, QueryRejection},
-    },
+    extract::{DefaultBodyLimit, Path, Query, Request, State, rejection::QueryRejection},
     http::StatusCode,
     middleware::{self, Next},
     response::{IntoResponse, Response},
@@ -26,6 +24,7 @@ use felix_wire::StreamName;
 use serde::Deserialize;
 
 use answer::{ApiError, BrokerView, StreamAnswer, StreamView, StreamsView};
+use body::JsonBody;
 pub(crate) use peers::{Question, answer_peer};
 pub(crate) use storage::{ShardsView, Troubles};
 pub(crate) use token::AdminToken;
@@ -151,9 +150,8 @@ struct PutBody {
 async fn put_stream(
     State(api): State<Api>,
     Path(name): Path<String>,
-    body: Result<Json<PutBody>, JsonRejection>,
+    JsonBody(body): JsonBody<PutBody>,
 ) -> Result<(StatusCode, Json<StreamAnswer>), ApiError> {
-    let Json(body) = body.map_err(|rejection| ApiError::invalid("body", rejection.body_text()))?;
     let name = StreamName::new(&name).map_err(|error| ApiError::invalid("name", error.to_string()))?;
     let request = NewStream {
         name: &name,

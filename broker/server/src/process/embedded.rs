@@ -112,7 +112,7 @@ pub async fn embedded(config: EmbeddedConfig) -> Result<EmbeddedBroker, Embedded
         Some(path) => fs::read(path)?,
         None => Vec::new(),
     };
-    let admin_token = fs::read_to_string(token_file)?.trim().to_owned();
+    let admin_token = felix_text::read_to_string(&token_file)?.trim().to_owned();
     Ok(EmbeddedBroker {
         server,
         ca_pem,

@@ -50,22 +50,3 @@ pub(crate) fn read_or_create(path: &Path, mode: u32, make: impl FnOnce() -> Vec<
 pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
-
-/// Without the mark that some editors put before text.
-pub(crate) fn without_mark(bytes: &[u8]) -> &[u8] {
-    bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
-}
-
-/// The text of a file that people write: in UTF-8, or in UTF-16 with its mark, as Windows saves it.
-pub(crate) fn text(bytes: &[u8]) -> Option<String> {
-    let units = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks::<2>();
-        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-        rest.is_empty().then(|| String::from_utf16(&units).ok())?
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => units(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => units(rest, u16::from_be_bytes),
-        _ => String::from_utf8(without_mark(bytes).to_owned()).ok(),
-    }
-}

@@ -16,7 +16,6 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-use crate::process::files::without_mark;
 pub(crate) use own_ca::{CA_FILE, write_own_certificate};
 
 /// How often certificate files are looked at. Kubernetes itself may take a minute to show a changed Secret.
@@ -135,10 +134,12 @@ pub(crate) fn server_config(
 
 fn read(files: &CertificateFiles) -> Result<(Vec<u8>, Vec<u8>), TlsError> {
     let read = |path: &Path| {
-        fs::read(path).map_err(|source| TlsError::File {
-            path: path.to_owned(),
-            source,
-        })
+        fs::read(path)
+            .map(|bytes| felix_text::decode(&bytes))
+            .map_err(|source| TlsError::File {
+                path: path.to_owned(),
+                source,
+            })
     };
     Ok((read(&files.certificate)?, read(&files.key)?))
 }
@@ -148,7 +149,7 @@ fn load(files: &CertificateFiles, bytes: (Vec<u8>, Vec<u8>)) -> Result<Loaded, T
         path: path.to_owned(),
         reason,
     };
-    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(without_mark(&bytes.0))
+    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(&bytes.0)
         .collect::<Result<_, _>>()
         .map_err(|error| pem(&files.certificate, error.to_string()))?;
     let first = chain
@@ -160,8 +161,7 @@ fn load(files: &CertificateFiles, bytes: (Vec<u8>, Vec<u8>)) -> Result<Loaded, T
         .validity()
         .not_after
         .timestamp();
-    let key = PrivateKeyDer::from_pem_slice(without_mark(&bytes.1))
-        .map_err(|error| pem(&files.key, error.to_string()))?;
+    let key = PrivateKeyDer::from_pem_slice(&bytes.1).map_err(|error| pem(&files.key, error.to_string()))?;
     let key = CertifiedKey::from_der(chain, key, &felix_tls::provider()).map_err(|error| TlsError::Pair {
         certificate: files.certificate.clone(),
         key: files.key.clone(),
@@ -236,5 +236,16 @@ mod tests {
         fs::write(&files.key, key).unwrap();
         assert!(certificate.reload().unwrap());
         assert!(!Arc::ptr_eq(&first, &certificate.current.load().key));
+    }
+
+    #[test]
+    fn a_chain_joined_from_files_of_windows_is_whole() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = files(directory.path());
+        let (certificate, key) = write_pair(&files);
+        let saved = |pem: &str| format!("\u{feff}{}", pem.replace('\n', "\r\n\r\n"));
+        fs::write(&files.certificate, saved(&certificate).repeat(2)).unwrap();
+        fs::write(&files.key, saved(&key)).unwrap();
+        assert_eq!(Certificate::load(files).unwrap().key().cert.len(), 2);
     }
 }

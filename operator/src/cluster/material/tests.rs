@@ -264,3 +264,16 @@ fn a_key_that_does_not_belong_to_its_certificate_is_not_used() {
     observed.admin_token = Some(secret(&[("token", "short")]));
     assert!(renew(&observed, &cluster, now()).1.admin_token);
 }
+
+#[test]
+fn a_ca_restored_from_files_of_windows_is_kept() {
+    let (mut observed, cluster) = cluster();
+    let (material, _) = renew(&observed, &cluster, now());
+    store(&mut observed, &material);
+    let saved = |pem: &str| format!("\u{feff}{}\r\n", pem.replace('\n', "\r\n"));
+    observed.ca = Some(secret(&[
+        ("tls.crt", &saved(&material.ca.certificate)),
+        ("tls.key", &saved(&material.ca.key)),
+    ]));
+    assert!(!renew(&observed, &cluster, now()).1.ca);
+}

@@ -78,14 +78,15 @@ impl Https {
             );
             body.extend_from_slice(&data);
         }
-        Ok(body)
+        Ok(felix_text::decode(&body))
     }
 }
 
 /// The certificates in a PEM text that can be used as CAs.
 pub(crate) fn roots_in(pem: &str) -> RootCertStore {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok));
+    let pem = felix_text::decode(pem.as_bytes());
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).map_while(Result::ok));
     roots
 }
 

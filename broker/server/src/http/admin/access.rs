@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use axum::{
-    Json,
-    extract::{State, rejection::JsonRejection},
-};
+use axum::{Json, extract::State};
 use felix_access::{Authentication, Rule};
 use felix_store::{Catalogue, PutAuthentication};
 use serde::{Deserialize, Serialize};
@@ -13,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Api,
     answer::ApiError,
+    body::JsonBody,
     peers::{Question, ask_others},
 };
 use crate::access::report::ClientsReport;
@@ -51,9 +49,8 @@ pub(super) async fn show(State(api): State<Api>) -> Json<AuthenticationView> {
 
 pub(super) async fn put(
     State(api): State<Api>,
-    body: Result<Json<PutBody>, JsonRejection>,
+    JsonBody(body): JsonBody<PutBody>,
 ) -> Result<Json<AuthenticationView>, ApiError> {
-    let Json(body) = body.map_err(|rejection| ApiError::invalid("body", rejection.body_text()))?;
     let put = PutAuthentication {
         expected_version: body.catalogue_version,
         spec: body.spec,

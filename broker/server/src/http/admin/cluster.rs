@@ -2,10 +2,7 @@
 
 use axum::{
     Json,
-    extract::{
-        Path, Query, Request, State,
-        rejection::{JsonRejection, QueryRejection},
-    },
+    extract::{Path, Query, Request, State, rejection::QueryRejection},
     http::Method,
     middleware::Next,
     response::{IntoResponse, Response},
@@ -15,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time;
 
-use super::{Api, answer::ApiError};
+use super::{Api, answer::ApiError, body::JsonBody};
 use crate::cluster::{
     Cluster,
     protocol::{BRIEFLY, key_of},
@@ -129,9 +126,8 @@ pub(super) struct RecoverBody {
 
 pub(super) async fn recover_shards(
     api: State<Api>,
-    body: Result<Json<RecoverBody>, JsonRejection>,
+    JsonBody(body): JsonBody<RecoverBody>,
 ) -> Result<Json<Value>, ApiError> {
-    let Json(body) = body.map_err(|rejection| ApiError::invalid("body", rejection.body_text()))?;
     let lost: Vec<_> = body.lost_brokers.iter().map(|id| key_of(id)).collect();
     let shards = api.cluster()?.recover_shards(&api.broker, &lost).await?;
     Ok(Json(json!({"recoveredShards": shards})))

@@ -6,8 +6,6 @@ use arc_swap::ArcSwap;
 use axum::http::{HeaderMap, header};
 use subtle::ConstantTimeEq;
 
-use crate::process::files::without_mark;
-
 /// Shortest token in bytes: 128 bits in hexadecimal digits.
 const MIN_TOKEN_BYTES: usize = 16;
 
@@ -76,7 +74,8 @@ fn read(path: &PathBuf) -> Result<Vec<u8>, TokenError> {
         path: path.clone(),
         source,
     })?;
-    let token = without_mark(&text).trim_ascii();
+    let text = felix_text::decode(&text);
+    let token = text.trim_ascii();
     if token.len() < MIN_TOKEN_BYTES {
         return Err(TokenError::TooShort { path: path.clone() });
     }

@@ -10,7 +10,6 @@ use std::{
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use super::{Entry, Kind, Settings, SettingsError};
-use crate::process::files;
 
 const CONFIG: &str = "config";
 const CONFIG_VARIABLE: &str = "FELIX_CONFIG";
@@ -191,7 +190,8 @@ fn from_file(path: &Path) -> Result<BTreeMap<&'static str, Given>, SettingsError
         path: path.to_owned(),
         source,
     })?;
-    let text = files::text(&bytes).ok_or_else(|| syntax("is not text in UTF-8".to_owned()))?;
+    let text =
+        felix_text::decode_to_string(&bytes).ok_or_else(|| syntax("is not text in UTF-8".to_owned()))?;
     let document: serde_yaml::Value =
         serde_yaml::from_str(&text).map_err(|error| syntax(error.to_string()))?;
     if document.is_null() {

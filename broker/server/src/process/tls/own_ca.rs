@@ -55,7 +55,7 @@ fn file(
     make: impl FnOnce() -> Result<String, rcgen::Error>,
 ) -> Result<String, TlsError> {
     let path: PathBuf = directory.join(name);
-    match std::fs::read_to_string(&path) {
+    match felix_text::read_to_string(&path) {
         Ok(text) => Ok(text),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             let text = make()?;
