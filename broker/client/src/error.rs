@@ -108,7 +108,7 @@ pub enum ConnectError {
         reason: String,
     },
     /// The broker refused.
-    #[error("the broker refused: {code}: {message}")]
+    #[error("the broker refused: {code}: {}", explanation(*code, message))]
     Refused {
         /// The code, which has a kind.
         code: ErrorCode,
@@ -278,6 +278,15 @@ pub enum PublishError {
     Closed,
 }
 
+/// The broker's message, or the meaning of the code if there is none: the reset of a stream carries only a code.
+fn explanation(code: ErrorCode, message: &str) -> &str {
+    if message.is_empty() {
+        code.meaning().trim_start()
+    } else {
+        message
+    }
+}
+
 /// Says what a refusal means, and the number that goes with it where there is one.
 fn refusal(code: ErrorCode, detail: u64) -> String {
     let meaning = if code == ErrorCode::UnknownStream {
@@ -350,7 +359,7 @@ pub enum SubscribeError {
     #[error(transparent)]
     Connect(#[from] ConnectError),
     /// The broker refused or ended the subscription.
-    #[error("the broker refused: {code}: {message}")]
+    #[error("the broker refused: {code}: {}", explanation(*code, message))]
     Refused {
         /// The code, which has a kind.
         code: ErrorCode,
@@ -435,7 +444,7 @@ pub enum MetadataError {
     #[error(transparent)]
     Connect(#[from] ConnectError),
     /// The broker refused.
-    #[error("the broker refused: {code}: {message}")]
+    #[error("the broker refused: {code}: {}", explanation(*code, message))]
     Refused {
         /// The code, which has a kind.
         code: ErrorCode,
@@ -507,5 +516,12 @@ mod tests {
             assert!(!SubscribeError::from(error.clone()).may_come(), "{error}");
             assert!(!PublishError::from(error).may_come());
         }
+    }
+
+    #[test]
+    fn a_refusal_without_a_message_is_explained() {
+        let (code, message) = (ErrorCode::Overloaded, String::new());
+        let told = SubscribeError::Refused { code, message }.to_string();
+        assert!(told.ends_with(code.meaning()), "{told}");
     }
 }

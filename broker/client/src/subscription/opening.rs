@@ -259,9 +259,14 @@ async fn open_at(
             if error.code == ErrorCode::UnknownShard {
                 wish.count_shards().await?;
             }
+            let message = if error.code == ErrorCode::StartBeyondEnd {
+                format!("shard {} of {}: {}", shard.0, wish.stream, error.message)
+            } else {
+                error.message
+            };
             return Err(Refusal::Broker {
                 code: error.code,
-                message: error.message,
+                message,
             });
         }
         (other, _) => {
