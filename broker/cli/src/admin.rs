@@ -102,8 +102,7 @@ impl AdminApi {
             )),
             _ => {
                 let exit = match body["retry"].as_str() {
-                    Some("retry") => Exit::Retry,
-                    Some("unknown") => Exit::Unknown,
+                    Some("retry" | "unknown") => Exit::Retry,
                     Some(_) | None => Exit::Final,
                 };
                 let message = body["message"].as_str().unwrap_or_default();

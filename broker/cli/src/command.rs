@@ -3,7 +3,7 @@
 //! The plugin sends these types to the `felix` of the broker's image, which may be of another version. So a new field needs a
 //! default, and must be left out of the JSON while it has that.
 
-use std::{ffi::OsString, time::Duration};
+use std::{env, ffi::OsString, time::Duration};
 
 use clap::{Args, Subcommand};
 use felix_wire::StreamName;
@@ -56,7 +56,7 @@ pub(crate) struct Publish {
     /// Name of the stream
     #[arg(value_parser = stream)]
     pub(crate) stream: String,
-    /// One record each. Without any, each line of standard input is a record
+    /// One record each. Without any, or with - alone, each line of standard input is a record
     #[arg(value_name = "VALUE", allow_negative_numbers = true)]
     pub(crate) values: Vec<OsString>,
     /// Key of the records that have none of their own
@@ -69,7 +69,7 @@ pub(crate) struct Publish {
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     pub(crate) headers: Vec<(String, String)>,
     /// Publish all of standard input as one record, byte for byte
-    #[arg(long, conflicts_with = "values")]
+    #[arg(long)]
     pub(crate) raw: bool,
     /// Read records as tail --json prints them
     #[arg(long, conflicts_with_all = ["raw", "key_delimiter"])]
@@ -124,8 +124,24 @@ pub(crate) enum Origin {
 }
 
 impl Request {
+    /// The request of this process's command line. The only value `-` stands for standard input, unless `--` makes it literal.
+    pub(crate) fn new(mut command: Command, options: Options) -> Self {
+        if let Command::Publish(publish) = &mut command
+            && publish.values == ["-"]
+            && !env::args_os().any(|argument| argument == "--")
+        {
+            publish.values.clear();
+        }
+        Self { command, options }
+    }
+
     /// Refuses what the parser cannot know to be wrong.
     pub(crate) fn check(&self, to_terminal: bool) -> Result<(), Failure> {
+        if matches!(&self.command, Command::Publish(publish) if publish.raw && !publish.values.is_empty()) {
+            return Err(Failure::usage(
+                "--raw publishes standard input; leave out the values",
+            ));
+        }
         let Command::Tail(tail) = &self.command else {
             return Ok(());
         };

@@ -76,22 +76,28 @@ impl Connection {
                 ));
             }
         };
-        let has_token = self.token.is_some() || self.token_file.is_some();
-        builder.connect().await.map_err(|error| {
-            if !has_token
-                && matches!(
-                    error,
-                    ConnectError::Refused {
-                        code: ErrorCode::Unauthenticated,
-                        ..
-                    }
-                )
-            {
-                Failure::permanent("the broker asks for a token; give one with --token-file or FELIX_TOKEN")
-            } else {
-                error.into()
+        builder.connect().await.map_err(|error| self.explain(error))
+    }
+
+    /// A long-running client waits for a usable token. For one command, the same token would fail again.
+    fn explain(&self, error: ConnectError) -> Failure {
+        match (&error, &self.token, &self.token_file) {
+            (ConnectError::Token { reason, .. }, Some(_), _) => {
+                Failure::usage(format!("--token (FELIX_TOKEN) cannot be used: {reason}"))
             }
-        })
+            (ConnectError::Token { .. }, None, _) => {
+                Failure::permanent(format!("{error}; check --token-file (FELIX_TOKEN_FILE)"))
+            }
+            (
+                ConnectError::Refused {
+                    code: ErrorCode::Unauthenticated,
+                    ..
+                },
+                None,
+                None,
+            ) => Failure::permanent("the broker asks for a token; give one with --token-file or FELIX_TOKEN"),
+            _ => error.into(),
+        }
     }
 
     pub(crate) fn ca_file(&self) -> PathBuf {

@@ -1,13 +1,14 @@
 //! Makes foreign bytes safe to print. This is done for pipes too, since most of them end at a terminal.
 
-use serde::Serialize;
+use felix_text::BYTE_ORDER_MARK;
+use serde::{Serialize, de::IgnoredAny};
 
 /// Control characters, and those that break a line or change the direction of the text around them.
 fn is_unsafe(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// One line of text. Backslashes stay as they are, so that a value which is JSON can be piped to `jq`.
+/// One line of text. Backslashes stay as they are.
 pub(crate) fn text(bytes: impl AsRef<[u8]>) -> String {
     let mut safe = String::with_capacity(bytes.as_ref().len());
     for chunk in bytes.as_ref().utf8_chunks() {
@@ -25,18 +26,30 @@ pub(crate) fn text(bytes: impl AsRef<[u8]>) -> String {
     safe
 }
 
-/// One line of JSON, with its line feed. JSON itself escapes only the characters below the space.
+/// A record's value on one line. If it is JSON, it stays JSON with the same meaning, so that it can be piped to `jq`.
+pub(crate) fn value(bytes: &[u8]) -> String {
+    let json = str::from_utf8(bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes))
+        .ok()
+        .filter(|value| value.contains(is_unsafe) && serde_json::from_str::<IgnoredAny>(value).is_ok());
+    json.map_or_else(|| text(bytes), safe_json)
+}
+
+/// One line of JSON, with its line feed.
 pub(crate) fn json_line(value: &impl Serialize) -> String {
-    let json = serde_json::to_string(value).expect("the keys of all our maps are strings");
+    safe_json(&serde_json::to_string(value).expect("the keys of all our maps are strings")) + "\n"
+}
+
+/// In valid JSON, characters below the space are white space between tokens. All other unsafe ones are inside strings.
+fn safe_json(json: &str) -> String {
     let mut safe = String::with_capacity(json.len() + 1);
-    for character in json.chars() {
+    for character in json.chars().filter(|character| *character >= ' ') {
         if is_unsafe(character) {
             safe += &format!("\\u{:04x}", u32::from(character));
         } else {
             safe.push(character);
         }
     }
-    safe + "\n"
+    safe
 }
 
 #[cfg(test)]
@@ -56,5 +69,13 @@ mod tests {
         let line = json_line(&all);
         assert!(!line.trim_end().contains(is_unsafe));
         assert_eq!(serde_json::from_str::<String>(&line).unwrap(), all);
+    }
+
+    #[test]
+    fn a_value_that_is_json_stays_json() {
+        let indented = "\u{feff}{\r\n\t\"a\": [1.0, \"\\n\u{7f}\u{2028}\"]\r\n}\r\n";
+        assert_eq!(value(indented.as_bytes()), r#"{"a": [1.0, "\n\u007f\u2028"]}"#);
+        assert_eq!(value(b"1\n2"), r"1\n2");
+        assert_eq!(value(b"\"a\tb\""), r#""a\tb""#);
     }
 }

@@ -37,12 +37,12 @@ impl Exit {
     }
 }
 
+/// Never `Unknown`: that code is about records that were sent, which only `publish` knows of.
 impl From<ErrorKind> for Exit {
     fn from(kind: ErrorKind) -> Self {
         match kind {
-            ErrorKind::Retry => Self::Retry,
+            ErrorKind::Retry | ErrorKind::Unknown => Self::Retry,
             ErrorKind::DoNotRetry => Self::Final,
-            ErrorKind::Unknown => Self::Unknown,
         }
     }
 }
@@ -78,6 +78,11 @@ impl Failure {
     pub(crate) fn interrupted() -> Self {
         Self::new(Exit::Interrupted, "interrupted")
     }
+
+    /// Says what failed, before the reason.
+    pub(crate) fn context(self, what: &str) -> Self {
+        Self::new(self.exit, format!("{what}: {}", self.message))
+    }
 }
 
 macro_rules! from_client_errors {
@@ -90,3 +95,23 @@ macro_rules! from_client_errors {
     )+};
 }
 from_client_errors!(ConnectError, MetadataError, PublishError, SubscribeError);
+
+#[cfg(test)]
+mod tests {
+    use felix_client::ErrorCode;
+
+    use super::*;
+
+    #[test]
+    fn a_failed_log_leaves_nothing_unknown_if_nothing_was_sent() {
+        let (code, message) = (ErrorCode::LogFailed, String::new());
+        assert_eq!(
+            Failure::from(PublishError::Refused { code, detail: 0 }).exit,
+            Exit::Retry
+        );
+        assert_eq!(
+            Failure::from(SubscribeError::Refused { code, message }).exit,
+            Exit::Retry
+        );
+    }
+}

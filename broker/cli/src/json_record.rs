@@ -3,8 +3,13 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use felix_client::{Nanos, Received, Record};
+use felix_text::BYTE_ORDER_MARK;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
+
+/// For input that is JSON, but not of this shape.
+const OTHER_JSON: &str =
+    "--from-json reads what tail --json prints; to publish each line as it is, leave the flag out";
 
 #[derive(Default, Deserialize, Serialize)]
 #[serde(
@@ -74,6 +79,23 @@ impl JsonRecord {
         }
     }
 
+    /// `None` for a blank line. Any line may begin with a byte order mark, as in concatenated files.
+    pub(crate) fn parse(line: &[u8]) -> Result<Option<Self>, String> {
+        let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+        if line.trim_ascii().is_empty() {
+            return Ok(None);
+        }
+        serde_json::from_slice(line).map(Some).map_err(|error| {
+            // The parser sees one line at a time, so its own count of lines would mislead.
+            let reason = error.to_string().replace(" at line 1 column ", " at column ");
+            if error.is_data() {
+                format!("{reason}; {OTHER_JSON}")
+            } else {
+                format!("{reason}; write each record as JSON on one line")
+            }
+        })
+    }
+
     /// The record to publish. The broker gives it a new shard and offset.
     pub(crate) fn to_record(&self, default_key: Option<&[u8]>) -> Result<Record<'_>, String> {
         let key = decode("key", &self.key, &self.key_base64)?.or_else(|| default_key.map(<[u8]>::to_vec));
@@ -82,7 +104,7 @@ impl JsonRecord {
             (Some(key), Some(value), false) => Record::new(value).key(key),
             (None, Some(value), false) => Record::new(value),
             (Some(key), None, true) => Record::deletion(key),
-            (_, None, false) => return Err("give value or valueBase64".to_owned()),
+            (_, None, false) => return Err(format!("give value or valueBase64; {OTHER_JSON}")),
             (_, _, true) => return Err("with deletes, give a key and no value".to_owned()),
         };
         for header in &self.headers {

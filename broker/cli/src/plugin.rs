@@ -46,7 +46,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         cluster,
         service_account,
     } = arguments;
-    let request = Request { command, options };
+    let request = Request::new(command, options);
     request.check(io::stdout().is_terminal())?;
     let identity = Identity::choose(&request.command, service_account)?;
     let cluster = stop.guard(Cluster::find(&kubectl, cluster.as_deref())).await?;

@@ -62,7 +62,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         connection,
     } = arguments;
     let (request, relayed) = match task {
-        Task::Command(command) => (Request { command, options }, None),
+        Task::Command(command) => (Request::new(command, options), None),
         Task::Relay => relay::receive(stop.clone()).map(|(request, input)| (request, Some(input)))?,
         Task::Idle { seconds } => {
             tokio::time::timeout(Duration::from_secs(seconds), stop.requested())

@@ -1,5 +1,6 @@
 //! `felix publish`: sends records without waiting for each, stops at the first failure, and always says what was acknowledged.
 
+mod line_set;
 mod lines;
 mod tally;
 
@@ -17,7 +18,7 @@ use crate::{
     output,
     stop::Stop,
 };
-use lines::Lines;
+use lines::{Format, Lines};
 use tally::Tally;
 
 /// Bounds of what may be unanswered, for all shards together.
@@ -35,21 +36,31 @@ pub(crate) async fn run(
     stop: &Stop,
 ) -> Result<(), Failure> {
     let mut tally = Tally::default();
+    let mut lines_done = 0;
     let ended = async {
         let client = stop.guard(connection.client(options)).await?;
         let open = async {
             // A refusal of this request has the broker's own explanation.
             client.metadata(&flags.stream).await?;
-            Ok(client.publisher(&flags.stream).open().await?)
+            let opened = client.publisher(&flags.stream).open().await;
+            opened.map_err(|error| Failure::from(error).context("nothing was sent"))
         };
         let ended = match stop.guard(open).await {
-            Ok(publisher) => Sender::new(flags, publisher, &mut tally).run(input, stop).await,
+            Ok(publisher) => {
+                let mut sender = Sender::new(flags, publisher, &mut tally);
+                let ended = sender.run(input, stop).await;
+                lines_done = sender.lines_done;
+                ended
+            }
             Err(failure) => Err(failure),
         };
         client.close().await;
         ended
     }
     .await;
+    if ended.is_err() {
+        tally.unsent_from(lines_done + 1);
+    }
     let summary = if options.json {
         escape::json_line(&tally)
     } else {
@@ -59,18 +70,27 @@ pub(crate) async fn run(
     if !matches!(output::write(summary).await, Ok(true)) {
         output::note(&tally.to_string());
     }
-    tally.failure.map_or(ended, Err)
+    if !options.json {
+        tally.notes().for_each(|note| output::note(&note));
+    }
+    tally.outcome(ended)
 }
 
 struct Sender<'a> {
     flags: &'a Publish,
     publisher: Publisher,
-    /// With the size of each record in bytes, in the order of the input.
-    unanswered: VecDeque<(Ack, usize)>,
+    /// In the order of the input.
+    unanswered: VecDeque<Sent>,
     unanswered_bytes: usize,
-    /// Number of lines or arguments so far.
-    items: u64,
+    /// Number of lines or arguments that were sent or skipped.
+    lines_done: u64,
     tally: &'a mut Tally,
+}
+
+struct Sent {
+    ack: Ack,
+    line: u64,
+    bytes: usize,
 }
 
 impl<'a> Sender<'a> {
@@ -80,12 +100,12 @@ impl<'a> Sender<'a> {
             publisher,
             unanswered: VecDeque::new(),
             unanswered_bytes: 0,
-            items: 0,
+            lines_done: 0,
             tally,
         }
     }
 
-    async fn run(mut self, input: impl FnOnce() -> Input, stop: &Stop) -> Result<(), Failure> {
+    async fn run(&mut self, input: impl FnOnce() -> Input, stop: &Stop) -> Result<(), Failure> {
         let ended = if self.flags.values.is_empty() {
             stop.guard(self.send_input(input(), stop)).await
         } else {
@@ -100,9 +120,10 @@ impl<'a> Sender<'a> {
             () = answers => {}
             () = given_up(stop) => {}
         }
-        for (ack, _) in self.unanswered {
+        for Sent { ack, line, .. } in self.unanswered.drain(..) {
             let reason = "interrupted before the broker answered".to_owned();
             self.tally.count(
+                line,
                 &ack.try_take()
                     .unwrap_or(Err(PublishError::OutcomeUnknown { reason })),
             );
@@ -118,7 +139,11 @@ impl<'a> Sender<'a> {
     }
 
     async fn send_input(&mut self, mut input: Input, stop: &Stop) -> Result<(), Failure> {
-        let mut lines = Lines::new(self.flags.raw);
+        let mut lines = Lines::new(match (self.flags.raw, self.flags.from_json) {
+            (true, _) => Format::Raw,
+            (false, true) => Format::JsonLines,
+            (false, false) => Format::Lines,
+        });
         loop {
             // Answers are taken meanwhile, so that a failure is told while the input is quiet.
             let chunk = tokio::select! {
@@ -127,13 +152,13 @@ impl<'a> Sender<'a> {
                 chunk = input.next(stop) => chunk?,
             };
             let Some(chunk) = chunk else { break };
-            for line in lines.push(&chunk)? {
+            for line in lines.push(&chunk).map_err(|failure| self.not_sent(failure))? {
                 self.send(&line).await?;
             }
             // While input and answers are always ready, nothing else gives Ctrl-C its turn.
             tokio::task::yield_now().await;
         }
-        match lines.finish() {
+        match lines.finish().map_err(|failure| self.not_sent(failure))? {
             Some(rest) => self.send(&rest).await,
             None => Ok(()),
         }
@@ -143,23 +168,27 @@ impl<'a> Sender<'a> {
         while self.unanswered.len() >= UNANSWERED_RECORDS || self.unanswered_bytes >= UNANSWERED_BYTES {
             self.take_answer().await?;
         }
-        self.items += 1;
         let sent = self.parse_and_send(item).await;
-        sent.map_err(|failure| {
-            Failure::new(
-                failure.exit,
-                format!("record {} was not sent: {}", self.items, failure.message),
-            )
-        })
+        sent.map_err(|failure| self.not_sent(failure))?;
+        self.lines_done += 1;
+        Ok(())
+    }
+
+    fn not_sent(&self, failure: Failure) -> Failure {
+        failure.context(&format!("record {} was not sent", self.lines_done + 1))
     }
 
     async fn parse_and_send(&mut self, item: &[u8]) -> Result<(), Failure> {
+        let line = self.lines_done + 1;
         let key = self.flags.key.as_deref().map(OsStrExt::as_bytes);
         let json: JsonRecord;
         let mut record = if self.flags.from_json {
-            json = serde_json::from_slice(item).map_err(|error| Failure::permanent(error.to_string()))?;
+            let Some(parsed) = JsonRecord::parse(item).map_err(Failure::permanent)? else {
+                return Ok(());
+            };
+            json = parsed;
             if json.gap.is_some() {
-                output::note(&format!("the input has a gap at line {}", self.items));
+                output::note(&format!("the input has a gap at line {line}"));
                 return Ok(());
             }
             json.to_record(key).map_err(Failure::permanent)?
@@ -179,8 +208,8 @@ impl<'a> Sender<'a> {
             record = record.header(name, value);
             bytes += name.len() + value.len();
         }
-        self.unanswered
-            .push_back((self.publisher.send(record).await?, bytes));
+        let ack = self.publisher.send(record).await?;
+        self.unanswered.push_back(Sent { ack, line, bytes });
         self.unanswered_bytes += bytes;
         Ok(())
     }
@@ -195,13 +224,13 @@ impl<'a> Sender<'a> {
 
     /// Waits for the oldest answer, for ever if none is due. The future may be dropped.
     async fn take_answer(&mut self) -> Result<(), PublishError> {
-        let Some((ack, bytes)) = self.unanswered.front_mut() else {
+        let Some(sent) = self.unanswered.front_mut() else {
             return std::future::pending().await;
         };
-        let answer = ack.await;
-        self.unanswered_bytes -= *bytes;
+        let answer = (&mut sent.ack).await;
+        self.unanswered_bytes -= sent.bytes;
+        self.tally.count(sent.line, &answer);
         self.unanswered.pop_front();
-        self.tally.count(&answer);
         answer.map(drop)
     }
 }

@@ -7,6 +7,7 @@ use std::{mem, time::Duration};
 use felix_client::{
     Client, Delivery, ErrorCode, Nanos, SlowPolicy, Start, StreamClass, SubscribeError, Subscription,
 };
+use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -75,6 +76,16 @@ impl<'a> Reader<'a> {
         } else {
             Origin::Latest
         };
+        // The broker takes a time in the future for the next record, which would be older than that time.
+        if let Some(Origin::Time(time)) = flags.from
+            && let Ok(wait) = Duration::try_from(time.duration_since(Timestamp::now()))
+            && !flags.exit
+        {
+            if !flags.quiet {
+                output::note(&format!("waiting until {time:.0}"));
+            }
+            sleep(wait).await;
+        }
         let (start, words) = start(flags.from.unwrap_or(usual));
         let subscription = builder.clone().start(start).open().await?;
         let mut ends = None;

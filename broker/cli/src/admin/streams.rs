@@ -82,10 +82,15 @@ fn row(stream: &Value, now: Timestamp) -> Vec<String> {
         .find(|state| *state != "open");
     let damaged = shards.iter().any(|shard| !items(&shard["damaged"]).is_empty());
     // The offsets of a quorum shard leap when it goes on after a loss.
-    let has_leapt = stream["spec"]["class"] == "quorum" && stream["losses"].is_number();
+    let is_quorum = stream["spec"]["class"] == "quorum";
+    let has_leapt = is_quorum && stream["losses"].is_number();
     let records = (!has_leapt).then(|| sum("nextOffset").saturating_sub(sum("firstOffset")));
     row.extend([
-        cell(&records.into()),
+        match records {
+            // Each election takes an offset, too.
+            Some(offsets @ 1..) if is_quorum => format!("<={offsets}"),
+            Some(_) | None => cell(&records.into()),
+        },
         memory_size(sum("bytes")),
         cell(&age.into()),
         not_open
@@ -127,5 +132,13 @@ mod tests {
             ["3", "none=1"]
         );
         assert_eq!(places(&[json!({"state": "open"})]), None);
+    }
+
+    #[test]
+    fn the_records_of_a_quorum_stream_are_an_upper_bound() {
+        for (class, records) in [("durable", "3"), ("quorum", "<=3")] {
+            let stream = json!({"spec": {"class": class}, "shards": [{"firstOffset": 2, "nextOffset": 5}]});
+            assert_eq!(row(&stream, Timestamp::UNIX_EPOCH)[3], records);
+        }
     }
 }

@@ -1,39 +1,57 @@
-//! Cuts chunks of input into records. Only the line feed is taken away; an empty line is an empty record.
+//! Cuts chunks of input into records. LF or CRLF ends a line, and an empty line is an empty record.
 
 use std::mem;
 
+use felix_text::BYTE_ORDER_MARK;
 use felix_wire::MAX_BATCH_BYTES;
 
 use crate::exit::Failure;
 
-/// The largest record that any broker takes fits, also in base64.
-const MAX_LINE_BYTES: usize = MAX_BATCH_BYTES / 2 * 3;
+/// JSON writes a control character with so many bytes, as in `\u0000`.
+const JSON_GROWTH: usize = 6;
+
+/// How the input holds its records.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Format {
+    /// The whole input is one record, byte for byte.
+    Raw,
+    Lines,
+    JsonLines,
+}
 
 pub(super) struct Lines {
-    /// The whole input is one record.
-    raw: bool,
+    format: Format,
     open: Vec<u8>,
+    is_first: bool,
 }
 
 impl Lines {
-    pub(super) fn new(raw: bool) -> Self {
+    pub(super) fn new(format: Format) -> Self {
         Self {
-            raw,
+            format,
             open: Vec::new(),
+            is_first: true,
         }
     }
 
-    /// Returns the lines that this chunk completes.
+    /// Returns the lines that this chunk completes. A failure is about the next line.
     pub(super) fn push(&mut self, chunk: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
-        if self.open.len() > MAX_LINE_BYTES {
+        let growth = if self.format == Format::JsonLines {
+            JSON_GROWTH
+        } else {
+            1
+        };
+        if self.open.len() > MAX_BATCH_BYTES * growth {
             return Err(Failure::permanent(
-                "the next record is larger than any broker takes; divide it",
+                "it is larger than any broker takes; divide it",
             ));
         }
         let mut lines = Vec::new();
-        for (index, part) in chunk.split(|byte| *byte == b'\n' && !self.raw).enumerate() {
+        let is_raw = self.format == Format::Raw;
+        for (index, part) in chunk.split(|byte| *byte == b'\n' && !is_raw).enumerate() {
             if index > 0 {
-                lines.push(mem::take(&mut self.open));
+                self.open.pop_if(|last| *last == b'\r');
+                lines.push(self.take_line()?);
             }
             self.open.extend_from_slice(part);
         }
@@ -41,8 +59,26 @@ impl Lines {
     }
 
     /// The record that the end of the input completes.
-    pub(super) fn finish(self) -> Option<Vec<u8>> {
-        (self.raw || !self.open.is_empty()).then_some(self.open)
+    pub(super) fn finish(mut self) -> Result<Option<Vec<u8>>, Failure> {
+        if self.format == Format::Raw {
+            return Ok(Some(self.open));
+        }
+        Ok(Some(self.take_line()?).filter(|rest| !rest.is_empty()))
+    }
+
+    fn take_line(&mut self) -> Result<Vec<u8>, Failure> {
+        let mut line = mem::take(&mut self.open);
+        if mem::take(&mut self.is_first) {
+            if felix_text::is_utf16(&line) {
+                return Err(Failure::permanent(
+                    "the input is in UTF-16; convert it with iconv -f UTF-16 -t UTF-8",
+                ));
+            }
+            if line.starts_with(BYTE_ORDER_MARK) {
+                line.drain(..BYTE_ORDER_MARK.len());
+            }
+        }
+        Ok(line)
     }
 }
 
@@ -58,24 +94,55 @@ pub(super) fn split_key<'a>(line: &'a [u8], delimiter: &[u8]) -> Option<(&'a [u8
 mod tests {
     use super::*;
 
+    fn cut(format: Format, input: &[u8], chunk_bytes: usize) -> Result<Vec<Vec<u8>>, Failure> {
+        let (mut lines, mut found) = (Lines::new(format), Vec::new());
+        for chunk in input.chunks(chunk_bytes) {
+            found.extend(lines.push(chunk)?);
+        }
+        found.extend(lines.finish()?);
+        Ok(found)
+    }
+
     #[test]
     fn the_size_of_chunks_does_not_matter() {
-        let input = b"one\n\ntwo\r\nrest";
+        let input = "\u{feff}one\n\ntwo\r\n\r\n\u{feff}a\rb\r\r\nrest".as_bytes();
         for size in 1..=input.len() {
-            let mut lines = Lines::new(false);
-            let mut found: Vec<_> = input
-                .chunks(size)
-                .flat_map(|chunk| lines.push(chunk).unwrap())
-                .collect();
-            found.extend(lines.finish());
-            assert_eq!(found, [&b"one"[..], b"", b"two\r", b"rest"]);
+            let expected = ["one", "", "two", "", "\u{feff}a\rb\r", "rest"];
+            assert_eq!(
+                cut(Format::Lines, input, size).unwrap(),
+                expected.map(str::as_bytes)
+            );
+            assert_eq!(cut(Format::Raw, input, size).unwrap(), [input]);
         }
     }
 
     #[test]
-    fn a_line_without_end_is_refused() {
-        let mut lines = Lines::new(false);
-        let chunk = vec![0; 1 << 20];
-        assert!((0..32).any(|_| lines.push(&chunk).is_err()));
+    fn a_byte_order_mark_alone_is_no_record() {
+        assert!(cut(Format::Lines, BYTE_ORDER_MARK, 1).unwrap().is_empty());
+    }
+
+    #[test]
+    fn utf16_is_refused() {
+        for input in [&b"\xff\xfea\0\n\0"[..], b"\xfe\xff\0a"] {
+            assert!(
+                cut(Format::Lines, input, 1)
+                    .unwrap_err()
+                    .message
+                    .contains("UTF-16")
+            );
+        }
+    }
+
+    #[test]
+    fn a_line_may_be_as_long_as_the_largest_record_in_its_format() {
+        for (format, limit) in [
+            (Format::Lines, MAX_BATCH_BYTES),
+            (Format::JsonLines, MAX_BATCH_BYTES * r"\u0000".len()),
+        ] {
+            let mut lines = Lines::new(format);
+            lines.open = vec![0; limit];
+            assert!(lines.push(b"x").is_ok());
+            assert!(lines.push(b"x").is_err());
+        }
     }
 }

@@ -1,24 +1,29 @@
-//! What became of the records that `publish` has sent.
+//! What became of the lines that `publish` was given. Arguments count as lines, and the first is line 1.
 
 use std::fmt;
 
 use felix_client::{ErrorKind, PublishError, Reached, Receipt};
 use serde::Serialize;
 
+use super::line_set::LineSet;
 use crate::exit::{Exit, Failure};
 
+/// Sending stops at the first failed answer, so the sets have no more ranges than records may be unanswered.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Tally {
     acknowledged: u64,
     not_stored: u64,
     unknown: u64,
-    /// Number of the first record that failed, from 1. Later ones may have been acknowledged.
+    /// The line of the first record that was sent and failed. Later ones may have been acknowledged.
     first_failed: Option<u64>,
     last: Option<Place>,
-    /// The failure that decides the exit code.
+    /// Those that failed for certain, and those that were never sent.
+    lines_not_stored: LineSet,
+    lines_unknown: LineSet,
+    /// The worst answer.
     #[serde(skip)]
-    pub(super) failure: Option<Failure>,
+    failure: Option<Failure>,
 }
 
 #[derive(Serialize)]
@@ -26,11 +31,13 @@ struct Place {
     shard: u32,
     offset: u64,
     synced: bool,
+    #[serde(skip)]
+    is_replicated: bool,
 }
 
 impl Tally {
-    /// Takes the answers in the order of the records.
-    pub(super) fn count(&mut self, answer: &Result<Receipt, PublishError>) {
+    /// Takes the answers in the order of the lines.
+    pub(super) fn count(&mut self, line: u64, answer: &Result<Receipt, PublishError>) {
         match answer {
             Ok(receipt) => {
                 self.acknowledged += 1;
@@ -38,25 +45,62 @@ impl Tally {
                     shard: receipt.shard,
                     offset: receipt.offset,
                     synced: receipt.reached >= Reached::Synced,
+                    is_replicated: receipt.reached >= Reached::Quorum,
                 });
             }
-            Err(error) => self.count_failure(error),
+            Err(error) => self.count_failure(line, error),
         }
     }
 
-    /// An unknown outcome goes before all others, because a script that tries again may then store records twice.
-    fn count_failure(&mut self, error: &PublishError) {
-        self.first_failed.get_or_insert(self.acknowledged + 1);
-        let so_far = self.failure.as_ref().map(|failure| failure.exit);
-        let (count, is_worse) = match error.kind() {
-            ErrorKind::Unknown => (&mut self.unknown, so_far != Some(Exit::Unknown)),
-            ErrorKind::DoNotRetry => (&mut self.not_stored, matches!(so_far, None | Some(Exit::Retry))),
-            ErrorKind::Retry => (&mut self.not_stored, so_far.is_none()),
-        };
-        *count += 1;
-        if is_worse {
-            self.failure = Some(error.clone().into());
+    /// Notes, after the last answer, that nothing was sent from this line on.
+    pub(super) fn unsent_from(&mut self, line: u64) {
+        self.lines_not_stored.push_rest(line);
+    }
+
+    /// The lines that were not acknowledged, for standard error.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        [
+            ("not stored", &self.lines_not_stored),
+            ("unknown", &self.lines_unknown),
+        ]
+        .into_iter()
+        .filter(|(_, lines)| !lines.is_empty())
+        .map(|(outcome, lines)| format!("lines {outcome}: {lines}"))
+    }
+
+    /// The worse of the answers' failure and of what ended the sending.
+    pub(super) fn outcome(self, sending: Result<(), Failure>) -> Result<(), Failure> {
+        let failures = self.failure.into_iter().chain(sending.err());
+        failures.reduce(worse).map_or(Ok(()), Err)
+    }
+
+    fn count_failure(&mut self, line: u64, error: &PublishError) {
+        self.first_failed.get_or_insert(line);
+        let mut failure = Failure::from(error.clone());
+        if error.kind() == ErrorKind::Unknown {
+            self.unknown += 1;
+            self.lines_unknown.push(line);
+            failure.exit = Exit::Unknown;
+        } else {
+            self.not_stored += 1;
+            self.lines_not_stored.push(line);
         }
+        self.failure = self.failure.take().into_iter().chain([failure]).reduce(worse);
+    }
+}
+
+/// An unknown outcome goes before all others, because a script that tries again may then store records twice.
+fn worse(first: Failure, second: Failure) -> Failure {
+    let rank = |failure: &Failure| match failure.exit {
+        Exit::Unknown => 3,
+        Exit::Final | Exit::Usage => 2,
+        Exit::Retry => 1,
+        Exit::Done | Exit::Interrupted => 0,
+    };
+    if rank(&second) > rank(&first) {
+        second
+    } else {
+        first
     }
 }
 
@@ -72,9 +116,14 @@ impl fmt::Display for Tally {
             shard,
             offset,
             synced,
+            is_replicated,
         }) = self.last
         {
-            let safety = if synced { "on disk" } else { "in memory" };
+            let safety = match (is_replicated, synced) {
+                (true, _) => "on the disks of a quorum",
+                (false, true) => "on disk",
+                (false, false) => "in memory",
+            };
             write!(f, " ({safety}){which} at offset {offset} of shard {shard}")?;
         }
         if let Some(first) = self.first_failed {
@@ -92,32 +141,64 @@ impl fmt::Display for Tally {
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_worst_answer_decides() {
-        let stored = Ok(Receipt {
+    const NOT_SENT: Result<Receipt, PublishError> = Err(PublishError::NotSent {
+        reason: String::new(),
+    });
+
+    fn stored(reached: Reached) -> Result<Receipt, PublishError> {
+        Ok(Receipt {
             shard: 1,
             offset: 7,
-            reached: Reached::Synced,
-        });
-        let not_sent = Err(PublishError::NotSent {
-            reason: String::new(),
-        });
+            reached,
+        })
+    }
+
+    #[test]
+    fn the_worst_answer_decides() {
         let mut tally = Tally::default();
-        for (answer, exit) in [
-            (&stored, None),
-            (&not_sent, Some(Exit::Retry)),
-            (&Err(PublishError::Closed), Some(Exit::Final)),
-            (&not_sent, Some(Exit::Final)),
-            (&Err(PublishError::NewIncarnation), Some(Exit::Unknown)),
-            (&Err(PublishError::Closed), Some(Exit::Unknown)),
-            (&stored, Some(Exit::Unknown)),
-        ] {
-            tally.count(answer);
+        let answers = [
+            (stored(Reached::Synced), None),
+            (NOT_SENT, Some(Exit::Retry)),
+            (Err(PublishError::Closed), Some(Exit::Final)),
+            (NOT_SENT, Some(Exit::Final)),
+            (Err(PublishError::NewIncarnation), Some(Exit::Unknown)),
+            (Err(PublishError::Closed), Some(Exit::Unknown)),
+            (stored(Reached::Synced), Some(Exit::Unknown)),
+        ];
+        for (line, (answer, exit)) in (1..).zip(answers) {
+            tally.count(line, &answer);
             assert_eq!(tally.failure.as_ref().map(|failure| failure.exit), exit);
         }
         assert_eq!(
             tally.to_string(),
             "2 records acknowledged (on disk), the last at offset 7 of shard 1; 4 not stored and 1 unknown, beginning with record 2"
         );
+        tally.unsent_from(8);
+        assert_eq!(
+            Vec::from_iter(tally.notes()),
+            ["lines not stored: 2-4,6,8-", "lines unknown: 5"]
+        );
+        let json = serde_json::to_string(&tally).unwrap();
+        let lines = r#""linesNotStored":[{"from":2,"to":4},{"from":6,"to":6},{"from":8,"to":null}],"linesUnknown":[{"from":5,"to":5}]"#;
+        assert!(json.contains(lines), "{json}");
+    }
+
+    #[test]
+    fn a_line_that_can_never_be_sent_goes_before_a_retry_and_ctrl_c_behind_it() {
+        for (sending, exit) in [
+            (Failure::permanent(""), Exit::Final),
+            (Failure::interrupted(), Exit::Retry),
+        ] {
+            let mut tally = Tally::default();
+            tally.count(1, &NOT_SENT);
+            assert_eq!(tally.outcome(Err(sending)).unwrap_err().exit, exit);
+        }
+    }
+
+    #[test]
+    fn a_quorum_is_told_from_one_disk() {
+        let mut tally = Tally::default();
+        tally.count(1, &stored(Reached::Quorum));
+        assert!(tally.to_string().contains("(on the disks of a quorum)"));
     }
 }

@@ -18,7 +18,7 @@ pub(super) fn record(record: &Received, flags: &Tail, json: bool) -> Vec<u8> {
         None if flags.verbose => details(record),
         None => String::new(),
     };
-    (before + &escape::text(&record.value) + "\n").into_bytes()
+    (before + &escape::value(&record.value) + "\n").into_bytes()
 }
 
 fn details(record: &Received) -> String {

@@ -160,5 +160,88 @@ async fn exit_codes_tell_final_from_retry() {
         "publish orders one --timeout 100ms -a {}",
         silent.local_addr().unwrap()
     );
-    assert_eq!(broker.felix(&line).ends(3).await.text, "0 records acknowledged\n");
+    let ended = broker.felix(&line).ends(3).await.noted("lines not stored: 1-\n");
+    assert_eq!(ended.text, "0 records acknowledged\n");
+}
+
+#[tokio::test]
+async fn files_saved_on_windows_are_taken() {
+    let broker = Broker::start().await;
+    let saved = |text: &[u8]| {
+        format!(
+            "\u{feff}{}\r\n",
+            str::from_utf8(text).unwrap().replace('\n', "\r\n")
+        )
+    };
+    let (ca, token) = (
+        tempfile::NamedTempFile::new().unwrap(),
+        tempfile::NamedTempFile::new().unwrap(),
+    );
+    std::fs::write(&ca, saved(broker.0.ca_pem())).unwrap();
+    std::fs::write(&token, saved(broker.0.admin_token().as_bytes())).unwrap();
+    let files = format!(
+        "--ca {} --admin-api-token-file {}",
+        ca.path().display(),
+        token.path().display()
+    );
+    broker.felix(&format!("streams {files}")).ends(0).await;
+    broker.client().ca_file(ca.path()).connect().await.unwrap();
+    for (flags, input) in [
+        ("", "a\n\nb"),
+        (
+            " --from-json",
+            "\n{\"value\":\"c\"}\n \n\u{feff}{\"value\":\"d\"}\n",
+        ),
+    ] {
+        let publish = broker.felix(&format!("publish orders {files}{flags}"));
+        publish.fed(saved(input.as_bytes())).await.ends(0).await;
+    }
+    assert_eq!(
+        broker.felix("tail orders -e").ends(0).await.text,
+        "a\n\nb\nc\nd\n"
+    );
+}
+
+#[tokio::test]
+async fn a_dash_is_standard_input_unless_it_is_marked_as_a_value() {
+    for run in BOTH {
+        let broker = Broker::start().await;
+        run(&broker, "publish orders -").fed("a\n").await.ends(0).await;
+        run(&broker, "publish orders --raw -")
+            .fed("b")
+            .await
+            .ends(0)
+            .await;
+        run(&broker, "publish orders -- -").ends(0).await;
+        run(&broker, "publish orders --raw c").ends(2).await;
+        assert_eq!(broker.felix("tail orders -e").ends(0).await.text, "a\nb\n-\n");
+    }
+}
+
+#[tokio::test]
+async fn a_partial_failure_names_the_lines_to_send_again() {
+    let broker = Broker::start().await;
+    let log = broker.0.log_late();
+    broker.stream("late", json!({})).await;
+    let mut publish = broker.felix("publish late -J --from-json");
+    publish.write("{\"value\":\"a\"}\n\n").await;
+    broker.felix("tail late -o earliest -c 1").ends(0).await;
+    log.hold();
+    publish.write("{\"value\":\"b\"}\n{\"gap\":{}}\n").await;
+    publish.await_note("gap at line 4").await;
+    publish.ctrl_c();
+    publish.await_note("Ctrl-C again").await;
+    publish.ctrl_c();
+    let result = &publish.ends(4).await.json()[0];
+    log.go_on();
+    assert_eq!(result["linesUnknown"], json!([{ "from": 3, "to": 3 }]));
+    assert_eq!(result["linesNotStored"], json!([{ "from": 5, "to": null }]));
+
+    let publish = broker.felix("publish orders --from-json");
+    let ended = publish
+        .fed("{\"value\":\"a\"}\n\n{\"id\":1}\n")
+        .await
+        .ends(1)
+        .await;
+    ended.noted("lines not stored: 3-\n").noted("leave the flag out");
 }

@@ -142,3 +142,21 @@ async fn gaps_are_told_in_every_format_even_when_quiet() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_start_behind_the_end_names_the_shard_and_a_future_time_is_awaited() {
+    let broker = Broker::start().await;
+    broker.stream("wide", json!({ "shards": 2 })).await;
+    broker.felix("publish wide a b c").ends(0).await;
+    broker
+        .felix("tail wide -o 2")
+        .ends(3)
+        .await
+        .noted("shard 1 of wide");
+
+    let mut tail = broker.felix("tail orders -o 9000-01-01T00:00Z");
+    tail.await_note("waiting until 9000").await;
+    broker.felix("publish orders early").ends(0).await;
+    tail.ctrl_c();
+    assert_eq!(tail.ends(130).await.text, "");
+}

@@ -49,6 +49,13 @@ async fn a_token_comes_from_a_flag_or_a_file_and_refusals_are_final() {
         ),
         ("publish orders one".to_owned(), 1, "--token-file"),
         (format!("publish orders one --token {wrong}"), 1, "audience"),
+        ("publish orders one --token=".to_owned(), 2, "FELIX_TOKEN"),
+        (
+            "publish orders one --token=Bearer\ta.b.c".to_owned(),
+            2,
+            "FELIX_TOKEN",
+        ),
+        ("tail orders --token-file /dev/null".to_owned(), 1, "--token-file"),
         (format!("tail orders --token {good}"), 1, "Forbidden"),
     ] {
         broker.felix(&line).ends(code).await.noted(words).harmless();
