@@ -58,6 +58,6 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
     let broker = stop.guard(cluster.broker(&kubectl)).await?;
     let job = job::build(&cluster, &broker, &identity);
     let kubectl = kubectl.in_namespace(&job.namespace);
-    let pod = stop.guard(pod::find_or_start(&kubectl, &job)).await?;
+    let pod = stop.guard(pod::find_or_start(&kubectl, job, options)).await?;
     exec::run(&kubectl, &pod, &request, stop).await
 }

@@ -33,7 +33,7 @@ pub(super) async fn run(
     let name = temporary_name();
     let object = |kind: &str, mut spec: Value| {
         spec["clusterRef"] = json!({ "name": cluster.name });
-        json!({ "apiVersion": "felix.dev/v1alpha1", "kind": kind, "metadata": { "name": name }, "spec": spec })
+        json!({ "apiVersion": "felix.dev/v1alpha1", "kind": kind, "metadata": { "name": name, "labels": cluster.labels }, "spec": spec })
     };
     let ended = stop
         .guard(async {

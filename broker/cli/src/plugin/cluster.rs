@@ -1,6 +1,8 @@
 //! Finds the FelixCluster that is meant, and what a pod needs to reach its broker.
 
-use serde_json::Value;
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value};
 
 use super::kubectl::Kubectl;
 use crate::{
@@ -8,12 +10,19 @@ use crate::{
     json::{items, text},
 };
 
+const CLUSTERS: &str = "felixclusters.felix.dev";
+
+/// Most namespaces that a message suggests.
+const SUGGESTIONS: usize = 5;
+
 pub(super) struct Cluster {
     pub(super) name: String,
     pub(super) namespace: String,
     pub(super) uid: String,
     /// The pod whose admin API is asked: a ready one, if there is any.
     pub(super) admin_pod: String,
+    /// `spec.commonLabels`, which an admission policy may demand of each object.
+    pub(super) labels: Map<String, Value>,
 }
 
 pub(super) struct Broker {
@@ -24,10 +33,11 @@ pub(super) struct Broker {
 
 impl Cluster {
     pub(super) async fn find(kubectl: &Kubectl, wanted: Option<&str>) -> Result<Self, Failure> {
-        Self::choose(
-            items(&kubectl.get(&["felixclusters.felix.dev"]).await?["items"]),
-            wanted,
-        )
+        let found = kubectl.get(&[CLUSTERS]).await?;
+        match items(&found["items"]) {
+            [] => Err(none_here(kubectl).await),
+            all => Self::choose(all, wanted),
+        }
     }
 
     fn choose(all: &[Value], wanted: Option<&str>) -> Result<Self, Failure> {
@@ -35,14 +45,9 @@ impl Cluster {
             .iter()
             .map(|cluster| text(&cluster["metadata"]["name"]))
             .collect();
-        let index = match (wanted, names.len()) {
-            (_, 0) => {
-                return Err(Failure::permanent(
-                    "this namespace has no FelixCluster; choose another with --namespace",
-                ));
-            }
-            (None, count) => (count == 1).then_some(0),
-            (Some(wanted), _) => names.iter().position(|name| *name == wanted),
+        let index = match wanted {
+            None => (names.len() == 1).then_some(0),
+            Some(wanted) => names.iter().position(|name| *name == wanted),
         };
         let index = index.ok_or_else(|| {
             Failure::usage(format!("--cluster must name one of these: {}", names.join(", ")))
@@ -56,6 +61,10 @@ impl Cluster {
             namespace,
             uid,
             admin_pod,
+            labels: all[index]["spec"]["commonLabels"]
+                .as_object()
+                .cloned()
+                .unwrap_or_default(),
         })
     }
 
@@ -83,6 +92,32 @@ impl Cluster {
     }
 }
 
+/// Names the namespace that was tried and, if the user may list them, those that have a cluster.
+async fn none_here(kubectl: &Kubectl) -> Failure {
+    let (tried, everywhere) = tokio::join!(kubectl.namespace(), kubectl.get(&[CLUSTERS, "--all-namespaces"]));
+    let tried = tried.map_or_else(
+        || "this namespace".to_owned(),
+        |name| format!("the namespace {name}"),
+    );
+    let advice = match everywhere {
+        Err(_) => "choose another with --namespace".to_owned(),
+        Ok(found) if items(&found["items"]).is_empty() => {
+            "no other has one either; check --context".to_owned()
+        }
+        Ok(found) => {
+            let clusters = items(&found["items"]).iter();
+            let others: BTreeSet<_> = clusters
+                .map(|cluster| text(&cluster["metadata"]["namespace"]))
+                .collect();
+            format!(
+                "use --namespace {}",
+                Vec::from_iter(others.into_iter().take(SUGGESTIONS)).join(" or ")
+            )
+        }
+    };
+    Failure::permanent(format!("{tried} has no FelixCluster; {advice}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,6 +135,5 @@ mod tests {
             chosen(&all[..1], Some("b")),
             "--cluster must name one of these: a"
         );
-        assert!(chosen(&[], None).contains("--namespace"));
     }
 }

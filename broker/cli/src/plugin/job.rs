@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use twox_hash::XxHash64;
 
 use super::cluster::{Broker, Cluster};
-use crate::{command::Command, exit::Failure};
+use crate::{command::Command, exit::Failure, json::items};
 
 /// Where the broker's image has the program.
 pub(super) const PROGRAM: &str = "/usr/local/bin/felix";
@@ -13,6 +13,8 @@ pub(super) const LIFETIME_SECONDS: i64 = 3600;
 
 /// Its value is a hash of the Job, so that a pod is used again only for the same cluster, image and identity.
 const SHAPE_LABEL: &str = "felix.dev/cli";
+
+const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 /// A ServiceAccount.
 #[derive(Clone)]
@@ -72,21 +74,34 @@ pub(super) struct Job {
     pub(super) object: Value,
 }
 
+impl Job {
+    /// Asks the scheduler for another node than this one. It is no requirement, since there may be no other.
+    pub(super) fn avoid_node(&mut self, node: &str) {
+        let other =
+            json!({ "matchFields": [{ "key": "metadata.name", "operator": "NotIn", "values": [node] }] });
+        let affinity = &mut self.object["spec"]["template"]["spec"]["affinity"]["nodeAffinity"];
+        let preferred = &mut affinity[PREFERRED];
+        let mut terms = items(preferred).to_vec();
+        terms.push(json!({ "weight": 100, "preference": other }));
+        *preferred = terms.into();
+    }
+}
+
 pub(super) fn build(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Job {
     let namespace = identity
         .account()
         .and_then(|account| account.namespace.as_ref())
         .unwrap_or(&cluster.namespace);
     let pod = pod(cluster, broker, identity);
-    let shape = format!(
-        "{:016x}",
-        XxHash64::oneshot(0, format!("{pod}{}{}", broker.ca_pem, cluster.uid).as_bytes())
-    );
+    let mut labels = json!(cluster.labels);
+    let hashed = format!("{pod}{labels}{}{}", broker.ca_pem, cluster.uid);
+    let shape = format!("{:016x}", XxHash64::oneshot(0, hashed.as_bytes()));
+    labels["app.kubernetes.io/name"] = json!("felix-cli");
+    labels["felix.dev/cluster"] = json!(cluster.name);
+    labels[SHAPE_LABEL] = json!(shape);
     // The proxy of a service mesh does not carry QUIC.
-    let labels = json!({
-        "app.kubernetes.io/name": "felix-cli", "felix.dev/cluster": cluster.name, SHAPE_LABEL: shape,
-        "sidecar.istio.io/inject": "false", "istio.io/dataplane-mode": "none",
-    });
+    labels["sidecar.istio.io/inject"] = json!("false");
+    labels["istio.io/dataplane-mode"] = json!("none");
     let annotations = json!({ "felix.dev/ca": broker.ca_pem, "linkerd.io/inject": "disabled" });
     // An owner must be in the same namespace.
     let owners = (*namespace == cluster.namespace).then(|| {
@@ -133,6 +148,8 @@ fn pod(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Value {
     };
     // The certificate comes from an annotation, because its ConfigMap cannot be mounted in another namespace.
     let ca = json!({ "path": "ca.crt", "fieldRef": { "fieldPath": "metadata.annotations['felix.dev/ca']" } });
+    // Some admission policies demand probes. These are lenient, because a failed one would end running commands.
+    let probe = json!({ "exec": { "command": [PROGRAM, "--version"] }, "periodSeconds": 60, "timeoutSeconds": 30, "failureThreshold": 10 });
     let container = &broker.pod["containers"][0];
     json!({
         "restartPolicy": "Never",
@@ -150,6 +167,8 @@ fn pod(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Value {
             "imagePullPolicy": container["imagePullPolicy"],
             "securityContext": container["securityContext"],
             "command": [PROGRAM, "idle", LIFETIME_SECONDS.to_string()],
+            "livenessProbe": probe,
+            "readinessProbe": probe,
             "env": [
                 { "name": "FELIX_ADDRESS", "value": format!("{host}:5000") },
                 { "name": "FELIX_ADMIN_API", "value": format!("{admin_pod}.{name}-brokers.{namespace}.svc:8443") },
@@ -173,7 +192,12 @@ mod tests {
     fn job(identity: &Identity) -> Job {
         let [name, namespace, uid, admin_pod] = ["demo", "felix", "1", "demo-broker-0"].map(str::to_owned);
         let broker = Broker {
-            pod: json!({ "volumes": [{ "secret": "demo-admin-token" }] }),
+            pod: json!({
+                "volumes": [{ "secret": "demo-admin-token" }],
+                "nodeSelector": { "pool": "felix" },
+                "tolerations": [{ "key": "felix" }],
+                "affinity": { "nodeAffinity": { PREFERRED: [{ "weight": 1 }] } },
+            }),
             ca_pem: String::new(),
         };
         build(
@@ -182,6 +206,7 @@ mod tests {
                 namespace,
                 uid,
                 admin_pod,
+                labels: [("cost-centre".to_owned(), json!("7"))].into_iter().collect(),
             },
             &broker,
             identity,
@@ -207,5 +232,24 @@ mod tests {
         assert_eq!(job.namespace, "shop");
         assert!(job.object["metadata"]["ownerReferences"].is_null());
         assert!(job.object.to_string().contains(r#""audience":"demo.felix.svc""#));
+    }
+
+    #[test]
+    fn the_job_has_the_labels_and_the_nodes_of_its_cluster() {
+        let mut job = job(&Identity::Admin);
+        job.avoid_node("node-1");
+        let template = &job.object["spec"]["template"];
+        for object in [&job.object, template] {
+            assert_eq!(object["metadata"]["labels"]["cost-centre"], "7");
+        }
+        let pod = &template["spec"];
+        assert_eq!(pod["nodeSelector"]["pool"], "felix");
+        assert_eq!(pod["tolerations"][0]["key"], "felix");
+        let preferred = &pod["affinity"]["nodeAffinity"][PREFERRED];
+        assert_eq!(preferred[0]["weight"], 1);
+        assert_eq!(
+            preferred[1]["preference"]["matchFields"][0]["values"][0],
+            "node-1"
+        );
     }
 }

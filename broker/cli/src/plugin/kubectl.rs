@@ -41,6 +41,19 @@ impl Kubectl {
         }
     }
 
+    /// The namespace that commands use. `None` if no kubeconfig says it, as in a pod.
+    pub(super) async fn namespace(&self) -> Option<String> {
+        if self.namespace.is_some() {
+            return self.namespace.clone();
+        }
+        let printed = self
+            .run(&["config", "view", "--minify", "--output=json"], "")
+            .await;
+        let config = parse(&printed.ok()?).ok()?;
+        let context = config["contexts"][0].get("context")?;
+        Some(context["namespace"].as_str().unwrap_or("default").to_owned())
+    }
+
     /// A process whose three standard streams are pipes, and which ends when it is dropped.
     pub(super) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("kubectl");
@@ -83,7 +96,8 @@ impl Kubectl {
         }
     }
 
-    async fn run(&self, arguments: &[&str], input: &str) -> Result<Vec<u8>, Failure> {
+    /// Returns what kubectl has printed. A failure has its last line of standard error.
+    pub(super) async fn run(&self, arguments: &[&str], input: &str) -> Result<Vec<u8>, Failure> {
         let mut child = self.command(arguments).spawn().map_err(cannot_run)?;
         if let Some(mut stdin) = child.stdin.take() {
             // If kubectl ends before it has read this, its own message says why.

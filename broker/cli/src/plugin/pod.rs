@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    job::{Job, LIFETIME_SECONDS},
+    job::{CONTAINER, Job, LIFETIME_SECONDS, PROGRAM},
     kubectl::Kubectl,
 };
 use crate::{
+    command::Options,
+    connection::CONNECT_TIMEOUT,
     exit::Failure,
     json::{items, text},
     output,
@@ -21,13 +23,25 @@ pub(super) const START_TIMEOUT: Duration = Duration::from_secs(180);
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// Returns the name of the pod.
-pub(super) async fn find_or_start(kubectl: &Kubectl, job: &Job) -> Result<String, Failure> {
+pub(super) async fn find_or_start(
+    kubectl: &Kubectl,
+    mut job: Job,
+    options: Options,
+) -> Result<String, Failure> {
     let pods = kubectl.get(&["pods", "--selector", &job.selector]).await?;
-    if let Some(pod) = items(&pods["items"])
+    // An older pod may be one that did not answer.
+    let newest = items(&pods["items"])
         .iter()
-        .find(|pod| is_reusable(pod, Timestamp::now()))
-    {
-        return Ok(text(&pod["metadata"]["name"]).to_owned());
+        .filter(|pod| is_reusable(pod, Timestamp::now()))
+        .max_by_key(|pod| text(&pod["metadata"]["creationTimestamp"]));
+    if let Some(pod) = newest {
+        let (name, node) = (text(&pod["metadata"]["name"]), text(&pod["spec"]["nodeName"]));
+        let patience = options.timeout.unwrap_or_default().max(CONNECT_TIMEOUT);
+        if timeout(patience, is_reachable(kubectl, name)).await == Ok(true) {
+            return Ok(name.to_owned());
+        }
+        output::note(&format!("the pod {name} on the node {node} does not answer"));
+        job.avoid_node(node);
     }
     let created = kubectl.create(&job.object).await?;
     let name = text(&created["metadata"]["name"]);
@@ -39,6 +53,15 @@ pub(super) async fn find_or_start(kubectl: &Kubectl, job: &Job) -> Result<String
         kubectl.delete("job", name).await;
     }
     started
+}
+
+/// A pod on a dead node is `Running` for minutes. This is found out before the command is sent, which could not be repeated safely.
+async fn is_reachable(kubectl: &Kubectl, pod: &str) -> bool {
+    let exec = ["exec", pod, "--container", CONTAINER, "--", PROGRAM, "--version"];
+    // Another pod would not help against these. The command itself reports them.
+    let answers = ["command terminated with exit code", "(Forbidden)"];
+    let failure = kubectl.run(&exec, "").await.err();
+    failure.is_none_or(|failure| answers.iter().any(|words| failure.message.contains(words)))
 }
 
 /// Each command gets at least half of a pod's lifetime.
