@@ -307,10 +307,15 @@ impl Publisher {
 
     /// Takes no more records, and waits until everything sent has been answered, as [`flush`](Self::flush) does.
     pub async fn close(self) -> Result<(), PublishError> {
+        self.begin_close();
+        self.flush().await
+    }
+
+    /// Takes no more records, and returns at once. What was sent is still delivered, and [`flush`](Self::flush) tells its outcome.
+    pub fn begin_close(&self) {
         for shard in &self.inner.shards {
             shard.close();
         }
-        self.flush().await
     }
 
     /// Keys may belong to other shards where another publisher has made the batch.

@@ -37,14 +37,10 @@ impl Publisher {
             .map_err(errors::of_publish)
     }
 
-    fn close(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<()> {
-        let (publisher, engine) = self.0.get()?;
-        let closing = async {
-            // A clone knows nothing of earlier failures, so the original tells of all.
-            publisher.clone().close().await.ok();
-            publisher.flush().await
-        };
-        engine.wait(py, timeout, closing)?.map_err(errors::of_publish)
+    fn begin_close(&self) -> PyResult<()> {
+        let (publisher, _) = self.0.get()?;
+        publisher.begin_close();
+        Ok(())
     }
 }
 

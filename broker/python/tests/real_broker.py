@@ -43,6 +43,10 @@ class Broker:
         told = json.loads(announcements()[0])["fields"]
         self.address, self._admin = told["quic"], told["admin"]
 
+    @property
+    def pid(self) -> int:
+        return self._process.pid
+
     def kill(self) -> None:
         self._process.kill()
         self._process.wait()
@@ -62,9 +66,13 @@ class Broker:
     def client(self, **options: Any) -> felix.Client:
         return felix.Client(self.address, ca_file=self.ca_file, **options)
 
-    def run(self, program: str) -> str:
-        """Runs a program that has `connect()` in a process of its own, which must end cleanly. Returns what it has printed."""
-        head = f"import felix\nconnect = lambda **more: felix.Client({self.address!r}, ca_file={str(self.ca_file)!r}, **more)\n"
+    def run(self, program: str, head: str | None = None) -> str:
+        """Runs a program in a process of its own, which must end cleanly. Returns what it has printed.
+
+        Unless `head` takes their place, the program has `felix` and `connect()`.
+        """
+        connect = f"connect = lambda **more: felix.Client({self.address!r}, ca_file={str(self.ca_file)!r}, **more)"
+        head = head or f"import felix\n{connect}\n"
         # From 3.12 on, Python warns of every fork of a process with threads.
         command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", head + textwrap.dedent(program)]
         ended = subprocess.run(command, cwd=self.folder, capture_output=True, text=True)

@@ -60,7 +60,7 @@ class Client:
         self._connection = Connection(options, token_from)
 
     def publisher(self, stream: str) -> Publisher:
-        """Opens a publisher. It stays open until it or the client is closed."""
+        """Opens a publisher. It stays open until it or the client is closed, or nothing refers to it."""
         return Publisher(stream, self._connection.parts.open_publisher(stream), self._connection)
 
     def subscribe(

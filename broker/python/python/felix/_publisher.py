@@ -1,22 +1,31 @@
 """Publishers and the acknowledgements of their records."""
 
 from datetime import datetime
+from functools import partial
 
 from . import _arguments as check
 from . import _native
 from ._arguments import Data, Headers
-from ._connection import Connection, close_quietly
+from ._connection import Connection, close_quietly, when_collected
 from ._records import Receipt
+
+
+class _Lease:
+    """Held by a publisher and its acks. While it lives, the program can still learn of a failed record by itself."""
+
+    def __init__(self, native: _native.Publisher, connection: Connection) -> None:
+        self.connection = connection
+        when_collected(self, partial(connection.parts.abandon, native))
 
 
 class Ack:
     """The answer to a record that was sent. If nobody asks for it, `Publisher.flush` and `close` tell of a failure."""
 
-    __slots__ = ("_connection", "_native")
+    __slots__ = ("_lease", "_native")
 
-    def __init__(self, native: _native.Ack, connection: Connection) -> None:
+    def __init__(self, native: _native.Ack, lease: _Lease) -> None:
         self._native = native
-        self._connection = connection
+        self._lease = lease
 
     def result(self, timeout: float | None = None) -> Receipt:
         """Waits until the record is stored, or raises why it is not. It may be called again."""
@@ -29,7 +38,8 @@ class Publisher:
     def __init__(self, stream: str, native: _native.Publisher, connection: Connection) -> None:
         self.stream = stream
         self._native = native
-        self._connection = connection
+        self._lease = _Lease(native, connection)
+        when_collected(self, partial(connection.parts.begin_close, native))
 
     def publish(
         self, value: Data, *, key: Data | None = None, headers: Headers = (), timestamp: datetime | int | None = None
@@ -59,12 +69,12 @@ class Publisher:
             check.headers(headers) if headers else [],
             None if timestamp is None else check.nanoseconds("timestamp", timestamp),
         )
-        return Ack(self._native.send(record, check.timeout(timeout)), self._connection)
+        return Ack(self._native.send(record, check.timeout(timeout)), self._lease)
 
     def send_deletion(self, key: Data, *, headers: Headers = (), timeout: float | None = None) -> Ack:
         """Sends a record without a value, which tells subscribers that its key is deleted."""
         record = (None, check.data("key", key), check.headers(headers), None)
-        return Ack(self._native.send(record, check.timeout(timeout)), self._connection)
+        return Ack(self._native.send(record, check.timeout(timeout)), self._lease)
 
     def flush(self, timeout: float | None = None) -> None:
         """Waits for all records sent so far. Raises if some have failed, unless their `Ack` or an earlier flush has told so."""
@@ -72,7 +82,7 @@ class Publisher:
 
     def close(self, timeout: float | None = None) -> None:
         """Takes no more records, and waits for those that were sent as `flush` does."""
-        self._connection.parts.close_publisher(self._native, check.timeout(timeout))
+        self._lease.connection.parts.close_publisher(self._native, check.timeout(timeout))
 
     def __enter__(self) -> "Publisher":
         return self
