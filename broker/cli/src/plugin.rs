@@ -14,6 +14,7 @@ use clap::Parser;
 use crate::{
     command::{Command, Options, Request},
     exit::{self, Exit, Failure},
+    publish,
     stop::Stop,
 };
 use cluster::Cluster;
@@ -49,15 +50,23 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
     let request = Request::new(command, options);
     request.check(io::stdout().is_terminal())?;
     let identity = Identity::choose(&request.command, service_account)?;
-    let cluster = stop.guard(Cluster::find(&kubectl, cluster.as_deref())).await?;
     if let Command::Bench(flags) = &request.command {
+        let cluster = stop.guard(Cluster::find(&kubectl, cluster.as_deref())).await?;
         return bench::run(&kubectl, &cluster, flags, options, stop)
             .await
             .map(|()| Exit::Done);
     }
-    let broker = stop.guard(cluster.broker(&kubectl)).await?;
-    let job = job::build(&cluster, &broker, &identity);
-    let kubectl = kubectl.in_namespace(&job.namespace);
-    let pod = stop.guard(pod::find_or_start(&kubectl, job, options)).await?;
-    exec::run(&kubectl, &pod, &request, stop).await
+    let found = stop.guard(async {
+        let cluster = Cluster::find(&kubectl, cluster.as_deref()).await?;
+        let job = job::build(&cluster, &cluster.broker(&kubectl).await?, &identity);
+        let kubectl = kubectl.in_namespace(&job.namespace);
+        Ok((pod::find_or_start(&kubectl, job, options).await?, kubectl))
+    });
+    match (found.await, &request.command) {
+        (Ok((pod, kubectl)), _) => exec::run(&kubectl, &pod, &request, stop).await,
+        (Err(failure), Command::Publish(_)) => publish::report_nothing_sent(failure, options)
+            .await
+            .map(|()| Exit::Done),
+        (Err(failure), _) => Err(failure),
+    }
 }

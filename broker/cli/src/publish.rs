@@ -58,6 +58,21 @@ pub(crate) async fn run(
         ended
     }
     .await;
+    report(tally, lines_done, ended, options).await
+}
+
+/// Ends a command that has failed before it could send anything. Scripts rely on the summary then, too.
+pub(crate) async fn report_nothing_sent(failure: Failure, options: Options) -> Result<(), Failure> {
+    report(Tally::default(), 0, Err(failure), options).await
+}
+
+/// Prints the summary, and returns the failure that decides the exit code.
+async fn report(
+    mut tally: Tally,
+    lines_done: u64,
+    ended: Result<(), Failure>,
+    options: Options,
+) -> Result<(), Failure> {
     if ended.is_err() {
         tally.unsent_from(lines_done + 1);
     }

@@ -31,3 +31,16 @@ async fn a_namespace_without_a_cluster_is_named_beside_one_that_has_it() {
         ));
     }
 }
+
+#[tokio::test]
+async fn a_publish_that_finds_no_pod_says_that_no_line_is_stored() {
+    let broker = Broker::start().await;
+    let ended = broker
+        .plugin("publish orders one -J --context empty")
+        .ends(1)
+        .await;
+    assert_eq!(
+        ended.json()[0]["linesNotStored"],
+        serde_json::json!([{ "from": 1, "to": null }])
+    );
+}
