@@ -208,7 +208,7 @@ fn make_tail_safe(disk: &Disk, shard: ShardKey, survey: &Survey) -> io::Result<(
     file.sync()
 }
 
-/// Only wall time says how old segments are after a restart.
+/// Only wall time says how old segments are after a restart. Their batches are read when retention needs to know more.
 fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::Result<Vec<Segment>> {
     let (wall_now, now) = (disk.machine.wall_time(), disk.machine.steady_time());
     let Some((&(last, last_info), closed)) = found.split_last() else {
@@ -226,7 +226,9 @@ fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::
         segments.push(Segment {
             base,
             bytes: info.length,
+            first: Age::UNKNOWN,
             age,
+            is_dated: false,
         });
     }
     let file = disk.open_segment(shard, last, Access::Read)?;
@@ -235,11 +237,13 @@ fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::
     let age = scanner
         .next()?
         .and_then(|first| Age::by_wall_time(first.batch.append_time(), wall_now, now));
-    // A segment of unknown age is closed at once, and ages from then on.
+    // A segment of unknown age is closed at once.
     segments.push(Segment {
         base: last,
         bytes: last_info.length,
-        age: age.unwrap_or(Age::UNKNOWN),
+        first: age.unwrap_or(Age::UNKNOWN),
+        age: Age::zero(now),
+        is_dated: false,
     });
     Ok(segments)
 }

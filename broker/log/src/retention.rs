@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use felix_wire::Nanos;
 
-use crate::sizes::Sizes;
+use crate::{machine::Machine, sizes::Sizes};
 
 /// A segment holds about this part of what is to be kept, so a log keeps about that much more than it has to.
 const PARTS: u32 = 8;
@@ -12,10 +12,39 @@ const PARTS: u32 = 8;
 /// What a log keeps. A segment is removed when either limit allows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// A segment is removed when it has been closed for so long.
+    /// A segment is removed when its last batch is so old.
     pub age: Duration,
     /// A segment is removed when the later ones hold so many bytes.
     pub bytes: Option<u64>,
+}
+
+/// What both clocks said at one time.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Moment {
+    wall: Nanos,
+    pub(crate) steady: Duration,
+}
+
+impl Moment {
+    pub(crate) fn now(machine: &dyn Machine) -> Self {
+        Self {
+            wall: machine.wall_time(),
+            steady: machine.steady_time(),
+        }
+    }
+
+    /// The age of what happened at `time`. `None` if that time lies ahead.
+    pub(crate) fn age_of(self, time: Nanos) -> Option<Age> {
+        Age::by_wall_time(time, self.wall, self.steady)
+    }
+
+    /// The age of a batch that another broker may have stamped long ago. Of the clock at this moment and at the later one `now`, the
+    /// one counts that makes it younger, so that no jump in between removes it early.
+    pub(crate) fn age_of_copied(self, time: Nanos, now: Self) -> Age {
+        let passed = now.steady.saturating_sub(self.steady).as_nanos() as u64;
+        let wall = now.wall.min(Nanos(self.wall.0.saturating_add(passed)));
+        Self { wall, ..now }.age_of(time).unwrap_or(Age::zero(now.steady))
+    }
 }
 
 /// The age of something, which grows by the clock that cannot jump.
@@ -64,7 +93,7 @@ impl Retention {
         age >= self.age / PARTS
     }
 
-    /// Whether a segment is removed that has been closed for `age`, and behind which the log has `later_bytes`.
+    /// Whether a segment is removed whose last batch has this `age`, and behind which the log has `later_bytes`.
     pub(crate) fn removes(&self, age: Duration, later_bytes: u64) -> bool {
         age >= self.age || self.bytes.is_some_and(|bytes| later_bytes >= bytes)
     }
@@ -84,6 +113,17 @@ mod tests {
         };
         assert!(!retention.removes(HOUR - Duration::from_secs(1), 99));
         assert!(retention.removes(HOUR, 0) && retention.removes(Duration::ZERO, 100));
+    }
+
+    #[test]
+    fn no_jump_of_the_clock_makes_a_copied_batch_older() {
+        let at = |wall: u32, steady: u32| Moment {
+            wall: Nanos((wall * HOUR).as_nanos() as u64),
+            steady: steady * HOUR,
+        };
+        let age = |now: Moment| at(100, 0).age_of_copied(at(98, 0).wall, now).at(now.steady);
+        let ages = [at(101, 1), at(900, 1), at(99, 1), at(50, 1)].map(age);
+        assert_eq!(ages, [3 * HOUR, 3 * HOUR, HOUR, Duration::ZERO]);
     }
 
     #[test]

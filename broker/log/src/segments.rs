@@ -7,7 +7,7 @@ use felix_wire::Offset;
 use crate::{
     frame::Place,
     owner::End,
-    retention::{Age, Retention},
+    retention::{Age, Moment, Retention},
 };
 
 /// Bytes between two places that are remembered. They spare a subscriber that has just left the ring a search through its segment.
@@ -20,8 +20,11 @@ const MAX_DAMAGED: usize = 64;
 pub(crate) struct Segment {
     pub(crate) base: Offset,
     pub(crate) bytes: u64,
-    /// The time since it was closed. For the last segment, the time since its first batch.
+    /// Its first batch is at most so old.
+    pub(crate) first: Age,
+    /// The age of its last batch if it `is_dated`, or else that of its file.
     pub(crate) age: Age,
+    pub(crate) is_dated: bool,
 }
 
 /// The part of a segment in which to look for an offset.
@@ -34,6 +37,8 @@ pub(crate) struct Stretch {
 
 #[derive(Debug, Default)]
 pub(crate) struct Segments {
+    /// When the log was opened.
+    pub(crate) opened: Moment,
     list: VecDeque<Segment>,
     bytes: u64,
     end: End,
@@ -96,22 +101,22 @@ impl Segments {
     /// Closes the last segment and begins an empty one.
     pub(crate) fn begin_segment(&mut self, now: Duration) {
         let age = Age::zero(now);
-        if let Some(closed) = self.list.back_mut() {
-            closed.age = age;
-        }
         self.list.push_back(Segment {
             base: self.end.offset,
             bytes: 0,
+            first: age,
             age,
+            is_dated: true,
         });
     }
 
-    /// The last segment is safe up to `place` now.
-    pub(crate) fn extend(&mut self, end: End, place: Place, now: Duration) {
+    /// The last segment is safe up to `place` now. The ages are those of the first and the last new batch.
+    pub(crate) fn extend(&mut self, end: End, place: Place, [first, age]: [Age; 2]) {
         let Some(last) = self.list.back_mut() else { return };
         if last.bytes == 0 {
-            last.age = Age::zero(now);
+            last.first = first;
         }
+        (last.age, last.is_dated) = (age, true);
         if last.bytes / HINT_DISTANCE != place.position / HINT_DISTANCE {
             if self.hints.len() == MAX_HINTS {
                 self.hints.pop_front();
@@ -149,9 +154,27 @@ impl Segments {
     /// The offsets of the oldest segment, if it is to be removed. The last segment stays: its name says where the log goes on.
     pub(crate) fn expired(&self, retention: &Retention, now: Duration) -> Option<Range<Offset>> {
         let (oldest, next) = (self.list.front()?, self.list.get(1)?);
+        let age = if oldest.is_dated {
+            oldest.age.at(now)
+        } else {
+            Duration::ZERO
+        };
         retention
-            .removes(oldest.age.at(now), self.bytes - oldest.bytes)
+            .removes(age, self.bytes - oldest.bytes)
             .then_some(oldest.base..next.base)
+    }
+
+    /// The two oldest segments, if only the batches of the first can tell whether it has expired.
+    pub(crate) fn undated(&self, retention: &Retention, now: Duration) -> Option<(Segment, Segment)> {
+        let (oldest, next) = (self.list.front()?, self.list.get(1)?);
+        let may_be_old = !oldest.is_dated && oldest.first.at(now) >= retention.age;
+        (may_be_old && self.expired(retention, now).is_none()).then_some((*oldest, *next))
+    }
+
+    pub(crate) fn replace_oldest(&mut self, dated: Segment) {
+        if let Some(oldest) = self.list.front_mut() {
+            *oldest = dated;
+        }
     }
 
     pub(crate) fn remove_oldest(&mut self) {
@@ -260,8 +283,8 @@ mod tests {
         let (mut segments, now) = (Segments::default(), Duration::ZERO);
         let place = |mebibytes: usize| Place::default().plus(mebibytes << 20);
         segments.begin_segment(now);
-        segments.extend(end(10), place(1), now);
-        segments.extend(end(20), place(2), now);
+        segments.extend(end(10), place(1), [Age::zero(now); 2]);
+        segments.extend(end(20), place(2), [Age::zero(now); 2]);
         segments.begin_segment(now);
         let from = |offset, known| segments.find(Offset(offset), known).unwrap().from;
         assert_eq!(

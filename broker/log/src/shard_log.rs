@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use felix_wire::{Batch, Offset};
+use felix_wire::{Batch, Nanos, Offset};
 
 use crate::{
     disk::Disk, frame::Framed, lock, notes::Note, owner::Owner, paths::ShardKey, queue::Queue,
@@ -199,6 +199,24 @@ impl ShardLog {
         if let Err(no_room) = shared.inbox.ask_for_room(length, need) {
             self.ask_for_turn(shared);
             return Err(no_room);
+        }
+        Ok(Slot { log: self, shared })
+    }
+
+    /// Like [`Self::reserve`], for a batch that has its append time already. A copy that catches up gets the batches of many days
+    /// at once, and retention could not remove the old ones if they shared a segment with new ones.
+    pub fn reserve_for(self: &Arc<Self>, batch: &Batch, need: Need) -> Result<Slot<'_>, NoRoom> {
+        let Slot { mut shared, .. } = self.reserve(batch.len(), need)?;
+        let span = |first: Nanos| Duration::from_nanos(batch.append_time().0.saturating_sub(first.0));
+        if shared
+            .inbox
+            .first_time
+            .is_some_and(|first| shared.retention.closes(span(first)))
+        {
+            shared.inbox.chores.close_segment = true;
+            shared.inbox.chores.reserve = true;
+            self.ask_for_turn(shared);
+            return Err(NoRoom::Coming);
         }
         Ok(Slot { log: self, shared })
     }

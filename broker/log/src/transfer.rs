@@ -29,7 +29,7 @@ struct Head {
 enum Content {
     /// Bytes of a segment that may go on.
     Part,
-    /// The last bytes of a segment that has been closed for so long. The clocks of the two machines need not agree.
+    /// The last bytes of a closed segment, with its age. That becomes the time of the file.
     LastPart(Duration),
     /// The state file, which completes the log.
     State,

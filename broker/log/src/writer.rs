@@ -85,7 +85,6 @@ impl Writer {
     /// Closes the segment, all of which is safe, and begins one at `base`. Says whether the disk had space for that.
     pub(crate) fn begin_segment(&mut self, disk: &Disk, base: Offset) -> io::Result<bool> {
         if !self.needs_segment {
-            // This also sets the time of the last change, by which the segment ages after a restart.
             self.file(disk)?.cut(self.place.position)?;
             disk.close_last_segment(self.shard);
             self.needs_segment = true;

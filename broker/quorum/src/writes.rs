@@ -135,9 +135,9 @@ impl Writes {
                     } else {
                         Need::Records
                     };
-                    let room = match self.log.reserve(batch.len(), need) {
+                    let room = match self.log.reserve_for(batch, need) {
                         // Its publisher can no longer be refused, and all later answers wait for it.
-                        Err(NoRoom::Full) => self.log.reserve(batch.len(), Need::Taken),
+                        Err(NoRoom::Full) => self.log.reserve_for(batch, Need::Taken),
                         room => room,
                     };
                     let Ok(slot) = room else {

@@ -1,6 +1,6 @@
 //! What waits for the next turn of a log: batches, requests for room, and chores.
 
-use felix_wire::Batch;
+use felix_wire::{Batch, Nanos};
 
 use crate::{
     frame::{FRAME_LEN, Framed},
@@ -57,6 +57,8 @@ pub(super) struct Inbox {
     pub(super) low_room: u64,
     /// So many bytes were reserved ahead the last time. It doubles while the shard is busy.
     pub(super) step: u64,
+    /// The append time of the first batch that was taken for the segment.
+    pub(super) first_time: Option<Nanos>,
     /// Whether batches were taken that are not yet safe.
     pub(super) is_committing: bool,
     requests: [Request; 3],
@@ -86,7 +88,13 @@ impl Inbox {
             (self.low_room, self.chores.reserve) = (0, true);
         }
         self.journal_bytes += (ENTRY_HEAD_LEN + batch.len()) as u64;
+        self.first_time.get_or_insert(batch.append_time());
         self.batches.push(batch);
+    }
+
+    /// Takes no more batches for this segment.
+    pub(super) const fn end_segment(&mut self) {
+        (self.room, self.first_time) = (0, None);
     }
 
     pub(super) const fn journal_bytes(&self) -> u64 {

@@ -7,7 +7,13 @@ use std::{
 
 use super::{Need, ShardLog, ShardState};
 use crate::{
-    disk::CommitFile, frame::Framed, lock, machine::is_lack, owner::End, state_file::StateFile,
+    disk::CommitFile,
+    frame::Framed,
+    lock,
+    machine::is_lack,
+    owner::End,
+    retention::{Age, Moment},
+    state_file::StateFile,
     writer::Writer,
 };
 
@@ -69,7 +75,9 @@ impl Turn<'_> {
 
     fn try_work(&mut self) -> io::Result<()> {
         let chores = mem::take(&mut self.log.shared().inbox.chores);
-        if chores.close_segment && self.log.segments(|segments| segments.end_place().position > 0) {
+        let has_batches =
+            self.waiting_bytes() > 0 || self.log.segments(|segments| segments.end_place().position > 0);
+        if chores.close_segment && has_batches {
             self.begin_segment()?;
         }
         if chores.reserve {
@@ -152,14 +160,27 @@ impl Turn<'_> {
 
     /// The batches that were taken last are safe in `file` now.
     pub(crate) fn confirm(&self, written: &[Framed], file: CommitFile) {
-        let Some(last) = written.last() else { return };
+        let (Some(first), Some(last)) = (written.first(), written.last()) else {
+            return;
+        };
         let (end, now) = (
             End::behind(&last.batch, last.number),
-            self.log.disk.machine.steady_time(),
+            Moment::now(&*self.log.disk.machine),
         );
+        let is_replicated = self.log.is_replicated();
         let mut shared = self.log.shared();
+        let ages = [first, last].map(|framed| {
+            if is_replicated {
+                shared
+                    .segments
+                    .opened
+                    .age_of_copied(framed.batch.append_time(), now)
+            } else {
+                Age::zero(now.steady)
+            }
+        });
         // Readers have to find the batches here before the ring may let them go.
-        shared.segments.extend(end, last.behind(), now);
+        shared.segments.extend(end, last.behind(), ages);
         if file == CommitFile::Journal {
             shared.unwritten.extend(written);
         }
@@ -247,7 +268,7 @@ impl Turn<'_> {
     fn begin_segment(&mut self) -> io::Result<bool> {
         let log = self.log;
         // No batch is taken from here on, so the commit makes the whole segment safe.
-        log.shared().inbox.room = 0;
+        log.shared().inbox.end_segment();
         self.commit_to_segment()?;
         let base = log.segments(|segments| segments.end().offset);
         if !self.writer()?.begin_segment(&log.disk, base)? {

@@ -6,9 +6,11 @@ use felix_wire::Offset;
 
 use super::{ShardLog, ShardState};
 use crate::{
+    dating::Dating,
     lock,
     machine::{if_found, is_lack},
     recovery::{Recovered, recover},
+    retention::Moment,
     segments::Segments,
     writer::Writer,
 };
@@ -30,13 +32,15 @@ impl ShardLog {
             .as_mut()
             .map_or(0, |ticks| mem::replace(ticks, ticks.saturating_add(1)));
         let last = shared.segments.last();
-        let closes = last.is_some_and(|last| last.bytes > 0 && shared.retention.closes(last.age.at(now)));
+        let closes = last.is_some_and(|last| last.bytes > 0 && shared.retention.closes(last.first.at(now)));
         shared.inbox.chores.close_segment |= closes;
         shared.inbox.chores.reserve |= shared.inbox.is_full();
+        let is_due = shared.segments.expired(&shared.retention, now).is_some()
+            || shared.segments.undated(&shared.retention, now).is_some();
         let is_unfinished = shared.to_save.is_some() || shared.removing.is_some();
         self.ask_for_turn(shared);
         self.note_end();
-        if is_unfinished || self.expired().is_some() {
+        if is_unfinished || is_due {
             self.ask_for_upkeep();
         }
         quiet_for
@@ -82,12 +86,13 @@ impl ShardLog {
         let mut turn = self.turn();
         self.finish_cut()?;
         let Recovered {
-            segments,
+            mut segments,
             is_saved,
             saved_to,
         } = recover(&self.disk, self.key, &*owner, || {
             self.queues.upkeep.is_closed() || self.state() != ShardState::Opening
         })?;
+        segments.opened = Moment::now(&*self.disk.machine);
         *turn.writer = Some(Writer::new(self.key, &segments));
         // First, because the owner may take a note at once, which may stall the log again.
         self.shared().stall = None;
@@ -157,10 +162,21 @@ impl ShardLog {
         }
     }
 
-    fn expired(&self) -> Option<Range<Offset>> {
-        let now = self.disk.machine.steady_time();
-        let shared = self.shared();
-        shared.segments.expired(&shared.retention, now)
+    fn find_expired(&self) -> io::Result<Option<Range<Offset>>> {
+        let (now, retention) = (self.disk.machine.steady_time(), self.shared().retention);
+        let (undated, opened) =
+            self.segments(|segments| (segments.undated(&retention, now), segments.opened));
+        if let Some((oldest, next)) = undated {
+            let dating = Dating {
+                disk: &self.disk,
+                shard: self.key,
+                opened,
+                now,
+            };
+            let dated = dating.date(oldest, next, retention.age)?;
+            self.shared().segments.replace_oldest(dated);
+        }
+        Ok(self.segments(|segments| segments.expired(&retention, now)))
     }
 
     fn remove_expired(&self) -> io::Result<()> {
@@ -168,7 +184,7 @@ impl ShardLog {
             return Ok(());
         };
         self.finish_removal()?;
-        while let Some(offsets) = self.expired()
+        while let Some(offsets) = self.find_expired()?
             && (owner.may_remove_below(offsets.end) || self.shared().lacks_all_space())
         {
             // Only the state file knows the members then, and it has nothing that is not committed.

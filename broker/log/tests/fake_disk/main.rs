@@ -2,6 +2,7 @@
 //! chooses and in the scenarios.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod ages;
 mod broker;
 mod damage;
 mod dice;

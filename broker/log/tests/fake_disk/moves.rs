@@ -121,7 +121,7 @@ fn a_log_that_moves_under_load_keeps_each_record_once() {
 #[test]
 fn a_segment_keeps_its_age_over_a_move() {
     let source = with_closed_segment(SMALL);
-    assert!(is_kept_after(&source, 5));
+    assert!(is_kept_after(&source, 4));
     let target = moved(source);
     assert!(is_kept_after(&target, 2) && !is_kept_after(&target, 1));
 }

@@ -85,7 +85,7 @@ pub(crate) fn is_kept_after(broker: &Broker, hours: u32) -> bool {
     broker.shards[0].log.status().offsets.start.0 == 0
 }
 
-/// A broker that has just closed a segment with one record.
+/// A broker that has just closed a segment with one record, which is an hour old.
 pub(crate) fn with_closed_segment(length: usize) -> Broker {
     let broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, length) && is_kept_after(&broker, 1));
@@ -97,7 +97,7 @@ fn a_jump_of_the_clock_changes_no_age_while_the_broker_runs() {
     for seconds in [YEAR_SECONDS, -YEAR_SECONDS] {
         let broker = with_closed_segment(SMALL);
         broker.machine.state().jump_clock(seconds);
-        assert!(is_kept_after(&broker, 7) && !is_kept_after(&broker, 1));
+        assert!(is_kept_after(&broker, 6) && !is_kept_after(&broker, 1));
     }
 }
 
@@ -105,7 +105,7 @@ fn a_jump_of_the_clock_changes_no_age_while_the_broker_runs() {
 fn a_segment_keeps_its_age_over_a_restart_also_if_the_journal_writes_to_it() {
     for (length, ending) in [(LARGE, Ending::Kill), (SMALL, Ending::Stop), (SMALL, POWER_LOSS)] {
         let mut broker = with_closed_segment(length);
-        assert!(is_kept_after(&broker, 5));
+        assert!(is_kept_after(&broker, 4));
         broker.restart(ending);
         assert!(
             is_kept_after(&broker, 2) && !is_kept_after(&broker, 1),

@@ -15,6 +15,7 @@ use felix_wire::{Nanos, Offset};
 use memchr::memmem;
 
 use crate::{
+    ages::check_expiry,
     broker::{Broker, Ending, ROOT},
     dice::Dice,
     file_system::Loss,
@@ -449,6 +450,9 @@ impl Run {
         self.check_files();
         self.settle();
         assert_eq!(self.check_files(), 0, "recovery has left torn bytes");
+        if self.dice.one_in(2) {
+            check_expiry(&self.broker);
+        }
         self.broker
             .shards
             .iter()

@@ -1,0 +1,66 @@
+//! Finds the age of a segment from before the last recovery by reading its batches. The time of its file may be that of its
+//! closing, a repair, a move or a restore, and counts only if the last batch cannot tell.
+
+use std::{io, time::Duration};
+
+use crate::{
+    disk::Disk,
+    frame::Place,
+    machine::{Access, is_lack},
+    paths::ShardKey,
+    retention::{Age, Moment},
+    scanner::Scanner,
+    segments::Segment,
+};
+
+/// What it takes to date the oldest segment of a log.
+pub(crate) struct Dating<'a> {
+    pub(crate) disk: &'a Disk,
+    pub(crate) shard: ShardKey,
+    /// When the log was opened. Later jumps of the clock have no effect.
+    pub(crate) opened: Moment,
+    pub(crate) now: Duration,
+}
+
+impl Dating<'_> {
+    /// Learns enough of `segment` to tell whether it is as old as `limit`. Times never go back in a log, so the first batches of
+    /// the two segments mostly do. A whole segment is read only while the limit lies between them. Blocks.
+    pub(crate) fn date(&self, segment: Segment, next: Segment, limit: Duration) -> io::Result<Segment> {
+        let first = self.age_in(segment, None)?;
+        if let Some(first) = first.filter(|first| first.at(self.now) < limit) {
+            return Ok(Segment { first, ..segment });
+        }
+        let at_least = self.age_in(next, None)?;
+        let age = match at_least.filter(|age| age.at(self.now) >= limit) {
+            Some(age) => age,
+            None => self.age_in(segment, Some(next))?.unwrap_or_else(|| {
+                let older = at_least.filter(|age| age.at(self.now) > segment.age.at(self.now));
+                older.unwrap_or(segment.age)
+            }),
+        };
+        Ok(Segment {
+            age,
+            is_dated: true,
+            ..segment
+        })
+    }
+
+    /// The age of a segment's first good batch, or of its batch that ends at `before`. `None` if that is missing or lies ahead.
+    fn age_in(&self, segment: Segment, before: Option<Segment>) -> io::Result<Option<Age>> {
+        let search = || {
+            let file = self.disk.open_segment(self.shard, segment.base, Access::Read)?;
+            let mut scanner = Scanner::new(file, self.shard, Place::start_of(segment.base), segment.bytes);
+            if before.is_none() {
+                scanner.read_ahead_at_most(0);
+            }
+            while let Some(framed) = scanner.next()? {
+                if before.is_none_or(|next| framed.batch.next_offset() == next.base) {
+                    return Ok(self.opened.age_of(framed.batch.append_time()));
+                }
+            }
+            io::Result::Ok(None)
+        };
+        // Retention must be able to remove a segment that cannot be read.
+        search().or_else(|error| if is_lack(&error) { Err(error) } else { Ok(None) })
+    }
+}
