@@ -78,6 +78,17 @@ pub(crate) async fn serve(
         );
         return refuse(&broker, &mut send, reader.stream(), refused).await;
     };
+    // The target of a move knows only the producers that entered before the seal. Any other must not send yet, or the outcome of its
+    // batches would be unknown there.
+    let unsealed = tokio::select! {
+        biased;
+        unsealed = publisher.shard.unsealed() => unsealed.map_err(Refused::from),
+        () = broker.stopping.reached(Phase::Leaving) => Err(Refused::stopping()),
+        _ = send.stopped() => return,
+    };
+    if let Err(refused) = unsealed {
+        return refuse(&broker, &mut send, reader.stream(), refused).await;
+    }
     let opened = Frame::PublishOpened(PublishOpened {
         incarnation: publisher.shard.incarnation,
         max_batch_bytes: u32::try_from(publisher.max_batch_bytes).unwrap_or(u32::MAX),

@@ -5,6 +5,7 @@ use std::{env, fs, path::PathBuf, time::Duration};
 use felix_load::Times;
 use hyper::Method;
 use serde_json::json;
+use tokio::task::JoinSet;
 
 use crate::{
     records::{named, publisher, receive_all, send},
@@ -84,6 +85,26 @@ async fn shards_go_to_a_new_broker_and_back_with_their_records_and_names() {
     println!(
         "durable shards moved there and back with all {records} records; longest time without acks: {moved}; shards that stayed: {stayed}"
     );
+}
+
+#[tokio::test]
+async fn a_publisher_that_opens_during_a_move_gets_its_acks() {
+    let mut site = Site::new().with_faulty_disks().with_three_brokers().await;
+    site.start(3).await;
+    site.put_stream(0, STREAM, json!({"class": "durable"})).await;
+    let (source, client) = (site.owners(0, STREAM).await[0], site[0].client().await);
+    // So the seal lasts long enough for several publishers to open.
+    for target in (0..4).filter(|broker| *broker != source) {
+        site.set_syncs(target, Syncs::Slow(Duration::from_millis(100)));
+    }
+    drain(&site, source, Method::PUT).await;
+    let mut publishers = JoinSet::new();
+    while site.owners(0, STREAM).await[0] == source {
+        let client = client.clone();
+        publishers.spawn(async move { send(&publisher(&client, STREAM).await, 0..1, 8).await });
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert!(!publishers.join_all().await.is_empty());
 }
 
 /// How far a move has come.

@@ -105,6 +105,18 @@ impl ShardHandle {
         }
     }
 
+    /// Waits while the end of the log goes to another broker. Fails if the shard has gone there.
+    pub(crate) async fn unsealed(&self) -> Result<(), Ended> {
+        loop {
+            let woken = self.publishers.notified();
+            if !self.disk_log().is_some_and(|log| log.is_sealed()) {
+                return Ok(());
+            }
+            self.check_served()?;
+            woken.await;
+        }
+    }
+
     /// See [`Shard::start_in_log`].
     pub(crate) fn start_in_log(
         &self,
