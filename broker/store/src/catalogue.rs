@@ -209,6 +209,18 @@ impl Catalogue {
     /// # Errors
     /// See [`ChangeError`]; the document is then unchanged.
     pub fn put_stream(&mut self, put: PutStream<'_>) -> Result<PutOutcome, ChangeError> {
+        self.put_stream_avoiding(put, &[])
+    }
+
+    /// Like [`Self::put_stream`]. The brokers that are `away` count as silent, which the document notes only after seconds.
+    ///
+    /// # Errors
+    /// See [`ChangeError`]; the document is then unchanged.
+    pub fn put_stream_avoiding(
+        &mut self,
+        put: PutStream<'_>,
+        away: &[u64],
+    ) -> Result<PutOutcome, ChangeError> {
         self.check_version(put.expected_version)?;
         check_owner(put.owner)?;
         put.spec.check()?;
@@ -222,14 +234,14 @@ impl Catalogue {
             }
             let mut entry = StreamEntry::new(&put);
             if put.spec.class == StreamClass::Quorum {
-                self.place_copies(&mut entry.shards, self.version + 1)?;
+                self.place_copies(&mut entry.shards, self.version + 1, away)?;
             }
             self.streams.insert(put.name.to_owned(), entry);
             if put.spec.class == StreamClass::Durable {
                 self.format = self.format.max(LOGS_FORMAT);
             }
             self.version += 1;
-            self.place_shards();
+            self.place_shards_avoiding(away);
             return Ok(PutOutcome::Created);
         };
         entry.check_owner(put.owner)?;

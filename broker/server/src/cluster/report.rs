@@ -136,6 +136,15 @@ impl Cluster {
             .is_some_and(|member| !member.silent && self.run_of(broker) == Some(member.run))
     }
 
+    /// The members whose heartbeats have stopped.
+    pub(crate) fn without_heartbeat(&self) -> Vec<u64> {
+        let catalogue = self.catalogue();
+        // Brokers of a lower level send none.
+        let is_away =
+            |key: &u64| catalogue.level() >= felix_store::REPLICATION_LEVEL && !self.traffic.is_alive(*key);
+        catalogue.members().keys().copied().filter(is_away).collect()
+    }
+
     /// All members that serve.
     pub(super) fn serving(&self) -> BTreeSet<u64> {
         self.catalogue()

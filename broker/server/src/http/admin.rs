@@ -158,6 +158,12 @@ async fn put_stream(
         owner: &body.owner,
         expected_version: body.catalogue_version,
         spec: body.spec,
+        away: api
+            .broker
+            .cluster
+            .as_ref()
+            .map(|cluster| cluster.without_heartbeat())
+            .unwrap_or_default(),
     };
     let (outcome, catalogue) = api.broker.catalogue().put(request).await?;
     let status = match outcome {

@@ -172,6 +172,7 @@ impl EmbeddedBroker {
             owner: OWNER,
             expected_version: None,
             spec,
+            away: Vec::new(),
         };
         self.server.broker().catalogue().put(new).await?;
         Ok(())

@@ -27,6 +27,8 @@ pub(crate) struct NewStream<'a> {
     pub(crate) owner: &'a str,
     pub(crate) expected_version: Option<u64>,
     pub(crate) spec: StreamSpec,
+    /// The brokers that should get none of its shards.
+    pub(crate) away: Vec<u64>,
 }
 
 /// Why a change did not take place, or may not have.
@@ -108,14 +110,15 @@ impl CatalogueService {
         let incarnation = new_incarnation();
         let now_ms = self.clock.now().0 / 1_000_000;
         self.change(|next| {
-            next.put_stream(PutStream {
+            let put = PutStream {
                 name: new.name.as_str(),
                 owner: new.owner,
                 expected_version: new.expected_version,
                 spec: new.spec.clone(),
                 incarnation: &incarnation,
                 now_ms,
-            })
+            };
+            next.put_stream_avoiding(put, &new.away)
         })
         .await
     }
@@ -308,6 +311,7 @@ mod tests {
                 owner: "test",
                 expected_version: None,
                 spec: StreamSpec::default(),
+                away: Vec::new(),
             })
         };
         let mut newest = store.watch();

@@ -57,6 +57,10 @@ impl Catalogue {
     /// Places the shards with one copy that have no broker, and the memory shards of silent brokers. Each goes to the running broker
     /// with the fewest shards of its stream, then of its class, then of all.
     pub(super) fn place_shards(&mut self) {
+        self.place_shards_avoiding(&[]);
+    }
+
+    pub(super) fn place_shards_avoiding(&mut self, away: &[u64]) {
         let Some(cluster) = &self.cluster else { return };
         let mut of_all = Tally::leaders(self.streams.values().flat_map(|entry| &entry.shards));
         for class in [StreamClass::Durable, StreamClass::Memory] {
@@ -77,6 +81,7 @@ impl Catalogue {
                         (
                             member.silent,
                             member.run == 0,
+                            away.contains(key),
                             member.draining,
                             tallies.each_ref().map(|tally| tally.of(**key)),
                         )
@@ -93,8 +98,13 @@ impl Catalogue {
     }
 
     /// Deals out the copies of a new quorum stream in turn, beginning with the brokers that have the fewest.
-    pub(super) fn place_copies(&self, shards: &mut [ShardEntry], version: u64) -> Result<(), SpecError> {
-        let mut brokers = self.brokers_for_copies()?.into_iter().cycle();
+    pub(super) fn place_copies(
+        &self,
+        shards: &mut [ShardEntry],
+        version: u64,
+        away: &[u64],
+    ) -> Result<(), SpecError> {
+        let mut brokers = self.brokers_for_copies(away)?.into_iter().cycle();
         let (mut of_stream, mut of_class) = (
             Tally::default(),
             Tally::leaders(self.shards_of(StreamClass::Quorum)),
@@ -111,7 +121,7 @@ impl Catalogue {
     }
 
     /// At least three brokers. One that is away is among them only if it has to be.
-    fn brokers_for_copies(&self) -> Result<Vec<u64>, SpecError> {
+    fn brokers_for_copies(&self, away: &[u64]) -> Result<Vec<u64>, SpecError> {
         let refuse = |message| {
             Err(SpecError {
                 field: "spec.class",
@@ -133,8 +143,9 @@ impl Catalogue {
             return refuse("is quorum, which not all brokers are known to support; upgrade the older ones, and start those that are down".to_owned());
         }
         let copies = Tally::copies(self.shards_of(StreamClass::Quorum));
-        staying.sort_by_key(|(key, member)| (!member.takes_shards(), member.silent, copies.of(**key)));
-        let running = staying.partition_point(|(_, member)| member.takes_shards());
+        let runs = |key: &u64, member: &Member| member.takes_shards() && !away.contains(key);
+        staying.sort_by_key(|(key, member)| (!runs(key, member), member.silent, copies.of(**key)));
+        let running = staying.partition_point(|(key, member)| runs(key, member));
         Ok(staying
             .iter()
             .take(running.max(COPIES))

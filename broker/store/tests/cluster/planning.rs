@@ -248,3 +248,17 @@ fn a_draining_broker_tries_each_target_in_turn() {
         world.remove_folders();
     }
 }
+
+#[test]
+fn a_new_stream_avoids_a_broker_that_is_away_but_not_yet_silent() {
+    for (class, brokers, held) in [
+        (Durable, 3, &[3, 0, 3][..]),
+        (Memory, 3, &[3, 0, 3]),
+        (Quorum, 4, &[6, 0, 6, 6]),
+        (Quorum, 3, &[6, 6, 6]),
+    ] {
+        let mut world = World::new(brokers);
+        world.put_avoiding(class, 6, &[2]).unwrap();
+        assert_eq!(world.held(class), held, "{class:?}");
+    }
+}

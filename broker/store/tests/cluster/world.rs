@@ -66,6 +66,15 @@ impl World {
     }
 
     pub(crate) fn put(&mut self, class: StreamClass, shards: u16) -> Result<(), ChangeError> {
+        self.put_avoiding(class, shards, &[])
+    }
+
+    pub(crate) fn put_avoiding(
+        &mut self,
+        class: StreamClass,
+        shards: u16,
+        away: &[u64],
+    ) -> Result<(), ChangeError> {
         let name = &format!("s{}", self.0.streams().len());
         let spec = StreamSpec {
             class,
@@ -73,14 +82,17 @@ impl World {
             ..StreamSpec::default()
         };
         self.0
-            .put_stream(PutStream {
-                name,
-                owner: "o",
-                expected_version: None,
-                spec,
-                incarnation: name,
-                now_ms: 0,
-            })
+            .put_stream_avoiding(
+                PutStream {
+                    name,
+                    owner: "o",
+                    expected_version: None,
+                    spec,
+                    incarnation: name,
+                    now_ms: 0,
+                },
+                away,
+            )
             .map(drop)
     }
 
