@@ -71,6 +71,7 @@ struct Shared {
     unwritten: Unwritten,
     retention: Retention,
     is_sealed: bool,
+    is_learner: bool,
     /// Since when the log is in a queue or has its turn.
     turn_asked_at: Option<Duration>,
     waits_for_upkeep: bool,
@@ -169,6 +170,7 @@ impl ShardLog {
             unwritten: Unwritten::new(Arc::clone(&disk.unwritten_bytes)),
             retention,
             is_sealed: false,
+            is_learner: false,
             turn_asked_at: None,
             waits_for_upkeep: false,
             unsaved_for: None,
@@ -256,6 +258,11 @@ impl ShardLog {
     /// For how long the oldest file operation on the volume has been running. Time in a queue does not count.
     pub fn longest_operation(&self) -> Duration {
         self.disk.watched.longest_operation()
+    }
+
+    /// The records of a learner leave a second margin of free space, so that the other logs refuse no record because of them.
+    pub fn set_learner(&self, is_learner: bool) {
+        self.shared().is_learner = is_learner;
     }
 
     /// Changes what is kept, from the next tick on.

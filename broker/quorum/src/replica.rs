@@ -191,6 +191,7 @@ impl Replica {
             last_term: self.outline().end().term,
             leader: group.and_then(Group::leader),
             can_write: self.local.fitness.can_write(),
+            is_full_learner: self.is_learner() && self.local.fitness == Fitness::Full,
             copies: group.map(Group::progress).unwrap_or_default(),
             members: self.outline().members.clone(),
             is_settled: group.is_some_and(|group| group.is_settled(&self.local)),
@@ -209,6 +210,12 @@ impl Replica {
         if gone_before == Nanos(u64::MAX) {
             self.outline_mut().tables.forget_producers(gone_before, bytes);
         }
+    }
+
+    /// Also true of a new copy that has not yet got the batch which adds it.
+    fn is_learner(&self) -> bool {
+        let (members, id) = (&self.outline().members, self.local.placement.id);
+        !members.voters.contains(&id) && !members.outgoing.contains(&id)
     }
 
     fn group(&self) -> Option<&Group> {
@@ -241,6 +248,7 @@ impl Replica {
                 self.log_fitness
             }
         };
+        self.local.writes.set_learner(self.is_learner());
         self.local.writes.advance();
         if let Stage::Member(group) = &mut self.stage {
             group.advance(&mut self.local, out);

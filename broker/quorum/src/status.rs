@@ -17,6 +17,8 @@ pub struct Status {
     pub leader: Option<CopyId>,
     /// Whether its disk has space and answers.
     pub can_write: bool,
+    /// Whether it is a learner, and its disk has no space for it.
+    pub is_full_learner: bool,
     /// All members, if it leads.
     pub copies: Vec<Progress>,
     /// The members that are in force.

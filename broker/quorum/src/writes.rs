@@ -52,6 +52,7 @@ pub(crate) struct Writes {
     progress: u64,
     /// For how many ticks the commit behind this offset has been under way.
     committing: (Offset, u32),
+    is_learner: bool,
 }
 
 impl Writes {
@@ -69,6 +70,7 @@ impl Writes {
             stood_still: 0,
             progress: 0,
             committing: (Offset::ZERO, 0),
+            is_learner: false,
         }
     }
 
@@ -98,6 +100,13 @@ impl Writes {
             self.waiting.pop_back_if(|last| matches!(last, Write::Note(_)));
         }
         self.waiting.push_back(write);
+    }
+
+    /// See [`ShardLog::set_learner`].
+    pub(crate) fn set_learner(&mut self, is_learner: bool) {
+        if std::mem::replace(&mut self.is_learner, is_learner) != is_learner {
+            self.log.set_learner(is_learner);
+        }
     }
 
     pub(crate) fn drop_waiting(&mut self) {

@@ -7,6 +7,7 @@ mod dial;
 pub(crate) mod disk;
 mod duties;
 mod follow;
+mod full_targets;
 mod hindrance;
 mod keeper;
 pub(crate) mod leaders;

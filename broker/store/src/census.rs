@@ -20,6 +20,9 @@ pub struct CopyReport {
     pub is_lost: bool,
     /// Whether its log has failed, which lasts until its broker is restarted.
     pub has_failed: bool,
+    /// Whether it is a learner, and its volume has no space for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_full_learner: bool,
     /// The term of the last batch in its log.
     pub last_term: u64,
     /// The offset at which its log ends.
@@ -202,6 +205,13 @@ impl Census {
             seeds.insert(at, best);
         }
         Ok(seeds)
+    }
+
+    /// The brokers that have no space for a copy that moves to them.
+    pub fn full_targets(&self) -> BTreeSet<u64> {
+        let reports = self.reports.values().flatten();
+        let full = reports.filter(|(_, report)| report.is_full_learner);
+        full.map(|(broker, _)| *broker).collect()
     }
 
     fn reports(&self, at: &ShardRef) -> impl Iterator<Item = &(u64, CopyReport)> {

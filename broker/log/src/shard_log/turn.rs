@@ -246,7 +246,11 @@ impl Turn<'_> {
 
     fn reserve(&mut self, bytes: u64, need: Need) -> io::Result<bool> {
         let log = self.log;
+        let is_learner = log.shared().is_learner;
         let is_allowed = match need {
+            Need::Records | Need::Taken if is_learner => {
+                log.disk.has_space_for(bytes + log.disk.sizes.margin)?
+            }
             Need::Records => log.disk.has_space_for(bytes)?,
             Need::Taken => log.disk.machine.space(&log.disk.root)?.free >= bytes + log.disk.sizes.margin / 2,
             Need::Control => true,

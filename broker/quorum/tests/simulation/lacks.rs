@@ -14,9 +14,9 @@ use felix_wire::Nanos;
 use crate::{
     cluster::Cluster,
     file_system::Loss,
-    machine::{Fault, FaultKind, Lack},
+    machine::{Fault, FaultKind, Lack, VOLUME},
     producer::Producer,
-    scenarios::{pass, three},
+    scenarios::{calm, pass, started, three},
 };
 
 /// Broker 0 leads, takes batches that are never committed, restarts, cuts them off and follows.
@@ -82,4 +82,25 @@ fn a_leader_notices_within_seconds_that_its_reservation_hangs() {
     assert!(broker.process.as_ref().unwrap().volume.step(Worker::Segments));
     broker.machine.state().meanwhile = None;
     assert!(was_noticed.load(Relaxed));
+}
+
+#[test]
+fn a_learner_leaves_a_second_margin_and_says_that_it_is_full() {
+    let mut cluster = started(calm(0, 4, 1));
+    (0..100).for_each(|_| cluster.get_ack(0));
+    let (machine, margin) = (cluster.brokers[3].machine.clone(), cluster.sizes.margin);
+    let capacity = machine.state().files.used() + 4 * margin;
+    machine.state().capacity = capacity;
+    cluster.shards[0].wanted.pop_last();
+    cluster.shards[0].add_copy(3);
+    cluster.run_until("a full learner", |cluster| {
+        let learner = cluster.copy(3, 0);
+        learner.is_some_and(|copy| copy.state().replica.status().is_full_learner)
+    });
+    pass(&mut cluster, 100);
+    // Its state file and its note may take a little of the second margin.
+    let free = capacity - machine.state().files.used();
+    assert!(free > margin + margin / 2, "{free} bytes are free");
+    machine.state().capacity = VOLUME;
+    cluster.check_history();
 }

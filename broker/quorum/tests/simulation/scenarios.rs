@@ -18,7 +18,7 @@ use crate::{
 
 const SECOND: u64 = 40;
 
-fn calm(seed: u64, brokers: usize, shards: usize) -> Cluster {
+pub(crate) fn calm(seed: u64, brokers: usize, shards: usize) -> Cluster {
     let mut cluster = Cluster::new(Dice::new(seed), brokers, shards);
     (cluster.limits.unsynced_bytes, cluster.limits.message_bytes) = (1 << 20, 4000);
     (
@@ -29,7 +29,7 @@ fn calm(seed: u64, brokers: usize, shards: usize) -> Cluster {
     cluster
 }
 
-fn started(mut cluster: Cluster) -> Cluster {
+pub(crate) fn started(mut cluster: Cluster) -> Cluster {
     cluster.check_history();
     pass(&mut cluster, SECOND);
     assert_eq!(cluster.leader(0), Some(0), "the preferred copy leads");

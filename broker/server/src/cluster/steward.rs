@@ -6,10 +6,13 @@ use std::{
     time::Duration,
 };
 
-use felix_store::{Catalogue, Store as _};
-use tokio::time::{self, Instant};
+use felix_store::{Catalogue, ShardEntry, Store as _, StreamClass};
+use tokio::{
+    sync::watch,
+    time::{self, Instant},
+};
 
-use super::Cluster;
+use super::{Cluster, full_targets::FullTargets};
 use crate::{process::broker::Broker, shards::copies::Copies};
 
 /// What happens within this time goes into one change.
@@ -18,13 +21,17 @@ const ROUND: Duration = Duration::from_millis(250);
 const IDLE_ROUND: Duration = Duration::from_secs(1);
 /// A broker takes part in moves when it has served for so long. So brokers that start together get their parts in one go.
 const STEADY: Duration = Duration::from_secs(5);
+/// While copies of quorum shards move, their brokers are asked at this interval whether they fit.
+const SPACE_ROUND: Duration = Duration::from_secs(2);
 /// The time between two tries to remove a folder.
 const PAUSE: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
     cluster.until_serving().await;
+    let full = watch::Sender::default();
     tokio::join!(
-        plan(cluster, broker),
+        plan(cluster, broker, full.subscribe()),
+        find_full_targets(cluster, broker, &full),
         tell_of_copies(cluster, broker),
         remove_folders(cluster, broker)
     );
@@ -39,7 +46,7 @@ async fn change(broker: &Broker, change: impl Fn(&mut Catalogue)) -> bool {
     changed.await.is_ok()
 }
 
-async fn plan(cluster: &Cluster, broker: &Broker) {
+async fn plan(cluster: &Cluster, broker: &Broker, full: watch::Receiver<BTreeSet<u64>>) {
     let (mut serving_since, mut planned_for) = (BTreeMap::new(), None);
     loop {
         let (catalogue, serving) = (cluster.catalogue(), cluster.serving());
@@ -47,10 +54,11 @@ async fn plan(cluster: &Cluster, broker: &Broker) {
         let is_steady =
             |key: &u64| serving_since.entry(*key).or_insert_with(Instant::now).elapsed() >= STEADY;
         let up: BTreeSet<_> = serving.iter().copied().filter(is_steady).collect();
-        let inputs = Some((catalogue.version(), serving, up.clone()));
+        let full = full.borrow().clone();
+        let inputs = Some((catalogue.version(), serving, up.clone(), full.clone()));
         let step = |next: &mut Catalogue| {
             cluster.raise_level(next, &[]);
-            next.plan_moves(&up);
+            next.plan_moves_sparing(&up, &full);
         };
         if cluster.keeper.status.borrow().leader == Some(cluster.key)
             && planned_for != inputs
@@ -59,6 +67,33 @@ async fn plan(cluster: &Cluster, broker: &Broker) {
             planned_for = inputs;
         }
         time::sleep(ROUND).await;
+    }
+}
+
+async fn find_full_targets(cluster: &Cluster, broker: &Broker, full: &watch::Sender<BTreeSet<u64>>) {
+    let mut targets = FullTargets::default();
+    loop {
+        time::sleep(SPACE_ROUND).await;
+        let catalogue = cluster.catalogue();
+        let leads = cluster.keeper.status.borrow().leader == Some(cluster.key);
+        if leads
+            && catalogue
+                .shards_of(StreamClass::Quorum)
+                .any(ShardEntry::is_moving)
+        {
+            for key in cluster.census(broker, &catalogue).await.full_targets() {
+                if let Some(pause) = targets.note(key, broker.clock.uptime())
+                    && let Some(member) = catalogue.members().get(&key)
+                {
+                    tracing::warn!(
+                        broker = member.contact.name,
+                        ?pause,
+                        "a copy of a quorum shard does not fit on the broker that it moves to; enlarge that volume, or shorten the retention of a stream"
+                    );
+                }
+            }
+        }
+        full.send_replace(targets.at(broker.clock.uptime()));
     }
 }
 

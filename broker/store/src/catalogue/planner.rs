@@ -17,6 +17,8 @@ struct Brokers<'a> {
     /// Those that are up and stay.
     takers: Vec<u64>,
     draining: Vec<u64>,
+    /// Those that have had no space for a copy of a quorum shard.
+    full: &'a BTreeSet<u64>,
     /// While one is away, a new broker may be its successor, which should get its shards and not those of the others.
     are_complete: bool,
 }
@@ -24,6 +26,12 @@ struct Brokers<'a> {
 impl Catalogue {
     /// Takes the next step. `up` are the brokers that have been serving for a while.
     pub fn plan_moves(&mut self, up: &BTreeSet<u64>) {
+        self.plan_moves_sparing(up, &BTreeSet::new());
+    }
+
+    /// Like [`Self::plan_moves`]. The `full` brokers give back their new copies of quorum shards, and get others only if a drain
+    /// has no other target.
+    pub fn plan_moves_sparing(&mut self, up: &BTreeSet<u64>, full: &BTreeSet<u64>) {
         if self.level() < REPLICATION_LEVEL {
             return;
         }
@@ -45,6 +53,7 @@ impl Catalogue {
             are_complete: takers == staying,
             takers,
             draining,
+            full,
         };
         self.mend_moves(&brokers);
         for (class, most) in MOVES {
@@ -67,7 +76,7 @@ impl Catalogue {
         }
     }
 
-    /// Gives up the moves of durable shards to draining brokers, and finds other brokers for new copies on silent or draining ones.
+    /// Gives up the moves of durable shards to draining brokers, and finds other brokers for new copies on silent, draining or full ones.
     fn mend_moves(&mut self, brokers: &Brokers<'_>) {
         let silent: Vec<u64> = self
             .members()
@@ -78,6 +87,8 @@ impl Catalogue {
         let moving = self.stored_shards().filter(|(_, shard)| shard.is_moving());
         let moving: Vec<_> = moving.map(|(at, shard)| (at, shard.clone())).collect();
         let mut tally = Tally::copies(self.shards_of(StreamClass::Quorum));
+        let with_space = brokers.takers.iter().filter(|key| !brokers.full.contains(key));
+        let with_space: Vec<u64> = with_space.copied().collect();
         for (at, shard) in moving {
             if let Some(moving) = shard.moving
                 && brokers.draining.contains(&moving.to)
@@ -89,10 +100,12 @@ impl Catalogue {
             };
             let is_astray = |copy: &&CopyEntry| {
                 !copies.has_voted(**copy)
-                    && (silent.contains(&copy.broker) || brokers.draining.contains(&copy.broker))
+                    && (silent.contains(&copy.broker)
+                        || brokers.draining.contains(&copy.broker)
+                        || brokers.full.contains(&copy.broker))
             };
             for copy in copies.wanted.iter().filter(is_astray) {
-                match self.choose_taker(&at, &brokers.takers, &mut tally) {
+                match self.choose_taker(&at, &with_space, &mut tally) {
                     Some(to) => self.begin_move(&at, copy.broker, to),
                     None => self.turn_back(&at, copy.broker, &brokers.takers),
                 }
@@ -115,14 +128,16 @@ impl Catalogue {
     fn next_move(&self, class: StreamClass, brokers: &Brokers<'_>) -> Option<(ShardRef, u64, u64)> {
         let tally = Tally::copies(self.shards_of(class));
         let mut takers = brokers.takers.clone();
-        takers.sort_by_key(|key| tally.of(*key));
+        let is_full = |key: &u64| class == StreamClass::Quorum && brokers.full.contains(key);
+        takers.sort_by_key(|key| (is_full(key), tally.of(*key)));
         let emptied = brokers.draining.iter().filter(|key| tally.of(**key) > 0);
         let mut pairs: Vec<_> = emptied
             .flat_map(|from| takers.iter().map(|to| (*from, *to)))
             .collect();
         if pairs.is_empty() && brokers.are_complete {
             // Only the two extremes, since anything else may have to be moved a second time.
-            let (from, to) = (*takers.last()?, *takers.first()?);
+            let from = *takers.iter().max_by_key(|key| tally.of(**key))?;
+            let to = *takers.first().filter(|key| !is_full(key))?;
             pairs.extend((tally.of(from) > tally.of(to) + 1).then_some((from, to)));
         }
         pairs

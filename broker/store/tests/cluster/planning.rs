@@ -262,3 +262,33 @@ fn a_new_stream_avoids_a_broker_that_is_away_but_not_yet_silent() {
         assert_eq!(world.held(class), held, "{class:?}");
     }
 }
+
+#[test]
+fn a_full_target_gives_its_new_copies_back_and_gets_no_others() {
+    let mut world = World::new(3);
+    world.put(Quorum, 4).unwrap();
+    world.start(4);
+    world.plan();
+    assert_eq!(world.0.moving_shards(), 3);
+    for _ in 0..3 {
+        world.0.plan_moves_sparing(&world.up(), &[4].into());
+        world.finish();
+        world.remove_folders();
+        assert_eq!(world.held(Quorum), [4, 4, 4, 0]);
+    }
+    world.come_to_rest();
+    assert_eq!(world.held(Quorum), [3; 4]);
+}
+
+#[test]
+fn a_drain_waits_for_a_full_target_only_if_it_has_no_other() {
+    for (brokers, target) in [(4, 4), (5, 5)] {
+        let (mut world, at) = World::with_one_shard();
+        (4..=brokers).for_each(|broker| world.start(broker));
+        world.0.set_draining(3, true).unwrap();
+        for _ in 0..2 {
+            world.0.plan_moves_sparing(&world.up(), &[4].into());
+            assert_eq!(world.copies(&at).wanted.map(|copy| copy.broker), [1, 2, target]);
+        }
+    }
+}

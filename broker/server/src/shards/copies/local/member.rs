@@ -107,6 +107,7 @@ impl Member {
             changed: self.roster.copies.changed,
             is_lost: status.role == Role::Lost,
             has_failed: status.role == Role::Failed,
+            is_full_learner: status.is_full_learner,
             last_term: status.last_term.0,
             next_offset: end.0,
             lead: self.replica.serves().map(|_| Lead {
