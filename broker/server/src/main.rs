@@ -14,6 +14,7 @@ use felix_broker::{
     LaneThreads, Server, logging,
     settings::{self, Invocation, Settings},
 };
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
     runtime::{self, Runtime},
     signal::unix::{SignalKind, signal},
@@ -122,6 +123,7 @@ fn fail(error: &anyhow::Error) -> ExitCode {
 }
 
 fn run(settings: Settings) -> anyhow::Result<End> {
+    raise_file_limit();
     let background = background_runtime()?;
     let lanes = LaneThreads::start_for(&settings).context("starting the threads of the lanes")?;
     let handle = background.handle().clone();
@@ -154,6 +156,37 @@ fn run(settings: Settings) -> anyhow::Result<End> {
         tracing::info!("the broker has stopped");
         result
     })
+}
+
+/// Raises the soft limit of open files as far as the system allows.
+fn raise_file_limit() {
+    /// With fewer, the logs keep fewer segments open, and many connections to the HTTP ports can stall them.
+    const ADVISED: u64 = 1024;
+    /// macOS refuses a higher soft limit, although its hard limit is unlimited.
+    const OPEN_MAX: u64 = 10_240;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let is_set = |limit: &u64| {
+        setrlimit(
+            Resource::Nofile,
+            Rlimit {
+                current: Some(*limit),
+                maximum,
+            },
+        )
+        .is_ok()
+    };
+    let Some(soft) = current else { return };
+    let mut higher = maximum
+        .into_iter()
+        .chain([OPEN_MAX])
+        .filter(|limit| *limit > soft);
+    let limit = higher.find(is_set).unwrap_or(soft);
+    if limit < ADVISED {
+        tracing::warn!(
+            limit,
+            "the broker may open few files; raise its hard limit (ulimit -Hn) to {ADVISED} or more"
+        );
+    }
 }
 
 /// HTTP, probes and files on one thread of their own: they neither wait for a lane nor hold one up.

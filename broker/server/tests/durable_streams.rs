@@ -300,3 +300,52 @@ async fn a_publisher_that_is_ahead_of_a_restored_backup_hears_it_once_and_goes_o
     assert_eq!(send().await.unwrap_err().kind(), felix_client::ErrorKind::Retry);
     assert_eq!(send().await.unwrap().offset, 1);
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn the_broker_raises_its_limit_of_open_files_and_outlasts_a_lack_of_them() {
+    use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = process::command_of("/bin/sh".as_ref());
+    command.args([
+        "-c",
+        r#"ulimit -Sn 64 && exec "$0" "$@""#,
+        env!("CARGO_BIN_EXE_felix-broker"),
+    ]);
+    let any_port = "127.0.0.1:0".parse().unwrap();
+    let mut broker = process::start_by(command, directory.path(), [any_port; 3], &[]).await;
+    put(&broker, STREAM, json!({})).await;
+    let client = broker.client().await;
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    // The ring cannot keep these, so a subscriber needs the disk.
+    for number in 0..3 {
+        let ack = within(publisher.send(Record::new(numbered(number, 50_000)))).await;
+        within(ack.unwrap()).await.unwrap();
+    }
+    let (pid, maximum) = (
+        Pid::from_raw(broker.id() as i32),
+        getrlimit(Resource::Nofile).maximum,
+    );
+    let set_limit = |current| prlimit(pid, Resource::Nofile, Rlimit { current, maximum }).unwrap();
+    assert_eq!(set_limit(Some(0)).current, maximum);
+
+    let mut subscription = subscribe(&client, Start::Earliest).await;
+    let mut acks = Vec::new();
+    for number in 3..9 {
+        acks.push(
+            within(publisher.send(Record::new(numbered(number, 50_000))))
+                .await
+                .unwrap(),
+        );
+    }
+    let mut awaited = vec!["cannot be read for a subscription", "try again each second"];
+    while !awaited.is_empty() {
+        let line = broker.next_log_line().await.to_string();
+        awaited.retain(|words| !line.contains(words));
+    }
+    set_limit(maximum);
+    for ack in acks {
+        within(ack).await.unwrap();
+    }
+    expect(&mut subscription, 0..9).await;
+}

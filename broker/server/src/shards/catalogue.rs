@@ -41,8 +41,8 @@ pub enum CatalogueError {
     #[error(transparent)]
     Store(#[from] SwapError),
     /// The folders of logs could not be made, read or removed.
-    #[error("the logs in the data directory: {0}; free space there, or make it writable")]
-    Logs(#[source] io::Error),
+    #[error("the logs in the data directory: {0}")]
+    Logs(io::Error),
 }
 
 impl CatalogueService {

@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use felix_core::{Delivery, LogStart, Source};
-use felix_log::{Read, Reader, ShardLog};
+use felix_log::{Read, Reader, ShardLog, is_lack};
 use felix_wire::{ErrorCode, Gap, GapReason, Lost, Offset, Subscribe};
 
 use crate::{
@@ -117,8 +117,10 @@ impl LogCursor {
 
 fn unreadable(error: io::Error) -> Refused {
     tracing::error!(%error, "a log cannot be read for a subscription");
-    Refused::new(
-        ErrorCode::LogFailed,
-        format!("the broker cannot read the log: {error}"),
-    )
+    let code = if is_lack(&error) {
+        ErrorCode::Overloaded
+    } else {
+        ErrorCode::LogFailed
+    };
+    Refused::new(code, format!("the broker cannot read the log: {error}"))
 }
