@@ -171,6 +171,7 @@ fn heal(cluster: &mut Cluster, _: usize, _: usize) {
     cluster.network.cut.clear();
     for broker in &cluster.brokers {
         broker.machine.state().capacity = VOLUME;
+        broker.machine.state().end_lack();
     }
 }
 
