@@ -161,7 +161,9 @@ impl Notes {
     pub(crate) fn push_again(&self, log: &Arc<ShardLog>, note: Numbered) -> bool {
         let waiting = &mut lock(&self.state).waiting;
         let is_first = waiting.is_empty();
-        waiting.entry(log.key).or_insert((note, Arc::downgrade(log)));
+        waiting
+            .entry(log.key)
+            .or_insert_with(|| (note, Arc::downgrade(log)));
         is_first
     }
 

@@ -43,7 +43,9 @@ impl Moment {
     pub(crate) fn age_of_copied(self, time: Nanos, now: Self) -> Age {
         let passed = now.steady.saturating_sub(self.steady).as_nanos() as u64;
         let wall = now.wall.min(Nanos(self.wall.0.saturating_add(passed)));
-        Self { wall, ..now }.age_of(time).unwrap_or(Age::zero(now.steady))
+        Self { wall, ..now }
+            .age_of(time)
+            .unwrap_or_else(|| Age::zero(now.steady))
     }
 }
 

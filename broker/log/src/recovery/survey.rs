@@ -80,7 +80,7 @@ impl<'a> Folder<'a> {
         let holder = self.segments.iter().rfind(|(base, _)| *base <= offset);
         let base = holder
             .or_else(|| self.segments.first())
-            .map_or(self.marked_first.unwrap_or_default(), |(base, _)| *base);
+            .map_or_else(|| self.marked_first.unwrap_or_default(), |(base, _)| *base);
         let mut end = End::default();
         end.skip_to(base);
         (end, Place::start_of(base))

@@ -88,7 +88,7 @@ impl Inbox {
             (self.low_room, self.chores.reserve) = (0, true);
         }
         self.journal_bytes += (ENTRY_HEAD_LEN + batch.len()) as u64;
-        self.first_time.get_or_insert(batch.append_time());
+        self.first_time.get_or_insert_with(|| batch.append_time());
         self.batches.push(batch);
     }
 
