@@ -162,4 +162,7 @@ pub struct ReportArgs {
     /// Show all sessions found, not only the latest.
     #[arg(long)]
     pub all_sessions: bool,
+    /// A sentence for the top of the page, such as what the cluster was like.
+    #[arg(long, value_name = "TEXT")]
+    pub note: Option<String>,
 }

@@ -28,7 +28,7 @@ pub(crate) fn run(args: &ReportArgs) -> anyhow::Result<()> {
     if shown.is_empty() {
         bail!("no result lines in {:?}", args.results);
     }
-    std::fs::write(&args.output, page::page(&shown))
+    std::fs::write(&args.output, page::page(&shown, args.note.as_deref()))
         .with_context(|| format!("writing {}", args.output.display()))?;
     println!("{} rows -> {}", shown.len(), args.output.display());
     Ok(())

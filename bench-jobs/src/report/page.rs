@@ -3,14 +3,18 @@
 
 use super::curves;
 use super::tables::{LATENCY, THROUGHPUT, common_batch, name, table};
+use crate::cli::Class;
 use crate::environment::UDP_BUFFER_ASKED_BYTES;
 use crate::latency::outcome::ResultLine;
 use crate::units::{count, grouped, memory, size, time, volume};
 
 const STYLE: &str = include_str!("page.css");
 
-/// The whole page for the results of one or more runs.
-pub(super) fn page(lines: &[ResultLine]) -> String {
+/// The whole page for the results of one or more runs. `note` says what the results cannot know.
+pub(super) fn page(lines: &[ResultLine], note: Option<&str>) -> String {
+    let note = note.map_or_else(String::new, |note| {
+        format!("<p class=\"about\">{}</p>\n", escape(note))
+    });
     let runs: Vec<_> = lines.chunk_by(|one, next| one.session == next.session).collect();
     let title = match runs.as_slice() {
         [run] => format!("Felix benchmark, {}", day(run)),
@@ -25,7 +29,7 @@ pub(super) fn page(lines: &[ResultLine]) -> String {
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
          <meta name=\"color-scheme\" content=\"light dark\">\n\
-         <title>{}</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n<main>\n<h1>Felix benchmark</h1>\n{runs}</main>\n\
+         <title>{}</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n<main>\n<h1>Felix benchmark</h1>\n{note}{runs}</main>\n\
          </body>\n</html>\n",
         escape(&title)
     )
@@ -57,8 +61,13 @@ fn about(run: &[ResultLine]) -> String {
         address => format!("the broker at {address}"),
     };
     let machine = &first.environment;
+    let class = match first.workload.class {
+        Class::Memory => "memory",
+        Class::Durable => "durable",
+        Class::Quorum => "quorum",
+    };
     let text = format!(
-        "{}, with {broker}, on {} × {}",
+        "{}, a {class} stream, with {broker}, on {} × {}",
         day(run),
         machine.cpus,
         machine.cpu_model
@@ -214,7 +223,11 @@ fn environment(run: &[ResultLine], number: usize) -> String {
         if bytes >= asked {
             memory(bytes)
         } else {
-            format!("{} of the {} asked for", memory(bytes), memory(asked))
+            format!(
+                "{} of the {} that the benchmark asks for",
+                memory(bytes),
+                memory(asked)
+            )
         }
     };
     let limit = match machine.memory_limit_bytes {
@@ -226,8 +239,14 @@ fn environment(run: &[ResultLine], number: usize) -> String {
         ("Memory limit", limit),
         ("Kernel", machine.kernel.clone()),
         ("Node", machine.node.clone()),
-        ("UDP receive buffer", granted(machine.udp_receive_granted_bytes)),
-        ("UDP send buffer", granted(machine.udp_send_granted_bytes)),
+        (
+            "UDP receive buffer of the client",
+            granted(machine.udp_receive_granted_bytes),
+        ),
+        (
+            "UDP send buffer of the client",
+            granted(machine.udp_send_granted_bytes),
+        ),
         ("Largest QUIC datagram", format!("{} B", grouped(machine.mtu))),
         (
             "felix-bench",
@@ -275,7 +294,7 @@ mod tests {
         let mut slow = result("a", 64, true);
         slow.environment.cpu_model = "<script>x</script>".into();
         slow.detail.warnings = vec!["<b>".into()];
-        let page = page(&[result("a", 1, true), slow]);
+        let page = page(&[result("a", 1, true), slow], None);
         for outside in ["<script", "http:", "https:", "url(", "@import"] {
             assert!(!page.contains(outside), "{outside}");
         }
@@ -285,7 +304,7 @@ mod tests {
 
     #[test]
     fn the_headline_says_what_it_is_about_in_words() {
-        let page = page(&[result("a", 1, true), result("a", 64, true)]);
+        let page = page(&[result("a", 1, true), result("a", 64, true)], None);
         for said in [
             "<strong>20.0 µs</strong> Records of 256 B, published one at a time, to one subscriber. 99 % of them took 40.0 µs or less.",
             "<strong>1,000</strong> Records of 256 B, published in batches of 64, to one subscriber.",
@@ -299,7 +318,7 @@ mod tests {
     fn throughput_is_shown_without_latencies_since_these_are_the_time_in_buffers() {
         let mut test = result("a", 64, true);
         test.result.p50_nanoseconds = 1_383_071_700;
-        let page = page(&[test]);
+        let page = page(&[test], None);
         assert!(!page.contains("1.38 s") && !page.contains("1383"));
     }
 
@@ -308,7 +327,7 @@ mod tests {
         let mut test = result("a", 64, false);
         test.result.lost = 1300;
         test.detail.failure = Some("nothing arrived for 15 s".into());
-        let page = page(&[test]);
+        let page = page(&[test], None);
         assert!(page.contains("1 of 1 tests failed"));
         assert!(page.contains("<b>failed</b>: nothing arrived for 15 s; 1,300 lost"));
         assert!(!page.contains("--share:") && !page.contains("highlights\">"));
@@ -327,7 +346,7 @@ mod tests {
                 test
             })
             .collect();
-        let page = page(&tests);
+        let page = page(&tests, None);
         let mut looks: Vec<_> = page
             .split("<polyline ")
             .skip(1)
@@ -342,8 +361,16 @@ mod tests {
     }
 
     #[test]
+    fn the_class_of_the_stream_and_the_note_are_told() {
+        let mut test = result("a", 1, true);
+        test.workload.class = Class::Quorum;
+        let page = page(&[test], Some("3 <brokers>"));
+        assert!(page.contains("a quorum stream") && page.contains("3 &lt;brokers&gt;"));
+    }
+
+    #[test]
     fn runs_stay_apart() {
-        let page = page(&[result("old", 1, true), result("new", 1, true)]);
+        let page = page(&[result("old", 1, true), result("new", 1, true)], None);
         assert_eq!(page.matches("<article>").count(), 2);
         assert!(page.contains("2 runs") && page.contains("id=\"latency-1\""));
     }
