@@ -48,6 +48,13 @@ use_current() {
   [[ $answer =~ ^[yY] ]] || exit 1
 }
 
+# Commands then need no --namespace. It goes through a copy, because kubectl locks a file in its folder, which may be root's.
+use_namespace() {
+  cp "$KUBECONFIG" "$work/kubeconfig"
+  command kubectl --kubeconfig "$work/kubeconfig" config set-context --current --namespace felix >/dev/null
+  cat "$work/kubeconfig" >"$KUBECONFIG"
+}
+
 # Beside the build of the Kubernetes programs: each has stretches that keep one processor only.
 start_images() {
   { images/build operator broker bench && images/build prometheus; } >"$work/archives" &

@@ -61,10 +61,12 @@ await_scrape() { # address
 }
 
 write_page() {
-  local name
+  local name brokers
   mkdir -p out
   for name in $(kubectl get felixbenchmarks.felix.dev demo -o 'jsonpath={.status.resultRefs[*].name}'); do
     kubectl get configmap "$name" -o 'go-template={{index .data "results.jsonl"}}'
   done >out/demo.jsonl
-  "$CARGO_TARGET_DIR/release/felix-bench" report out/demo.jsonl --output out/demo.html >/dev/null
+  brokers=$(kubectl get felixclusters.felix.dev demo -o 'jsonpath={.status.readyReplicas}')
+  "$CARGO_TARGET_DIR/release/felix-bench" report out/demo.jsonl --output out/demo.html \
+    --note "The FelixCluster has $brokers brokers. The stream has one shard, which one of them serves." >/dev/null
 }

@@ -1,6 +1,6 @@
 # A Prometheus for the demo and the end-to-end tests: one restricted pod that finds brokers, running benchmark Jobs and the
 # operator in its own namespace. The namespace is written once in the binding below; whoever applies this elsewhere
-# replaces felix-demo there.
+# replaces felix-demo there, and makes the ConfigMap prometheus-alerts from charts/felix/alerts.yaml.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -39,6 +39,8 @@ data:
       # Short, so that a run of a minute has points to show.
       scrape_interval: 2s
       scrape_timeout: 2s
+      evaluation_interval: 10s
+    rule_files: [alerts.yaml]
     scrape_configs:
       - job_name: felix-pods
         kubernetes_sd_configs: [{role: pod, namespaces: {own_namespace: true}}]
@@ -133,8 +135,10 @@ spec:
               mountPath: /prometheus
       volumes:
         - name: config
-          configMap:
-            name: prometheus
+          projected:
+            sources:
+              - configMap: {name: prometheus}
+              - configMap: {name: prometheus-alerts}
         - name: data
           emptyDir:
             sizeLimit: 512Mi

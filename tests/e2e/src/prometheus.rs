@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail};
 use k8s_openapi::api::apps::v1::Deployment;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
-    Sample, Space,
+    Sample, Space, chart_dir,
     wait::{USUAL, await_object},
 };
 
@@ -17,11 +17,16 @@ pub struct Prometheus<'a> {
 }
 
 impl<'a> Prometheus<'a> {
-    /// Installs it and awaits that it is ready.
+    /// Installs it with the chart's alerts, and awaits that it is ready.
     ///
     /// # Errors
     /// If it is refused or not ready in time.
     pub async fn install(space: &'a Space) -> Result<Self> {
+        let alerts = json!({
+            "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "prometheus-alerts" },
+            "data": { "alerts.yaml": std::fs::read_to_string(chart_dir().join("alerts.yaml"))? },
+        });
+        space.apply_manifests(&serde_yaml::to_string(&alerts)?).await?;
         let manifests = include_str!("../manifests/prometheus.yaml").replace("felix-demo", &space.name);
         space.apply_manifests(&manifests).await?;
         await_object(
@@ -62,6 +67,22 @@ impl<'a> Prometheus<'a> {
             .ask(&format!("label/{label}/values"), &[("match[]", selector)])
             .await?;
         Ok(serde_json::from_value(answer["data"].clone())?)
+    }
+
+    /// The alerts that it has loaded, each with the outcome of its last evaluation: `ok`, `err` or `unknown`.
+    ///
+    /// # Errors
+    /// If it does not answer.
+    pub async fn alert_rules(&self) -> Result<BTreeMap<String, String>> {
+        let answer = self.ask("rules", &[]).await?;
+        let rules = answer["data"]["groups"][0]["rules"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        Ok(rules
+            .map(|rule| (text(&rule["name"]), text(&rule["health"])))
+            .collect())
     }
 
     async fn ask(&self, path: &str, parameters: &[(&str, &str)]) -> Result<Value> {
