@@ -7,7 +7,7 @@ use regex::Regex;
 use serde_json::Value;
 
 use crate::{
-    Prometheus,
+    Prometheus, chart_dir,
     wait::{QUICK, poll},
 };
 
@@ -29,6 +29,32 @@ pub async fn check_dashboards(prometheus: &Prometheus<'_>, folder: &Path) -> Res
     }
     ensure!(asked > 0, "no dashboard in {}", folder.display());
     Ok(asked)
+}
+
+/// What the tiles at the top of the brokers' dashboard show now, by `TITLE: LEGEND`. A tile without data is left out.
+///
+/// # Errors
+/// If a query is refused, or finds several series.
+pub async fn overview(prometheus: &Prometheus<'_>) -> Result<BTreeMap<String, f64>> {
+    let file = std::fs::read_to_string(chart_dir().join("dashboards/broker.json"))?;
+    let dashboard: Value = serde_json::from_str(&file)?;
+    // Grafana's value for "All".
+    let all =
+        BTreeMap::from(["namespace", "cluster", "stream"].map(|name| (name.to_owned(), ".+".to_owned())));
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let panels = dashboard["panels"].as_array().into_iter().flatten();
+    let mut shown = BTreeMap::new();
+    for panel in panels.filter(|panel| panel["type"] == "stat") {
+        for target in panel["targets"].as_array().into_iter().flatten() {
+            let name = format!("{}: {}", text(&panel["title"]), text(&target["legendFormat"]));
+            let samples = prometheus
+                .query(&substitute(&text(&target["expr"]), &all))
+                .await?;
+            ensure!(samples.len() <= 1, "{name} has several values: {samples:?}");
+            shown.extend(samples.first().map(|sample| (name, sample.value)));
+        }
+    }
+    Ok(shown)
 }
 
 async fn check(prometheus: &Prometheus<'_>, dashboard: &Value) -> Result<usize> {

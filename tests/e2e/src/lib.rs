@@ -26,7 +26,7 @@ pub use alerts::{alert_expression, await_alert};
 pub use audit::{AuditLog, Write};
 pub use client_pod::{ClientPod, StartedPod};
 pub use crash_proxy::{CrashPoint, CrashProxy, Moment};
-pub use dashboards::check_dashboards;
+pub use dashboards::{check_dashboards, overview};
 pub use felix::{Kind, cluster, stream};
 pub use helm::{chart_dir, helm};
 pub use metrics::{Sample, Samples};

@@ -12,6 +12,7 @@ mod draining;
 mod durable;
 mod idle;
 mod life;
+mod on_call;
 mod outside;
 mod replaced;
 mod rollout;

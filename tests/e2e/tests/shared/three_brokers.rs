@@ -197,7 +197,7 @@ async fn await_alerts(prometheus: &Prometheus<'_>, active: &[&str]) -> Result<()
     Ok(())
 }
 
-async fn let_pods_return(space: &Space, after: &str) -> Result<()> {
+pub(crate) async fn let_pods_return(space: &Space, after: &str) -> Result<()> {
     allow_pods(space, "20").await?;
     // The operator notes a new generation on the StatefulSet, which ends the back-off of its controller.
     space
@@ -221,7 +221,7 @@ async fn settled(space: &Space) -> Result<()> {
 }
 
 /// Sets the quota of the namespace, which keeps deleted pods away without touching the nodes of other scenarios.
-async fn allow_pods(space: &Space, count: &str) -> Result<()> {
+pub(crate) async fn allow_pods(space: &Space, count: &str) -> Result<()> {
     let quotas = space.api::<ResourceQuota>();
     let patch = Patch::Merge(json!({ "spec": { "hard": { "pods": count } } }));
     quotas.patch("quota", &PatchParams::default(), &patch).await?;
