@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Building this workspace: where cargo puts things, and what it needs.
 
-# shellcheck source=cache.sh
+# shellcheck source=dev/lib/cache.sh
 . "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
 
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$cache/target}
