@@ -3,6 +3,7 @@
 
 mod advance;
 mod catch_up;
+mod diverge;
 mod elect;
 mod follower;
 mod hand_over;
@@ -58,6 +59,8 @@ pub(crate) struct Group {
     fitness: Fitness,
     /// Whether it has turned out to lack batches that it has answered for.
     pub(crate) is_lost: bool,
+    /// Whether a leader has contradicted batches that it has committed.
+    pub(crate) has_diverged: bool,
 }
 
 impl Group {
@@ -100,6 +103,7 @@ impl Group {
             ticks: 0,
             fitness: local.fitness,
             is_lost: false,
+            has_diverged: false,
         }
     }
 
@@ -150,10 +154,10 @@ impl Group {
         // A leader names only what this copy has answered for. The library would panic.
         self.is_lost |=
             head.msg_type == MessageType::MsgHeartbeat && head.commit > self.outline().end().number;
-        if self.is_lost {
+        self.has_diverged |= self.is_contradicted_by(&message);
+        if self.is_lost || self.has_diverged || !self.hear_follower(&mut message, out) {
             return;
         }
-        self.hear_follower(&mut message, out);
         if !self.hear_of_election(&mut message, local) || !self.takes_batches(&message, local) {
             return;
         }

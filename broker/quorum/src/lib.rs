@@ -7,6 +7,7 @@
 //! - A copy answers for a batch or a vote only when its log has said that it is safe.
 //! - A batch is *settled* when it is committed and safe in this copy's log. State files and retention know only such batches.
 //! - A copy that finds that it has lost something says nothing any more. Another one, with a new id, takes its place.
+//! - A copy whose committed batches differ from the leader's counts for no majority.
 //! - No bytes reach the protobuf parser of the library.
 
 mod commons;

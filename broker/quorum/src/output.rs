@@ -3,7 +3,7 @@
 use felix_core::Effect;
 use felix_wire::Term;
 
-use crate::{LogRead, Message};
+use crate::{CopyId, LogRead, Message};
 
 /// The caller empties these lists, in this order, and uses them again.
 #[derive(Debug, Default)]
@@ -35,6 +35,11 @@ pub enum Event {
     },
     /// It needs a new id.
     Lost,
+    /// A copy has committed batches that the leader lacks, so acknowledged records may be missing from the shard.
+    Diverged {
+        /// This copy, or one of its followers.
+        copy: CopyId,
+    },
 }
 
 /// Why a copy was elected.

@@ -171,8 +171,8 @@ impl Replica {
 
     /// What is below this offset is committed, and safe in this copy's log.
     pub fn settled(&self) -> Offset {
-        // With a hole, the outline has taken all for settled.
-        if self.has_hole {
+        // With a hole, the outline has taken all for settled. The batches of a diverged copy must repair no other one.
+        if self.has_hole || matches!(self.stage, Stage::Outside(Role::Diverged, _)) {
             Offset::ZERO
         } else {
             self.outline().settled.offset

@@ -53,6 +53,9 @@ pub enum Role {
     Lost,
     /// Its log has failed. It is silent until the broker restarts.
     Failed,
+    /// It has committed batches that the leader lacks. It is silent until the broker restarts, and keeps its id and so its files,
+    /// which may be the only ones with those batches.
+    Diverged,
 }
 
 /// A member as its leader sees it.

@@ -18,7 +18,7 @@ pub struct CopyReport {
     pub changed: u64,
     /// Whether it has lost something, and waits for a new id.
     pub is_lost: bool,
-    /// Whether its log has failed, which lasts until its broker is restarted.
+    /// Whether its log has failed or contradicts the leader's, which lasts until its broker is restarted.
     pub has_failed: bool,
     /// Whether it is a learner, and its volume has no space for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

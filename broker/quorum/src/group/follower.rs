@@ -36,6 +36,8 @@ pub(super) struct Follower {
     /// The number that it has noted as committed.
     pub(super) noted: u64,
     pub(super) catch_up: CatchUp,
+    /// Whether it has committed batches that the leader lacks. It counts as absent then.
+    pub(super) has_diverged: bool,
 }
 
 /// What a leader wants its followers to have.
@@ -58,7 +60,8 @@ impl Follower {
     }
 
     pub(super) fn is_present(&self) -> bool {
-        (self.process.is_some() || self.quiet < FRESH_TICKS)
+        !self.has_diverged
+            && (self.process.is_some() || self.quiet < FRESH_TICKS)
             && self.unanswered.is_none_or(|ticks| ticks < GONE_TICKS)
     }
 

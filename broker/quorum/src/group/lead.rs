@@ -11,7 +11,8 @@ use super::{
     hand_over::HandOver,
 };
 use crate::{
-    CopyId, Members, Message, Output, Progress, Role, placement::Contacts, status::Fitness, store::entry,
+    CopyId, Event, Members, Message, Output, Progress, Role, placement::Contacts, status::Fitness,
+    store::entry,
 };
 
 /// A follower has caught up if it has what was committed between one and two times so many ticks ago.
@@ -161,15 +162,25 @@ impl Group {
         message
     }
 
-    pub(super) fn hear_follower(&mut self, message: &mut Message, out: &mut Output) {
+    /// Says whether the library is to see the message.
+    pub(super) fn hear_follower(&mut self, message: &mut Message, out: &mut Output) -> bool {
         let (sender, term, settled) = (message.sender(), self.term(), self.outline().settled);
+        let shows_divergence = self.shows_divergence(message);
         let Some(follower) = self
             .lead
             .as_mut()
             .and_then(|lead| lead.followers.get_mut(&sender))
         else {
-            return;
+            return true;
         };
+        if shows_divergence && !follower.has_diverged {
+            follower.has_diverged = true;
+            out.events.push(Event::Diverged { copy: sender });
+        }
+        if follower.has_diverged {
+            // A higher term still deposes this leader.
+            return message.head.term > term.0;
+        }
         if message.head.msg_type == MessageType::MsgRequestPreVote {
             out.messages.push(self.heartbeat(sender));
         } else if message.head.term == term.0 {
@@ -183,6 +194,7 @@ impl Group {
         {
             (head.reject_hint, head.log_term) = (head.commit.max(self.matched(sender)), 0);
         }
+        true
     }
 
     pub(super) fn has_caught_up(&self, id: CopyId) -> bool {

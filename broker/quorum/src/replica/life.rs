@@ -31,11 +31,17 @@ impl Replica {
     pub(super) fn advance_life(&mut self, out: &mut Output) {
         let has_failed = self.log_fitness == Fitness::Failed;
         match &self.stage {
-            Stage::Outside(Role::Failed, _) => {}
+            Stage::Outside(Role::Failed | Role::Diverged, _) => {}
             // A leader hands over first.
             Stage::Member(_) | Stage::Outside(..) if has_failed && self.leads().is_none() => {
                 self.leave(Role::Failed);
                 self.local.writes.drop_waiting();
+            }
+            Stage::Member(group) if group.has_diverged => {
+                self.leave(Role::Diverged);
+                out.events.push(Event::Diverged {
+                    copy: self.local.placement.id,
+                });
             }
             Stage::Member(group) if group.is_lost => self.give_up(out),
             Stage::Outside(Role::Opening, _) if self.local.writes.are_done() => self.join(out),

@@ -229,6 +229,13 @@ impl Cluster {
                     shard.replace(state.placement.id);
                     self.counts.lost_copies += 1;
                 }
+                Event::Diverged { copy } => {
+                    assert!(
+                        shard.may_diverge,
+                        "a copy has committed other batches than its leader"
+                    );
+                    shard.diverged.push(copy);
+                }
                 Event::Lost | Event::Resigned { .. } => {}
             }
         }

@@ -21,6 +21,7 @@ mod cluster;
 mod copy;
 #[path = "../../../log/tests/fake_disk/dice.rs"]
 mod dice;
+mod divergence;
 #[path = "../../../log/tests/fake_disk/file_system.rs"]
 mod file_system;
 mod files;

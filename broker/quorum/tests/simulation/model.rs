@@ -34,6 +34,7 @@ pub(crate) struct Shard {
     pub(crate) number: usize,
     pub(crate) retention: Retention,
     pub(crate) may_have_gaps: bool,
+    pub(crate) may_diverge: bool,
     pub(crate) wanted: BTreeSet<CopyId>,
     /// The brokers of the wanted copies, and of those that are leaving.
     pub(crate) placed: BTreeMap<CopyId, usize>,
@@ -49,6 +50,8 @@ pub(crate) struct Shard {
     pub(crate) position: (Term, Option<Offset>),
     pub(crate) leaders: BTreeMap<Term, CopyId>,
     pub(crate) causes: Vec<Cause>,
+    /// The copies that were found to have committed other batches than their leader.
+    pub(crate) diverged: Vec<CopyId>,
     votes: BTreeMap<(CopyId, Term), CopyId>,
 }
 
@@ -64,6 +67,7 @@ impl Shard {
                 bytes: None,
             },
             may_have_gaps: false,
+            may_diverge: false,
             wanted: placed.keys().copied().collect(),
             placed,
             forced: None,
@@ -75,6 +79,7 @@ impl Shard {
             position: (Term(0), None),
             leaders: BTreeMap::new(),
             causes: Vec::new(),
+            diverged: Vec::new(),
             votes: BTreeMap::new(),
         }
     }

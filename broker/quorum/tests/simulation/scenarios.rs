@@ -16,7 +16,7 @@ use crate::{
     seeds::damage_batch,
 };
 
-const SECOND: u64 = 40;
+pub(crate) const SECOND: u64 = 40;
 
 pub(crate) fn calm(seed: u64, brokers: usize, shards: usize) -> Cluster {
     let mut cluster = Cluster::new(Dice::new(seed), brokers, shards);

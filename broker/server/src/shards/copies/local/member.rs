@@ -106,7 +106,7 @@ impl Member {
             id: self.roster.own.0,
             changed: self.roster.copies.changed,
             is_lost: status.role == Role::Lost,
-            has_failed: status.role == Role::Failed,
+            has_failed: matches!(status.role, Role::Failed | Role::Diverged),
             is_full_learner: status.is_full_learner,
             last_term: status.last_term.0,
             next_offset: end.0,
@@ -152,6 +152,17 @@ impl Member {
                     tracing::debug!(shard = %copy.name, term = term.0, "this broker steps down");
                     // Later events are for the next handle.
                     return true;
+                }
+                Event::Diverged { copy: id } => {
+                    let whose = if id == self.roster.own {
+                        "this broker's copy"
+                    } else {
+                        "the copy of a follower"
+                    };
+                    tracing::error!(
+                        shard = %copy.name, folder = %copy.key, copy = id.0,
+                        "{whose} has committed records that the leader lacks, and no longer counts; stop its broker, and move the shard's folder out of the data directory to keep them"
+                    );
                 }
                 Event::Lost => {
                     tracing::warn!(shard = %copy.name, "this broker's copy has lost records or votes; it will be filled anew from the other copies")

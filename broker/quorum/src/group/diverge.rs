@@ -1,0 +1,55 @@
+//! Finds a copy that has committed batches which its leader lacks.
+//!
+//! Raft rules that out as long as disks keep what they have synced, so the library does not check: its follower accepts every append
+//! below its commit index, and its leader believes that. Follower and leader both check here, because either may be of 0.2.0.
+
+use felix_wire::{Offset, Term};
+use raft::eraftpb::MessageType;
+
+use super::Group;
+use crate::Message;
+
+impl Group {
+    /// Whether the append of a leader contradicts what this copy has committed.
+    pub(super) fn is_contradicted_by(&self, Message { head, batches, .. }: &Message) -> bool {
+        if head.msg_type != MessageType::MsgAppend || head.term < self.term().0 {
+            return false;
+        }
+        let before = (
+            Term(head.log_term),
+            batches.first().map(|batch| batch.base_offset()),
+        );
+        let ends = batches
+            .iter()
+            .map(|batch| (batch.stamp().term, Some(batch.next_offset())));
+        (head.index..=self.node.raft.raft_log.committed)
+            .zip([before].into_iter().chain(ends))
+            .any(|(number, (term, offset))| !self.may_end_with(number, term, offset))
+    }
+
+    /// Whether the batch of this number may have this term, and end at this offset.
+    fn may_end_with(&self, number: u64, term: Term, offset: Option<Offset>) -> bool {
+        let outline = self.outline();
+        match outline.behind(number) {
+            Some(own) => own.term == term && offset.is_none_or(|offset| offset == own.offset),
+            // The outline has forgotten that batch, but terms and offsets only rise.
+            None => {
+                term <= outline.settled.term && offset.is_none_or(|offset| offset <= outline.settled.offset)
+            }
+        }
+    }
+
+    /// Whether a follower's answer to this leader shows that it has committed other batches.
+    pub(super) fn shows_divergence(&self, Message { head, .. }: &Message) -> bool {
+        if head.msg_type != MessageType::MsgAppendResponse || head.term != self.term().0 {
+            return false;
+        }
+        // A leader has all that former terms have committed, and is the first to know what is committed in its own.
+        let has_committed_more = head.commit > self.node.raft.raft_log.committed
+            && self
+                .outline()
+                .behind(head.commit)
+                .is_none_or(|end| end.term == self.term());
+        has_committed_more || (head.reject && head.index <= head.commit)
+    }
+}

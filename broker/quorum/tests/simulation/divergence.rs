@@ -1,0 +1,116 @@
+//! A disk forgets acknowledged batches unnoticed, a leader is elected without them, and the copy that has them returns.
+
+use bytes::{BufMut, Bytes};
+use crc_fast::CrcAlgorithm;
+use felix_quorum::{CopyId, Message, Role};
+use felix_wire::Offset;
+
+use crate::{
+    broker::Folders,
+    cluster::Cluster,
+    machine::FakeMachine,
+    producer::Producer,
+    scenarios::{SECOND, pass, three},
+};
+
+/// Broker 0 has committed ten batches that the others lack, and is cut off. Broker 2 leads, and has committed `further` batches.
+fn after_a_silent_loss(further: usize) -> Cluster {
+    let mut cluster = three();
+    let kept = cluster.shards[0].end();
+    cluster.isolate(2);
+    (0..10).for_each(|_| cluster.get_ack(0));
+    pass(&mut cluster, SECOND);
+    cluster.isolate(0);
+    pass(&mut cluster, 2 * SECOND);
+    cluster.kill(1, None, 0);
+    (cluster.brokers[1].machine, cluster.brokers[1].folders) = (FakeMachine::new(1), Folders::default());
+    cluster.network.cut.clear();
+    cluster.isolate(0);
+    let shard = &mut cluster.shards[0];
+    shard.shown.retain(|offset, _| *offset < kept);
+    shard.outcomes.acks.retain(|offset, _| *offset < kept);
+    (shard.may_diverge, shard.producers) = (true, [3, 4].map(Producer::new));
+    (0..further).for_each(|_| cluster.get_ack(0));
+    assert_eq!(cluster.leader(0), Some(2));
+    cluster
+}
+
+/// The third copy dies, and a batch is published.
+fn leave_leader_alone(cluster: &mut Cluster) {
+    cluster.kill(1, None, u64::MAX);
+    cluster.publish(0);
+    cluster.beat();
+}
+
+#[test]
+fn a_diverged_copy_leaves_its_group_and_keeps_its_files() {
+    // The leader's log is shorter than that of the copy, or longer.
+    for further in [1, 20] {
+        let mut cluster = after_a_silent_loss(further);
+        let copy = cluster.copy(0, 0).unwrap();
+        let (offsets, acks) = (copy.log.status().offsets, cluster.shards[0].outcomes.acks.len());
+        cluster.network.cut.clear();
+        pass(&mut cluster, 3 * SECOND);
+        leave_leader_alone(&mut cluster);
+        pass(&mut cluster, 10 * SECOND);
+        let shard = &cluster.shards[0];
+        assert_eq!(
+            shard.outcomes.acks.len(),
+            acks,
+            "one disk has acknowledged a batch"
+        );
+        assert_eq!(shard.diverged, [CopyId(1)]);
+        let replica = &copy.state().replica;
+        assert_eq!(
+            (replica.status().role, replica.settled()),
+            (Role::Diverged, Offset::ZERO)
+        );
+        assert_eq!(copy.log.status().offsets, offsets);
+    }
+}
+
+#[test]
+fn a_diverged_copy_is_filled_anew_once_its_folder_is_gone() {
+    let mut cluster = after_a_silent_loss(1);
+    cluster.network.cut.clear();
+    cluster.run_until("the divergence", |cluster| !cluster.shards[0].diverged.is_empty());
+    cluster.kill(0, None, 0);
+    cluster.brokers[0].machine = FakeMachine::new(2);
+    cluster.shards[0].harmed = Some(CopyId(1));
+    cluster.check_history();
+    assert_eq!(cluster.counts.lost_copies, 1);
+}
+
+/// What copy 1 answers to copy 3 in 0.2.0, when an append is not beyond its commit index.
+fn answer_of_0_2(term: u64, committed: u64, rejects: bool) -> Message {
+    let mut bytes = vec![1, u8::from(rejects), 0];
+    bytes.put_u128_le(1);
+    bytes.put_u32_le(0);
+    for field in [1, 3, term, committed, 0, committed, 0, 0, 0, 0] {
+        bytes.put_u64_le(field);
+    }
+    bytes.put_u32_le(crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &bytes) as u32);
+    Message::decode(&mut Bytes::from(bytes)).unwrap()
+}
+
+#[test]
+fn a_leader_does_not_count_a_diverged_follower_that_does_not_notice() {
+    // The follower's commit index is that of the leader's new batch, lies beyond the leader's log, or lies before that batch.
+    for (beyond, rejects) in [(1, false), (5, false), (0, true)] {
+        let mut cluster = after_a_silent_loss(1);
+        let (shard, leader) = (&cluster.shards[0], cluster.copy(2, 0).unwrap());
+        let (committed, acks) = (shard.shown.len() as u64, shard.outcomes.acks.len());
+        let term = leader.state().replica.serves().unwrap();
+        leave_leader_alone(&mut cluster);
+        let answer = answer_of_0_2(term.0, committed + beyond, rejects);
+        leader.drive(|replica, out| replica.receive(answer, out));
+        pass(&mut cluster, 3 * SECOND);
+        let shard = &cluster.shards[0];
+        assert_eq!(
+            shard.outcomes.acks.len(),
+            acks,
+            "one disk has acknowledged a batch"
+        );
+        assert_eq!(shard.diverged, [CopyId(1)]);
+    }
+}
