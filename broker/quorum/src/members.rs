@@ -42,7 +42,8 @@ impl Members {
         self.outgoing.is_empty() && self.learners.is_empty() && self.voters == *voters
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = CopyId> {
+    /// The voters, the outgoing voters and the learners.
+    pub fn all(&self) -> impl Iterator<Item = CopyId> {
         self.voters.union(&self.outgoing).chain(&self.learners).copied()
     }
 

@@ -194,6 +194,7 @@ impl Replica {
             is_full_learner: self.is_learner() && self.local.fitness == Fitness::Full,
             copies: group.map(Group::progress).unwrap_or_default(),
             members: self.outline().members.clone(),
+            members_at: self.outline().members_at,
             is_settled: group.is_some_and(|group| group.is_settled(&self.local)),
         }
     }

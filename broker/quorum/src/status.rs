@@ -23,6 +23,8 @@ pub struct Status {
     pub copies: Vec<Progress>,
     /// The members that are in force.
     pub members: Members,
+    /// The number of the batch that has them, or 0 for the founders.
+    pub members_at: u64,
     /// Whether it leads just the wanted copies, and each of them has noted that. No other copy is ever needed again then.
     pub is_settled: bool,
 }

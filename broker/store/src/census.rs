@@ -7,7 +7,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{COPIES, Catalogue, ChangeError, Contact, ShardRef, SpecError, catalogue::MAJORITY};
+use crate::{COPIES, Catalogue, ChangeError, Contact, Copies, ShardRef, SpecError, catalogue::MAJORITY};
 
 /// What one copy of a quorum shard says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +29,20 @@ pub struct CopyReport {
     pub next_offset: u64,
     /// Its group, if it leads and serves.
     pub lead: Option<Lead>,
+    /// The voters that it knows to be committed, if it is a member by its own log. Brokers of 0.2.0 do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub voters: Option<Voters>,
+}
+
+/// Who decides in a group. The catalogue cannot tell, because it learns of a change only when all copies have noted it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Voters {
+    /// The number of the batch that has put them in force.
+    pub since: u64,
+    /// Their ids.
+    pub current: Vec<u64>,
+    /// During a joint change, the ids of the former voters.
+    pub outgoing: Vec<u64>,
 }
 
 /// A group as its leader sees it. The lists hold ids, and only changes of members that are committed count.
@@ -144,9 +158,7 @@ impl Census {
             // A deposed leader may not know it yet, so all who claim the shard have to agree.
             for lead in self.leads(&at) {
                 let counts = |id| lead.caught_up.contains(&id) && copies.broker_of(id).is_some_and(stays);
-                if !has_majority(&lead.voters, counts)
-                    || !(lead.outgoing.is_empty() || has_majority(&lead.outgoing, counts))
-                {
+                if !can_decide(&lead.voters, &lead.outgoing, counts) {
                     return objection(
                         &at,
                         copies
@@ -178,11 +190,17 @@ impl Census {
             let Some(copies) = &shard.copies else { continue };
             let reports = || self.reports(&at).filter(|(key, _)| shard.is_held_by(*key));
             let is_sound = |id| reports().any(|(_, report)| report.id == id && !report.is_lost);
-            let voters = copies
-                .wanted
-                .iter()
-                .filter(|copy| copies.has_voted(**copy) && is_sound(copy.id));
-            if voters.count() >= MAJORITY || is_sound(copies.seed) {
+            let by_catalogue = || {
+                let voters = copies
+                    .wanted
+                    .iter()
+                    .filter(|copy| copies.has_voted(**copy) && is_sound(copy.id));
+                voters.count() >= MAJORITY || is_sound(copies.seed)
+            };
+            if self
+                .are_majority(&at, copies, is_sound)
+                .unwrap_or_else(by_catalogue)
+            {
                 continue;
             }
             if let Some(mute) = shard
@@ -214,6 +232,28 @@ impl Census {
         full.map(|(broker, _)| *broker).collect()
     }
 
+    /// Whether the copies that count can decide, by the newest voters that a listed copy knows. `None` if no copy names any.
+    pub(crate) fn are_majority(
+        &self,
+        at: &ShardRef,
+        copies: &Copies,
+        counts: impl Fn(u64) -> bool,
+    ) -> Option<bool> {
+        let listed = || {
+            self.reports(at)
+                .map(|(_, report)| report)
+                .filter(|report| copies.broker_of(report.id).is_some())
+        };
+        let newest = listed()
+            .filter(|report| !report.is_lost)
+            .filter_map(|report| report.voters.as_ref())
+            .max_by_key(|voters| voters.since)?;
+        let is_lost = |id| listed().any(|report| report.id == id && report.is_lost);
+        Some(can_decide(&newest.current, &newest.outgoing, |id| {
+            counts(id) && !is_lost(id)
+        }))
+    }
+
     fn reports(&self, at: &ShardRef) -> impl Iterator<Item = &(u64, CopyReport)> {
         self.reports.get(at).into_iter().flatten()
     }
@@ -221,6 +261,11 @@ impl Census {
     fn leads(&self, at: &ShardRef) -> impl Iterator<Item = &Lead> {
         self.reports(at).filter_map(|(_, report)| report.lead.as_ref())
     }
+}
+
+/// During a joint change, a decision needs most of the outgoing voters too.
+fn can_decide(voters: &[u64], outgoing: &[u64], counts: impl Fn(u64) -> bool) -> bool {
+    has_majority(voters, &counts) && (outgoing.is_empty() || has_majority(outgoing, &counts))
 }
 
 fn has_majority(voters: &[u64], counts: impl Fn(u64) -> bool) -> bool {

@@ -16,7 +16,7 @@ pub use catalogue::{
     COPIES, Catalogue, Change, ChangeError, Contact, Copies, CopyEntry, MAX_BROKERS, Member, Move,
     PutAuthentication, PutOutcome, PutStream, REPLICATION_LEVEL, ShardEntry, ShardRef, StreamEntry,
 };
-pub use census::{Census, CopyReport, Lead, Statement};
+pub use census::{Census, CopyReport, Lead, Statement, Voters};
 pub use file::{FileStore, OpenError};
 pub use release::Release;
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};

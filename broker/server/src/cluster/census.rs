@@ -92,7 +92,7 @@ impl Cluster {
     }
 
     /// The statements of the brokers that serve and have caught up with `catalogue`.
-    pub(super) async fn census(&self, broker: &Broker, catalogue: &Catalogue) -> Census {
+    pub(crate) async fn census(&self, broker: &Broker, catalogue: &Catalogue) -> Census {
         let version = catalogue.version();
         let asked = self.serving().into_iter().map(|key| async move {
             let statement = if key == self.key {

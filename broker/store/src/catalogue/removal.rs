@@ -6,7 +6,7 @@ use super::{
     COPIES, Catalogue, ChangeError, CopyEntry, Member, REPLICATION_LEVEL, ShardEntry, ShardRef,
     copies::MAJORITY, placement::Tally,
 };
-use crate::{SpecError, StreamClass};
+use crate::{Census, SpecError, StreamClass};
 
 const STREAMS_NAMED: usize = 10;
 
@@ -90,27 +90,28 @@ impl Catalogue {
     ///
     /// # Errors
     /// It is unknown or not silent, a quorum shard would have no majority, or no broker can take a copy. Nothing is changed then.
-    pub fn remove_lost_broker(&mut self, broker: u64) -> Result<(), ChangeError> {
+    pub fn remove_lost_broker(&mut self, broker: u64, census: &Census) -> Result<(), ChangeError> {
         if self.has_removed(broker) {
             return Ok(());
         }
         self.check_silent(broker)?;
-        let is_there = |copy: &CopyEntry| {
-            self.members()
-                .get(&copy.broker)
-                .is_some_and(|member| !member.silent)
-        };
-        let needs_it = |shard: &ShardEntry| {
+        let is_up = |key| self.members().get(&key).is_some_and(|member| !member.silent);
+        let needs_it = |(at, shard): &(ShardRef, &ShardEntry)| {
             let copies = shard.copies.as_ref().filter(|_| shard.is_held_by(broker));
             copies.is_some_and(|copies| {
-                copies
-                    .all()
-                    .filter(|copy| copies.has_voted(*copy) && is_there(copy))
-                    .count()
-                    < MAJORITY
+                let by_catalogue = || {
+                    let voters = copies
+                        .all()
+                        .filter(|copy| copies.has_voted(*copy) && is_up(copy.broker));
+                    voters.count() >= MAJORITY
+                };
+                let is_there = |id| copies.broker_of(id).is_some_and(is_up);
+                !census
+                    .are_majority(at, copies, is_there)
+                    .unwrap_or_else(by_catalogue)
             })
         };
-        if let Some((at, _)) = self.stored_shards().find(|(_, shard)| needs_it(shard)) {
+        if let Some((at, _)) = self.stored_shards().find(needs_it) {
             return Err(refusal(format!(
                 "{at} would be left without a majority of its copies; bring a volume back, or go on from the copies that are left with POST /api/v1/cluster/recover-shards"
             )));

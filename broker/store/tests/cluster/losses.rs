@@ -1,8 +1,9 @@
 //! Volumes are given up.
 
 use felix_store::{
-    Census, CopyReport, Statement,
+    Census, CopyReport, ShardRef, Statement,
     StreamClass::{Durable, Quorum},
+    Voters,
 };
 
 use crate::world::{World, assert_refused};
@@ -12,14 +13,14 @@ fn a_new_broker_takes_the_place_of_a_lost_one_and_nothing_else_moves() {
     let mut world = World::new(3);
     world.put(Quorum, 9).unwrap();
     world.put(Durable, 9).unwrap();
-    assert_refused(world.0.remove_lost_broker(2), "not known to be down");
+    assert_refused(world.give_up(2), "not known to be down");
     world.silence(2);
-    assert_refused(world.0.remove_lost_broker(2), "start a new broker");
+    assert_refused(world.give_up(2), "start a new broker");
     world.start(4);
     assert!(world.come_to_rest().is_empty());
     assert_refused(world.0.remove_broker(2, false), "volumeLost=true");
-    world.0.remove_lost_broker(2).unwrap();
-    world.0.remove_lost_broker(2).unwrap();
+    world.give_up(2).unwrap();
+    world.give_up(2).unwrap();
     assert_eq!(world.come_to_rest(), [9]);
     assert!(
         world
@@ -37,7 +38,7 @@ fn a_copy_stays_if_the_target_of_its_move_is_lost() {
     world.0.set_draining(3, true).unwrap();
     world.plan();
     world.silence(4);
-    world.0.remove_lost_broker(4).unwrap();
+    world.give_up(4).unwrap();
     assert_eq!(world.copies(&at).wanted, before);
 }
 
@@ -81,7 +82,7 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
             ..CopyReport::default()
         },
     );
-    assert_refused(world.0.remove_lost_broker(1), "without a majority");
+    assert_refused(world.give_up(1), "without a majority");
     assert_refused(census(&[(3, 3, 10)]).seeds(&world.0, &[1]), "b2 (2) says nothing");
     let newest = world.0.version();
     let seeds = census(&[(2, newest, 90), (3, 3, 10)])
@@ -97,4 +98,90 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
             .unwrap()
             .is_empty()
     );
+}
+
+/// What the brokers that are up say of their copies, given the voters that each of them knows.
+fn census_of(world: &World, at: &ShardRef, knows: impl Fn(u64) -> Voters) -> Census {
+    let copies = world.copies(at);
+    Census::new(world.up().into_iter().map(|broker| {
+        let report = copies.on(broker).map(|copy| CopyReport {
+            id: copy.id,
+            next_offset: knows(broker).since,
+            voters: Some(knows(broker)),
+            ..CopyReport::default()
+        });
+        let copies = report.map(|report| (at.clone(), report)).into_iter().collect();
+        (
+            broker,
+            Statement {
+                copies,
+                ..Statement::default()
+            },
+        )
+    }))
+}
+
+#[test]
+fn two_lost_volumes_are_judged_by_the_voters_at_each_step_of_a_move() {
+    // The brokers of the voters and of the outgoing voters, while a copy moves from broker 3 to broker 4.
+    let steps: [(&[u64], &[u64]); 3] = [(&[1, 2, 3], &[]), (&[1, 2, 4], &[1, 2, 3]), (&[1, 2, 4], &[])];
+    for lost in [[1, 2], [1, 3], [1, 4], [3, 4]] {
+        for (step, turns_back) in (0..steps.len()).flat_map(|step| [(step, false), (step, true)]) {
+            let (mut world, at) = World::with_one_shard();
+            world.start(4);
+            world.0.set_draining(3, true).unwrap();
+            world.plan();
+            world.0.set_draining(3, false).unwrap();
+            let copies = world.copies(&at);
+            let ids = |brokers: &[u64]| brokers.iter().map(|key| copies.on(*key).unwrap().id).collect();
+            let knows = |broker| {
+                // The copy that leaves hears nothing of the last step.
+                let step = if broker == 3 { step.min(1) } else { step };
+                Voters {
+                    since: step as u64,
+                    current: ids(steps[step].0),
+                    outgoing: ids(steps[step].1),
+                }
+            };
+            lost.into_iter().for_each(|broker| world.silence(broker));
+            if turns_back {
+                world.plan();
+            }
+            (5..=6).for_each(|broker| world.start(broker));
+            let is_down = |voters: &[u64]| lost.iter().all(|broker| voters.contains(broker));
+            let has_stopped = is_down(steps[step].0) || is_down(steps[step].1);
+            let (census, case) = (
+                census_of(&world, &at, knows),
+                format!("{lost:?} lost at step {step}"),
+            );
+            let given_up = world.0.clone().remove_lost_broker(lost[0], &census);
+            assert_eq!(given_up.is_err(), has_stopped, "{case}: {given_up:?}");
+            let seeds = census.seeds(&world.0, &lost).unwrap();
+            assert_eq!(seeds.contains_key(&at), has_stopped, "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_recovered_shard_that_loses_its_majority_before_it_has_settled_is_recovered_again() {
+    let (mut world, at) = World::with_one_shard();
+    world
+        .0
+        .recover_shards(&[], &[(at.clone(), Some(1))].into())
+        .unwrap();
+    let copies = world.copies(&at);
+    (2..=3).for_each(|broker| world.silence(broker));
+    for (current, has_stopped) in [
+        (vec![copies.seed], false),
+        (copies.all().map(|copy| copy.id).collect(), true),
+    ] {
+        let census = census_of(&world, &at, |_| Voters {
+            current: current.clone(),
+            ..Voters::default()
+        });
+        assert_eq!(
+            census.seeds(&world.0, &[2, 3]).unwrap().contains_key(&at),
+            has_stopped
+        );
+    }
 }

@@ -55,7 +55,7 @@ fn happen(world: &mut World, event: Event) {
         Event::Remove(key) => drop(world.0.remove_broker(key, false)),
         Event::LoseVolume(key) => {
             world.silence(key);
-            world.0.remove_lost_broker(key).ok();
+            world.give_up(key).ok();
         }
         Event::LoseCopies(key) => {
             for (at, shard) in world.shards() {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use felix_store::{
-    Catalogue, ChangeError, Contact, Copies, CopyReport, Lead, PutStream, ShardEntry, ShardRef, StreamClass,
-    StreamSpec,
+    Catalogue, Census, ChangeError, Contact, Copies, CopyReport, Lead, PutStream, ShardEntry, ShardRef,
+    StreamClass, StreamSpec,
 };
 
 pub(crate) struct World(pub(crate) Catalogue);
@@ -63,6 +63,11 @@ impl World {
 
     pub(crate) fn silence(&mut self, broker: u64) {
         self.0.note_silent(&[(broker, 1)]);
+    }
+
+    /// Gives a volume up while no copy says anything.
+    pub(crate) fn give_up(&mut self, broker: u64) -> Result<(), ChangeError> {
+        self.0.remove_lost_broker(broker, &Census::default())
     }
 
     pub(crate) fn put(&mut self, class: StreamClass, shards: u16) -> Result<(), ChangeError> {

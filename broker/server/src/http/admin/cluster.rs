@@ -102,10 +102,15 @@ pub(super) async fn remove_broker(
 ) -> Result<Json<ClusterReport>, ApiError> {
     let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
     let (cluster, key) = (api.cluster()?, key_of(&id));
+    let census = if query.volume_lost {
+        Some(cluster.census(&api.broker, &cluster.catalogue()).await)
+    } else {
+        None
+    };
     let removed = api.broker.catalogue.change(|next| {
-        if query.volume_lost {
+        if let Some(census) = &census {
             cluster.raise_level(next, &[key]);
-            next.remove_lost_broker(key)
+            next.remove_lost_broker(key, census)
         } else {
             next.remove_broker(key, cluster.voters().contains(&key))
         }

@@ -9,7 +9,7 @@ use std::{
 use felix_core::ShardConfig;
 use felix_log::ShardKey;
 use felix_quorum::{CopyId, Event, Message, Output, Replica, Role};
-use felix_store::{CopyReport, Lead};
+use felix_store::{CopyReport, Lead, Voters};
 use felix_wire::{Nanos, Offset};
 
 use super::LocalCopy;
@@ -110,6 +110,16 @@ impl Member {
             is_full_learner: status.is_full_learner,
             last_term: status.last_term.0,
             next_offset: end.0,
+            // Otherwise its log is that of a former copy, or has not reached this one yet.
+            voters: status
+                .members
+                .all()
+                .any(|id| id == self.roster.own)
+                .then(|| Voters {
+                    since: status.members_at,
+                    current: ids(&status.members.voters),
+                    outgoing: ids(&status.members.outgoing),
+                }),
             lead: self.replica.serves().map(|_| Lead {
                 voters: ids(&status.members.voters),
                 outgoing: ids(&status.members.outgoing),
