@@ -44,6 +44,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     clients::refusal::close_code,
+    process::fatal,
     process::{
         broker::Broker, data_dir::Identity, gauge::Gauge, metrics::LogMetrics, server::StartError,
         settings::Settings,
@@ -162,9 +163,15 @@ impl Cluster {
     pub(crate) async fn run(self: Arc<Self>, broker: Arc<Broker>, stop: CancellationToken) {
         let work = async {
             tokio::join!(
-                listen::run(&self, &broker),
+                async {
+                    listen::run(&self, &broker).await;
+                    fatal::abort("its endpoint for peers has ended")
+                },
                 dial::run(&self),
-                self.port.run(Arc::clone(&self.traffic).keep_time()),
+                self.port.run(fatal::essential(
+                    "heartbeats",
+                    Arc::clone(&self.traffic).keep_time()
+                )),
                 follow::run(&self, &broker),
                 moves::run(&self, &broker),
                 repair::run(&self, &broker),

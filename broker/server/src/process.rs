@@ -5,6 +5,7 @@ pub(crate) mod check;
 pub(crate) mod clock;
 pub(crate) mod data_dir;
 pub(crate) mod embedded;
+pub(crate) mod fatal;
 pub(crate) mod files;
 pub(crate) mod gauge;
 pub(crate) mod limits;

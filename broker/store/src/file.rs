@@ -150,7 +150,11 @@ impl Store for FileStore {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let written = tokio::task::spawn_blocking(move || shared.swap(expected, next)).await;
-            written.unwrap_or_else(|error| Err(SwapError::Unknown(error.to_string())))
+            written.unwrap_or_else(|error| match error.try_into_panic() {
+                // File and memory may differ now, so the caller must not go on.
+                Ok(panic) => std::panic::resume_unwind(panic),
+                Err(error) => Err(SwapError::Unknown(error.to_string())),
+            })
         })
     }
 }

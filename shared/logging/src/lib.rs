@@ -32,8 +32,13 @@ pub fn in_background(server: impl FnOnce() -> ExitCode) -> ExitCode {
         LINES.open();
     }
     let code = server();
-    LINES.wait_until_written(LAST_LINES);
+    flush();
     code
+}
+
+/// Waits up to a second until the lines so far are written, as a program does before it ends.
+pub fn flush() {
+    LINES.wait_until_written(LAST_LINES);
 }
 
 fn tell_dropped(lines: u64) {

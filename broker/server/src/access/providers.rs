@@ -18,7 +18,7 @@ use tokio::{sync::watch, time};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::gate::TICK;
-use crate::process::broker::Broker;
+use crate::{process::broker::Broker, process::fatal::essential};
 use https::Https;
 pub(super) use https::roots_in;
 
@@ -53,7 +53,10 @@ pub(crate) async fn follow(broker: Arc<Broker>, stop: CancellationToken) {
             if !tasks.iter().any(|(running, _)| running == provider) {
                 let flag = watch::Sender::new(false);
                 flags.lock().insert(provider.name.clone(), flag.clone());
-                let task = tokio::spawn(keep_fresh(Arc::clone(&broker), provider.clone(), flag));
+                let task = tokio::spawn(essential(
+                    "provider keys",
+                    keep_fresh(Arc::clone(&broker), provider.clone(), flag),
+                ));
                 tasks.push((provider.clone(), AbortOnDropHandle::new(task)));
             }
         }

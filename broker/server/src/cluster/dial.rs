@@ -21,6 +21,7 @@ use super::{
     protocol::{self, Greeting, MAX_REQUEST_BYTES, Opening, PATIENTLY, Pulse},
     rebuff::{Rebuff, RebuffCode},
 };
+use crate::process::fatal::essential;
 
 /// While a broker is missing, names are resolved and addresses are tried at this interval.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -55,7 +56,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) {
                 for address in addresses {
                     if dialled.len() < MAX_ADDRESSES && !dialled.contains_key(&address) {
                         dialled.insert(address, time::Instant::now());
-                        links.spawn(keep_link(Arc::clone(cluster), address));
+                        links.spawn(essential("link", keep_link(Arc::clone(cluster), address)));
                     }
                 }
                 continue;
@@ -63,7 +64,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) {
         }
         for name in wanted(cluster) {
             if resolving.insert(name.clone()) {
-                lookups.spawn(resolve(Arc::clone(cluster), name));
+                lookups.spawn(essential("name lookup", resolve(Arc::clone(cluster), name)));
             }
         }
     }

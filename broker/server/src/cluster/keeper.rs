@@ -21,7 +21,7 @@ use super::{
     peers::Peers,
     store::Replica,
 };
-use crate::process::metrics::LogMetrics;
+use crate::{process::fatal::essential_blocking, process::metrics::LogMetrics};
 
 /// The group's unit of time: heartbeats come every 0.5 s, and elections begin after 1.5 to 3 s.
 const TICK: Duration = Duration::from_millis(250);
@@ -112,7 +112,7 @@ impl Keeper {
         };
         thread::Builder::new()
             .name("felix-catalogue".to_owned())
-            .spawn(move || thread.run(&queue))?;
+            .spawn(move || essential_blocking("catalogue", || thread.run(&queue)))?;
         Ok(keeper)
     }
 

@@ -3,12 +3,14 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
 };
 
 use felix_log::ShardKey;
 use felix_wire::{Incarnation, ShardId, Term};
 use tokio::sync::watch;
+
+use crate::process::fatal;
 
 /// The broker that leads a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -128,7 +130,7 @@ impl Leaders {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(fatal::poisoned)
     }
 }
 

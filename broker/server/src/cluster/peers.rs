@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -24,7 +24,7 @@ use super::{
     protocol::{self, Answer, Greeting, MAX_FRAME_BYTES, PATIENTLY, Request, key_of},
     rebuff::Rebuff,
 };
-use crate::clients::refusal::Refused;
+use crate::{clients::refusal::Refused, process::fatal};
 
 /// A broker that is no member is forgotten after so many rounds of silence.
 const STRANGER_ROUNDS: u32 = 60;
@@ -273,7 +273,7 @@ impl Peers {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(fatal::poisoned)
     }
 }
 

@@ -11,7 +11,7 @@ mod sending;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, Weak},
     time::Duration,
 };
 
@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time;
 
 use super::{leaders::Leaders, peers::Peers};
+use crate::process::fatal;
 use frames::Frame;
 use lives::{Life, Lives};
 pub(super) use receiving::Inlet;
@@ -183,10 +184,10 @@ impl Traffic {
     }
 
     fn outlets(&self) -> RwLockReadGuard<'_, BTreeMap<u64, Arc<Outlet>>> {
-        self.outlets.read().unwrap_or_else(PoisonError::into_inner)
+        self.outlets.read().unwrap_or_else(fatal::poisoned)
     }
 
     fn lives(&self) -> MutexGuard<'_, Lives> {
-        self.lives.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lives.lock().unwrap_or_else(fatal::poisoned)
     }
 }

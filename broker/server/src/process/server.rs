@@ -39,6 +39,7 @@ use crate::{
     process::broker::{Broker, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS, Phase, Stopping},
     process::clock::Clock,
     process::data_dir::{DataDir, DataDirError, QuicKeys, restores::Restores},
+    process::fatal::essential,
     process::gauge::Gauge,
     process::limits::Limits,
     process::memory::{Budget, InFlight},
@@ -195,10 +196,22 @@ impl Server {
         let book_file = BookFile::new(prepared.data_dir.reset_book_file(), &prepared.keys.reset);
         let book = Arc::clone(&broker.reset_book);
         tasks.extend([
-            background.spawn(reset_book::keep(book, book_file, teller, stop_serving.clone())),
-            background.spawn(metrics_port.serve(None, plain, stop_serving.clone())),
-            background.spawn(admin_port.serve(acceptor, admin, stop_serving.clone())),
-            background.spawn(upkeep::buffers(Arc::clone(&broker), handle, stop_serving.clone())),
+            background.spawn(essential(
+                "reset book",
+                reset_book::keep(book, book_file, teller, stop_serving.clone()),
+            )),
+            background.spawn(essential(
+                "metrics port",
+                metrics_port.serve(None, plain, stop_serving.clone()),
+            )),
+            background.spawn(essential(
+                "admin port",
+                admin_port.serve(acceptor, admin, stop_serving.clone()),
+            )),
+            background.spawn(essential(
+                "UDP buffers",
+                upkeep::buffers(Arc::clone(&broker), handle, stop_serving.clone()),
+            )),
         ]);
         tasks.extend(look_after(&broker, prepared.token, background, &stop_serving));
         broker.has_started.store(true, Relaxed);
@@ -286,7 +299,7 @@ impl Server {
         self.port.close(code, reason).await;
         self.stop_serving.cancel();
         for task in self.tasks {
-            // A task that panicked has already said so.
+            // A listener that panicked has already said so.
             task.await.ok();
         }
         // The connections are closed, so this has every commit that was answered.
@@ -348,7 +361,10 @@ impl Basis {
 fn take_part(broker: &Arc<Broker>, background: &Handle) -> Option<(JoinHandle<()>, CancellationToken)> {
     let leave = CancellationToken::new();
     Some((
-        background.spawn(broker.cluster.clone()?.run(Arc::clone(broker), leave.clone())),
+        background.spawn(essential(
+            "cluster",
+            broker.cluster.clone()?.run(Arc::clone(broker), leave.clone()),
+        )),
         leave,
     ))
 }
@@ -360,11 +376,23 @@ fn look_after(
     stop: &CancellationToken,
 ) -> [JoinHandle<()>; 5] {
     [
-        background.spawn(upkeep::places(Arc::clone(broker), stop.clone())),
-        background.spawn(upkeep::logs(Arc::clone(broker), stop.clone())),
-        background.spawn(Arc::clone(&broker.gate).review(stop.clone())),
-        background.spawn(providers::follow(Arc::clone(broker), stop.clone())),
-        background.spawn(upkeep::files(Arc::clone(broker), token, stop.clone())),
+        background.spawn(essential(
+            "lost clients",
+            upkeep::places(Arc::clone(broker), stop.clone()),
+        )),
+        background.spawn(essential("logs", upkeep::logs(Arc::clone(broker), stop.clone()))),
+        background.spawn(essential(
+            "access review",
+            Arc::clone(&broker.gate).review(stop.clone()),
+        )),
+        background.spawn(essential(
+            "identity providers",
+            providers::follow(Arc::clone(broker), stop.clone()),
+        )),
+        background.spawn(essential(
+            "certificates",
+            upkeep::files(Arc::clone(broker), token, stop.clone()),
+        )),
     ]
 }
 

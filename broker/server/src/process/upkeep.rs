@@ -11,8 +11,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     clients::connections::LOOKS_A_ROUND, clients::refusal::close_code, http::admin::AdminToken,
-    port::udp::BufferHandle, process::broker::Broker, process::metrics::WatchedFile,
-    process::tls::RELOAD_INTERVAL, shards::names,
+    port::udp::BufferHandle, process::broker::Broker, process::fatal::essential_blocking,
+    process::metrics::WatchedFile, process::tls::RELOAD_INTERVAL, shards::names,
 };
 
 /// How often buffers are asked for while they are short.
@@ -125,7 +125,10 @@ pub(crate) async fn files(broker: Arc<Broker>, token: Arc<AdminToken>, stop: Can
             () = stop.cancelled() => return,
         }
         let (certificate, admin_token) = (Arc::clone(&broker.certificate), Arc::clone(&token));
-        let looked = spawn_blocking(move || (certificate.reload(), admin_token.reload())).await;
+        let looked = spawn_blocking(move || {
+            essential_blocking("certificates", || (certificate.reload(), admin_token.reload()))
+        })
+        .await;
         let Ok((certificate, admin_token)) = looked else {
             return;
         };

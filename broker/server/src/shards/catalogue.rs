@@ -6,7 +6,9 @@ use felix_store::{Catalogue, ChangeError, PutOutcome, PutStream, Store, StreamSp
 use felix_wire::StreamName;
 use tokio::sync::{Mutex, watch};
 
-use crate::{process::clock::Clock, shards::storage::Storage, shards::streams::LiveStreams};
+use crate::{
+    process::clock::Clock, process::fatal::essential, shards::storage::Storage, shards::streams::LiveStreams,
+};
 
 /// So often a change is decided anew because another broker was first.
 const MAX_CONFLICTS: usize = 32;
@@ -213,7 +215,7 @@ impl CatalogueService {
             return Ok((outcome, seen));
         }
         let (store, streams) = (Arc::clone(&self.store), Arc::clone(&self.streams));
-        let swapping = tokio::spawn(async move {
+        let swapping = tokio::spawn(essential("catalogue change", async move {
             let _changing = changing;
             if streams.has_peers() {
                 // Each broker of a cluster makes its folders and follows by itself.
@@ -222,7 +224,7 @@ impl CatalogueService {
             let swapped = swap(&*store, streams.storage(), &seen, next).await?;
             streams.follow(&swapped);
             Ok::<_, CatalogueError>(swapped)
-        });
+        }));
         let swapped = swapping
             .await
             .map_err(|error| SwapError::Unknown(error.to_string()))??;

@@ -11,7 +11,7 @@ mod stopping;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        Arc, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{
             AtomicBool, AtomicU64,
             Ordering::{Relaxed, SeqCst},
@@ -25,7 +25,7 @@ use felix_quorum::{Commons, Limits, Message};
 use felix_store::{Catalogue, ShardRef};
 use felix_wire::{Incarnation, Offset, ShardId};
 
-use crate::{cluster::traffic::Listener, shards::storage::parse};
+use crate::{cluster::traffic::Listener, process::fatal, shards::storage::parse};
 use homing::Turns;
 pub(crate) use local::{LocalCopy, Member};
 pub(crate) use outlets::Outlets;
@@ -155,11 +155,11 @@ impl Copies {
     }
 
     fn table(&self) -> RwLockReadGuard<'_, Table> {
-        self.table.read().unwrap_or_else(PoisonError::into_inner)
+        self.table.read().unwrap_or_else(fatal::poisoned)
     }
 
     fn table_mut(&self) -> RwLockWriteGuard<'_, Table> {
-        self.table.write().unwrap_or_else(PoisonError::into_inner)
+        self.table.write().unwrap_or_else(fatal::poisoned)
     }
 }
 

@@ -9,7 +9,7 @@ mod replicated;
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -22,9 +22,12 @@ use felix_wire::{
 };
 use tokio::sync::Notify;
 
-use crate::shards::{
-    log::Log,
-    memory_account::{Holder, MemoryAccount},
+use crate::{
+    process::fatal,
+    shards::{
+        log::Log,
+        memory_account::{Holder, MemoryAccount},
+    },
 };
 pub(crate) use attached::Attached;
 use mailbox::wake;
@@ -330,7 +333,7 @@ impl ShardHandle {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(fatal::poisoned)
     }
 
     /// Does what the core asked for. Answers are handed on while the shard is locked, so that they keep their order. Who waits is

@@ -4,13 +4,14 @@ mod stream;
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, PoisonError, RwLock},
+    sync::{Arc, Mutex, RwLock},
 };
 
 use felix_store::{Catalogue, CopyReport, ShardEntry, ShardRef, SlowSubscriberPolicy};
 use felix_wire::{StreamClass, StreamName};
 
 use crate::{
+    process::fatal,
     process::metrics,
     shards::copies::{Copies, LocalCopy},
     shards::log::Log,
@@ -75,7 +76,7 @@ impl LiveStreams {
     /// Streams that begin from now on have this log.
     #[cfg(feature = "late-log")]
     pub(crate) fn use_log(&self, log: Log) {
-        *self.log.lock().unwrap_or_else(PoisonError::into_inner) = log;
+        *self.log.lock().unwrap_or_else(fatal::poisoned) = log;
     }
 
     /// This broker's key in the catalogue.
@@ -89,7 +90,7 @@ impl LiveStreams {
 
     /// Notes where the shards end, since other brokers may give them a new life from now on without this one knowing.
     pub(crate) fn note_cut_off(&self) {
-        for stream in self.live.read().unwrap_or_else(PoisonError::into_inner).values() {
+        for stream in self.live.read().unwrap_or_else(fatal::poisoned).values() {
             stream.note_cut_off();
         }
     }
@@ -100,7 +101,7 @@ impl LiveStreams {
 
     /// The durable and quorum streams, in any order.
     pub(crate) fn durable(&self) -> Vec<Arc<Stream>> {
-        let live = self.live.read().unwrap_or_else(PoisonError::into_inner);
+        let live = self.live.read().unwrap_or_else(fatal::poisoned);
         live.values()
             .filter(|stream| stream.class() != StreamClass::Memory)
             .cloned()
@@ -111,7 +112,7 @@ impl LiveStreams {
     pub(crate) fn get(&self, name: &str) -> Option<Arc<Stream>> {
         self.live
             .read()
-            .unwrap_or_else(PoisonError::into_inner)
+            .unwrap_or_else(fatal::poisoned)
             .get(name)
             .cloned()
     }
@@ -124,7 +125,7 @@ impl LiveStreams {
     /// Does the same, but durable shards that were placed after the version `prepared` wait for their folders. Returns how many
     /// records were abandoned.
     pub(crate) fn follow_prepared(&self, catalogue: &Catalogue, prepared: u64) -> u64 {
-        let mut live = self.live.write().unwrap_or_else(PoisonError::into_inner);
+        let mut live = self.live.write().unwrap_or_else(fatal::poisoned);
         let ended: Vec<StreamName> = live
             .values()
             .filter(|stream| match catalogue.streams().get(stream.name().as_str()) {
@@ -138,7 +139,7 @@ impl LiveStreams {
                 self.bury(&stream);
             }
         }
-        let log = self.log.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let log = self.log.lock().unwrap_or_else(fatal::poisoned).clone();
         let mut abandoned = 0;
         for (name, entry) in catalogue.streams() {
             let Ok(name) = StreamName::new(name) else {
@@ -170,8 +171,8 @@ impl LiveStreams {
 
     /// Records dropped by stream and policy since the process began, with a bound on the number of series.
     pub(crate) fn dropped(&self) -> Vec<metrics::Dropped> {
-        let live = self.live.read().unwrap_or_else(PoisonError::into_inner);
-        let mut former = self.former.lock().unwrap_or_else(PoisonError::into_inner);
+        let live = self.live.read().unwrap_or_else(fatal::poisoned);
+        let mut former = self.former.lock().unwrap_or_else(fatal::poisoned);
         let mut present = Vec::new();
         for stream in live.values() {
             for (policy, records) in stream.dropped() {
@@ -197,7 +198,7 @@ impl LiveStreams {
 
     /// Bytes held beside the rings, but for writes.
     pub(crate) fn bytes_beside_rings(&self) -> u64 {
-        let live = self.live.read().unwrap_or_else(PoisonError::into_inner);
+        let live = self.live.read().unwrap_or_else(fatal::poisoned);
         live.values()
             .flat_map(|stream| stream.shards())
             .map(|(_, shard)| shard.bytes_beside_ring())
@@ -207,7 +208,7 @@ impl LiveStreams {
 
     fn bury(&self, stream: &Stream) {
         stream.end();
-        let mut former = self.former.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut former = self.former.lock().unwrap_or_else(fatal::poisoned);
         for (policy, records) in stream.dropped() {
             former.add(stream.name(), policy, records);
         }

@@ -1,13 +1,16 @@
 //! Writes what waits for a peer to the link that this broker has dialled.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use anyhow::anyhow;
 use felix_quic::{Connection, SendStream, VarInt};
 use tokio::{sync::Notify, time};
 
 use super::{Kind, TICK, Traffic, frames::Frame, lives::SILENT_TICKS, outbox::Outbox};
-use crate::cluster::protocol::{self, MAX_REQUEST_BYTES, Request};
+use crate::{
+    cluster::protocol::{self, MAX_REQUEST_BYTES, Request},
+    process::fatal,
+};
 
 /// This holds a claim and a few messages for each shard of a cluster. If more waits, the peer does not read.
 const MAX_URGENT_BYTES: usize = 4 << 20;
@@ -58,7 +61,7 @@ impl Queue {
     }
 
     pub(super) fn outbox(&self) -> MutexGuard<'_, Outbox> {
-        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outbox.lock().unwrap_or_else(fatal::poisoned)
     }
 }
 
@@ -70,11 +73,7 @@ struct InUse<'a> {
 
 impl Drop for InUse<'_> {
     fn drop(&mut self) {
-        let mut outlets = self
-            .traffic
-            .outlets
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut outlets = self.traffic.outlets.write().unwrap_or_else(fatal::poisoned);
         outlets.retain(|_, outlet| !Arc::ptr_eq(outlet, &self.outlet));
     }
 }
@@ -113,7 +112,7 @@ impl Traffic {
             urgent: Queue::default(),
             data: Queue::default(),
         });
-        let mut outlets = self.outlets.write().unwrap_or_else(PoisonError::into_inner);
+        let mut outlets = self.outlets.write().unwrap_or_else(fatal::poisoned);
         let claims = Frame::AllClaims(self.leaders.claims(self.key));
         outlet.add_urgent(|outbox| outbox.push(&claims));
         outlets.insert(peer, Arc::clone(&outlet));

@@ -6,7 +6,10 @@ use felix_quorum::LogRead;
 use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 
 use super::LocalCopy;
-use crate::shards::{memory_account::MemoryAccount, pace::Pace};
+use crate::{
+    process::fatal::essential_blocking,
+    shards::{memory_account::MemoryAccount, pace::Pace},
+};
 
 /// So many reads of each kind run at the same time.
 const AT_ONCE: usize = 3;
@@ -41,7 +44,9 @@ impl Reads {
         let is_paced = read.is_paced();
         let permits = if is_paced { &self.paced } else { &self.prompt };
         let _permit = permits.acquire().await.ok()?;
-        let finished = spawn_blocking(|| read.run()).await.ok()?;
+        let finished = spawn_blocking(|| essential_blocking("catch-up", || read.run()))
+            .await
+            .ok()?;
         if is_paced {
             let _counted = self.memory.hold(finished.bytes());
             self.pace.take(finished.bytes()).await;

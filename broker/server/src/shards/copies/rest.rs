@@ -3,12 +3,14 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 
 use felix_log::ShardKey;
+
+use crate::process::fatal;
 
 /// A copy that has rested for so many ticks gets only one of so many.
 const TICKS: u64 = 10;
@@ -28,7 +30,7 @@ impl Awake {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<ShardKey>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(fatal::poisoned)
     }
 }
 

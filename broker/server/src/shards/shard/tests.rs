@@ -174,3 +174,14 @@ fn memory_that_no_publisher_wants_is_in_nobodys_way() {
         "who still waits is to say so again"
     );
 }
+
+#[test]
+fn a_panic_under_the_lock_aborts_before_the_shard_answers_again() {
+    fatal::tests::assert_aborts("half changed", || {
+        let shard = shard(&MemoryAccount::new(1 << 20));
+        let broken = Arc::clone(&shard);
+        let task = std::thread::spawn(move || broken.lock().core.synced_to(Offset(1), &mut Vec::new()));
+        task.join().unwrap_err();
+        publish(&shard);
+    });
+}

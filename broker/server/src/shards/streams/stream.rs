@@ -1,6 +1,6 @@
 //! One live stream: its settings, where its shards are, and those that this broker serves.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Mutex, RwLock, Weak};
 
 use arc_swap::ArcSwap;
 use felix_core::{Dropped, Limits, ShardConfig};
@@ -8,11 +8,14 @@ use felix_log::{Retention, ShardKey, Status, Volume};
 use felix_store::{OverloadPolicy, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec};
 use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
 
-use crate::shards::{
-    copies::{Copies, LocalCopy},
-    log::Log,
-    memory_account::MemoryAccount,
-    shard::ShardHandle,
+use crate::{
+    process::fatal,
+    shards::{
+        copies::{Copies, LocalCopy},
+        log::Log,
+        memory_account::MemoryAccount,
+        shard::ShardHandle,
+    },
 };
 
 /// One life of a stream.
@@ -142,7 +145,7 @@ impl Stream {
                 .filter_map(|copy| Some((copy.key.shard.0 as usize, copy.served()?)))
                 .collect();
         }
-        let places = self.places.read().unwrap_or_else(PoisonError::into_inner);
+        let places = self.places.read().unwrap_or_else(fatal::poisoned);
         places
             .iter()
             .enumerate()
@@ -182,7 +185,7 @@ impl Stream {
         }
         self.places
             .read()
-            .unwrap_or_else(PoisonError::into_inner)
+            .unwrap_or_else(fatal::poisoned)
             .get(shard.0 as usize)
             .cloned()
     }
@@ -211,7 +214,7 @@ impl Stream {
         logs: impl Fn(&ShardEntry) -> Option<Logs<'a>>,
         memory: &MemoryAccount,
     ) -> u64 {
-        let mut places = self.places.write().unwrap_or_else(PoisonError::into_inner);
+        let mut places = self.places.write().unwrap_or_else(fatal::poisoned);
         let mut abandoned = 0;
         for ((number, wanted), place) in (0..).zip(&entry.shards).zip(places.iter_mut()) {
             if (place.broker, place.life) != (wanted.broker, wanted.life) {
@@ -221,10 +224,7 @@ impl Stream {
                     shard.end();
                     abandoned += shard.tail().0.saturating_sub(place.tail_when_cut_off);
                     add(
-                        &mut self
-                            .formerly_dropped
-                            .lock()
-                            .unwrap_or_else(PoisonError::into_inner),
+                        &mut self.formerly_dropped.lock().unwrap_or_else(fatal::poisoned),
                         shard,
                     );
                 }
@@ -253,12 +253,7 @@ impl Stream {
     }
 
     pub(super) fn note_cut_off(&self) {
-        for place in self
-            .places
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .iter_mut()
-        {
+        for place in self.places.write().unwrap_or_else(fatal::poisoned).iter_mut() {
             place.tail_when_cut_off = place.shard.as_ref().map_or(0, |shard| shard.tail().0);
         }
     }
@@ -270,7 +265,7 @@ impl Stream {
             SlowPolicy::DropOld => 1,
             SlowPolicy::Block => 2,
         };
-        self.policies_seen.lock().unwrap_or_else(PoisonError::into_inner)[index] = true;
+        self.policies_seen.lock().unwrap_or_else(fatal::poisoned)[index] = true;
     }
 
     pub(super) fn change_spec(&self, spec: &StreamSpec) {
@@ -294,14 +289,11 @@ impl Stream {
 
     /// What was dropped under each policy that a subscription has had.
     pub(super) fn dropped(&self) -> impl Iterator<Item = (SlowSubscriberPolicy, u64)> + use<> {
-        let mut sum = *self
-            .formerly_dropped
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut sum = *self.formerly_dropped.lock().unwrap_or_else(fatal::poisoned);
         for (_, shard) in self.shards() {
             add(&mut sum, &shard);
         }
-        let seen = *self.policies_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = *self.policies_seen.lock().unwrap_or_else(fatal::poisoned);
         let records = [sum.drop_new, sum.drop_old, 0];
         let all = SlowSubscriberPolicy::ALL.into_iter().zip(records).zip(seen);
         all.filter_map(|(counted, seen)| seen.then_some(counted))
