@@ -28,10 +28,15 @@ pub(crate) fn text(bytes: impl AsRef<[u8]>) -> String {
 
 /// A record's value on one line. If it is JSON, it stays JSON with the same meaning, so that it can be piped to `jq`.
 pub(crate) fn value(bytes: &[u8]) -> String {
+    let escaped = text(bytes);
+    // Each escape adds bytes. Most values have none, and need no second pass.
+    if escaped.len() == bytes.len() {
+        return escaped;
+    }
     let json = str::from_utf8(bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes))
         .ok()
-        .filter(|value| value.contains(is_unsafe) && serde_json::from_str::<IgnoredAny>(value).is_ok());
-    json.map_or_else(|| text(bytes), safe_json)
+        .filter(|value| serde_json::from_str::<IgnoredAny>(value).is_ok());
+    json.map_or(escaped, safe_json)
 }
 
 /// One line of JSON, with its line feed.
