@@ -86,7 +86,9 @@ impl JournalFile {
         batches: &[Framed],
     ) -> io::Result<()> {
         let mut bytes = commit_marker(self.key).to_vec();
+        let mut is_awaited = !batches.is_empty();
         for note in notes {
+            is_awaited |= note.is_of_replica();
             let mut body = [0; NOTE_LEN];
             note.encode(&mut &mut body[..]);
             bytes.put_slice(&entry_head(self.key, Place::default(), frame::of_note(&body)));
@@ -97,6 +99,10 @@ impl JournalFile {
         if !batches.is_empty() {
             write_entries(&*self.file, self.key, self.position, batches)?;
             self.position += entry_bytes(batches);
+        }
+        if !is_awaited {
+            // Peers tell a restored volume by its count of commits, which must not rise while it promises nothing.
+            return self.file.sync();
         }
         disk.commit(&*self.file, CommitFile::Journal, batches)
     }
