@@ -365,7 +365,11 @@ impl Run {
                 let found = header.find(&self.broker.machine.state().files.inodes[inode].cached);
                 if let Some(at) = found.filter(|_| !self.dice.one_in(4)) {
                     let position = at - FRAME + self.dice.index(FRAME + entry.batch.len());
-                    self.has_flipped_journal |= path.contains("journal");
+                    if path.contains("journal") {
+                        self.has_flipped_journal = true;
+                        // This process cannot empty the file, which may fail logs.
+                        self.broker.machine.state().failures += 1;
+                    }
                     self.flip_in(&path, position);
                 }
             }

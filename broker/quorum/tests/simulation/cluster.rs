@@ -4,7 +4,7 @@ use std::{mem, sync::Arc, time::Duration};
 
 use felix_core::Effect;
 use felix_log::{Donor, Hole, Machine, Offer, Sizes, Worker};
-use felix_quorum::{Cause, Event, Limits, Message};
+use felix_quorum::{Cause, Event, Limits, Message, Role};
 use felix_wire::Offset;
 
 use crate::{
@@ -287,7 +287,8 @@ impl Cluster {
         if shard.is_steady() || shard.placement(broker).as_ref() != Some(&state.placement) {
             return;
         }
-        if state.read_to == shard.end() {
+        // A log that is not open yet may still turn out to be damaged, also if nothing was ever published.
+        if state.read_to == shard.end() && state.replica.status().role != Role::Opening {
             shard.harmed.take_if(|id| *id == state.placement.id);
         }
         if state.replica.status().is_settled {
