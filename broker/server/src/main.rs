@@ -99,9 +99,9 @@ fn restored(data_dir: &Path, number: u32) -> ExitCode {
 
 fn check_command() -> Command {
     Command::new("check")
-        .about("Read the logs of a stopped broker and name every damage; nothing is changed")
+        .about("Read the files of a stopped broker and name every damage; nothing is changed")
         .after_help(
-            "The exit code is 0 if all records can be read, 1 if not, and 2 if the check could not run.",
+            "The exit code is 0 if nothing is damaged, 1 if something is, and 2 if the check could not run.",
         )
         .arg(directory_argument())
 }

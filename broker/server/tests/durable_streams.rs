@@ -1,6 +1,8 @@
 //! Durable streams of a whole broker on a real disk: restarts, reading the past, retention, damage and deletion.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+#[path = "durable_streams/files.rs"]
+mod files;
 mod support;
 
 use std::{

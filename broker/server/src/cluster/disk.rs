@@ -11,14 +11,15 @@ use felix_store::{Catalogue, FileStore, OpenError, refill_reserve, with_reserve}
 
 use super::store::Replica;
 use crate::process::{
-    data_dir::{CLUSTER, renewal},
+    data_dir::{CATALOGUE, CLUSTER, DataDirError, damage::damaged, renewal},
     files,
     server::StartError,
 };
 
-const GROUP: &str = "group";
+pub(crate) const GROUP: &str = "group";
 const MARKS: &str = "marks";
 const PREPARED: &str = "prepared";
+pub(crate) const NO_GROUP: &str = "cluster/group is missing; put it back, or move the directory aside, so that the broker joins as a new one";
 
 #[derive(Clone)]
 pub(crate) struct Disk {
@@ -45,7 +46,10 @@ impl Disk {
 
     pub(crate) fn open(&self, cluster_id: &str) -> Result<Kept, StartError> {
         files::create_directory(&self.data_dir.join(CLUSTER))?;
-        fs::File::open(&self.data_dir)?.sync_all()?;
+        // A killed process may have renamed a file without syncing its folder, and peers are about to hear its number.
+        for folder in [self.data_dir.join(CLUSTER), self.data_dir.clone()] {
+            fs::File::open(folder)?.sync_all()?;
+        }
         let (alone, log) = self.read_catalogues()?;
         let log = log.unwrap_or_else(Log::empty);
         let catalogue = match log.document() {
@@ -93,10 +97,10 @@ impl Disk {
             }
             // The end of catalogue.json is the moment of the takeover, so the group's first file may be the remains of a crash.
             (Ok(Some(alone)), _) => Ok((Some(alone), None)),
-            (Err(OpenError::HandedOver { .. }), None) => refuse(
-                "cluster/group is missing; put it back, or move the directory aside, so that the broker joins as a new one",
-            ),
+            (Err(OpenError::HandedOver { .. }), None) => refuse(NO_GROUP),
             (Ok(None) | Err(OpenError::HandedOver { .. }), log) => Ok((None, log)),
+            // After the takeover that file holds nothing, and the first write of this process replaces it.
+            (Err(OpenError::Damaged { .. }), Some(log)) if log.syncs() > 1 => Ok((None, Some(log))),
             (Err(error), _) => Err(error.into()),
         }
     }
@@ -117,6 +121,29 @@ impl Disk {
             .and_then(|log| log.newest_document());
         let prepared = self.read_prepared()?;
         Ok(newest.map(|replica| (replica.0, prepared)))
+    }
+
+    /// The damage to a member's files that does not end a start. It changes nothing.
+    pub(crate) fn find_damage(
+        &self,
+        catalogue: &Catalogue,
+        has_shards: bool,
+    ) -> Result<Vec<DataDirError>, StartError> {
+        let (folder, mut found) = (self.data_dir.join(CLUSTER), Vec::new());
+        let mut report = |path: PathBuf, remedy| found.push(damaged(&path, "missing or damaged", remedy));
+        if !matches!(FileStore::read(&self.data_dir), Err(OpenError::HandedOver { .. })) {
+            report(self.data_dir.join(CATALOGUE), "the next start makes it again");
+        }
+        if self.read_marks()?.is_none() && catalogue.members().len() > 1 {
+            report(
+                folder.join(MARKS),
+                "if peers refuse the broker, see POST /api/v1/cluster/trust-volume",
+            );
+        }
+        if has_shards && self.read_prepared()? == 0 {
+            report(folder.join(PREPARED), "the next start makes it again");
+        }
+        Ok(found)
     }
 
     /// The first write of a process also makes sure that no broker can start here alone.

@@ -1,5 +1,6 @@
 //! The data directory: locked by the live broker, marked with cluster and broker id, keeper of the broker's keys.
 
+pub(crate) mod damage;
 pub(crate) mod renewal;
 pub(crate) mod restores;
 
@@ -10,6 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use felix_store::{Catalogue, FileStore};
 use serde::{Deserialize, Serialize};
 
 use crate::process::files::{self, PRIVATE};
@@ -18,7 +20,10 @@ const LOCK: &str = "felix.lock";
 const IDENTITY: &str = "identity.json";
 const REMOVED: &str = "removed";
 const KEYS: &str = "keys";
+const KEY_FILES: [&str; 2] = ["reset.key", "token.key"];
 const ADMIN: &str = "admin";
+const TOKEN: &str = "token";
+pub(crate) const CATALOGUE: &str = "catalogue.json";
 const TLS: &str = "tls";
 const RESET_BOOK: &str = "peers";
 /// The folder with the logs of durable streams.
@@ -38,7 +43,7 @@ const KNOWN: [&str; 13] = [
     RESET_BOOK,
     LOGS,
     felix_store::RESERVE_FILE,
-    "catalogue.json",
+    CATALOGUE,
     "catalogue.json.tmp",
 ];
 /// At most so many names of unknown entries are logged.
@@ -117,12 +122,12 @@ pub enum DataDirError {
         /// The cluster of the directory.
         found: String,
     },
-    /// A file does not hold what the broker once wrote.
-    #[error("{path} is damaged: {reason}; restore it from a copy, or begin with an empty data directory")]
+    /// A file is missing, or does not hold what the broker once wrote.
+    #[error("{path}: {reason}")]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// What is wrong, and what helps.
         reason: String,
     },
 }
@@ -154,24 +159,26 @@ impl DataDir {
         &self.identity
     }
 
-    /// The QUIC keys, made at the first call. Blocks.
+    /// The QUIC keys. Missing and damaged ones are made anew. Blocks.
     ///
     /// # Errors
-    /// [`DataDirError::Unusable`] or [`DataDirError::Damaged`].
+    /// [`DataDirError::Unusable`].
     pub(crate) fn quic_keys(&self) -> Result<QuicKeys, DataDirError> {
         let directory = self.subdirectory(KEYS)?;
+        let [reset, token] = KEY_FILES.map(|name| key(&directory.join(name)));
         Ok(QuicKeys {
-            reset: key(&directory.join("reset.key"))?,
-            token: key(&directory.join("token.key"))?,
+            reset: reset?,
+            token: token?,
         })
     }
 
     /// The file with the admin token that is used when the settings name none; made at the first call. Blocks.
     ///
     /// # Errors
-    /// [`DataDirError::Unusable`].
+    /// [`DataDirError::Unusable`] or [`DataDirError::Damaged`].
     pub(crate) fn admin_token_file(&self) -> Result<PathBuf, DataDirError> {
-        let path = self.subdirectory(ADMIN)?.join("token");
+        damage::token(&self.path)?;
+        let path = self.subdirectory(ADMIN)?.join(TOKEN);
         let make = || {
             let bytes: [u8; 32] = rand::random();
             bytes
@@ -192,8 +199,9 @@ impl DataDir {
     /// The directory of the broker's own CA. Blocks.
     ///
     /// # Errors
-    /// [`DataDirError::Unusable`].
+    /// [`DataDirError::Unusable`] or [`DataDirError::Damaged`].
     pub(crate) fn tls_directory(&self) -> Result<PathBuf, DataDirError> {
+        damage::own_ca(&self.path)?;
         self.subdirectory(TLS)
     }
 
@@ -251,7 +259,13 @@ pub(crate) fn read_identity(directory: &Path) -> io::Result<Identity> {
 
 fn read_or_mark(directory: &Path, cluster_id: Option<&str>) -> Result<Identity, DataDirError> {
     let path = directory.join(IDENTITY);
+    if path.exists() || damage::is_member(directory) {
+        damage::identity(directory)?;
+    }
     let make = || {
+        // A broker without peers that has lost this file needs only the id of its cluster back.
+        let catalogue = FileStore::read(directory).ok().flatten();
+        let cluster_id = catalogue.as_ref().map(Catalogue::cluster_id).or(cluster_id);
         let identity = Identity {
             format: FORMAT,
             cluster_id: cluster_id.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned),
@@ -266,7 +280,10 @@ fn read_or_mark(directory: &Path, cluster_id: Option<&str>) -> Result<Identity, 
     };
     let identity: Identity = serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
     if identity.format != FORMAT {
-        return Err(damaged(format!("format {} is not {FORMAT}", identity.format)));
+        return Err(damaged(format!(
+            "it has format {}; use the version that wrote it",
+            identity.format
+        )));
     }
     match cluster_id {
         Some(expected) if expected != identity.cluster_id => Err(DataDirError::OtherCluster {
@@ -281,11 +298,14 @@ fn read_or_mark(directory: &Path, cluster_id: Option<&str>) -> Result<Identity, 
 fn key(path: &Path) -> Result<[u8; KEY_BYTES], DataDirError> {
     let make = || rand::random::<[u8; KEY_BYTES]>().to_vec();
     let bytes = files::read_or_create(path, PRIVATE, make).map_err(|source| unusable(path, source))?;
-    let found = bytes.len();
-    bytes.try_into().map_err(|_| DataDirError::Damaged {
-        path: path.to_owned(),
-        reason: format!("has {found} bytes, not {KEY_BYTES}"),
-    })
+    if let Some(key) = damage::as_key(&bytes) {
+        return Ok(key);
+    }
+    // Clients of the former process then wait for their timeout, and nothing else depends on the old key.
+    tracing::warn!(path = %path.display(), "the key is damaged, and is replaced");
+    let key: [u8; KEY_BYTES] = rand::random();
+    files::write_atomic(path, &key, PRIVATE).map_err(|source| unusable(path, source))?;
+    Ok(key)
 }
 
 /// A volume's top may hold what the broker did not put there, such as `lost+found`: it is named once and left alone.
@@ -367,11 +387,6 @@ mod tests {
             DataDir::open(top.path(), None),
             Err(DataDirError::Damaged { .. })
         ));
-        fs::remove_file(top.path().join(IDENTITY)).unwrap();
-        fs::create_dir(top.path().join(KEYS)).unwrap();
-        fs::write(top.path().join("keys/reset.key"), "short").unwrap();
-        let directory = DataDir::open(top.path(), None).unwrap();
-        assert!(matches!(directory.quic_keys(), Err(DataDirError::Damaged { .. })));
     }
 
     #[test]

@@ -38,7 +38,7 @@ use crate::{
     port::udp::{self, BindError, BufferHandle},
     process::broker::{Broker, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS, Phase, Stopping},
     process::clock::Clock,
-    process::data_dir::{DataDir, DataDirError, QuicKeys, restores::Restores},
+    process::data_dir::{DataDir, DataDirError, QuicKeys, damage, restores::Restores},
     process::fatal::essential,
     process::gauge::Gauge,
     process::limits::Limits,
@@ -73,7 +73,7 @@ pub enum StartError {
     #[error(transparent)]
     Store(#[from] felix_store::OpenError),
     /// The catalogue cannot be written.
-    #[error("catalogue: {0}")]
+    #[error(transparent)]
     Catalogue(#[from] CatalogueError),
     /// The certificate cannot be used.
     #[error(transparent)]
@@ -433,7 +433,9 @@ fn prepare(settings: &Settings) -> Result<(Prepared, Found), StartError> {
         None => data_dir.admin_token_file()?,
     };
     let cluster_id = &data_dir.identity().cluster_id;
-    let found = match PeerTls::load(settings, cluster_id)? {
+    let peer_tls = PeerTls::load(settings, cluster_id)?;
+    damage::catalogue(data_dir.path(), peer_tls.is_none())?;
+    let found = match peer_tls {
         Some(tls) => Found::WithPeers(Box::new(Disk::new(data_dir.path()).open(cluster_id)?), tls),
         None => Found::Alone(FileStore::open(data_dir.path(), cluster_id)?),
     };

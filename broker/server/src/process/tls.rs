@@ -16,7 +16,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-pub(crate) use own_ca::{CA_FILE, write_own_certificate};
+pub(crate) use own_ca::{CA_FILE, CA_KEY_FILE, write_own_certificate};
 
 /// How often certificate files are looked at. Kubernetes itself may take a minute to show a changed Secret.
 pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(5);

@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use crate::process::{
-    data_dir::{LOGS, NAMES_LOGGED, restores::Restores},
+    data_dir::{LOGS, NAMES_LOGGED, damage, restores::Restores},
     metrics::LogMetrics,
 };
 
@@ -168,6 +168,7 @@ impl Storage {
         if let Some(volume) = self.volume() {
             return Ok(volume);
         }
+        damage::logs(&self.data_dir).map_err(io::Error::other)?;
         let sizes = Sizes::new(ThisMachine.space(&self.data_dir)?.size, self.journal_memory);
         let metrics = Arc::clone(&self.metrics);
         let volume = Volume::new(VolumeConfig {

@@ -2,7 +2,7 @@
 
 use std::{fs, io, path::Path};
 
-use super::{CLUSTER, DataDir, DataDirError, IDENTITY, LOGS, REMOVED, read_or_mark, unusable};
+use super::{CATALOGUE, CLUSTER, DataDir, DataDirError, IDENTITY, LOGS, REMOVED, read_or_mark, unusable};
 use crate::process::files::{self, PRIVATE};
 
 /// Notes that the broker was removed, unless the directory has logs. Says whether it did.
@@ -32,7 +32,7 @@ fn clear(directory: &Path) -> io::Result<bool> {
     if !directory.join(REMOVED).try_exists()? || has_logs(directory)? {
         return Ok(false);
     }
-    for path in [LOGS, CLUSTER, "catalogue.json", IDENTITY, REMOVED].map(|name| directory.join(name)) {
+    for path in [LOGS, CLUSTER, CATALOGUE, IDENTITY, REMOVED].map(|name| directory.join(name)) {
         if path.is_dir() {
             fs::remove_dir_all(path)?;
         } else if path.try_exists()? {
@@ -44,7 +44,7 @@ fn clear(directory: &Path) -> io::Result<bool> {
 }
 
 /// Each log is a folder. One that a person has renamed counts too.
-fn has_logs(directory: &Path) -> io::Result<bool> {
+pub(super) fn has_logs(directory: &Path) -> io::Result<bool> {
     let logs = directory.join(LOGS);
     if logs.try_exists()? {
         for entry in fs::read_dir(logs)? {

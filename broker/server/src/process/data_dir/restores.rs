@@ -35,7 +35,7 @@ impl Restores {
         let mut restores: Self = match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).map_err(|_| DataDirError::Damaged {
                 path,
-                reason: "it is not what the broker wrote; removing it and running `felix-broker restored` with the last number also helps".to_owned(),
+                reason: "it is damaged; restore it from a copy, or remove it and run `felix-broker restored` with the last number".to_owned(),
             })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Self::default(),
             Err(source) => return Err(unusable(&path, source)),

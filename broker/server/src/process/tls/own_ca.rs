@@ -19,7 +19,7 @@ use crate::process::{
 
 /// The file that clients are given.
 pub(crate) const CA_FILE: &str = "ca.crt";
-const CA_KEY_FILE: &str = "ca.key";
+pub(crate) const CA_KEY_FILE: &str = "ca.key";
 const CERTIFICATE_FILE: &str = "tls.crt";
 const KEY_FILE: &str = "tls.key";
 
