@@ -83,9 +83,9 @@ impl Reader {
         } else {
             return Ok(Read::Batches(Vec::new()));
         };
-        // Most offsets of a leap never had a record.
+        // Most offsets of a leap never had a record. A reader may stand among the first of them.
         let is_leap =
-            reason == GapReason::Damaged && from.distance_to(to) >= LEAP && !self.log.is_replicated();
+            reason == GapReason::Damaged && from.distance_to(to) >= LEAP / 2 && !self.log.is_replicated();
         Ok(Read::Gap(Gap {
             from,
             to: Some(to),
