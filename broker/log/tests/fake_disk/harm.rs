@@ -28,8 +28,9 @@ pub(crate) fn pick_file(files: &FileSystem, dice: &mut Dice) -> Option<String> {
 }
 
 impl Harm {
-    /// Files are tiny here, so most blocks are too.
+    /// Files are tiny here, so most blocks are too. The end of a journal file is often unused.
     pub(crate) fn pick(dice: &mut Dice, length: usize) -> Self {
+        let length = dice.pick(&[length, length.min(1600)]);
         let (position, block) = (dice.index(length.max(1)), dice.pick(&[128, 128, 512, 1024, 4096]));
         let start = position - position % block;
         let zeros = Self::Zeros(start..start + block);

@@ -244,6 +244,11 @@ impl Run {
             self.broker.tick_and_vouch();
             (0..actions).for_each(|_| self.dice.pick(&work)(self));
         }
+        // Only the journal has these records, each in a commit of its own.
+        for _ in 0..self.dice.pick(&[0, 2, 4]) {
+            self.dice.pick(&self.broker.shards).produce(0, vec![1]);
+            self.broker.flush();
+        }
         let loss = self.dice.pick(&Loss::EACH);
         let ending = self
             .dice
