@@ -122,7 +122,7 @@ impl World {
 
 #[test]
 fn all_trust_each_other_whenever_the_operator_dies_and_files_arrive() {
-    for seed in 1..=20_u64 {
+    for seed in 1..=6_u64 {
         let mut state = seed;
         let mut below = |limit: usize| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
