@@ -63,6 +63,7 @@ impl Broker {
     pub(crate) fn start(&mut self) -> bool {
         let mut state = self.machine.state();
         (state.has_crashed, state.failures, state.lacks) = (false, 0, 0);
+        state.has_damaged_journal = false;
         drop(state);
         let config = VolumeConfig {
             machine: Arc::new(self.machine.clone()),

@@ -86,6 +86,8 @@ pub(crate) struct State {
     pub(crate) failures: u64,
     /// How many operations a lack has hit.
     pub(crate) lacks: u64,
+    /// A damaged journal cannot be emptied before the next start. A stalled log needs that, so a lack counts as a failure.
+    pub(crate) has_damaged_journal: bool,
     pub(crate) has_crashed: bool,
     /// The bytes that foreign files leave for the log.
     pub(crate) capacity: u64,
@@ -142,6 +144,7 @@ impl State {
             fault.kind = FaultKind::Lack(lack, calls - 1);
             self.fault.take_if(|_| calls == 1);
             self.lacks += 1;
+            self.failures += u64::from(self.has_damaged_journal);
             return Err(lack.error());
         }
         self.failures += 1;
@@ -189,6 +192,7 @@ impl FakeMachine {
             fault: None,
             failures: 0,
             lacks: 0,
+            has_damaged_journal: false,
             has_crashed: false,
             capacity: VOLUME,
             wall_time: Nanos(1 << 60),

@@ -376,6 +376,11 @@ impl Run {
                         self.broker.machine.state().failures += 1;
                     }
                     self.flip_in(&path, position);
+                    if path.contains("journal") {
+                        let mut state = self.broker.machine.state();
+                        state.has_damaged_journal = true;
+                        state.failures += state.lacks.min(1);
+                    }
                 }
             }
         }
