@@ -17,6 +17,8 @@ use crate::{
 
 const FILE: &str = "catalogue.json";
 const TEMPORARY: &str = "catalogue.json.tmp";
+/// By POSIX, a rename that fails with any other error has changed nothing.
+const EIO: i32 = 5;
 
 /// The catalogue in a directory that no other process writes to.
 #[derive(Clone, Debug)]
@@ -172,8 +174,21 @@ impl Shared {
         assert!(next.version() > expected, "a change raises the version");
         let written = with_reserve(&self.directory, || write_temporary(&self.directory, &next));
         let bytes = written.map_err(SwapError::Failed)?;
-        if let Err(error) = put_in_place(&self.directory) {
-            *unknown = Some(error.to_string());
+        // It is opened first, so that a lack of open files changes nothing.
+        let directory = File::open(&self.directory).map_err(SwapError::Failed)?;
+        let renamed = fs::rename(self.directory.join(TEMPORARY), self.directory.join(FILE));
+        let synced = match renamed {
+            Ok(()) => directory.sync_all(),
+            Err(error) if error.raw_os_error() == Some(EIO) => Err(error),
+            Err(error) => return Err(SwapError::Failed(error)),
+        };
+        if let Err(error) = synced {
+            // After a lack the disk is sound, and the next change replaces whichever file it has.
+            let is_lack = matches!(
+                error.kind(),
+                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::OutOfMemory
+            );
+            *unknown = (!is_lack).then(|| error.to_string());
             return Err(SwapError::Unknown(error.to_string()));
         }
         if next.has_logs() {

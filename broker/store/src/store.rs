@@ -41,7 +41,8 @@ pub enum SwapError {
     /// Writing failed before the change took place; nothing was changed.
     #[error("writing the catalogue failed: {0}; free space or make the data directory writable")]
     Failed(#[source] std::io::Error),
-    /// It is not known whether the change is safe. The store refuses further changes until it is opened again.
+    /// It is not known whether the change is safe. Unless the cause was a lack of space or memory, the store refuses further
+    /// changes until it is opened again.
     #[error("it is not known whether the catalogue was written: {0}; restart the broker")]
     Unknown(String),
     /// Too few brokers answer; nothing was changed.

@@ -144,3 +144,20 @@ async fn a_failed_write_changes_nothing() {
         .await
         .unwrap();
 }
+
+#[tokio::test]
+async fn a_refused_rename_does_not_stop_later_changes() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = FileStore::open(directory.path(), "c1").unwrap();
+    let (seen, path) = (current(&store), directory.path().join("catalogue.json"));
+    let swap = || store.compare_and_swap(seen.version(), with_stream(&seen, "orders"));
+    fs::remove_file(&path).unwrap();
+    fs::create_dir(&path).unwrap();
+    assert!(matches!(swap().await, Err(SwapError::Failed(_))));
+    fs::remove_dir(&path).unwrap();
+    let swapped = swap().await.unwrap();
+    assert_eq!(
+        FileStore::read(directory.path()).unwrap().as_ref(),
+        Some(&*swapped)
+    );
+}
