@@ -14,6 +14,7 @@ mod idle;
 mod life;
 mod on_call;
 mod outside;
+mod refusals;
 mod replaced;
 mod rollout;
 mod slow_subscribers;

@@ -19,6 +19,8 @@ use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
 
+pub(super) use self::restarts::eviction_is_refused;
+
 const CLUSTER: (Kind, &str) = (Kind::Cluster, "demo");
 const PODS: [&str; 3] = ["demo-broker-0", "demo-broker-1", "demo-broker-2"];
 const QUORUM_SHARDS: u32 = 12;
@@ -210,7 +212,7 @@ pub(crate) async fn let_pods_return(space: &Space, after: &str) -> Result<()> {
     settled(space).await
 }
 
-async fn settled(space: &Space) -> Result<()> {
+pub(super) async fn settled(space: &Space) -> Result<()> {
     space
         .await_condition(CLUSTER, "ShardsReplicated", ("True", None), USUAL)
         .await?;

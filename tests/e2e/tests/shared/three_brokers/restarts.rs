@@ -142,6 +142,11 @@ async fn evictions_are_forbidden(space: &Space) -> Result<()> {
         |budget| (budget?.status.as_ref()?.desired_healthy == 3).then_some(()),
     )
     .await?;
+    eviction_is_refused(space).await
+}
+
+/// Tries to evict the last broker, as a drain would.
+pub(crate) async fn eviction_is_refused(space: &Space) -> Result<()> {
     let trial = EvictParams {
         post_options: PostParams {
             dry_run: true,
