@@ -35,6 +35,8 @@ pub(crate) struct Site {
     network: [u8; 2],
     /// The flags of the brokers that start from now on.
     pub(crate) flags: BTreeMap<&'static str, String>,
+    /// Their environment variables.
+    pub(crate) variables: BTreeMap<&'static str, &'static str>,
     /// Their program. The variable `BROKER` can name an optimised one.
     pub(crate) program: PathBuf,
     faulty_disks: Option<PathBuf>,
@@ -59,6 +61,7 @@ impl Site {
             ca: CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap(),
             network: [rand::random_range(1..255), rand::random()],
             flags: BTreeMap::new(),
+            variables: BTreeMap::new(),
             program: env::var_os("BROKER")
                 .map_or_else(|| env!("CARGO_BIN_EXE_felix-broker").into(), PathBuf::from),
             faulty_disks: None,
@@ -179,6 +182,7 @@ impl Site {
         fs::write(tls.join("ca.key"), self.ca.key().serialize_pem()).unwrap();
         let addresses = [CLIENT_PORT, 0, 0].map(|port| self.address(number, port));
         let mut command = process::command_of(&self.program);
+        command.envs(&self.variables);
         if let Some(library) = &self.faulty_disks {
             command
                 .env("LD_PRELOAD", library)

@@ -1,23 +1,235 @@
-//! Three brokers are replaced one by one under load.
-//!
-//! The variable `LEVEL_1_BROKER` names the program with which they begin. Without it they are only restarted.
+//! Brokers of 0.2.0 and of this version work in one cluster, and open each other's volumes.
 
-use std::{env, path::PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
 
+use felix_client::Subscription;
+use felix_load::Load;
 use hyper::Method;
 use serde_json::json;
 
 use crate::{
-    records::{from_the_start, publisher, receive, receive_all, send, shards_of},
+    records::{Stored, from_the_start, named, publisher, receive, receive_all, send, shards_of},
     site::{Site, until},
-    support::STREAM,
+    support::{STREAM, next_number, within},
 };
 
+/// The commit of 0.2.0. `dev/unit` names it too, and builds its broker before the tests run.
+const RELEASED: &str = "bc39284";
+/// The last commit whose broker has level 1.
+const LEVEL_1: &str = "fd9451e";
+/// Unlike the flag, this variable is ignored by 0.2.0.
+const HOLD: &str = "HOLD_FELIX_FORMATS_AT";
+
+/// The broker of a commit, or `None` in a checkout without that commit.
+fn broker_of(commit: &str) -> Option<PathBuf> {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../dev/older-broker");
+    // The script says why a test is skipped, and its standard error is not captured.
+    let output = Command::new(script)
+        .arg(commit)
+        .stderr(Stdio::inherit())
+        .output()
+        .unwrap();
+    if output.status.code() == Some(3) {
+        return None;
+    }
+    assert!(output.status.success(), "the broker of {commit} cannot be built");
+    Some(str::from_utf8(&output.stdout).unwrap().trim().into())
+}
+
+/// Three brokers with a load on a durable and a quorum stream, a memory stream, and named subscriptions.
+struct Busy {
+    site: Site,
+    loads: [Load; 2],
+    /// The records of each stream that its named subscription has not committed.
+    unread: Vec<(&'static str, Stored)>,
+    sent: u64,
+}
+
+impl Busy {
+    async fn start(mut site: Site, program: &Path) -> Self {
+        site.program = program.to_owned();
+        let site = site.with_three_brokers().await;
+        let spec = |class| json!({"class": class, "shards": 3});
+        let loads = [
+            site.load(STREAM, spec("durable")).await,
+            site.load("ledger", spec("quorum")).await,
+        ];
+        site.put_stream(0, "prices", spec("memory")).await;
+        let mut unread = Vec::new();
+        for class in ["durable", "quorum"] {
+            site.put_stream(0, class, spec(class)).await;
+            let mut billing = named(&site[0].client().await, class, "billing").await;
+            within(billing.commit()).await.unwrap();
+            unread.push((class, Stored::new()));
+        }
+        Self {
+            site,
+            loads,
+            unread,
+            sent: 0,
+        }
+    }
+
+    /// Restarts a broker with a program. Only its memory shards may lose records, and their subscribers are told.
+    async fn replace(&mut self, broker: u8, program: &Path) {
+        let client = self.site[(broker + 1) % 3].client().await;
+        let mut prices = within(client.subscribe("prices").open()).await.unwrap();
+        let ending = shards_of(&self.site.owners(broker, "prices").await, broker);
+        until_may_stop(&self.site, broker).await;
+        self.site.stop(broker).await;
+        self.site.program = program.to_owned();
+        self.site.start(broker).await;
+        self.site.until_whole().await;
+        let later = send(&publisher(&client, "prices").await, self.sent..self.sent + 50, 8).await;
+        assert_eq!(receive(&mut prices, later).await, ending);
+        self.check(broker).await;
+    }
+
+    /// Every shard takes records, and the named subscriptions go on where they have committed.
+    async fn check(&mut self, broker: u8) {
+        for load in &self.loads {
+            load.until_acks().await.unwrap();
+        }
+        let client = self.site[broker].client().await;
+        for (stream, unread) in &mut self.unread {
+            let publisher = publisher(&client, stream).await;
+            unread.extend(send(&publisher, self.sent..self.sent + 25, 8).await);
+            let mut billing = named(&client, stream, "billing").await;
+            // A kill may take the last commits back, so that records come again.
+            receive_at_least(&mut billing, std::mem::take(unread)).await;
+            within(billing.commit()).await.unwrap();
+            *unread = send(&publisher, self.sent + 25..self.sent + 50, 8).await;
+        }
+        self.sent += 50;
+    }
+
+    /// Kills all brokers at once, and starts them with a program.
+    async fn kill_all_and_start(&mut self, program: &Path) {
+        for broker in 0..3 {
+            self.site.kill(broker).await;
+        }
+        self.site.program = program.to_owned();
+        for broker in 0..3 {
+            self.site.start(broker).await;
+        }
+        self.site.until_whole().await;
+        self.check(0).await;
+    }
+
+    async fn finish(self, what: &str) -> Site {
+        let [durable, quorum] = self.loads;
+        let (durable, quorum) = (durable.finish().await.unwrap(), quorum.finish().await.unwrap());
+        println!("{what}: {durable} durable and {quorum} quorum records, none lost");
+        self.site
+    }
+}
+
+/// Expects these records and no gap, and passes over earlier records.
+async fn receive_at_least(subscription: &mut Subscription, mut expected: Stored) {
+    while !expected.is_empty() {
+        expected.remove(&next_number(subscription).await);
+    }
+}
+
+/// Among three voters a yes needs the answers of both others, whatever their version.
+async fn until_may_stop(site: &Site, broker: u8) {
+    until(
+        async || site.get(broker, "cluster/may-stop").await,
+        |answer| answer["mayStop"] == true,
+    )
+    .await;
+}
+
 #[tokio::test]
-async fn brokers_are_replaced_one_by_one_and_then_take_quorum_streams() {
-    let (mut site, older) = (Site::new(), env::var_os("LEVEL_1_BROKER").map(PathBuf::from));
+async fn with_held_formats_a_cluster_rolls_forward_and_back() {
+    let Some(released) = broker_of(RELEASED) else {
+        return;
+    };
+    let mut site = Site::new();
+    site.variables.insert(HOLD, "0.2.0");
     let current = site.program.clone();
-    site.program = older.clone().unwrap_or_else(|| current.clone());
+    let mut cluster = Busy::start(site, &released).await;
+    for program in [&current, &released] {
+        for broker in 0..3 {
+            cluster.replace(broker, program).await;
+        }
+    }
+    cluster.finish("forward and back").await;
+}
+
+#[tokio::test]
+async fn with_held_formats_each_version_opens_what_the_other_left_after_a_kill() {
+    let Some(released) = broker_of(RELEASED) else {
+        return;
+    };
+    let site = Site::new();
+    let current = site.program.clone();
+    let mut cluster = Busy::start(site, &released).await;
+    cluster.check(0).await;
+    cluster.site.flags.insert("hold-formats-at", "0.2.0".to_owned());
+    cluster.kill_all_and_start(&current).await;
+    cluster.site.flags.remove("hold-formats-at");
+    cluster.kill_all_and_start(&released).await;
+    cluster.finish("two kills").await;
+}
+
+#[tokio::test]
+async fn without_held_formats_a_cluster_rolls_forward() {
+    let Some(released) = broker_of(RELEASED) else {
+        return;
+    };
+    let site = Site::new();
+    let current = site.program.clone();
+    let mut cluster = Busy::start(site, &released).await;
+    for broker in 0..3 {
+        cluster.replace(broker, &current).await;
+    }
+    cluster.finish("forward").await;
+}
+
+#[tokio::test]
+async fn shards_move_from_released_brokers_to_a_new_one_and_back() {
+    let Some(released) = broker_of(RELEASED) else {
+        return;
+    };
+    let mut site = Site::new();
+    let current = std::mem::replace(&mut site.program, released);
+    site = site.with_three_brokers().await;
+    let spec = |class| json!({"class": class, "shards": 4});
+    let loads = [
+        site.load(STREAM, spec("durable")).await,
+        site.load("ledger", spec("quorum")).await,
+    ];
+    site.program = current;
+    site.start(3).await;
+    site.until_view(0, |view| {
+        let new = &view["brokers"][3];
+        view["shardsMoving"] == 0 && new["durableShards"] == 1 && new["copies"] == 3
+    })
+    .await;
+    let drain = format!("{}/drain", site.id(3).await);
+    site.until_answer(0, Method::PUT, &drain, "catalogueVersion")
+        .await;
+    site.until_view(0, |view| view["brokers"][3]["empty"] == true)
+        .await;
+    for load in loads {
+        load.until_acks().await.unwrap();
+        println!(
+            "there and back: {} records, none lost",
+            load.finish().await.unwrap()
+        );
+    }
+}
+
+#[tokio::test]
+#[ignore = "it builds the broker of a commit that was never released"]
+async fn brokers_of_level_1_are_replaced_one_by_one_and_then_take_quorum_streams() {
+    let Some(older) = broker_of(LEVEL_1) else { return };
+    let mut site = Site::new();
+    let current = std::mem::replace(&mut site.program, older.clone());
     site = site.with_three_brokers().await;
     let durable = site.load(STREAM, json!({"class": "durable", "shards": 3})).await;
     site.put_stream(0, "prices", json!({"shards": 3})).await;
@@ -29,10 +241,8 @@ async fn brokers_are_replaced_one_by_one_and_then_take_quorum_streams() {
     )
     .await;
 
-    let mut steps = vec![(0, &current), (1, &current)];
-    // Only the catalogue's leader raises the level. This step has a new one meet an older broker.
-    steps.extend(older.iter().map(|older| (2, older)));
-    steps.push((2, &current));
+    // Only the catalogue's leader raises the level. The third step has a new one meet an older broker.
+    let steps = [(0, &current), (1, &current), (2, &older), (2, &current)];
     for (step, (broker, program)) in (1..).zip(steps) {
         let ending = shards_of(&site.owners(broker, "prices").await, broker);
         site.program.clone_from(program);
@@ -44,13 +254,8 @@ async fn brokers_are_replaced_one_by_one_and_then_take_quorum_streams() {
         // A restart ends memory shards, so their whole history can only be checked between two of them.
         let memory = site.load(&format!("memory-{step}"), json!({"shards": 3})).await;
         memory.finish().await.unwrap();
-        // Among three voters a yes needs the answers of both others, whatever their level.
-        until(
-            async || site.get(0, "cluster/may-stop").await,
-            |answer| answer["mayStop"] == true,
-        )
-        .await;
-        if older.is_some() && (broker, program) != (2, &current) {
+        until_may_stop(&site, 0).await;
+        if (broker, program) != (2, &current) {
             level_two_is_refused(&site, broker.min(1)).await;
         }
     }
@@ -61,11 +266,9 @@ async fn brokers_are_replaced_one_by_one_and_then_take_quorum_streams() {
         durable.finish().await.unwrap(),
         quorum.finish().await.unwrap()
     );
-    if let Some(older) = older {
-        site.program = older;
-        site.start(3).await;
-        site.until_problem(3, "waiting", "older than the cluster").await;
-    }
+    site.program = older;
+    site.start(3).await;
+    site.until_problem(3, "waiting", "older than the cluster").await;
 }
 
 /// Another broker leads the catalogue afterwards.
