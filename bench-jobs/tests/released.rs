@@ -10,10 +10,8 @@ use std::{fs, path::Path, process::Command};
 
 use clap::{CommandFactory, Parser};
 use felix_bench::cli::Cli;
+use felix_released::{copies, texts};
 use serde_json::Value;
-
-/// The copies of a version.
-const COPIES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/released/0.1.0");
 
 fn run(arguments: &[&str]) {
     let output = Command::new(env!("CARGO_BIN_EXE_felix-bench"))
@@ -33,7 +31,7 @@ fn lines(path: &Path) -> Vec<Value> {
 
 #[test]
 fn every_command_line_and_variable_is_taken() {
-    let kept = fs::read_to_string(Path::new(COPIES).join("felix-bench.txt")).unwrap();
+    let kept = texts("felix-bench.txt").concat();
     assert!(kept.lines().count() > 20);
     for line in kept.lines() {
         let arguments = ["felix-bench"].into_iter().chain(line.split(' '));
@@ -50,17 +48,18 @@ fn every_command_line_and_variable_is_taken() {
 #[test]
 fn results_become_a_page() {
     let page = tempfile::NamedTempFile::new().unwrap();
-    let results = Path::new(COPIES).join("results.jsonl");
-    run(&[
-        "report",
-        results.to_str().unwrap(),
-        "--output",
-        page.path().to_str().unwrap(),
-    ]);
-    let text = fs::read_to_string(page.path()).unwrap();
-    for line in lines(&results) {
-        let model = line["environment"]["cpuModel"].as_str().unwrap();
-        assert!(text.contains("<html") && text.contains(model), "{text}");
+    for results in copies("results.jsonl") {
+        run(&[
+            "report",
+            results.to_str().unwrap(),
+            "--output",
+            page.path().to_str().unwrap(),
+        ]);
+        let text = fs::read_to_string(page.path()).unwrap();
+        for line in lines(&results) {
+            let model = line["environment"]["cpuModel"].as_str().unwrap();
+            assert!(text.contains("<html") && text.contains(model), "{text}");
+        }
     }
 }
 
@@ -87,10 +86,12 @@ fn results_have_every_field_that_they_had() {
         "--json",
         written.to_str().unwrap(),
     ]);
-    let released = &lines(&Path::new(COPIES).join("results.jsonl"))[0];
     let today = &lines(&written)[0];
-    let mut found = Vec::new();
-    gone(released, today, "", &mut found);
-    assert!(found.is_empty(), "{found:#?}");
-    assert_eq!(released["schema"], today["schema"]);
+    for results in copies("results.jsonl") {
+        let released = &lines(&results)[0];
+        let mut found = Vec::new();
+        gone(released, today, "", &mut found);
+        assert!(found.is_empty(), "{found:#?}");
+        assert_eq!(released["schema"], today["schema"]);
+    }
 }

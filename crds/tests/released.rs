@@ -10,12 +10,10 @@
 use std::{fs, path::Path};
 
 use felix_crds::{FelixBenchmark, FelixCluster, FelixStream, check, check_update};
+use felix_released::copies;
 use kube::CustomResourceExt;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-
-/// The copies of a version.
-const COPIES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/released/0.1.0");
 
 /// The documents of a YAML file.
 fn documents(path: &Path) -> Vec<Value> {
@@ -77,9 +75,8 @@ where
 
 #[test]
 fn manifests_and_stored_objects_are_valid_and_mean_the_same() {
-    let copies = Path::new(COPIES);
-    let written = documents(&copies.join("manifests.yaml"));
-    let stored = documents(&copies.join("stored.yaml"));
+    let of_all_versions = |name| Vec::from_iter(copies(name).iter().flat_map(|path| documents(path)));
+    let (written, stored) = (of_all_versions("manifests.yaml"), of_all_versions("stored.yaml"));
     assert!(written.len() == stored.len() && !written.is_empty());
     for (written, stored) in written.iter().zip(&stored) {
         match written["kind"].as_str().unwrap() {
@@ -177,7 +174,10 @@ fn definitions_take_every_object_that_they_took() {
     let today = felix_crds::definitions();
     let mut found = Vec::new();
     let mut compared = 0;
-    for file in fs::read_dir(Path::new(COPIES).join("definitions")).unwrap() {
+    for file in copies("definitions")
+        .iter()
+        .flat_map(|folder| fs::read_dir(folder).unwrap())
+    {
         let released = documents(&file.unwrap().path()).remove(0);
         let name = released["metadata"]["name"].as_str().unwrap().to_owned();
         let today = today
@@ -212,7 +212,7 @@ fn definitions_take_every_object_that_they_took() {
             compared += 1;
         }
     }
-    assert!(compared >= 3);
+    assert!(compared >= 6);
     assert!(found.is_empty(), "{found:#?}");
 }
 

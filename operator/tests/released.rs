@@ -6,6 +6,7 @@ use std::{fs, path::PathBuf};
 
 use clap::{CommandFactory, Parser};
 use felix_operator::Cli;
+use felix_released::texts;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -13,16 +14,12 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-fn copy(name: &str) -> String {
-    fs::read_to_string(root().join("tests/released/0.1.0").join(name)).unwrap()
-}
-
 #[test]
 fn every_command_line_is_taken_and_run_has_a_variable_for_each_flag() {
     let command = Cli::command();
     let run = command.find_subcommand("run").unwrap();
     let mut variables = 0;
-    for line in copy("felix-operator.txt").lines() {
+    for line in texts("felix-operator.txt").concat().lines() {
         let arguments = ["felix-operator"].into_iter().chain(line.split(' '));
         Cli::try_parse_from(arguments).unwrap_or_else(|error| panic!("{line}: {error}"));
         let flags = line.split(' ').filter_map(|word| word.strip_prefix("--"));
@@ -48,7 +45,7 @@ fn every_metric_of_operator_and_benchmark_is_in_the_manual() {
     let manual: String = pages
         .map(|page| fs::read_to_string(page.unwrap().path()).unwrap())
         .collect();
-    for line in copy("metrics-operator.txt").lines() {
+    for line in texts("metrics-operator.txt").concat().lines() {
         let mut words = line.split(' ');
         let (name, kind) = (words.next().unwrap(), words.next().unwrap());
         assert!(manual.contains(&format!("| `{name}` | {kind} |")), "{line}");
@@ -67,7 +64,7 @@ fn objects(text: &str) -> Vec<Value> {
 fn an_installation_can_be_upgraded() {
     for file in ["operator.yaml", "operator-all-namespaces.yaml"] {
         let today = objects(&fs::read_to_string(root().join("charts/plain").join(file)).unwrap());
-        let released = objects(&copy(file));
+        let released = Vec::from_iter(texts(file).iter().flat_map(|text| objects(text)));
         assert!(released.len() >= 5);
         for old in &released {
             let (kind, name) = (&old["kind"], &old["metadata"]["name"]);

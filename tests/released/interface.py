@@ -29,14 +29,17 @@ HEADER = """\
 IMPORTS = {
     "felix_client": """\
 use std::{borrow::Borrow, error::Error, fmt::{Debug, Display}, hash::Hash, ops::Deref, str::FromStr, time::Duration};
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 """,
     "felix_broker": """\
 use std::{error::Error, ffi::OsString, fmt::{Debug, Display}, hash::Hash, net::SocketAddr, path::{Path, PathBuf}, time::Duration};
+use std::io::Write;
 
 use clap::{ArgMatches, Command};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::runtime::Handle;
 use tracing::Level;
 """,
@@ -45,6 +48,16 @@ use tracing::Level;
 # Nobody can name the first two on stable Rust, or needs the third. Whether a value may be used after a panic follows from its
 # private fields, and no program that embeds a client asks.
 LEFT_OUT = {"Freeze", "UnsafeUnpin", "StructuralPartialEq", "UnwindSafe", "RefUnwindSafe", "Drop"}
+
+# How a program writes what the pages call otherwise: errors of a crate below, and short forms of `Result`.
+RETURNED = {
+    "SpecError": "impl Error",
+    "Invalid>": "impl Error>",
+    "Result<LaneThreads>": "std::io::Result<LaneThreads>",
+    "Result<Option<Position>>": "std::io::Result<Option<Position>>",
+    "Result<()>": "std::io::Result<()>",
+    "Result<bool>": "Result<bool, impl Display + Debug>",
+}
 
 
 def text(html: str) -> str:
@@ -122,19 +135,21 @@ def read_type(kind: str, name: str, page: str, grows: bool) -> Type:
     found = re.findall(r'<span id="(variant\.\w+\.field|structfield)\.[^"]+"[^>]*>.*?<code>(.*?)</code>', page, re.S)
     for place, code in found:
         field_name, field_type = text(code).split(": ", 1)
-        read.fields.append((place.split(".")[1] if "." in place else "", field_name, field_type))
+        read.fields.append((place.split(".")[1] if "." in place else "", field_name, field_type.replace("Self", read.full)))
     return read
 
 
 def use_function(of: Type, signature: str) -> str:
     """A function with the same signature that calls it."""
-    parsed = re.fullmatch(r"pub (const )?(async )?fn (\w+)\((.*)\)(?: -> (.*))?", signature)
+    # Long signatures are printed with one argument a line.
+    signature, _, bounds = signature.replace("( ", "(").replace(", )", ")").partition(" where ")
+    parsed = re.fullmatch(r"pub (const )?(async )?fn (\w+)(?:<(.*?)>)?\((.*?)\)(?: -> ((?:[^()]|\([^()]*\))*))?", signature)
     if parsed is None:
         raise ValueError(f"{signature} is no function that this script can call")
-    const, is_async, name, arguments, given = parsed.groups()
-    taken = [one for one in re.split(r", (?=\w+: )", arguments) if one]
+    const, is_async, name, own_generics, arguments, given = parsed.groups()
+    taken = [one for one in re.split(r", (?=\w+: )", arguments.replace("Self", of.full)) if one]
     given = (given or "()").replace("Self", of.full)
-    generics = of.generics.strip("<>")
+    generics = ", ".join(filter(None, [of.generics.strip("<>"), own_generics]))
     if taken and taken[0] in ("&self", "&mut self") and re.search(r"&(?!')|'_", given):
         generics = ", ".join(["'s", *filter(None, [generics])])
         given = re.sub(r"&(?!')", "&'s ", given).replace("'_", "'s")
@@ -143,11 +158,12 @@ def use_function(of: Type, signature: str) -> str:
     taken = [f"this: {one.replace('self', of.full)}" if "self" in one else one for one in taken]
     if is_async:
         given = f"impl Future<Output = {given}> + Send"
-    # A type of a crate below, and the short form of `std::io`.
-    given = given.replace("SpecError", "impl Error").replace("Result<LaneThreads>", "std::io::Result<LaneThreads>")
+    for on_page, in_program in RETURNED.items():
+        given = given.replace(on_page, in_program)
     generics = f"<{generics}>" if generics else ""
     called = f"{of.name}::{name}({', '.join(passed)})"
-    return f"{const or ''}fn calls_{name}{generics}({', '.join(taken)}) -> {given} {{ {called} }}"
+    bounds = f"where {bounds}" if bounds else ""
+    return f"{const or ''}fn calls_{name}{generics}({', '.join(taken)}) -> {given} {bounds} {{ {called} }}"
 
 
 def read_variant(of: Type, name: str, named: list[tuple[str, str]]) -> str:
@@ -159,7 +175,8 @@ def read_variant(of: Type, name: str, named: list[tuple[str, str]]) -> str:
 
 def use_type(of: Type, known: set[str], only_read: bool) -> list[str]:
     """Functions that use all that the type has."""
-    lines = [use_function(of, function) for function in of.functions]
+    # The broker does not export `Identity`, so no program has one.
+    lines = [use_function(of, function) for function in of.functions if "&Identity" not in function]
     for name, kind in of.constants:
         if only_read and kind.startswith("["):
             # A list that grows.
@@ -180,7 +197,7 @@ def use_type(of: Type, known: set[str], only_read: bool) -> list[str]:
     if of.kind == "enum" and not of.grows:
         arms = ", ".join(f"{of.name}::{variant.split('(')[0]} {{ .. }} => ()" for variant in of.variants)
         lines.append(f"fn matches{of.generics}(value: {of.full}) {{ match value {{ {arms} }} }}")
-    if of.kind == "struct":
+    if of.kind in ("struct", "type"):
         for _, name, kind in of.fields:
             lines.append(f"fn reads_{name}{of.generics}(value: {of.full}) -> {kind} {{ value.{name} }}")
         if of.fields and not (of.grows or of.private):
@@ -203,14 +220,16 @@ def use_type(of: Type, known: set[str], only_read: bool) -> list[str]:
 def main(root: Path) -> None:
     """Prints the program for a crate, whose pages are below `root`."""
     broker = root.name == "felix_broker"
-    kinds = "struct|enum|fn|constant"
+    kinds = "struct|enum|type|fn|constant"
     found = re.findall(rf'<li><a href="((?:\w+/)*)({kinds})\.(\w+)\.html">', (root / "all.html").read_text())
-    known = {name: place.replace("/", "::") + name for place, kind, name in found if kind in ("struct", "enum")}
+    known = {name: place.replace("/", "::") + name for place, kind, name in found if kind in ("struct", "enum", "type")}
     print(HEADER)
     print(IMPORTS[root.name])
     print(f"use {root.name}::{{{', '.join(sorted(known.values()))}}};")
     for place, kind, name in found:
         page = (root / place / f"{kind}.{name}.html").read_text()
+        # This type is exported under another name than signatures show.
+        page = page.replace(">Mode<", ">AuthenticationMode<")
         print(f"\nmod {snake(name) if name in known else name.lower()} {{\nuse super::*;\n")
         if name in known:
             print("\n".join(use_type(read_type(kind, name, page, broker), set(known), broker)))

@@ -10,64 +10,35 @@ mod support;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use felix_broker::{EmbeddedConfig, StreamSpec, embedded};
+use felix_broker::{EmbeddedConfig, FullStreamSpec, StreamClass, StreamSpec, embedded, reference};
 use felix_client::{Client, Record};
+use felix_released::{VARYING_FIELDS, lost, texts};
 use serde_json::Value;
-use support::{admin, get, text_of, within};
+use support::{admin, get, within};
 
-/// Fields whose values differ from broker to broker, or are written for people.
-const VARIES: [&str; 8] = [
-    "brokerId",
-    "clusterId",
-    "createdAt",
-    "grantedBytes",
-    "incarnation",
-    "message",
-    "uptimeSeconds",
-    "version",
-];
-
-/// Everything that was answered is answered today; there may be more.
-fn holds(released: &Value, today: &Value, place: &str) {
-    match (released, today) {
-        (Value::Object(released), Value::Object(today)) => {
-            for (name, released) in released {
-                let today = today
-                    .get(name)
-                    .unwrap_or_else(|| panic!("{place}.{name} is gone"));
-                if VARIES.contains(&name.as_str()) {
-                    let same_type = std::mem::discriminant(released) == std::mem::discriminant(today);
-                    assert!(same_type, "{place}.{name} was {released}, is {today}");
-                } else {
-                    holds(released, today, &format!("{place}.{name}"));
-                }
-            }
-        }
-        (Value::Array(released), Value::Array(today)) if released.len() == today.len() => {
-            for (number, (released, today)) in released.iter().zip(today).enumerate() {
-                holds(released, today, &format!("{place}[{number}]"));
-            }
-        }
-        _ => assert_eq!(released, today, "{place}"),
-    }
-}
+/// The broker shows this metric only once it has fetched the keys of an identity provider.
+const NEEDS_A_PROVIDER: &str = "felix_issuer_keys_age_seconds";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_admin_api_answers_as_it_did() {
-    let broker = embedded(EmbeddedConfig::default()).await.unwrap();
-    let exchanges: Vec<Value> = serde_json::from_str(&text_of("admin-api.json")).unwrap();
-    assert!(exchanges.len() > 10);
-    for exchange in exchanges {
-        let (method, path) = (
-            exchange["method"].as_str().unwrap(),
-            exchange["path"].as_str().unwrap(),
-        );
-        let (status, answer) = admin(&broker, method, path, &exchange["body"]).await;
-        let place = format!("{method} {path} {}", exchange["body"]);
-        assert_eq!(exchange["status"], status, "{place}: {answer}");
-        holds(&exchange["answer"], &answer, &place);
+    for exchanges in texts("admin-api.json") {
+        let broker = embedded(EmbeddedConfig::default()).await.unwrap();
+        let exchanges = exchanges.replace("$FELIX_ADMIN_API", &broker.admin_addr().to_string());
+        let exchanges: Vec<Value> = serde_json::from_str(&exchanges).unwrap();
+        assert!(exchanges.len() > 10);
+        for exchange in exchanges {
+            let (method, path) = (
+                exchange["method"].as_str().unwrap(),
+                exchange["path"].as_str().unwrap(),
+            );
+            let (status, answer) = admin(&broker, method, path, &exchange["body"]).await;
+            let place = format!("{method} {path} {}", exchange["body"]);
+            assert_eq!(exchange["status"], status, "{place}: {answer}");
+            let lost = lost(&exchange["answer"], &answer, VARYING_FIELDS);
+            assert!(lost.is_empty(), "{place}: {lost:#?}");
+        }
+        within(broker.shutdown()).await;
     }
-    within(broker.shutdown()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,11 +48,19 @@ async fn probes_and_metrics_are_where_they_were() {
         .create_stream("orders", StreamSpec::default())
         .await
         .unwrap();
+    let durable = FullStreamSpec {
+        class: StreamClass::Durable,
+        ..FullStreamSpec::default()
+    };
+    broker.put_stream("payments", durable).await.unwrap();
     let client = Client::builder(&broker.addr().to_string())
         .ca_pem(broker.ca_pem())
         .server_name("localhost");
     let client = within(client.connect()).await.unwrap();
     let subscription = within(client.subscribe("orders").open()).await.unwrap();
+    let named = within(client.subscribe("payments").name("billing").open())
+        .await
+        .unwrap();
     let publisher = within(client.publisher("orders").open()).await.unwrap();
     within(within(publisher.send(Record::new("1"))).await.unwrap())
         .await
@@ -99,12 +78,19 @@ async fn probes_and_metrics_are_where_they_were() {
         "{head}"
     );
     assert!(text.ends_with("# EOF\n"));
+    check_metrics(&text);
+    drop((publisher, subscription, named));
+    within(broker.shutdown()).await;
+}
+
+/// Every released metric is in `text`, with its type and its labels.
+fn check_metrics(text: &str) {
     let types: BTreeMap<_, _> = text
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
         .collect();
     let mut seen = 0;
-    for line in text_of("metrics-broker.txt").lines() {
+    for line in texts("metrics-broker.txt").concat().lines() {
         let mut words = line.split(' ');
         let (name, kind) = (words.next().unwrap(), words.next().unwrap());
         let labels: BTreeSet<_> = words
@@ -112,6 +98,10 @@ async fn probes_and_metrics_are_where_they_were() {
             .into_iter()
             .flat_map(|labels| labels.split(','))
             .collect();
+        if name == NEEDS_A_PROVIDER {
+            assert!(reference::metrics_page().contains(&format!("| `{name}` | {kind} |")));
+            continue;
+        }
         let family = name.strip_suffix("_total").unwrap_or(name);
         assert_eq!(types.get(family), Some(&kind), "{name}");
         // A series that counts what did not happen here may not exist.
@@ -129,6 +119,4 @@ async fn probes_and_metrics_are_where_they_were() {
         }
     }
     assert!(seen > 10, "{text}");
-    drop((publisher, subscription));
-    within(broker.shutdown()).await;
 }

@@ -5,6 +5,7 @@
 mod admin;
 mod plugin;
 mod publish;
+mod released;
 mod support;
 mod tail;
 mod tokens;

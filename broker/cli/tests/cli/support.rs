@@ -44,6 +44,13 @@ impl Broker {
         Running(self.command("felix", line).spawn().unwrap())
     }
 
+    /// The line may begin with `NAME=VALUE`, as in a shell.
+    pub(crate) fn felix_with_variables(&self, line: &str) -> Running {
+        let variables = Vec::from_iter(line.split(' ').map_while(|word| word.split_once('=')));
+        let arguments = line.splitn(variables.len() + 1, ' ').last().unwrap();
+        Running(self.command("felix", arguments).envs(variables).spawn().unwrap())
+    }
+
     pub(crate) fn plugin(&self, line: &str) -> Running {
         self.plugin_with(FELIX, line)
     }

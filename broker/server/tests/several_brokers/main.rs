@@ -23,6 +23,7 @@ mod new_ca;
 mod new_lives;
 mod passing_on;
 mod records;
+mod released_volumes;
 mod repairs;
 mod restores;
 mod scaling;

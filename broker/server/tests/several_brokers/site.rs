@@ -52,6 +52,11 @@ impl Index<u8> for Site {
 
 impl Site {
     pub(crate) fn new() -> Self {
+        Self::in_network([rand::random_range(1..255), rand::random()])
+    }
+
+    /// The brokers get addresses that begin with 127 and these two numbers.
+    pub(crate) fn in_network(network: [u8; 2]) -> Self {
         let mut ca = CertificateParams::default();
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         ca.distinguished_name.push(DnType::CommonName, "test");
@@ -59,7 +64,7 @@ impl Site {
             brokers: BTreeMap::new(),
             directory: tempfile::tempdir().unwrap(),
             ca: CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap(),
-            network: [rand::random_range(1..255), rand::random()],
+            network,
             flags: BTreeMap::new(),
             variables: BTreeMap::new(),
             program: env::var_os("BROKER")

@@ -101,8 +101,8 @@ fn the_smallest_cluster() {
 /// Names, keys, ports, and what Kubernetes lets nobody change.
 #[test]
 fn objects_of_a_released_operator_are_taken_over() {
-    let released = include_str!("../../../../tests/released/0.1.0/cluster-objects.yaml");
-    let released: Vec<Value> = serde_yaml::from_str(released).unwrap();
+    let released = felix_released::texts("cluster-objects.yaml").concat();
+    let released: Vec<Value> = serde_yaml::from_str(&released).unwrap();
     let today = objects(&validated());
     for old in &released {
         let (kind, name) = (&old["kind"], &old["metadata"]["name"]);

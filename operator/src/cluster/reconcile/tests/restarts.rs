@@ -92,10 +92,15 @@ async fn an_upgrade_of_kubernetes_restarts_nothing_whoever_made_the_pods() {
     }
 }
 
-/// A cluster that version 0.1.0 has made goes on when operator and Kubernetes are upgraded.
+/// A cluster that a released version has made goes on when operator and Kubernetes are upgraded.
 #[tokio::test]
 async fn an_upgrade_from_a_released_version_restarts_nothing() {
-    let released = include_str!("../../../../../tests/released/0.1.0/cluster-objects.yaml");
+    for released in felix_released::texts("cluster-objects.yaml") {
+        upgrade_from(&released).await;
+    }
+}
+
+async fn upgrade_from(released: &str) {
     let released: Vec<Value> = serde_yaml::from_str(released).unwrap();
     let released = released
         .iter()

@@ -1,0 +1,110 @@
+//! The volumes that three brokers of a released version left after `kill -9` open whole, and the admin API says of them what it did.
+//!
+//! `volumes.json` lists the acknowledged records. The name `billing` has committed the first half, and the second half is only in the
+//! journals.
+
+use std::{fs, path::Path};
+
+use felix_client::{Delivery, Subscription};
+use felix_released::{VARYING_FIELDS, copies, lost};
+use serde_json::Value;
+
+use crate::{
+    records::{from_the_start, named},
+    site::{Site, copy_volume, until},
+    support::next,
+};
+
+/// The catalogue in the volumes has addresses in 127.77.2.0/24.
+const NETWORK: [u8; 2] = [77, 2];
+/// The stored journals lack the zeros at their ends.
+const JOURNAL_BYTES: u64 = 16 << 20;
+/// Each election of a quorum shard adds a control batch, and the memory shard leaves a broker that starts late.
+const ALSO_VARYING: &[&str] = &[
+    "bytes",
+    "catalogueVersion",
+    "lag",
+    "leader",
+    "nextOffset",
+    "shards",
+];
+
+fn list(path: &Path) -> Vec<Value> {
+    serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
+}
+
+#[tokio::test]
+async fn volumes_that_were_left_by_a_kill_open_whole() {
+    for volumes in copies("volumes") {
+        let mut site = Site::in_network(NETWORK);
+        for broker in 0..3 {
+            copy_volume(&volumes.join(broker.to_string()), &site.volume(broker));
+            for journal in ["logs/journal-0", "logs/journal-1"] {
+                let file = fs::File::options()
+                    .write(true)
+                    .open(site.volume(broker).join(journal));
+                file.unwrap().set_len(JOURNAL_BYTES).unwrap();
+            }
+            assert!(felix_broker::check(&site.volume(broker), &mut Vec::new()).unwrap());
+            site.start(broker).await;
+        }
+        site.until_whole().await;
+        let client = site[1].client().await;
+        for stream in ["orders", "payments"] {
+            let mut records = list(&volumes.with_extension("json"));
+            records.retain(|record| record["stream"] == stream);
+            expect(from_the_start(&client, stream).await, records.clone()).await;
+            records.retain(|record| record["committed"] == false);
+            expect(named(&client, stream, "billing").await, records).await;
+        }
+        for exchange in list(&volumes.with_file_name("cluster-api.json")) {
+            replay(&site, &exchange).await;
+        }
+        for broker in 0..3 {
+            site.kill(broker).await;
+        }
+    }
+}
+
+/// Expects exactly these records, in the order of each shard.
+async fn expect(mut subscription: Subscription, mut records: Vec<Value>) {
+    assert!(!records.is_empty());
+    while !records.is_empty() {
+        let Delivery::Record(record) = next(&mut subscription).await else {
+            panic!("a gap comes before {records:?}");
+        };
+        let expected = records.iter().position(|stored| stored["shard"] == record.shard);
+        let expected = records.remove(expected.unwrap());
+        assert_eq!(expected["offset"], record.offset);
+        assert_eq!(expected["value"].as_str().unwrap().as_bytes(), record.value);
+    }
+}
+
+/// Repeats a request until it is answered as it was, since leaders may still change.
+async fn replay(site: &Site, exchange: &Value) {
+    let (method, path) = (
+        exchange["method"].as_str().unwrap(),
+        exchange["path"].as_str().unwrap(),
+    );
+    let body = Some(exchange["body"].clone()).filter(|body| !body.is_null());
+    let differences = async || {
+        let (status, answer) = site[0]
+            .api()
+            .call(method.parse().unwrap(), path, body.clone())
+            .await;
+        (
+            method,
+            path,
+            status,
+            lost(
+                &exchange["answer"],
+                &answer,
+                &[VARYING_FIELDS, ALSO_VARYING].concat(),
+            ),
+        )
+    };
+    until(differences, |(.., status, lost)| {
+        exchange["status"] == *status && lost.is_empty()
+    })
+    .await;
+}
