@@ -8,11 +8,13 @@ pub(crate) mod disk;
 mod duties;
 mod follow;
 mod full_targets;
+#[cfg(any(test, feature = "fuzzer"))]
+pub(crate) mod fuzz;
 mod hindrance;
 mod keeper;
 pub(crate) mod leaders;
 mod listen;
-#[cfg(test)]
+#[cfg(any(test, feature = "fuzzer"))]
 mod messages;
 mod moves;
 mod peers;

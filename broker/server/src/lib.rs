@@ -11,6 +11,9 @@ mod port;
 mod process;
 mod shards;
 
+#[cfg(any(test, feature = "fuzzer"))]
+#[doc(hidden)]
+pub use cluster::fuzz::FUZZ_TARGETS;
 pub use felix_access::{Authentication, Issuer, Kubernetes, Mode as AuthenticationMode, Right, Rule};
 pub use felix_store::{OverloadPolicy, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass};
 pub use http::admin::TokenError;

@@ -25,6 +25,9 @@ mod divergence;
 #[path = "../../../log/tests/fake_disk/file_system.rs"]
 mod file_system;
 mod files;
+/// The corpus is replayed here, because the targets need the same crates and the same fake disk.
+#[path = "../../../fuzz/storage.rs"]
+mod fuzz;
 #[path = "../../../log/tests/fake_disk/harm.rs"]
 mod harm;
 mod lacks;

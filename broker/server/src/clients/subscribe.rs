@@ -21,7 +21,7 @@ use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, SlowPolicy, Subscribe, Sub
 use tokio::time;
 
 use log_cursor::LogCursor;
-#[cfg(test)]
+#[cfg(any(test, feature = "fuzzer"))]
 pub(crate) use lost_names::Trace;
 pub(crate) use lost_names::traces;
 pub(crate) use named::{Named, commit, creator_for_peer};

@@ -1,4 +1,5 @@
-//! Lists the type of every JSON message between brokers. Tests compare each with what released versions send.
+//! Lists the type of every JSON message between brokers. Tests compare each with what released versions send, and the fuzzer
+//! feeds each.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ use crate::{
 /// Parses a message, and returns it as this version would send it.
 type Rewrite = fn(&[u8]) -> serde_json::Result<Value>;
 
-const MESSAGES: &[(&str, Rewrite)] = &[
+pub(super) const MESSAGES: &[(&str, Rewrite)] = &[
     ("Opening", rewrite::<Opening>),
     ("LinkAnswer", rewrite::<Result<Greeting, Rebuff>>),
     ("Request", rewrite::<(u64, Request)>),

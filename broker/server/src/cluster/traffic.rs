@@ -3,7 +3,7 @@
 //! A link has two streams for this, and the urgent one overtakes the one for data. Messages are dropped while there is no
 //! link or no room, and copies repeat what matters. No method blocks or calls the listener, so they may be used under a lock.
 
-mod frames;
+pub(super) mod frames;
 mod lives;
 mod outbox;
 mod receiving;

@@ -18,7 +18,7 @@ const CLAIM: u8 = 2;
 const ALL_CLAIMS: u8 = 3;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Frame {
+pub(crate) enum Frame {
     /// What one copy of a shard says to another.
     Message(Bytes),
     /// Each write begins with one, so no answer arrives before the number of the sync that it rests on.
@@ -97,14 +97,14 @@ fn get_claim(body: &mut Bytes) -> anyhow::Result<(ShardKey, Term)> {
 
 /// Cuts a stream into frames. Each body is copied into memory of its own size, so a batch that is kept holds nothing else.
 #[derive(Default)]
-pub(super) struct Splitter {
+pub(crate) struct Splitter {
     head: Vec<u8>,
     body: Vec<u8>,
 }
 
 impl Splitter {
     /// Appends the frames that these bytes complete.
-    pub(super) fn take(&mut self, mut bytes: &[u8], frames: &mut Vec<Frame>) -> anyhow::Result<()> {
+    pub(crate) fn take(&mut self, mut bytes: &[u8], frames: &mut Vec<Frame>) -> anyhow::Result<()> {
         loop {
             fill(&mut self.head, HEAD_BYTES, &mut bytes);
             let [a, b, c, d, kind] = self.head[..] else {

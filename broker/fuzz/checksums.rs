@@ -1,0 +1,102 @@
+//! Corrects the checksums in an input, so that the fuzzer reaches the parsers behind them. `docs/src/log.md` and `wire.md` have the
+//! layouts. A checksum of 0 is left alone, so damaged input is reached too.
+
+use std::ops::Range;
+
+use crc32c::{crc32c, crc32c_append};
+use felix_wire::HEADER_LEN;
+
+const FRAME_LEN: usize = 20;
+const JOURNAL_HEAD_LEN: usize = 1024;
+
+fn put(bytes: &mut [u8], at: usize, checksum: u32) -> Option<()> {
+    let field = bytes.get_mut(at..at + 4).filter(|field| **field != [0; 4])?;
+    field.copy_from_slice(&checksum.to_le_bytes());
+    Some(())
+}
+
+/// Puts the checksum of a range behind it.
+fn put_behind(bytes: &mut [u8], covered: Range<usize>) -> Option<()> {
+    put(bytes, covered.end, crc32c(bytes.get(covered)?))
+}
+
+fn length_at(bytes: &[u8], at: usize) -> Option<usize> {
+    Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?) as usize)
+}
+
+fn find_all(bytes: &[u8], pattern: &[u8]) -> Vec<usize> {
+    memchr::memmem::find_iter(bytes, pattern).collect()
+}
+
+/// A state file, or the notes.
+pub(super) fn of_file(bytes: &mut [u8]) {
+    put_behind(bytes, 0..bytes.len().saturating_sub(4));
+}
+
+/// Every batch in the input. Returns where they begin.
+pub(super) fn of_batches(bytes: &mut [u8]) -> Vec<usize> {
+    let starts = find_all(bytes, b"FLXB");
+    for start in starts.iter().rev() {
+        of_batch(&mut bytes[*start..]);
+    }
+    starts
+}
+
+fn of_batch(bytes: &mut [u8]) -> Option<()> {
+    let records = bytes.get(HEADER_LEN..HEADER_LEN + length_at(bytes, 16)?)?;
+    let head = crc32c_append(u32::from_be_bytes(*b"flxp"), &bytes[..68]);
+    put(bytes, 68, crc32c_append(head, records));
+    put(
+        bytes,
+        136,
+        crc32c_append(u32::from_be_bytes(*b"flxh"), &bytes[..136]),
+    )
+}
+
+fn of_frame(place: &[u8], bytes: &mut [u8]) -> Option<()> {
+    let body = bytes.get(FRAME_LEN..FRAME_LEN + length_at(bytes, 4)?.min(HEADER_LEN))?;
+    let mut covered = [place, &bytes[..16], body].concat();
+    covered.resize(32 + HEADER_LEN, 0);
+    put(bytes, 16, crc32c(&covered))
+}
+
+/// The segment that begins at offset 0.
+pub(super) fn of_segment(bytes: &mut [u8]) {
+    for frame in of_batches(bytes)
+        .iter()
+        .filter_map(|batch| batch.checked_sub(FRAME_LEN))
+    {
+        of_frame(
+            [0, frame as u64].map(u64::to_le_bytes).as_flattened(),
+            &mut bytes[frame..],
+        );
+    }
+}
+
+pub(super) fn of_journal(bytes: &mut [u8]) {
+    if bytes.len() < JOURNAL_HEAD_LEN {
+        return;
+    }
+    of_batches(bytes);
+    let (key, has_seals) = (bytes[..8].to_vec(), bytes[8..].starts_with(b"SEAL"));
+    for at in find_all(bytes, &key) {
+        if bytes[at + 8..].starts_with(b"SEAL") {
+            put_behind(bytes, at..at + 20);
+        } else if at >= JOURNAL_HEAD_LEN && at + 24 + FRAME_LEN <= bytes.len() {
+            let (place, frame) = bytes[at + 8..].split_at_mut(16);
+            of_frame(place, frame);
+            if has_seals {
+                put(bytes, at - 4, crc32c(&bytes[at..at + 24 + FRAME_LEN]));
+            }
+        }
+    }
+    put(bytes, 264, crc32c(&[&key, &bytes[256..264]].concat()));
+}
+
+/// A message between replicas.
+pub(super) fn of_message(bytes: &mut [u8]) -> Option<()> {
+    const COUNTS_AT: usize = 95;
+    of_batches(bytes);
+    let (summary, batches) = (length_at(bytes, COUNTS_AT)?, length_at(bytes, COUNTS_AT + 4)?);
+    put_behind(bytes, 0..COUNTS_AT + 8 + summary + 4 * batches)
+}

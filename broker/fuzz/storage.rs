@@ -1,0 +1,292 @@
+//! The fuzz targets for the files of the log, and for the messages that carry parts of a log. Each fails by panicking.
+//!
+//! An input takes the place of one file of a small volume on the fake disk. The volume is then checked, recovered and read.
+
+#[path = "checksums.rs"]
+mod checksums;
+
+use std::{
+    io::IoSlice,
+    path::Path,
+    sync::{Arc, Mutex, Weak},
+    time::Duration,
+};
+
+use felix_core::{Limits, Shard, ShardConfig};
+use felix_log::{
+    Access, End, Import, Machine, Offer, Owner, Read, Reader, Recalled, Retention, ShardKey, ShardLog,
+    ShardState, Sizes, Volume, VolumeConfig, Worker,
+};
+use felix_quorum::{Commons, CopyId, Message, Placement, Replica, ReplicaConfig};
+use felix_wire::{Incarnation, Nanos, Offset, Reached, ShardId, Term};
+
+use crate::machine::FakeMachine;
+
+type Target = fn(&[u8]);
+
+/// Every target with the name of its corpus.
+pub(crate) const TARGETS: &[(&str, Target)] = &[
+    ("segment", segment),
+    ("journal", journal),
+    ("state", state),
+    ("notes", notes),
+    ("move", moved_log),
+    ("replication", replication),
+];
+
+const ROOT: &str = "logs";
+/// The quorum shard of the volumes in `tests/released/0.2.0`.
+const KEY: ShardKey = ShardKey {
+    incarnation: Incarnation(0x3ca6e40d5e8ce139e94719c9a93f6d2d),
+    shard: ShardId(0),
+};
+const SEGMENT: &str = "00000000000000000000.log";
+const GOOD_SEGMENT: &[u8] = include_bytes!(
+    "../../tests/released/0.2.0/volumes/0/logs/3ca6e40d5e8ce139e94719c9a93f6d2d-0/00000000000000000000.log"
+);
+const SIZES: Sizes = Sizes {
+    smallest_segment: 8000,
+    largest_segment: 8000,
+    smallest_reservation: 2000,
+    largest_reservation: 2000,
+    margin: 1000,
+    journal_file: 2048,
+    small_commit: 1000,
+    open_segments: 4,
+};
+/// No input of a few kilobytes gives the log nearly so much to do.
+const MAX_STEPS: usize = 10_000;
+
+fn corrected<T>(input: &[u8], correct: impl Fn(&mut [u8]) -> T) -> Vec<u8> {
+    let mut bytes = input.to_vec();
+    correct(&mut bytes);
+    bytes
+}
+
+fn segment(input: &[u8]) {
+    recover_files(&[(
+        &format!("{KEY}/{SEGMENT}"),
+        &corrected(input, checksums::of_segment),
+    )]);
+}
+
+fn journal(input: &[u8]) {
+    recover_with_segment("journal-0", &corrected(input, checksums::of_journal));
+}
+
+fn state(input: &[u8]) {
+    recover_with_segment(&format!("{KEY}/state"), &corrected(input, checksums::of_file));
+}
+
+fn notes(input: &[u8]) {
+    recover_with_segment("notes", &corrected(input, checksums::of_file));
+}
+
+/// The pieces of a log that moves here, each behind its length `u16`.
+fn moved_log(mut input: &[u8]) {
+    let machine = small_machine();
+    let volume = volume_on(&machine);
+    let mut import = Import::begin(&volume, KEY, 0).unwrap();
+    while let Some((length, rest)) = input.split_first_chunk()
+        && let Some((piece, rest)) = rest.split_at_checked(u16::from_le_bytes(*length).into())
+        && import.take(piece).is_ok()
+    {
+        input = rest;
+    }
+    if import.is_complete() {
+        recover_and_read(&volume, false);
+    }
+}
+
+/// A message between replicas, or the answer to a request for repair. What is parsed is sent the same way.
+fn replication(input: &[u8]) {
+    if let Ok(message) = Message::decode(&mut corrected(input, checksums::of_message).into()) {
+        let mut sent = Vec::new();
+        for batch in message.encode(&mut sent) {
+            sent.extend(batch.bytes());
+        }
+        assert_eq!(sent.len(), message.encoded_len());
+        assert!(corrected(input, checksums::of_message).starts_with(&sent));
+    }
+    if let Some(offer) = Offer::decode(corrected(input, checksums::of_batches).into()) {
+        assert_eq!(Offer::decode(offer.encode().into()), Some(offer));
+    }
+}
+
+fn small_machine() -> FakeMachine {
+    let machine = FakeMachine::new(0);
+    machine.state().capacity = 128 << 10;
+    machine
+}
+
+fn volume_on(machine: &FakeMachine) -> Volume {
+    let config = VolumeConfig {
+        machine: Arc::new(machine.clone()),
+        root: ROOT.into(),
+        sizes: SIZES,
+        observer: Box::new(drop),
+    };
+    Volume::new(config).unwrap()
+}
+
+fn recover_with_segment(name: &str, bytes: &[u8]) {
+    recover_files(&[(&format!("{KEY}/{SEGMENT}"), GOOD_SEGMENT), (name, bytes)]);
+}
+
+/// Takes the files as those of a durable shard, and as those of a replica.
+fn recover_files(files: &[(&str, &[u8])]) {
+    for is_replicated in [false, true] {
+        let (machine, root) = (small_machine(), Path::new(ROOT));
+        let volume = volume_on(&machine);
+        volume.create(KEY.incarnation, [KEY.shard.0]).unwrap();
+        for (name, bytes) in files {
+            let file = machine.open(&root.join(name), Access::Create).unwrap();
+            file.write_at(0, &mut [IoSlice::new(bytes)]).unwrap();
+        }
+        if !is_replicated && let Ok(checked) = felix_log::check(&machine, root, [KEY]) {
+            assert_eq!(checked.count(), 1);
+        }
+        recover_and_read(&volume, is_replicated);
+    }
+}
+
+/// A log either is refused, or answers each of its offsets with a batch or a gap.
+fn recover_and_read(volume: &Volume, is_replicated: bool) {
+    let owner = Arc::new_cyclic(|this: &Weak<Recovering>| {
+        let retention = Retention {
+            age: Duration::MAX,
+            bytes: None,
+        };
+        Recovering::new(volume.log(KEY, retention, this.clone()), is_replicated)
+    });
+    volume.open(&owner.log);
+    assert!((0..MAX_STEPS).any(|_| !Worker::ALL.into_iter().any(|worker| volume.step(worker))));
+    let status = owner.log.status();
+    if status.state != ShardState::Open {
+        return;
+    }
+    let (mut reader, mut next) = (Reader::new(Arc::clone(&owner.log)), status.offsets.start);
+    while next < status.offsets.end {
+        let behind = match reader.read(next, 1000) {
+            Ok(Read::Batches(batches)) => batches.last().map(felix_wire::Batch::next_offset),
+            Ok(Read::Gap(gap)) => gap.to,
+            Err(_) => return,
+        };
+        assert!(behind > Some(next), "a read at {next} ends at {behind:?}");
+        next = behind.unwrap();
+    }
+}
+
+/// Gives what recovery finds to the parsers of producers, names and members.
+struct Recovering {
+    log: Arc<ShardLog>,
+    core: Mutex<Shard>,
+    replica: Option<Mutex<Replica>>,
+}
+
+impl Recovering {
+    fn new(log: Arc<ShardLog>, is_replicated: bool) -> Self {
+        let shard = ShardConfig {
+            incarnation: KEY.incarnation,
+            shard: KEY.shard,
+            term: Term(1),
+            reached: Reached::Synced,
+            ring_bytes: 6000,
+            limits: Limits::default(),
+        };
+        let id = CopyId(1);
+        let config = ReplicaConfig {
+            shard,
+            placement: Placement {
+                id,
+                wanted: [id].into(),
+                preferred: id,
+                highest: id,
+                forced: None,
+            },
+            commons: Commons::new(felix_quorum::Limits::new(1 << 20)),
+            seed: 0,
+            now: Nanos(0),
+        };
+        Self {
+            replica: is_replicated.then(|| Mutex::new(Replica::new(config, Arc::clone(&log)))),
+            core: Mutex::new(Shard::new(shard)),
+            log,
+        }
+    }
+}
+
+impl Owner for Recovering {
+    fn recall(&self, recalled: Recalled<'_>) {
+        let mut core = self.core.lock().unwrap();
+        match (&self.replica, recalled) {
+            (Some(replica), _) => replica.lock().unwrap().recall(recalled),
+            (None, Recalled::Summary(summary)) => core.recall_summary(summary),
+            (None, Recalled::Batch(batch)) => core.recall_batch(batch),
+            (None, Recalled::Hole) => core.recall_hole(),
+        }
+    }
+
+    fn opened(&self, end: End) {
+        self.core.lock().unwrap().resume(end.offset, end.term, end.time);
+    }
+
+    fn summary(&self) -> Vec<u8> {
+        self.core.lock().unwrap().summary()
+    }
+
+    fn is_replicated(&self) -> bool {
+        self.replica.is_some()
+    }
+
+    fn may_remove_below(&self, _: Offset) -> bool {
+        true
+    }
+
+    fn synced_to(&self, _: Offset) {}
+    fn failed(&self) {}
+    fn room_changed(&self) {}
+    fn removed_below(&self, _: Offset) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn the_fuzz_corpus_is_replayed() {
+        for (name, target) in TARGETS {
+            let inputs = fs::read_dir(format!("../fuzz/corpus/{name}")).unwrap();
+            assert!(
+                inputs
+                    .map(|input| target(&fs::read(input.unwrap().path()).unwrap()))
+                    .count()
+                    > 0
+            );
+        }
+    }
+
+    /// Otherwise the fuzzer would only ever see the parsers refuse a checksum.
+    #[test]
+    fn checksums_are_corrected_as_the_broker_computes_them() {
+        let check = |path: &str, checksum_at: usize, correct: &dyn Fn(&mut [u8])| {
+            let good = fs::read(format!("../../tests/released/0.2.0/{path}")).unwrap();
+            let mut wrong = good.clone();
+            wrong[checksum_at] ^= 1;
+            assert!(corrected(&wrong, correct) == good, "{path}");
+        };
+        check(
+            &format!("volumes/0/logs/{KEY}/{SEGMENT}"),
+            16,
+            &checksums::of_segment,
+        );
+        check("volumes/0/logs/journal-0", 1064, &checksums::of_journal);
+        check("../quorum-1/0/logs/journal-1", 1024, &checksums::of_journal);
+        check("volumes/0/logs/notes", 79, &checksums::of_file);
+        check("peers/replica/MsgAppend.bin", 107, &|bytes| {
+            checksums::of_message(bytes).unwrap()
+        });
+    }
+}
