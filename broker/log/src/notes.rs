@@ -91,9 +91,10 @@ impl Numbered {
         }
     }
 
-    pub(crate) fn decode(bytes: &[u8; NOTE_LEN]) -> Self {
+    /// `None` if the serial number leaves no room for later notes.
+    pub(crate) fn decode(bytes: &[u8; NOTE_LEN]) -> Option<Self> {
         let mut rest = &bytes[..];
-        Self {
+        let numbered = Self {
             shard: ShardKey {
                 incarnation: Incarnation(rest.get_u128_le()),
                 shard: ShardId(rest.get_u32_le()),
@@ -106,7 +107,8 @@ impl Numbered {
                 answered: Offset(rest.get_u64_le()),
                 committed: rest.get_u64_le(),
             },
-        }
+        };
+        (numbered.serial <= u64::MAX / 2).then_some(numbered)
     }
 }
 
@@ -262,5 +264,5 @@ pub(crate) fn read(machine: &dyn Machine, root: &Path) -> io::Result<Option<Vec<
         .split_last_chunk()
         .filter(|(covered, sum)| u32::from_le_bytes(**sum) == checksum(covered))
         .and_then(|(covered, _)| covered.strip_prefix(MAGIC));
-    Ok(body.map(|body| body.as_chunks().0.iter().map(Numbered::decode).collect()))
+    Ok(body.and_then(|body| body.as_chunks().0.iter().map(Numbered::decode).collect()))
 }

@@ -68,7 +68,7 @@ impl Shard {
         if last_term > Term(0) {
             self.last_term = last_term;
             // The catalogue may be an older copy than the log.
-            self.config.term = self.config.term.max(Term(last_term.0 + 1));
+            self.config.term = self.config.term.max(Term(last_term.0.saturating_add(1)));
         }
         self.last_append_time = last_time;
         self.names.cut(offset);

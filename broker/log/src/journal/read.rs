@@ -131,7 +131,7 @@ fn decode_note(mut rest: &[u8]) -> Option<Numbered> {
     Place::decode(&mut rest).filter(|place| *place == Place::default())?;
     let (frame, rest) = rest.split_first_chunk()?;
     let body = rest.first_chunk::<NOTE_LEN>()?;
-    (*frame == frame::of_note(body)).then(|| Numbered::decode(body))
+    Numbered::decode(body).filter(|_| *frame == frame::of_note(body))
 }
 
 /// Decodes what follows a key. `rest` is a part of `file`.
