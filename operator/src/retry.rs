@@ -40,7 +40,7 @@ pub(crate) enum ReconcileError {
     #[error("{error}")]
     Reported {
         /// Why.
-        error: Box<ReconcileError>,
+        error: Box<Self>,
         /// The longest wait for the next try: the other steps and the status must not fall behind.
         requeue: Duration,
     },

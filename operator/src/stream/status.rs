@@ -58,7 +58,7 @@ pub(crate) enum Outcome {
     /// The object is being deleted and the broker cannot be asked.
     Leaving(String),
     /// A step has failed. With it comes what the other steps found, if they ran.
-    Failed(Obstacle, Option<Box<Outcome>>),
+    Failed(Obstacle, Option<Box<Self>>),
 }
 
 impl Outcome {

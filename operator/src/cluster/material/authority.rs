@@ -256,7 +256,8 @@ impl Authority {
 
     /// Makes room for a new CA. The one that clients and brokers rely on at present goes on signing.
     fn retire(&mut self, observed: &Observed) {
-        let request = self.new_request(observed).or(self.replacement.request.take());
+        let (new, former) = (self.new_request(observed), self.replacement.request.take());
+        let request = new.or(former);
         let newest = self.ca.take();
         let has_taken_over = |ca: &KeyPairPem| has_signed_server(&ca.certificate, observed);
         let previous = match self.replacement.previous.take() {

@@ -52,12 +52,10 @@ impl Named {
         let position = |claim| shard.with_names(|names, tail| Some(names.position(name, claim)?.min(tail)));
         // This shard does not know where an older name began: it was away at that time, or has lost the position. So nothing is skipped.
         let is_old = granted.is_some_and(|claim| claim.created != claim.generation);
+        let oldest = is_old.then_some(Offset::ZERO);
         let mut request = request.clone();
         if self.committed.is_none()
-            && let Some(position) = granted
-                .or(held)
-                .and_then(position)
-                .or(is_old.then_some(Offset::ZERO))
+            && let Some(position) = granted.or(held).and_then(position).or(oldest)
         {
             request.start = Start::Offset(position);
         }
