@@ -137,6 +137,13 @@ pub struct Status {
     pub damaged: Vec<Range<Offset>>,
 }
 
+impl Status {
+    /// Whether the log was closed in order, as when its broker stops or its shard has moved. It has not failed then.
+    pub fn is_closed(&self) -> bool {
+        self.state == ShardState::Failed && self.failure.is_none()
+    }
+}
+
 /// Room for one batch. The log is locked until this is used or dropped.
 pub struct Slot<'a> {
     log: &'a Arc<ShardLog>,

@@ -268,3 +268,12 @@ fn a_torn_write_does_not_bring_back_an_entry_that_recovery_has_dropped() {
     broker.restart(Ending::PowerLoss(Loss::Nothing));
     broker.shards[0].read_whole_log().unwrap();
 }
+
+#[test]
+fn a_log_that_was_closed_in_order_is_told_from_one_that_has_failed() {
+    let broker = broker(1, SIZES);
+    assert!(publish(&broker, 0..1, SMALL));
+    assert!(!broker.shards[0].log.status().is_closed());
+    broker.volume().stop(Duration::MAX);
+    assert!(broker.shards[0].log.status().is_closed());
+}

@@ -153,18 +153,21 @@ impl Stream {
             .collect()
     }
 
-    /// The state of each shard that this broker stores, as a leader or as a follower.
+    /// The state of each shard that this broker stores, as a leader or as a follower. Closed logs are left out, or every stop would look
+    /// like a failed disk.
     pub(crate) fn stored(&self) -> Vec<(usize, Status)> {
-        if self.copies.is_some() {
-            return self
-                .copies()
+        let mut stored: Vec<_> = if self.copies.is_some() {
+            self.copies()
                 .map(|copy| (copy.key.shard.0 as usize, copy.log.status()))
-                .collect();
-        }
-        self.shards()
-            .into_iter()
-            .map(|(number, shard)| (number, shard.status()))
-            .collect()
+                .collect()
+        } else {
+            self.shards()
+                .into_iter()
+                .map(|(number, shard)| (number, shard.status()))
+                .collect()
+        };
+        stored.retain(|(_, status)| !status.is_closed());
+        stored
     }
 
     fn copies(&self) -> impl Iterator<Item = Arc<LocalCopy>> {
