@@ -181,6 +181,11 @@ pub(crate) fn interrupted(
     now: &str,
 ) -> FelixClusterStatus {
     let mut status = not_kept(cluster, workload, obstacle, retrying(obstacle), now);
+    // A current generation would say that the brokers were asked, and allow fewer pods without a drain.
+    status.observed_generation = cluster
+        .status
+        .as_ref()
+        .and_then(|known| known.observed_generation);
     for old in cluster.status.iter().flat_map(|status| &status.conditions) {
         if status.conditions.iter().all(|new| new.kind != old.kind) {
             let since = if old.status == ConditionStatus::Unknown {

@@ -276,9 +276,7 @@ pub(super) fn by_pods(cluster: &FelixCluster, workload: Option<&Workload>, obsta
         .stateful_set
         .as_ref()
         .and_then(|set| set.spec.as_ref()?.replicas);
-    let wanted = replicas.map_or(workload.pods.len(), |replicas| {
-        usize::try_from(replicas).unwrap_or_default()
-    });
+    let wanted = usize::try_from(replicas.unwrap_or(cluster.spec.replicas)).unwrap_or_default();
     let serving = workload.pods.iter().filter(|pod| is_ready(pod)).count();
     if wanted == 0 || (serving == 0 && cluster.metadata.deletion_timestamp.is_some()) {
         return stopped();

@@ -56,7 +56,7 @@ async fn whichever_request_is_refused_the_status_says_so_and_follows_a_dying_bro
         work(lab).await;
         let status = lab.cluster().unwrap().status.unwrap();
         assert_eq!(
-            status.observed_generation,
+            Some(lab.condition("Ready").observed_generation),
             lab.cluster().unwrap().metadata.generation,
             "{request}"
         );
