@@ -72,10 +72,28 @@ pub(crate) fn plan_for(observed: &Observed, cluster: &ValidatedCluster) -> Resul
         .map(|ordinal| cluster.names.claim(ordinal))
         .all(stays);
     // A new StatefulSet may restart the brokers. Only a volume of the wrong class is worth that; a small one can grow.
-    if live != wanted && (is_reproducible(observed, cluster) || (live.class != wanted.class && needs_claim)) {
+    let is_due = if live.class == wanted.class {
+        live != wanted && needs_claim && is_reproducible(observed, cluster)
+    } else {
+        needs_claim || is_reproducible(observed, cluster)
+    };
+    // A webhook that rewrites the claim template would do so again.
+    if is_due && made_for(&observed.workload) != Some(&requested_text(&wanted)) {
         return Err(Correction::Orphan);
     }
     Ok(live)
+}
+
+/// What the operator asked for when it made the StatefulSet.
+fn made_for(workload: &Workload) -> Option<&String> {
+    let templates = workload
+        .stateful_set
+        .as_ref()?
+        .spec
+        .as_ref()?
+        .volume_claim_templates
+        .as_ref()?;
+    templates.first()?.annotations().get(REQUESTED_STORAGE)
 }
 
 /// The same, as far as the claims that exist decide it.

@@ -18,6 +18,11 @@ async fn changed() -> Model {
     spec["tls"] = json!({ "managed": {}, "extraNames": ["felix.example.com"] });
     spec["storage"] = json!({ "size": "2Gi", "className": "fast", "deletionPolicy": "Delete" });
     lab.edit(CLUSTER, "/spec", spec);
+    lab.edit(
+        STATEFUL_SET,
+        "/spec/volumeClaimTemplates/0/spec/storageClassName",
+        json!("slow"),
+    );
     model
 }
 

@@ -226,3 +226,23 @@ async fn the_template_of_an_older_operator_is_given_up_only_for_a_claim_of_anoth
     lab.settle().await;
     assert_eq!(class_of_new_claims(&lab), "other");
 }
+
+#[tokio::test]
+async fn neither_a_larger_size_nor_a_webhook_costs_the_stateful_set() {
+    let class = "/spec/volumeClaimTemplates/0/spec/storageClassName";
+    for (object, field, value) in [
+        (CLUSTER, "/spec/storage/size", "2Gi"),
+        (STATEFUL_SET, class, "rewritten"),
+    ] {
+        let lab = lab(&spec());
+        lab.serve().await;
+        lab.edit(object, field, json!(value));
+        lab.api.take_writes();
+        let _ = lab.reconcile().await;
+        let writes = lab.api.take_writes();
+        assert!(
+            !writes.iter().any(|write| write.starts_with("DELETE")),
+            "{writes:?}"
+        );
+    }
+}
