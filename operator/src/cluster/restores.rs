@@ -114,6 +114,15 @@ mod tests {
     }
 
     #[test]
+    fn who_tidies_the_annotation_away_restarts_nothing() {
+        let mut cluster = after_one_restore(3, 3, "1");
+        cluster.cluster.annotations_mut().clear();
+        let checked = validate(&cluster, &defaults()).unwrap();
+        let chosen = template::choose(cluster.workload.stateful_set.as_ref(), &checked);
+        assert_eq!(in_template(&chosen.pod), Some(1));
+    }
+
+    #[test]
     fn a_new_number_reaches_the_pods_although_the_spec_is_the_same() {
         let cluster = after_one_restore(0, 3, "2");
         let checked = validate(&cluster, &defaults()).unwrap();

@@ -96,7 +96,7 @@ pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> 
             if same_spec
                 && image(live) == image(&pod)
                 && restarted_at(live) == restarted_at(&pod)
-                && super::restores::in_template(live) == cluster.restores
+                && super::restores::in_template(live) >= cluster.restores
                 && has_peers(live.spec.as_ref()) == cluster.has_peers() =>
         {
             origin.insert(TEMPLATE_HASH.to_owned(), hash.clone());
