@@ -20,6 +20,7 @@ const PROBED_SECONDS: f64 = 12.0;
 #[test]
 fn subscribers_that_lag_behind_the_service_get_all_records_while_their_broker_stops() -> Result<()> {
     scenario("draining", async |space| {
+        space.install_operator(&[]).await?;
         let spec = json!({ "replicas": 3, "config": { "drainTimeoutSeconds": 120 } });
         let orders = json!({ "ringBytes": "8Mi", "slowSubscriber": { "windowBytes": "8Mi" } });
         space
