@@ -428,18 +428,12 @@ fn the_state_of_logs_is_told_once_there_are_any_and_is_unknown_without_a_broker(
 
 #[test]
 fn an_interrupted_reconcile_claims_neither_to_have_asked_the_brokers_nor_that_none_is_to_run() {
-    let observed =
-        crate::cluster::test_support::observed(&json!({ "replicas": 3, "storage": { "size": "1Gi" } }));
+    let observed = observed(&json!({ "replicas": 3, "storage": { "size": "1Gi" } }));
     let obstacle = Obstacle {
         reason: "ApiRefused",
         message: "no".to_owned(),
     };
-    let status = super::interrupted(
-        &observed.cluster,
-        Some(&observed.workload),
-        &obstacle,
-        "2026-01-01T00:00:00Z",
-    );
+    let status = super::interrupted(&observed.cluster, Some(&observed.workload), &obstacle, NOW);
     assert_eq!(status.observed_generation, None);
     let available = status.conditions.iter().find(|c| c.kind == "Available").unwrap();
     assert_eq!(available.reason, "Down");
