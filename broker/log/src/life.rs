@@ -22,6 +22,11 @@ pub const fn start_of_life(offset: Offset) -> Offset {
     Offset(offset.0 - offset.0 % OFFSETS_OF_A_LIFE)
 }
 
+/// How many losses lie before the life that `offset` belongs to.
+pub const fn losses_before(offset: Offset) -> u32 {
+    (offset.0 / OFFSETS_OF_A_LIFE) as u32
+}
+
 /// The gap for a reader at `from` whose next batch is at `first`, if a loss lies between the two.
 pub(crate) fn lost_between(from: Offset, first: Offset) -> Option<Gap> {
     let start = start_of_life(first);

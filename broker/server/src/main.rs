@@ -82,7 +82,7 @@ fn restored_command() -> Command {
         .required(true)
         .value_parser(value_parser!(u32))
         .help(
-            "1 for the cluster's first restore, and one more for each further one, also of the same backup",
+            "1 for the cluster's first restore, and one more for each further one, also of the same backup. Add one for each time that shards went on after a lost volume since the backup",
         );
     Command::new("restored")
         .about("Mark a data directory as restored from a backup, so that its offsets leap at the next start")

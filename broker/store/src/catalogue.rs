@@ -338,16 +338,18 @@ impl Catalogue {
     }
 
     /// A broker's volume was restored from a backup so many times. That counts as a loss for each shard that it leads or should lead.
-    pub fn note_restores(&mut self, broker: u64, restores: u32) {
-        let stored = self
-            .streams
-            .values_mut()
-            .filter(|entry| entry.spec.class.has_logs());
+    /// `before` gives a shard's losses in the backup, so that a start which is repeated counts nothing twice.
+    pub fn note_restores(&mut self, broker: u64, restores: u32, before: impl Fn(&ShardRef) -> Option<u32>) {
         let mut has_changed = false;
-        for shard in stored.flat_map(|entry| &mut entry.shards) {
-            if shard.broker == broker && restores > 0 {
-                shard.losses += restores;
-                has_changed = true;
+        for (name, entry) in &mut self.streams {
+            for number in 0..entry.shards.len() {
+                let at = ShardRef::new(name, entry, number as u32);
+                let shard = &mut entry.shards[number];
+                if restores > 0 && shard.broker == broker && entry.spec.class.has_logs() {
+                    let losses = before(&at).unwrap_or(shard.losses) + restores;
+                    has_changed |= losses > shard.losses;
+                    shard.losses = shard.losses.max(losses);
+                }
             }
         }
         self.version += u64::from(has_changed);
@@ -523,6 +525,23 @@ mod tests {
         catalogue.forget_deleted(0, &life);
         let as_released = r#"{"format":1,"clusterId":"c","version":5,"streams":{}}"#;
         assert_eq!(serde_json::to_string(&catalogue).unwrap(), as_released);
+    }
+
+    #[test]
+    fn a_restore_is_counted_once_however_often_the_start_is_repeated() {
+        let mut catalogue = Catalogue::new("c");
+        let mut durable = put("orders", "a");
+        durable.spec.class = StreamClass::Durable;
+        catalogue.put_stream(durable).unwrap();
+        catalogue.put_stream(put("prices", "a")).unwrap();
+        for _ in 0..3 {
+            catalogue.note_restores(0, 2, |_| Some(0));
+        }
+        let losses = |name: &str| catalogue.streams()[name].shards[0].losses;
+        assert_eq!(
+            (losses("orders"), losses("prices"), catalogue.version()),
+            (2, 0, 4)
+        );
     }
 
     #[test]

@@ -96,11 +96,11 @@ async fn note_running(cluster: &Cluster, broker: &Broker, has_served: bool) {
         }
         time::sleep(super::LOOK_AROUND).await;
     }
-    let restores = broker.catalogue.streams().storage().pending_restores();
+    let storage = broker.catalogue.streams().storage();
     let noted = broker.catalogue.change(|next| {
         // In the same change as the start, before which no log is opened.
         if next.members().get(&key).is_some_and(|own| own.run != run) {
-            next.note_restores(key, restores);
+            storage.count_restore(next, key);
         }
         if !has_served
             || next

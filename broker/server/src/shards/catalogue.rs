@@ -68,12 +68,16 @@ impl CatalogueService {
             .start(service.current(), service.streams.broker())
             .await
             .map_err(CatalogueError::Logs)?;
+        storage
+            .begin_restore(service.current())
+            .await
+            .map_err(CatalogueError::Logs)?;
         if service.streams.has_peers() {
             return Ok(service);
         }
         let begun = service.change(|next| {
             next.restart_streams(new_incarnation);
-            next.note_restores(0, storage.pending_restores());
+            storage.count_restore(next, 0);
             Ok(())
         });
         let ((), catalogue) = begun.await?;

@@ -26,6 +26,9 @@ pub(crate) struct Restores {
     pub(crate) done: u32,
     /// For each replica, by the name of its folder: the offset that its log must pass before it serves as the leader.
     pub(crate) floors: BTreeMap<String, u64>,
+    /// While a leap is pending, for each shard by the name of its folder: its losses in the backup.
+    #[serde(default)]
+    pub(crate) losses: BTreeMap<String, u32>,
 }
 
 impl Restores {

@@ -1,13 +1,13 @@
 //! Makes the offsets of a restored volume leap, so that none of those that were given out after the backup is used again.
 //!
-//! At a start the catalogue first counts a loss for each shard. Then [`Storage::finish_restore`] runs, and only then are logs opened.
-//! After a crash in between, all of that is repeated, which only makes the leap longer.
+//! A start calls [`Storage::begin_restore`], [`Storage::count_restore`] and [`Storage::finish_restore`], and only then opens logs. After a
+//! crash in between they are repeated with the same result. A longer leap could meet that of a later restore of the same backup.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
-use felix_log::ShardKey;
+use felix_log::{ShardKey, losses_before};
 use felix_quorum::floor_after_restores;
-use felix_store::Catalogue;
+use felix_store::{Catalogue, ShardRef};
 use felix_wire::{Offset, ShardId};
 use tokio::task::spawn_blocking;
 
@@ -15,9 +15,31 @@ use super::{Storage, parse};
 use crate::process::data_dir::restores::Restores;
 
 impl Storage {
-    /// The number of restores for which offsets have yet to leap.
-    pub(crate) fn pending_restores(&self) -> u32 {
-        self.restores.load().pending()
+    /// Stores the losses that the shards have in the backup, if a leap is pending and that is not done yet.
+    pub(crate) async fn begin_restore(self: &Arc<Self>, catalogue: Arc<Catalogue>) -> io::Result<()> {
+        let (this, mut restores) = (Arc::clone(self), Restores::clone(&self.restores.load()));
+        if restores.pending() == 0 || !restores.losses.is_empty() {
+            return Ok(());
+        }
+        spawn_blocking(move || {
+            for (at, shard) in catalogue.stored_shards() {
+                let key = key_of(&at)?;
+                // The catalogue at a start may lack its last change.
+                let end = this.open()?.known_end(key)?.filter(|_| shard.copies.is_none());
+                let losses = shard.losses.max(end.map_or(0, losses_before));
+                restores.losses.insert(key.to_string(), losses);
+            }
+            this.store_restores(restores)
+        })
+        .await?
+    }
+
+    /// Has the catalogue count the pending restores as losses of a broker's shards.
+    pub(crate) fn count_restore(&self, next: &mut Catalogue, broker: u64) {
+        let restores = self.restores.load();
+        next.note_restores(broker, restores.pending(), |at| {
+            restores.losses.get(&key_of(at).ok()?.to_string()).copied()
+        });
     }
 
     /// The offset that a replica's log must pass before the replica serves.
@@ -33,7 +55,7 @@ impl Storage {
         broker: u64,
         prepared: u64,
     ) -> io::Result<()> {
-        if self.pending_restores() == 0 {
+        if self.restores.load().pending() == 0 {
             return Ok(());
         }
         let (this, catalogue) = (Arc::clone(self), Arc::clone(catalogue));
@@ -46,11 +68,7 @@ impl Storage {
             if shard.placed_on(broker).is_none_or(|placed| placed > prepared) {
                 continue;
             }
-            let key = ShardKey {
-                incarnation: parse(&at.incarnation)?,
-                shard: ShardId(at.shard),
-            };
-            let volume = self.open()?;
+            let (key, volume) = (key_of(&at)?, self.open()?);
             // A missing folder is reported when its log is opened.
             let Some(end) = volume.known_end(key)? else {
                 continue;
@@ -62,13 +80,12 @@ impl Storage {
             }
             shards += 1;
         }
-        let after = Restores {
+        self.store_restores(Restores {
             asked: before.asked,
             done: before.asked,
             floors,
-        };
-        after.write(&self.data_dir)?;
-        self.restores.store(Arc::new(after));
+            losses: BTreeMap::new(),
+        })?;
         if shards > 0 {
             tracing::warn!(
                 shards,
@@ -78,4 +95,17 @@ impl Storage {
         }
         Ok(())
     }
+
+    fn store_restores(&self, restores: Restores) -> io::Result<()> {
+        restores.write(&self.data_dir)?;
+        self.restores.store(Arc::new(restores));
+        Ok(())
+    }
+}
+
+fn key_of(at: &ShardRef) -> io::Result<ShardKey> {
+    Ok(ShardKey {
+        incarnation: parse(&at.incarnation)?,
+        shard: ShardId(at.shard),
+    })
 }
