@@ -6,6 +6,7 @@ use std::{io, time::Duration};
 use crate::{
     disk::Disk,
     frame::Place,
+    life::start_of_life,
     machine::{Access, is_lack},
     paths::ShardKey,
     retention::{Age, Moment},
@@ -45,7 +46,7 @@ impl Dating<'_> {
         })
     }
 
-    /// The age of a segment's first good batch, or of its batch that ends at `before`. `None` if that is missing or lies ahead.
+    /// The age of a segment's first good batch, or of its batch that ends at `before` or is the last before a new life. `None` if that is missing or lies ahead.
     fn age_in(&self, segment: Segment, before: Option<Segment>) -> io::Result<Option<Age>> {
         let search = || {
             let file = self.disk.open_segment(self.shard, segment.base, Access::Read)?;
@@ -53,12 +54,19 @@ impl Dating<'_> {
             if before.is_none() {
                 scanner.read_ahead_at_most(0);
             }
+            let mut before_leap = None;
             while let Some(framed) = scanner.next()? {
-                if before.is_none_or(|next| framed.batch.next_offset() == next.base) {
-                    return Ok(self.opened.age_of(framed.batch.append_time()));
+                let (end, age) = (
+                    framed.batch.next_offset(),
+                    self.opened.age_of(framed.batch.append_time()),
+                );
+                if before.is_none_or(|next| end == next.base) {
+                    return Ok(age);
                 }
+                before_leap =
+                    age.filter(|_| before.is_some_and(|next| next.base == start_of_life(next.base)));
             }
-            io::Result::Ok(None)
+            io::Result::Ok(before_leap)
         };
         // Retention must be able to remove a segment that cannot be read.
         search().or_else(|error| if is_lack(&error) { Err(error) } else { Ok(None) })
