@@ -164,6 +164,7 @@ async fn after_a_kill_clients_that_say_nothing_are_told_on_every_lane() {
 async fn a_file_of_peers_that_is_damaged_or_cannot_be_written_stops_nobody() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("peers");
+    start(directory.path(), None).await.kill().await;
     fs::write(&path, "damaged").unwrap();
     let process = start(directory.path(), None).await;
     create_stream(&api(&process, directory.path())).await;
