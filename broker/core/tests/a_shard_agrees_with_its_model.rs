@@ -472,7 +472,8 @@ impl World {
             .filter(|(until, _)| *until > end)
         {
             *until = end;
-            *entry = entry.and(Err(code.into()));
+            // A refusal too, because it may rest on what is lost.
+            *entry = Err(code.into());
         }
     }
 
