@@ -337,65 +337,67 @@ metadata:
     release: prometheus
 spec:
   # Alerts for the Prometheus operator, and for any Prometheus as a rule file. Each says in `description` what to do.
+  # The label felix_cluster names the FelixCluster. For brokers it comes from the pod's name, and for an operator before 0.3.0 from
+  # the label cluster.
   groups:
     - name: felix
       rules:
         - alert: FelixClusterDown
-          expr: max by (namespace, cluster) (felix_cluster_ready_brokers) == 0
+          expr: max by (namespace, felix_cluster) (felix_cluster_ready_brokers{felix_cluster!=""} or label_replace(felix_cluster_ready_brokers{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) == 0
           for: 5m
           labels:
             severity: critical
           annotations:
-            summary: No broker of FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} serves clients
+            summary: No broker of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} serves clients
             description: Its condition Ready says why and what to do.
         - alert: FelixClusterNotReady
-          expr: max by (namespace, cluster) (felix_cluster_ready) == 0
+          expr: max by (namespace, felix_cluster) (felix_cluster_ready{felix_cluster!=""} or label_replace(felix_cluster_ready{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) == 0
           for: 15m
           labels:
             severity: warning
           annotations:
-            summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} is not ready
+            summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} is not ready
             description: Its condition Ready says why and what to do.
         # These four ask the brokers, so they also come while the operator is away.
         - alert: FelixNoMajority
-          expr: max by (namespace, cluster) (label_replace(felix_catalogue_has_majority, "cluster", "$1", "pod", "(.+)-broker-[0-9]+")) == 0
+          expr: max by (namespace, felix_cluster) (label_replace(felix_catalogue_has_majority, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) == 0
           for: 2m
           labels:
             severity: critical
           annotations:
-            summary: The brokers of FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} have no majority
+            summary: The brokers of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} have no majority
             description: Streams and rules cannot change, and no broker becomes ready. Its condition BrokersConnected says what to do.
         - alert: FelixShardsWaiting
-          expr: max by (namespace, cluster) (label_replace(felix_shards_waiting, "cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
+          expr: max by (namespace, felix_cluster) (label_replace(felix_shards_waiting, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
           for: 5m
           labels:
             severity: critical
           annotations:
-            summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has {{ $value }} shards whose broker is away
+            summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} shards whose broker is away
             description: Clients cannot use them. Its condition BrokersConnected names the pod; bring that back with its volume.
         - alert: FelixTooFewCopies
-          expr: sum by (namespace, cluster) (label_replace(felix_quorum_shards_short_of_copies, "cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
+          expr: sum by (namespace, felix_cluster) (label_replace(felix_quorum_shards_short_of_copies, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
           for: 10m
           labels:
             severity: warning
           annotations:
-            summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards with too few copies
+            summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards with too few copies
             description: One more failure stops them. Its conditions BrokersConnected and StorageWritable say which broker needs help.
         - alert: FelixShardsWithoutLeader
-          expr: max by (namespace, cluster) (label_replace(felix_quorum_shards_without_leader, "cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
+          expr: max by (namespace, felix_cluster) (label_replace(felix_quorum_shards_without_leader, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
           for: 1m
           labels:
             severity: critical
           annotations:
-            summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards without a leader
+            summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards without a leader
             description: They have no majority, or one broker is cut off from it. The condition BrokersConnected says who is missing.
         - alert: FelixStreamsNotReady
-          expr: max by (namespace, cluster) (felix_cluster_streams{ready="false"}) > 0
+          expr: max by (namespace, felix_cluster) (felix_cluster_streams{ready="false",felix_cluster!=""} or label_replace(felix_cluster_streams{ready="false",felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) > 0
           for: 15m
           labels:
             severity: warning
           annotations:
-            summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has {{ $value }} FelixStreams that are not ready
+            summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} FelixStreams that are not ready
             description: The condition Ready of each says why and what to do.
         - alert: FelixRecordsDropped
           expr: sum by (namespace, stream, policy) (increase(felix_subscribe_dropped_total[10m])) > 0
@@ -438,11 +440,11 @@ spec:
             summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has damaged records in {{ $value }} shards
             description: Subscribers get gaps in their place. The condition LogsIntact of the FelixStreams names the shards. Check the disk.
         - alert: FelixStreamsLost
-          expr: max by (namespace, cluster) (felix_cluster_lost_streams) > 0
+          expr: max by (namespace, felix_cluster) (felix_cluster_lost_streams{felix_cluster!=""} or label_replace(felix_cluster_lost_streams{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) > 0
           labels:
             severity: critical
           annotations:
-            summary: FelixCluster {{ $labels.cluster }} in {{ $labels.namespace }} has lost records of {{ $value }} streams
+            summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has lost records of {{ $value }} streams
             description: A volume was probably lost or replaced. The condition RecordsKept of each FelixStream says how to accept the loss.
         - alert: FelixClientsRefused
           expr: sum by (namespace, limit) (increase(felix_limit_refusals_total{limit!="retry"}[10m])) > 0
@@ -469,6 +471,22 @@ spec:
             description: >-
               It refuses tokens with newer keys, and still accepts keys that were withdrawn. Its log says why. Check url and caConfigMap
               of the issuer, and that the broker can reach it.
+        - alert: FelixAuthenticationNotApplied
+          expr: max by (namespace, felix_cluster) (felix_cluster_authentication_applied) == 0
+          for: 10m
+          labels:
+            severity: warning
+          annotations:
+            summary: The brokers of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} get no new keys or rules
+            description: They refuse all new tokens once the API server changes its key. The condition AuthenticationApplied says what to do.
+        - alert: FelixCaChanging
+          expr: max by (namespace, felix_cluster) (felix_cluster_ca_replaced) == 0
+          for: 30m
+          labels:
+            severity: warning
+          annotations:
+            summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has a new CA, and still trusts the old one
+            description: Renew all copies of its CA bundle. The condition CaReplaced says until when, or which broker holds the change up.
         # The chart asks for the operator of its own release here. Who loads this file beside several operators adds labels of
         # the one that is meant: another one that works would keep the alert silent.
         - alert: FelixOperatorGone
