@@ -283,8 +283,9 @@ mod tests {
             let mut text = String::new();
             prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
             assert!(text.contains("felix_operator_unserved_namespaces 1"), "{text}");
-            let ready = r#"felix_cluster_ready{namespace="b",cluster="demo"} 0"#;
-            let streams = r#"felix_cluster_streams{namespace="b",cluster="demo",ready="false"} 1"#;
+            let ready = r#"felix_cluster_ready{namespace="b",cluster="demo",felix_cluster="demo"} 0"#;
+            let streams =
+                r#"felix_cluster_streams{namespace="b",cluster="demo",felix_cluster="demo",ready="false"} 1"#;
             assert!(text.contains(ready) && text.contains(streams), "{text}");
             api.refuse_no_more();
             api.until(&path(CLUSTERS[0]), has_status).await;
