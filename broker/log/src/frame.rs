@@ -102,7 +102,10 @@ pub(crate) fn decode(place: Place, bytes: &[u8]) -> io::Result<Option<(u64, usiz
         fields.get_u32_le() as usize,
         fields.get_u64_le(),
     );
-    let body = &body[..length.min(body.len())];
+    // The checksum pads a short body with zeros, so it would hold for one that has lost its last zeros.
+    let Some(body) = body.get(..length.min(HEADER_LEN)) else {
+        return Ok(None);
+    };
     if kind == 0 || length > MAX_BATCH_BYTES || fields.get_u32_le() != frame_checksum(place, frame, body) {
         return Ok(None);
     }

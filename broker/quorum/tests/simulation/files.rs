@@ -1,11 +1,13 @@
 //! Any file of a broker is zeroed in one block, cut short or missing.
 
 use felix_log::ShardState;
+use memchr::memmem;
 
 use crate::{
     cluster::Cluster,
     file_system::Loss,
     harm::{Harm, pick_file},
+    scenarios::{SECOND, pass, three},
 };
 
 /// Damage to what no note covers, or to the last commit of the journal, is left out: it cannot be told from a torn write.
@@ -48,5 +50,33 @@ impl Cluster {
         for shard in &mut self.shards {
             shard.harmed = shard.copy_on(broker);
         }
+    }
+}
+
+/// The last field of a note is a small number, so its last bytes are zeros.
+#[test]
+fn a_note_that_is_cut_short_is_not_taken_for_a_frame_of_a_later_version() {
+    const FRAME_LEN: usize = 20;
+    const NOTE_LEN: usize = 68;
+    for missing in [1, 7, 8, NOTE_LEN] {
+        let mut cluster = three();
+        cluster.get_ack(0);
+        pass(&mut cluster, SECOND);
+        cluster.kill(1, Some(Loss::Nothing), 0);
+        let machine = cluster.brokers[1].machine.clone();
+        let kind_and_length = [2, NOTE_LEN as u32].map(u32::to_le_bytes);
+        let find_note = |path| {
+            let files = &machine.state().files;
+            let journal = &files.inodes[files.names[path]].cached;
+            Some((path, memmem::rfind(journal, kind_and_length.as_flattened())?))
+        };
+        let (path, frame) = ["logs/journal-0", "logs/journal-1"]
+            .into_iter()
+            .find_map(find_note)
+            .unwrap();
+        Harm::CutAt(frame + FRAME_LEN + NOTE_LEN - missing).apply(&mut machine.state().files, path);
+        cluster.harm_replicas(1);
+        cluster.check_history();
+        assert_eq!(cluster.counts.lost_copies, 1, "{missing} bytes are missing");
     }
 }
