@@ -226,7 +226,7 @@ impl Cluster {
                     self.counts.hand_overs += usize::from(cause == Cause::HandOver);
                 }
                 Event::Lost if shard.placed.contains_key(&state.placement.id) => {
-                    shard.replace(state.placement.id);
+                    shard.report_loss(state.placement.id, state.is_distrusted);
                     self.counts.lost_copies += 1;
                 }
                 Event::Diverged { copy } => {
@@ -284,6 +284,12 @@ impl Cluster {
 
     fn end_move(&mut self, copy: &Copy, broker: usize, shard: usize) {
         let (state, shard) = (copy.state(), &mut self.shards[shard]);
+        if !matches!(
+            state.replica.status().role,
+            Role::Opening | Role::Failed | Role::Lost
+        ) {
+            shard.successor.take_if(|id| *id == state.placement.id);
+        }
         if shard.is_steady() || shard.placement(broker).as_ref() != Some(&state.placement) {
             return;
         }

@@ -20,6 +20,8 @@ pub(crate) struct State {
     pub(crate) read_to: Offset,
     reader: Reader,
     is_open: bool,
+    /// Whether the log was opened with a note that tells of damage to the journal or the notes.
+    pub(crate) is_distrusted: bool,
     pub(crate) is_retired: bool,
     /// The ticks since it began to rest.
     rested: u64,
@@ -40,6 +42,7 @@ impl Copy {
                 read_to: Offset::ZERO,
                 reader: Reader::new(log.clone()),
                 is_open: false,
+                is_distrusted: false,
                 is_retired: false,
                 rested: 0,
                 cuts: 0,
@@ -128,6 +131,7 @@ impl Owner for Copy {
             } += 1;
         }
         (state.reader, state.read_to) = (Reader::new(self.log.clone()), Offset::ZERO);
+        state.is_distrusted = self.log.note().is_distrusted();
         state.replica.opened(end, &mut state.out);
     }
 

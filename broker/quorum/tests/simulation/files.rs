@@ -7,7 +7,7 @@ use crate::{
     cluster::Cluster,
     file_system::Loss,
     harm::{Harm, pick_file},
-    scenarios::{SECOND, pass, three},
+    scenarios::{SECOND, calm, pass, started, three},
 };
 
 /// Damage to what no note covers, or to the last commit of the journal, is left out: it cannot be told from a torn write.
@@ -79,4 +79,20 @@ fn a_note_that_is_cut_short_is_not_taken_for_a_frame_of_a_later_version() {
         cluster.check_history();
         assert_eq!(cluster.counts.lost_copies, 1, "{missing} bytes are missing");
     }
+}
+
+#[test]
+fn a_copy_that_crashes_before_it_has_noted_its_loss_is_replaced_again() {
+    let mut most_losses = 0;
+    for seed in 0..8 {
+        let mut cluster = started(calm(seed, 3, 1));
+        cluster.kill(1, Some(Loss::Nothing), 0);
+        Harm::Missing.apply(&mut cluster.brokers[1].machine.state().files, "logs/notes");
+        cluster.harm_replicas(1);
+        cluster.run_until("a loss", |cluster| cluster.counts.lost_copies > 0);
+        cluster.kill(1, Some(Loss::All), 0);
+        cluster.check_history();
+        most_losses = most_losses.max(cluster.counts.lost_copies);
+    }
+    assert_eq!(most_losses, 2);
 }

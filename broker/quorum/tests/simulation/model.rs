@@ -41,6 +41,8 @@ pub(crate) struct Shard {
     pub(crate) forced: Option<CopyId>,
     /// The copy that may have lost something, until it has read all again or another one votes in its place.
     pub(crate) harmed: Option<CopyId>,
+    /// The new id of a copy that was lost to a distrusted note, until that note is known to be replaced on the disk.
+    pub(crate) successor: Option<CopyId>,
     ids: u64,
     pub(crate) producers: [Producer; 2],
     /// Every batch that was read.
@@ -72,6 +74,7 @@ impl Shard {
             placed,
             forced: None,
             harmed: None,
+            successor: None,
             ids: 3,
             producers: [1, 2].map(Producer::new),
             shown: BTreeMap::new(),
@@ -130,6 +133,16 @@ impl Shard {
             self.wanted.pop_last();
             self.wanted.insert(*leaving);
         }
+    }
+
+    /// A distrusted note names no copy. If a restart finds it still there, the same damage costs the new id too.
+    pub(crate) fn report_loss(&mut self, lost: CopyId, is_distrusted: bool) {
+        if is_distrusted && self.successor == Some(lost) {
+            self.harmed = Some(lost);
+        }
+        let broker = self.placed[&lost];
+        self.replace(lost);
+        self.successor = self.copy_on(broker).filter(|_| is_distrusted);
     }
 
     pub(crate) fn replace(&mut self, lost: CopyId) {
