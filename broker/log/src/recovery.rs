@@ -187,6 +187,8 @@ fn recall(
         // The state file knows the last batch even if that is gone.
         survey.end = state.end;
     }
+    // Append times must not go back, even if the offsets have leapt past the last batch and the clock was set back.
+    survey.end.time = survey.end.time.max(state.end.time);
     Ok(survey)
 }
 

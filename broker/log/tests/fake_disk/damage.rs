@@ -119,6 +119,21 @@ fn the_entries_behind_a_zeroed_head_are_kept() {
 }
 
 #[test]
+fn append_times_do_not_go_back_behind_a_leap() {
+    let mut broker = broker(1, SIZES);
+    assert!(publish(&broker, 0..1, LARGE));
+    let path = segment(&broker, 0);
+    broker.end(Ending::Stop);
+    damaged_after(&mut broker, &path, &Harm::Missing);
+    broker.machine.state().jump_clock(-20);
+    broker.restart(Ending::Kill);
+    // The shard has forgotten the producer, and refuses its first batch.
+    assert!((0..2).all(|_| publish(&broker, 0..1, SMALL)));
+    let entries = &broker.shards[0].clients().model.entries;
+    assert!(entries[0].batch.append_time() <= entries[1].batch.append_time());
+}
+
+#[test]
 fn a_hole_in_the_journal_is_told_to_a_shard_that_has_no_entry_behind_it() {
     let mut broker = broker(2, SIZES);
     assert!(publish(&broker, 0..1, SMALL) && (0..10).all(|_| publish(&broker, 1..2, SMALL)));
