@@ -29,6 +29,9 @@ impl Broker {
         let bytes = state.files.inodes[state.files.names[path]].cached.clone();
         harm.apply(&mut state.files, path);
         drop(state);
+        if matches!(harm, Harm::Missing) {
+            self.note_missing_segment(path);
+        }
         let is_named = self.check_names_damage();
         let is_journal = path.contains("/journal-");
         let mut lost = match harm {
@@ -62,6 +65,27 @@ impl Broker {
             }
         }
         is_named
+    }
+
+    /// Marks the batches that a missing file had, if it was a segment.
+    fn note_missing_segment(&self, path: &str) {
+        for (key, clients) in &self.catalogue {
+            let folder = format!("{ROOT}/{key}/");
+            let base_of = |path: &str| {
+                let name = path.strip_prefix(&folder)?.strip_suffix(".log")?;
+                name.parse().ok().map(Offset)
+            };
+            let Some(base) = base_of(path) else { continue };
+            let names = self.machine.state().files.names.clone();
+            let bases = names.keys().filter_map(|name| base_of(name));
+            let offsets = base..bases
+                .filter(|next| *next > base)
+                .min()
+                .unwrap_or(Offset(u64::MAX));
+            for entry in &mut clients.lock().unwrap().model.entries {
+                entry.is_missing |= offsets.contains(&entry.offsets.start);
+            }
+        }
     }
 
     fn check_names_damage(&self) -> bool {

@@ -16,6 +16,8 @@ pub(crate) struct Entry {
     taken_at: Duration,
     /// Whether it was damaged, or may have been lost with other batches. Only then may it be told as damaged.
     pub(crate) is_flipped: bool,
+    /// Whether its segment went missing. Its offsets then belong to the segment before, and go when that one is old.
+    pub(crate) is_missing: bool,
 }
 
 pub(crate) struct Model {
@@ -106,6 +108,7 @@ impl Model {
             origin,
             taken_at: now,
             is_flipped: false,
+            is_missing: false,
         });
     }
 
@@ -177,7 +180,8 @@ impl Model {
     }
 
     pub(crate) fn removed_below(&mut self, offset: Offset, now: Duration) {
-        let newest = self.within(self.removed.min(offset)..offset).last();
+        let removed = self.within(self.removed.min(offset)..offset);
+        let newest = removed.iter().rfind(|entry| !entry.is_missing);
         let is_old =
             self.ages_are_unknown || newest.is_none_or(|newest| now - newest.taken_at >= self.retention.age);
         let later = self.within(offset..self.end());
