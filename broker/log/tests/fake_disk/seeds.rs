@@ -333,17 +333,34 @@ impl Run {
             }
             1 => {
                 let (file, in_first_key) = (self.dice.below(2), self.dice.index(8));
-                self.flip_in(&format!("{ROOT}/journal-{file}"), in_first_key);
+                let path = format!("{ROOT}/journal-{file}");
+                // Only a whole head makes up for the flip. In a zeroed one, it would forge a head of release 0.2.0.
+                if !self.has_zeroed_key(&path) {
+                    self.flip_in(&path, in_first_key);
+                }
             }
             _ => {
                 // Damage that no later batch vouches for cannot be told from a torn write.
                 let clients = shard.clients();
-                let last = clients.model.within(Offset::ZERO..clients.model.promised).last();
+                let model = &clients.model;
+                // A batch that the next recovery may cut off vouches for nothing.
+                let kept = model
+                    .may_end_at
+                    .map_or(model.promised, |end| end.min(model.promised));
+                let last = model.within(Offset::ZERO..kept).last();
                 let mark = last.map_or(Offset::ZERO, |last| last.batch.stamp().synced);
                 drop(clients);
                 self.flip_batch_below(&shard, mark);
             }
         }
+    }
+
+    fn has_zeroed_key(&self, journal: &str) -> bool {
+        let files = &self.broker.machine.state().files;
+        files.names.get(journal).is_some_and(|inode| {
+            let mut sectors = files.inodes[*inode].cached.chunks(512).take(2);
+            sectors.any(|sector| sector.starts_with(&[0; 8]))
+        })
     }
 
     /// Damages a batch or its frame: in its segment, in the journal or in both.
