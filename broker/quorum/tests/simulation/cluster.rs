@@ -385,7 +385,9 @@ impl Cluster {
                         .copy(*broker, shard.number)
                         .is_some_and(|copy| copy.state().read_to == shard.end())
                 };
-                shard.is_steady() && shard.placed.values().all(has_all)
+                // The ack above may be an old one that the client has handed out late, before the new leader has committed anything.
+                let has_acks = shard.outcomes.acks.range(shard.end()..).next().is_none();
+                shard.is_steady() && has_acks && shard.placed.values().all(has_all)
             })
         });
         self.shards.iter().for_each(Shard::check_records);
