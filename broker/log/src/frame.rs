@@ -114,7 +114,8 @@ pub(crate) fn decode(place: Place, bytes: &[u8]) -> io::Result<Option<(u64, usiz
             format!("a frame of kind {kind} was written by a later version of the broker; use that version");
         return Err(io::Error::new(io::ErrorKind::Unsupported, message));
     }
-    Ok(Some((number, length)))
+    // No log gets this far, and counting on from such a number would overflow.
+    Ok((number <= u64::MAX / 2).then_some((number, length)))
 }
 
 /// The place is covered so that a copy of a frame, in a record or after a misdirected write, is not taken for the frame itself.
