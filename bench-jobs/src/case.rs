@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use felix_path::{Counts, Path};
+use felix_lossy_proxy::{Counts, Path};
 
 use crate::broker::folder_for;
 use crate::cli::{CaseArgs, Class};

@@ -17,7 +17,7 @@ use felix_log::{
     Access, End, Import, Machine, Offer, Owner, Read, Reader, Recalled, Retention, ShardKey, ShardLog,
     ShardState, Sizes, Volume, VolumeConfig, Worker,
 };
-use felix_quorum::{Commons, CopyId, Message, Placement, Replica, ReplicaConfig};
+use felix_replication::{Commons, CopyId, Message, Placement, Replica, ReplicaConfig};
 use felix_wire::{Incarnation, Nanos, Offset, Reached, ShardId, Term};
 
 use crate::machine::FakeMachine;
@@ -204,7 +204,7 @@ impl Recovering {
                 highest: id,
                 forced: None,
             },
-            commons: Commons::new(felix_quorum::Limits::new(1 << 20)),
+            commons: Commons::new(felix_replication::Limits::new(1 << 20)),
             seed: 0,
             now: Nanos(0),
         };

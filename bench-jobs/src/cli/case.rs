@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Args;
-use felix_path::Faults;
+use felix_lossy_proxy::Faults;
 
 use super::{Class, bounded, packet, seconds};
 use crate::case::cluster::Way;

@@ -5,7 +5,7 @@
 mod support;
 
 use felix_client::{Client, Delivery, Record, Start};
-use felix_path::{Faults, Path};
+use felix_lossy_proxy::{Faults, Path};
 use support::{Broker, STREAM};
 
 /// Headers of IPv4 and UDP.

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use felix_client::{Client, Delivery, ErrorKind, GapReason, Publisher, Record, Start, Subscription};
-use felix_path::{Faults, Path};
+use felix_lossy_proxy::{Faults, Path};
 use felix_wire::shard_of_key;
 use support::{Broker, STREAM};
 

@@ -6,7 +6,7 @@ mod support;
 use std::time::{Duration, Instant};
 
 use felix_client::{Client, Record};
-use felix_path::{Faults, Path};
+use felix_lossy_proxy::{Faults, Path};
 use support::{Broker, STREAM};
 
 /// What a client promises that publishes.

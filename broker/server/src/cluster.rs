@@ -37,8 +37,8 @@ use std::{
     time::Duration,
 };
 
-use felix_group::Mark;
-use felix_store::{Catalogue, Contact};
+use felix_catalogue::{Catalogue, Contact};
+use felix_catalogue_raft::Mark;
 use felix_wire::{ErrorCode, Owner};
 use serde::Serialize;
 use tokio::{sync::watch, time};

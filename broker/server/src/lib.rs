@@ -15,7 +15,9 @@ mod shards;
 #[doc(hidden)]
 pub use cluster::fuzz::FUZZ_TARGETS;
 pub use felix_access::{Authentication, Issuer, Kubernetes, Mode as AuthenticationMode, Right, Rule};
-pub use felix_store::{OverloadPolicy, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass};
+pub use felix_catalogue::{
+    OverloadPolicy, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass,
+};
 pub use http::admin::TokenError;
 pub use port::{lanes::LaneThreads, transport::ConfigError, udp::BindError};
 pub use process::{

@@ -5,7 +5,7 @@
 mod support;
 
 use felix_broker::EmbeddedBroker;
-use felix_path::{Faults, Path};
+use felix_lossy_proxy::{Faults, Path};
 use support::{
     STREAM, broker_with_lanes, by_lane, client_of, client_through, next_number, publish, publish_with, within,
 };

@@ -5,7 +5,7 @@
 
 mod support;
 
-use felix_path::{Faults, Path};
+use felix_lossy_proxy::{Faults, Path};
 use felix_wire::Frame;
 use support::{
     broker_with, client_of, publish,

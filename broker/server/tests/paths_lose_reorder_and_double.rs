@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use felix_broker::{EmbeddedBroker, settings::Millis};
 use felix_client::{Client, Delivery, Record};
-use felix_path::{Counts, Faults, Path};
+use felix_lossy_proxy::{Counts, Faults, Path};
 use felix_wire::Frame;
 use quinn::RecvStream;
 use support::{

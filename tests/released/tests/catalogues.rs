@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use felix_access::{Mode, Right, testing::TestKey};
-use felix_store::FileStore;
+use felix_catalogue::FileStore;
 use serde_json::{Value, json};
 
 /// When the broker wrote the sample, and retired a key.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use felix_access::{Invalid, Mode};
-use felix_store::{Catalogue, ChangeError, PutAuthentication};
+use felix_catalogue::{Catalogue, ChangeError, PutAuthentication};
 use tokio::{sync::watch, task, time};
 use tokio_util::sync::CancellationToken;
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use felix_access::{Identity, Mode, Right, Verifier};
-use felix_store::Catalogue;
+use felix_catalogue::Catalogue;
 use felix_wire::StreamName;
 use tokio::sync::watch;
 

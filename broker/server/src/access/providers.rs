@@ -13,7 +13,7 @@ use felix_access::{
     Issuer, ProviderKeys, printable,
     provider::{Discovery, Fetch, Schedule, read_keys},
 };
-use felix_store::Catalogue;
+use felix_catalogue::Catalogue;
 use tokio::{sync::watch, time};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 

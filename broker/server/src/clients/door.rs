@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use felix_store::Store as _;
+use felix_catalogue::Store as _;
 use felix_wire::{ErrorCode, Frame, Incarnation, ShardId, StreamClass, StreamName, SubscribeNamed};
 use tokio::time::Instant;
 

@@ -14,9 +14,9 @@ use std::{
     time::Duration,
 };
 
+use felix_catalogue::{MIN_WINDOW_BYTES, SlowSubscriberPolicy, StreamSpec};
 use felix_core::{Attach, Delivery, MAX_BATCHES_PER_POLL, Source};
 use felix_quic::SendStream;
-use felix_store::{MIN_WINDOW_BYTES, SlowSubscriberPolicy, StreamSpec};
 use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, SlowPolicy, Subscribe, Subscribed, SubscribedNamed};
 use tokio::time;
 

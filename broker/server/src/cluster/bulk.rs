@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use anyhow::{Context, ensure};
-use felix_group::Mark;
+use felix_catalogue_raft::Mark;
 use felix_quic::{Connection, RecvStream, SendStream};
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time};
@@ -77,7 +77,7 @@ impl Cluster {
             .await
             .context("the peer does not answer")?;
         ensure!(
-            link.level >= felix_store::REPLICATION_LEVEL,
+            link.level >= felix_catalogue::REPLICATION_LEVEL,
             "the peer runs an older version; upgrade it"
         );
         // A stream gets a quarter of its connection's window.

@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use felix_store::{Catalogue, Census, REPLICATION_LEVEL, Statement, Store as _};
+use felix_catalogue::{Catalogue, Census, REPLICATION_LEVEL, Statement, Store as _};
 use futures::future::join_all;
 use tokio::time;
 

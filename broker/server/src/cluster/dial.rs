@@ -8,8 +8,8 @@ use std::{
 };
 
 use anyhow::Context;
+use felix_catalogue::Store as _;
 use felix_quic::{Connection, SendStream};
-use felix_store::Store as _;
 use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::{net, sync::mpsc, task::JoinSet, time};
 
@@ -214,7 +214,7 @@ async fn carry(cluster: &Cluster, other: &Greeting, connection: Connection, mut 
     let reason = tokio::select! {
         reason = connection.closed() => reason.into(),
         Err(error) = pulses => error,
-        Err(error) = replication, if other.level >= felix_store::REPLICATION_LEVEL => error,
+        Err(error) = replication, if other.level >= felix_catalogue::REPLICATION_LEVEL => error,
     };
     connection.close(felix_quic::VarInt::default(), b"");
     tracing::warn!(peer, %reason, "the link to a peer is lost");

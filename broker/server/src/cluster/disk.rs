@@ -6,8 +6,8 @@ use std::{
     sync::Arc,
 };
 
-use felix_group::{FileError, Log, Witness};
-use felix_store::{Catalogue, FileStore, OpenError, refill_reserve, with_reserve};
+use felix_catalogue::{Catalogue, FileStore, OpenError, refill_reserve, with_reserve};
+use felix_catalogue_raft::{FileError, Log, Witness};
 
 use super::store::Replica;
 use crate::process::{

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use felix_group::Distrust;
-use felix_store::Store as _;
+use felix_catalogue::Store as _;
+use felix_catalogue_raft::Distrust;
 use felix_wire::ErrorCode;
 use tokio::time;
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use felix_store::{Catalogue, Store as _};
+use felix_catalogue::{Catalogue, Store as _};
 use tokio::{task::spawn_blocking, time};
 
 use super::Cluster;

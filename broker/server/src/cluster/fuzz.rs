@@ -2,8 +2,8 @@
 //! fails by panicking.
 #![allow(clippy::unwrap_used, reason = "a target fails by panicking")]
 
-use felix_group::{Document, Group, Log, Witness};
-use felix_store::Catalogue;
+use felix_catalogue::Catalogue;
+use felix_catalogue_raft::{Document, Group, Log, Witness};
 
 use super::{messages::MESSAGES, protocol::Pulse, store::Replica, traffic::frames::Splitter};
 

@@ -8,8 +8,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use felix_group::{Group, Halt, Witness};
-use felix_store::{Catalogue, Contact, SwapError};
+use felix_catalogue::{Catalogue, Contact, SwapError};
+use felix_catalogue_raft::{Group, Halt, Witness};
 use tokio::{
     sync::{oneshot, watch},
     time,

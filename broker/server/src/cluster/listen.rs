@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
-use felix_group::Mark;
+use felix_catalogue_raft::Mark;
 use felix_quic::{Connection, Incoming, RecvStream, SendStream, VarInt};
 use felix_wire::ErrorCode;
 use serde_json::{Value, json};

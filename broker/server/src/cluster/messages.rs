@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_store::{Catalogue, Change, Statement};
+use felix_catalogue::{Catalogue, Change, Statement};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 

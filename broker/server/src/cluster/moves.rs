@@ -13,8 +13,8 @@ mod send;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::Context;
+use felix_catalogue::{Catalogue, Move, ShardRef, Store as _};
 use felix_log::ShardLog;
-use felix_store::{Catalogue, Move, ShardRef, Store as _};
 use felix_wire::ShardId;
 use serde::{Deserialize, Serialize};
 use tokio::time::{self, Instant};

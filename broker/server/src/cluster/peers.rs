@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
-use felix_group::{Mark, Witness};
+use felix_catalogue::Catalogue;
+use felix_catalogue_raft::{Mark, Witness};
 use felix_quic::{Connection, VarInt};
-use felix_store::Catalogue;
 use felix_wire::ErrorCode;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;

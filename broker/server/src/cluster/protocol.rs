@@ -7,8 +7,8 @@ use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context, ensure};
 use bytes::{BufMut, Bytes};
+use felix_catalogue::Contact;
 use felix_quic::{RecvStream, SendStream};
-use felix_store::Contact;
 use felix_wire::ErrorCode;
 use ring::digest;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};

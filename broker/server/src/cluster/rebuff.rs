@@ -2,7 +2,7 @@
 //!
 //! Brokers of 0.2.0 know no code and compare three texts instead. These texts must not change while such a broker can be a peer.
 
-use felix_group::Distrust;
+use felix_catalogue_raft::Distrust;
 use serde::{Deserialize, Serialize};
 
 const ITSELF: &str = "this is the broker itself, and join has led to no other";

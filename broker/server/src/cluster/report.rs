@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use felix_catalogue::{Catalogue, StreamClass, StreamEntry};
 use felix_log::ShardKey;
-use felix_store::{Catalogue, StreamClass, StreamEntry};
 use felix_wire::ShardId;
 use serde::Serialize;
 
@@ -140,8 +140,9 @@ impl Cluster {
     pub(crate) fn without_heartbeat(&self) -> Vec<u64> {
         let catalogue = self.catalogue();
         // Brokers of a lower level send none.
-        let is_away =
-            |key: &u64| catalogue.level() >= felix_store::REPLICATION_LEVEL && !self.traffic.is_alive(*key);
+        let is_away = |key: &u64| {
+            catalogue.level() >= felix_catalogue::REPLICATION_LEVEL && !self.traffic.is_alive(*key)
+        };
         catalogue.members().keys().copied().filter(is_away).collect()
     }
 

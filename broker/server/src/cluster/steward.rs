@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use felix_store::{Catalogue, ShardEntry, Store as _, StreamClass};
+use felix_catalogue::{Catalogue, ShardEntry, Store as _, StreamClass};
 use tokio::{
     sync::watch,
     time::{self, Instant},

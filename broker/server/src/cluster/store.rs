@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use felix_group::{Document, Presence};
-use felix_store::{Catalogue, CatchUpFuture, Member, Store, SwapError, SwapFuture};
+use felix_catalogue::{Catalogue, CatchUpFuture, Member, Store, SwapError, SwapFuture};
+use felix_catalogue_raft::{Document, Presence};
 use tokio::{sync::watch, time};
 
 use super::{

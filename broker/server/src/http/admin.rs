@@ -19,7 +19,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{delete, get, post, put},
 };
-use felix_store::{PutOutcome, StreamSpec};
+use felix_catalogue::{PutOutcome, StreamSpec};
 use felix_wire::StreamName;
 use serde::Deserialize;
 

@@ -7,8 +7,8 @@ use std::{
 };
 
 use anyhow::{Context, bail};
+use felix_catalogue::{Catalogue, FileStore, OpenError, StreamClass};
 use felix_log::{Finding, ShardKey, ThisMachine, check_shared_files};
-use felix_store::{Catalogue, FileStore, OpenError, StreamClass};
 use felix_wire::ShardId;
 
 use crate::{

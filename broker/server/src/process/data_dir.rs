@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use felix_store::{Catalogue, FileStore};
+use felix_catalogue::{Catalogue, FileStore};
 use serde::{Deserialize, Serialize};
 
 use crate::process::files::{self, PRIVATE};
@@ -42,7 +42,7 @@ const KNOWN: [&str; 13] = [
     TLS,
     RESET_BOOK,
     LOGS,
-    felix_store::RESERVE_FILE,
+    felix_catalogue::RESERVE_FILE,
     CATALOGUE,
     "catalogue.json.tmp",
 ];

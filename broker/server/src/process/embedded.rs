@@ -10,7 +10,7 @@ use std::{
 };
 
 use felix_access::Authentication;
-use felix_store::PutAuthentication;
+use felix_catalogue::PutAuthentication;
 use felix_wire::{NameError, StreamName};
 use tokio::runtime::Handle;
 

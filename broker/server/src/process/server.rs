@@ -12,7 +12,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use felix_store::{FileStore, Store, with_reserve};
+use felix_catalogue::{FileStore, Store, with_reserve};
 use felix_wire::ErrorCode;
 use tokio::{runtime::Handle, task::JoinHandle, time};
 use tokio_rustls::TlsAcceptor;
@@ -71,7 +71,7 @@ pub enum StartError {
     DataDir(#[from] DataDirError),
     /// The catalogue cannot be read.
     #[error(transparent)]
-    Store(#[from] felix_store::OpenError),
+    Store(#[from] felix_catalogue::OpenError),
     /// The catalogue cannot be written.
     #[error(transparent)]
     Catalogue(#[from] CatalogueError),

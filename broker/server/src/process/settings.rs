@@ -8,7 +8,7 @@ mod value;
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 pub use error::SettingsError;
-pub use felix_store::Release;
+pub use felix_catalogue::Release;
 pub use sources::{Invocation, command, read};
 pub use value::{Bytes, LogFormat, LogLevel, Millis};
 use value::{Kind, SettingValue};

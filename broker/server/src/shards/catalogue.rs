@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
-use felix_store::{Catalogue, ChangeError, PutOutcome, PutStream, Store, StreamSpec, SwapError};
+use felix_catalogue::{Catalogue, ChangeError, PutOutcome, PutStream, Store, StreamSpec, SwapError};
 use felix_wire::StreamName;
 use tokio::sync::{Mutex, watch};
 
@@ -272,7 +272,7 @@ mod tests {
         task::{Context, Waker},
     };
 
-    use felix_store::SwapFuture;
+    use felix_catalogue::SwapFuture;
     use tokio::sync::Notify;
 
     use super::*;

@@ -20,9 +20,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use felix_catalogue::{Catalogue, ShardRef};
 use felix_log::{ShardKey, Volume};
-use felix_quorum::{Commons, Limits, Message};
-use felix_store::{Catalogue, ShardRef};
+use felix_replication::{Commons, Limits, Message};
 use felix_wire::{Incarnation, Offset, ShardId};
 
 use crate::{cluster::traffic::Listener, process::fatal, shards::storage::parse};
@@ -103,7 +103,7 @@ impl Copies {
     }
 
     /// Opens, changes and closes copies. One that was placed after the version `prepared` waits for its folder. `floor` gives what
-    /// [`felix_quorum::Replica::set_floor`] takes.
+    /// [`felix_replication::Replica::set_floor`] takes.
     pub(crate) fn follow(
         &self,
         catalogue: &Catalogue,

@@ -11,8 +11,8 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use felix_catalogue::{Catalogue, ShardEntry, StreamEntry};
 use felix_log::{Machine, ShardKey, Sizes, Space, ThisMachine, Volume, VolumeConfig};
-use felix_store::{Catalogue, ShardEntry, StreamEntry};
 use felix_wire::{Incarnation, ShardId};
 use tokio::{
     sync::{oneshot, watch},

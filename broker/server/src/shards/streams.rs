@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, RwLock},
 };
 
-use felix_store::{Catalogue, CopyReport, ShardEntry, ShardRef, SlowSubscriberPolicy};
+use felix_catalogue::{Catalogue, CopyReport, ShardEntry, ShardRef, SlowSubscriberPolicy};
 use felix_wire::{StreamClass, StreamName};
 
 use crate::{
@@ -151,9 +151,9 @@ impl LiveStreams {
                 .or_insert_with_key(|name| Arc::new(Stream::new(name, entry, self.copies.as_ref())));
             let logs = |shard: &ShardEntry| match entry.spec.class {
                 _ if shard.broker != self.broker => None,
-                felix_store::StreamClass::Quorum => None,
-                felix_store::StreamClass::Memory => Some(Logs::InMemory(&log)),
-                felix_store::StreamClass::Durable => self
+                felix_catalogue::StreamClass::Quorum => None,
+                felix_catalogue::StreamClass::Memory => Some(Logs::InMemory(&log)),
+                felix_catalogue::StreamClass::Durable => self
                     .storage
                     .volume()
                     .filter(|_| shard.placed <= prepared)

@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use felix_client::{Builder, Client, Subscription};
-use felix_path::{Faults, Path};
+use felix_lossy_proxy::{Faults, Path};
 use rustix::process::Signal;
 use serde_json::json;
 

@@ -17,7 +17,7 @@ use std::{future::Future, time::Duration};
 
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, StreamSpec, embedded, settings::Settings};
 use felix_client::{Client, Delivery, Gap, Publisher, Record, Subscription};
-use felix_path::Path;
+use felix_lossy_proxy::Path;
 
 /// Longest wait for anything that is expected to happen.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use felix_broker::EmbeddedBroker;
-use felix_path::Path;
+use felix_lossy_proxy::Path;
 use felix_wire::{
     ALPN, AuthMethod, BatchBuilder, ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, HEADER_LEN,
     Hello, Incarnation, MAX_FRAME_BYTES, Nanos, OpenPublish, Origin, ProducerEpoch, ProducerId, Sequence,

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use felix_store::Catalogue;
+use felix_catalogue::Catalogue;
 use felix_wire::{Frame, Routes, ShardId, StreamName};
 use tokio::sync::watch;
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use felix_store::Catalogue;
+use felix_catalogue::Catalogue;
 use felix_wire::{Brokers, Frame, Leaders};
 use tokio::{sync::watch, time};
 

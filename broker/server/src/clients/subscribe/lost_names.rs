@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use felix_core::{Claim, NameRefusal};
 use felix_log::{ShardState, start_of_life};
-use felix_quorum::behind_lost_copies;
+use felix_replication::behind_lost_copies;
 use felix_wire::{Commit, ErrorCode, Generation, Offset, ShardId, SubscriptionName};
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use std::{future::poll_fn, sync::Arc};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use felix_group::Mark;
+use felix_catalogue_raft::Mark;
 use felix_quic::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
 use felix_wire::ErrorCode;
 use tokio::task;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::{Json, extract::State};
 use felix_access::{Authentication, Rule};
-use felix_store::{Catalogue, PutAuthentication};
+use felix_catalogue::{Catalogue, PutAuthentication};
 use serde::{Deserialize, Serialize};
 
 use super::{

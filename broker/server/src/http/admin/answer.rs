@@ -8,7 +8,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use felix_access::Mode;
-use felix_store::{Catalogue, ChangeError, StreamEntry, StreamSpec, SwapError};
+use felix_catalogue::{Catalogue, ChangeError, StreamEntry, StreamSpec, SwapError};
 use felix_wire::ErrorKind;
 use serde::Serialize;
 

@@ -7,7 +7,7 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
-use felix_store::Store as _;
+use felix_catalogue::Store as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time;

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 use anyhow::{Context, ensure};
-use felix_store::with_reserve;
+use felix_catalogue::with_reserve;
 use serde::{Deserialize, Serialize};
 
 use super::{DataDirError, lock, read_identity, unusable};

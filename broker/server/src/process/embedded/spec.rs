@@ -1,10 +1,10 @@
 //! The spec of a stream as programs write it that embed a broker. They may name all its fields, so it never gets another.
 
-use felix_store::{OverloadPolicy, SlowSubscriberSpec, SpecError, StreamClass};
+use felix_catalogue::{OverloadPolicy, SlowSubscriberSpec, SpecError, StreamClass};
 use serde::{Deserialize, Serialize};
 
 /// All that a stream can be asked to be. It gains fields with later versions, so end a literal with `..FullStreamSpec::default()`.
-pub type FullStreamSpec = felix_store::StreamSpec;
+pub type FullStreamSpec = felix_catalogue::StreamSpec;
 
 /// What a stream is asked to be. The other fields of a [`FullStreamSpec`] have their defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ mod storage;
 
 use std::{sync::atomic::AtomicU64, time::Duration};
 
-use felix_store::SlowSubscriberPolicy;
+use felix_catalogue::SlowSubscriberPolicy;
 use felix_wire::ErrorCode;
 use prometheus_client::{
     encoding::EncodeLabelSet,

@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn formats_are_held_by_a_flag_a_variable_or_the_file() {
-        use felix_store::Release;
+        use felix_catalogue::Release;
         let formats =
             |flags: &[&str], variables: &[_]| read_with(flags, variables).unwrap().settings.formats();
         assert_eq!(formats(&[], &[]), Release::CURRENT);

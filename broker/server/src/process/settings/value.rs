@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use felix_store::Release;
+use felix_catalogue::Release;
 use serde_yaml::Value;
 
 /// What kind of YAML scalar a setting takes.

@@ -9,10 +9,10 @@ mod owner;
 use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use felix_catalogue::{CopyReport, ShardRef, StreamSpec};
 use felix_core::{Limits, ShardConfig};
 use felix_log::{ShardKey, ShardLog, Volume};
-use felix_quorum::{Message, Output, Replica, ReplicaConfig};
-use felix_store::{CopyReport, ShardRef, StreamSpec};
+use felix_replication::{Message, Output, Replica, ReplicaConfig};
 use felix_wire::{Nanos, Offset, Reached, Term};
 
 use super::{Copies, Roster, homing::Turns, rest::Rest};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use felix_log::ShardKey;
-use felix_quorum::{Cause, Contact, Message};
+use felix_replication::{Cause, Contact, Message};
 
 use super::Reads;
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use felix_quorum::LogRead;
+use felix_replication::LogRead;
 use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 
 use super::LocalCopy;

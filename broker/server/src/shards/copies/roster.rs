@@ -1,7 +1,7 @@
 //! What the catalogue says to one copy, in the terms of its group.
 
-use felix_quorum::{CopyId, Placement};
-use felix_store::{Catalogue, Copies, ShardEntry};
+use felix_catalogue::{Catalogue, Copies, ShardEntry};
+use felix_replication::{CopyId, Placement};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Roster {

@@ -5,9 +5,9 @@
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
+use felix_catalogue::{Catalogue, ShardRef};
 use felix_log::{ShardKey, losses_before};
-use felix_quorum::floor_after_restores;
-use felix_store::{Catalogue, ShardRef};
+use felix_replication::floor_after_restores;
 use felix_wire::{Offset, ShardId};
 use tokio::task::spawn_blocking;
 

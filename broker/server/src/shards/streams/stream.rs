@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex, RwLock, Weak};
 
 use arc_swap::ArcSwap;
+use felix_catalogue::{OverloadPolicy, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec};
 use felix_core::{Dropped, Limits, ShardConfig};
 use felix_log::{Retention, ShardKey, Status, Volume};
-use felix_store::{OverloadPolicy, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec};
 use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
 
 use crate::{
@@ -101,7 +101,7 @@ impl Stream {
             spec: ArcSwap::from_pointee(entry.spec.clone()),
             places: RwLock::new(vec![Place::default(); entry.shards.len()]),
             copies: copies
-                .filter(|_| entry.spec.class == felix_store::StreamClass::Quorum)
+                .filter(|_| entry.spec.class == felix_catalogue::StreamClass::Quorum)
                 .cloned(),
             formerly_dropped: Mutex::default(),
             policies_seen: Mutex::default(),
@@ -118,9 +118,9 @@ impl Stream {
 
     pub(crate) fn class(&self) -> StreamClass {
         match self.spec.load().class {
-            felix_store::StreamClass::Memory => StreamClass::Memory,
-            felix_store::StreamClass::Durable => StreamClass::Durable,
-            felix_store::StreamClass::Quorum => StreamClass::Quorum,
+            felix_catalogue::StreamClass::Memory => StreamClass::Memory,
+            felix_catalogue::StreamClass::Durable => StreamClass::Durable,
+            felix_catalogue::StreamClass::Quorum => StreamClass::Quorum,
         }
     }
 

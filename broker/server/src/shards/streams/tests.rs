@@ -1,7 +1,7 @@
 //! What is counted of streams and lives that have ended.
 
+use felix_catalogue::{Contact, PutStream, StreamSpec};
 use felix_core::PublisherId;
-use felix_store::{Contact, PutStream, StreamSpec};
 use felix_wire::{Incarnation, SlowPolicy};
 
 use super::*;

@@ -6,10 +6,10 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use felix_catalogue::{CopyReport, Lead, Voters};
 use felix_core::ShardConfig;
 use felix_log::ShardKey;
-use felix_quorum::{CopyId, Event, Message, Output, Replica, Role};
-use felix_store::{CopyReport, Lead, Voters};
+use felix_replication::{CopyId, Event, Message, Output, Replica, Role};
 use felix_wire::{Nanos, Offset};
 
 use super::LocalCopy;

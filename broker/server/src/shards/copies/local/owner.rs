@@ -1,7 +1,7 @@
 //! What a copy hears from its log.
 
 use felix_log::{End, Owner, Recalled};
-use felix_quorum::Replica;
+use felix_replication::Replica;
 use felix_wire::Offset;
 
 use super::LocalCopy;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_group::{Document, Presence};
+use felix_catalogue_raft::{Document, Presence};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ledger {

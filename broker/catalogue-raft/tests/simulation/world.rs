@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use felix_group::{Document, Group, Log, Mark, Presence, Witness};
+use felix_catalogue_raft::{Document, Group, Log, Mark, Presence, Witness};
 use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use crate::ledger::Ledger;

@@ -1,6 +1,6 @@
 //! Volumes are given up.
 
-use felix_store::{
+use felix_catalogue::{
     Census, CopyReport, ShardRef, Statement,
     StreamClass::{Durable, Quorum},
     Voters,

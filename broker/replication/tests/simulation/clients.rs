@@ -1,7 +1,7 @@
 //! The readers of a shard: a subscriber of the ring, and one with a name.
 
 use felix_core::Delivery;
-use felix_quorum::{Output, Replica};
+use felix_replication::{Output, Replica};
 use felix_wire::{Nanos, Offset, SubscriptionName, Term};
 
 use crate::model::Shard;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use felix_quorum::Message;
+use felix_replication::Message;
 
 use crate::dice::Dice;
 

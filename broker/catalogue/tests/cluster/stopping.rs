@@ -1,6 +1,6 @@
 //! Which brokers may stop.
 
-use felix_store::{Census, CopyReport, Lead, Statement};
+use felix_catalogue::{Census, CopyReport, Lead, Statement};
 
 use crate::world::World;
 

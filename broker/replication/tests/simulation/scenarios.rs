@@ -2,7 +2,7 @@
 
 use felix_core::Delivery;
 use felix_log::Worker;
-use felix_quorum::{Cause, Replica, Role};
+use felix_replication::{Cause, Replica, Role};
 use felix_wire::{Nanos, Offset, Term};
 
 use crate::{

@@ -7,7 +7,7 @@ use std::{
 
 use felix_core::ShardConfig;
 use felix_log::{Sizes, Volume, VolumeConfig, is_lack};
-use felix_quorum::{Commons, Contact, Limits, ReplicaConfig};
+use felix_replication::{Commons, Contact, Limits, ReplicaConfig};
 use felix_wire::{Nanos, Reached, Term};
 
 use crate::{copy::Copy, machine::FakeMachine, model::Shard};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use felix_store::{
+use felix_catalogue::{
     Catalogue, Census, ChangeError, Contact, Copies, CopyReport, Lead, PutStream, ShardEntry, ShardRef,
     StreamClass, StreamSpec,
 };
@@ -43,7 +43,7 @@ impl World {
 
     pub(crate) fn new(brokers: u64) -> Self {
         let mut world = Self::of_level_one(brokers);
-        world.0.raise_level(felix_store::REPLICATION_LEVEL);
+        world.0.raise_level(felix_catalogue::REPLICATION_LEVEL);
         world
     }
 

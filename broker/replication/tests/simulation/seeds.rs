@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use felix_quorum::Replica;
+use felix_replication::Replica;
 use felix_wire::{Batch, HEADER_LEN, Nanos};
 use memchr::memmem;
 

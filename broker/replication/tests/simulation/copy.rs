@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use felix_log::{End, Owner, Read, Reader, Recalled, ShardLog, ShardState, Volume};
-use felix_quorum::{Contact, CopyId, Output, Placement, Replica, ReplicaConfig, Role};
+use felix_replication::{Contact, CopyId, Output, Placement, Replica, ReplicaConfig, Role};
 use felix_wire::{GapReason, Nanos, Offset};
 
 use crate::model::Shard;

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes};
 use crc_fast::CrcAlgorithm;
-use felix_quorum::{CopyId, Message, Role};
+use felix_replication::{CopyId, Message, Role};
 use felix_wire::Offset;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! A leader that retires has a successor before any time has passed.
 
-use felix_group::{Group, Log, Presence};
+use felix_catalogue_raft::{Group, Log, Presence};
 
 use crate::ledger::Ledger;
 

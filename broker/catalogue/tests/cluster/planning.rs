@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use felix_store::{
+use felix_catalogue::{
     Catalogue, CopyReport,
     StreamClass::{self, Durable, Memory, Quorum},
 };

@@ -4,7 +4,7 @@
 
 use std::{fs, sync::Arc};
 
-use felix_store::{Catalogue, FileStore, OpenError, PutStream, Store, StreamSpec, SwapError};
+use felix_catalogue::{Catalogue, FileStore, OpenError, PutStream, Store, StreamSpec, SwapError};
 
 fn with_stream(catalogue: &Catalogue, name: &str) -> Catalogue {
     let mut next = catalogue.clone();

@@ -6,7 +6,7 @@ use std::{
 };
 
 use felix_log::{Retention, ShardKey};
-use felix_quorum::{Cause, CopyId, Placement};
+use felix_replication::{Cause, CopyId, Placement};
 use felix_wire::{Batch, Incarnation, Offset, ShardId, Term};
 
 use crate::producer::{Outcomes, Producer, label_of};

@@ -4,7 +4,7 @@ use std::{mem, sync::Arc, time::Duration};
 
 use felix_core::Effect;
 use felix_log::{Donor, Hole, Machine, Offer, Sizes, Worker};
-use felix_quorum::{Cause, Event, Limits, Message, Role};
+use felix_replication::{Cause, Event, Limits, Message, Role};
 use felix_wire::Offset;
 
 use crate::{
