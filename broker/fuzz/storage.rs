@@ -14,10 +14,10 @@ use std::{
 
 use felix_core::{Limits, Shard, ShardConfig};
 use felix_log::{
-    Access, End, Import, Machine, Offer, Owner, Read, Reader, Recalled, Retention, ShardKey, ShardLog,
+    Access, End, Import, LogListener, Machine, Offer, Read, Reader, Recalled, Retention, ShardKey, ShardLog,
     ShardState, Sizes, Volume, VolumeConfig, Worker,
 };
-use felix_replication::{Commons, CopyId, Message, Placement, Replica, ReplicaConfig};
+use felix_replication::{Message, Placement, Replica, ReplicaConfig, ReplicaId, ReplicationBudget};
 use felix_wire::{Incarnation, Nanos, Offset, Reached, ShardId, Term};
 
 use crate::machine::FakeMachine;
@@ -194,7 +194,7 @@ impl Recovering {
             ring_bytes: 6000,
             limits: Limits::default(),
         };
-        let id = CopyId(1);
+        let id = ReplicaId(1);
         let config = ReplicaConfig {
             shard,
             placement: Placement {
@@ -204,7 +204,7 @@ impl Recovering {
                 highest: id,
                 forced: None,
             },
-            commons: Commons::new(felix_replication::Limits::new(1 << 20)),
+            commons: ReplicationBudget::new(felix_replication::Limits::new(1 << 20)),
             seed: 0,
             now: Nanos(0),
         };
@@ -216,7 +216,7 @@ impl Recovering {
     }
 }
 
-impl Owner for Recovering {
+impl LogListener for Recovering {
     fn recall(&self, recalled: Recalled<'_>) {
         let mut core = self.core.lock().unwrap();
         match (&self.replica, recalled) {

@@ -2,7 +2,7 @@
 //! snapshot.
 //!
 //! Nothing here reads a clock, a file or a socket. The caller gives a [`Group`] ticks and messages, and carries out its [`Output`].
-//! Raft relies on disks that forget nothing; a [`Witness`] finds those that did.
+//! Raft relies on disks that forget nothing; a [`RollbackDetector`] finds those that did.
 
 mod codec;
 mod group;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 pub use codec::FileError;
 pub use group::{Group, Halt, Output};
 pub use log::Log;
-pub use witness::{Distrust, Mark, Witness};
+pub use witness::{Distrust, RollbackDetector, SyncCounter};
 
 /// What a group keeps.
 pub trait Document: Clone {

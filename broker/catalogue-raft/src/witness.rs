@@ -11,7 +11,7 @@ const MAGIC: &[u8; 8] = b"FELIXWIT";
 
 /// What a broker says about its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mark {
+pub struct SyncCounter {
     /// A random number that was drawn at its start.
     pub run: u64,
     /// A number that rises on its disk with each sync.
@@ -46,18 +46,18 @@ impl Distrust {
 
 /// The newest mark of each peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Witness {
+pub struct RollbackDetector {
     /// The syncs of the own disk that the group's file does not count.
     pub own_syncs: u64,
-    peers: BTreeMap<u64, Mark>,
+    peers: BTreeMap<u64, SyncCounter>,
 }
 
-impl Witness {
+impl RollbackDetector {
     /// Judges a peer by the mark with which it has `started`. `living` is the run of that id to which a connection is open.
     ///
     /// # Errors
     /// See [`Distrust`]; nothing is remembered then.
-    pub fn meet(&mut self, id: u64, started: Mark, living: Option<u64>) -> Result<(), Distrust> {
+    pub fn meet(&mut self, id: u64, started: SyncCounter, living: Option<u64>) -> Result<(), Distrust> {
         let known = self.peers.entry(id).or_insert(started);
         if known.run == started.run {
             return Ok(());
@@ -76,7 +76,7 @@ impl Witness {
     }
 
     /// Notes the mark of a message. Returns false if another run of its sender was met since; the message does not count then.
-    pub fn hear(&mut self, id: u64, mark: Mark) -> bool {
+    pub fn hear(&mut self, id: u64, mark: SyncCounter) -> bool {
         let known = self.peers.get_mut(&id).filter(|known| known.run == mark.run);
         known
             .map(|known| known.syncs = known.syncs.max(mark.syncs))
@@ -113,7 +113,7 @@ impl Witness {
         let peers = (0..count).map(|_| {
             Some((
                 fields.number()?,
-                Mark {
+                SyncCounter {
                     run: fields.number()?,
                     syncs: fields.number()?,
                 },
@@ -132,11 +132,11 @@ mod tests {
 
     #[test]
     fn a_restart_is_told_from_an_older_copy_and_from_a_twin() {
-        let mark = |run, syncs| Mark { run, syncs };
-        let mut witness = Witness::default();
+        let mark = |run, syncs| SyncCounter { run, syncs };
+        let mut witness = RollbackDetector::default();
         assert_eq!(witness.meet(7, mark(1, 10), None), Ok(()));
         assert!(witness.hear(7, mark(1, 12)) && witness.hear(7, mark(1, 11)));
-        let mut witness = Witness::decode(&witness.encode()).unwrap();
+        let mut witness = RollbackDetector::decode(&witness.encode()).unwrap();
         assert_eq!(witness.meet(7, mark(1, 10), Some(1)), Ok(()));
         assert_eq!(
             witness.meet(7, mark(2, 11), None),
@@ -150,12 +150,12 @@ mod tests {
 
     #[test]
     fn a_file_with_any_byte_changed_or_missing_is_damaged() {
-        let file = Witness::default().encode();
+        let file = RollbackDetector::default().encode();
         for place in 0..file.len() {
             let mut changed = file.clone();
             changed[place] ^= 1;
-            assert_eq!(Witness::decode(&changed), Err(FileError::Damaged));
-            assert_eq!(Witness::decode(&file[..place]), Err(FileError::Damaged));
+            assert_eq!(RollbackDetector::decode(&changed), Err(FileError::Damaged));
+            assert_eq!(RollbackDetector::decode(&file[..place]), Err(FileError::Damaged));
         }
     }
 }

@@ -20,7 +20,7 @@ pub use access::PutAuthentication;
 pub use change::Change;
 pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL};
 pub(crate) use copies::MAJORITY;
-pub use copies::{COPIES, Copies, CopyEntry};
+pub use copies::{COPIES, ReplicaEntry, Replicas};
 pub use moves::Move;
 pub use shard::{ShardEntry, ShardRef};
 

@@ -7,14 +7,14 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{COPIES, Catalogue, ChangeError, Contact, Copies, ShardRef, SpecError, catalogue::MAJORITY};
+use crate::{COPIES, Catalogue, ChangeError, Contact, Replicas, ShardRef, SpecError, catalogue::MAJORITY};
 
 /// What one copy of a quorum shard says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyReport {
+pub struct ReplicaStatus {
     /// Its id in the shard's group.
     pub id: u64,
-    /// The [`crate::Copies::changed`] that it follows.
+    /// The [`crate::Replicas::changed`] that it follows.
     pub changed: u64,
     /// Whether it has lost something, and waits for a new id.
     pub is_lost: bool,
@@ -75,14 +75,14 @@ impl Lead {
 
 /// What one broker says about itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Statement {
+pub struct BrokerStatus {
     /// Whether it has begun to stop.
     pub is_stopping: bool,
     /// Its copies of quorum shards.
-    pub copies: Vec<(ShardRef, CopyReport)>,
+    pub copies: Vec<(ShardRef, ReplicaStatus)>,
 }
 
-impl Statement {
+impl BrokerStatus {
     /// The groups that it leads.
     pub fn leads(&self) -> impl Iterator<Item = &Lead> {
         self.copies.iter().filter_map(|(_, report)| report.lead.as_ref())
@@ -96,16 +96,16 @@ impl Statement {
 
 /// The statements of the brokers that have answered.
 #[derive(Debug, Default)]
-pub struct Census {
+pub struct BrokerStatuses {
     /// Those that do not stop.
     running: BTreeSet<u64>,
     /// The reports of each shard, with their brokers.
-    reports: BTreeMap<ShardRef, Vec<(u64, CopyReport)>>,
+    reports: BTreeMap<ShardRef, Vec<(u64, ReplicaStatus)>>,
 }
 
-impl Census {
+impl BrokerStatuses {
     /// Takes statements with the keys of their brokers.
-    pub fn new(statements: impl IntoIterator<Item = (u64, Statement)>) -> Self {
+    pub fn new(statements: impl IntoIterator<Item = (u64, BrokerStatus)>) -> Self {
         let mut census = Self::default();
         for (broker, statement) in statements {
             census.running.extend((!statement.is_stopping).then_some(broker));
@@ -236,7 +236,7 @@ impl Census {
     pub(crate) fn are_majority(
         &self,
         at: &ShardRef,
-        copies: &Copies,
+        copies: &Replicas,
         counts: impl Fn(u64) -> bool,
     ) -> Option<bool> {
         let listed = || {
@@ -254,7 +254,7 @@ impl Census {
         }))
     }
 
-    fn reports(&self, at: &ShardRef) -> impl Iterator<Item = &(u64, CopyReport)> {
+    fn reports(&self, at: &ShardRef) -> impl Iterator<Item = &(u64, ReplicaStatus)> {
         self.reports.get(at).into_iter().flatten()
     }
 

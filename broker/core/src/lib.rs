@@ -64,5 +64,5 @@ pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;
 pub use effect::{Effect, PublisherId, answer_at_once};
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL};
-pub use names::{Claim, MAX_NAMES, NAME_BYTES, NameRefusal, Names};
+pub use names::{Claim, MAX_NAMES, NAME_BYTES, NameRefusal, NamedSubscriptions};
 pub use shard::{Fact, LogStart, Publish, Room, Shard, ShardConfig, Source, Tables, leader_batch};

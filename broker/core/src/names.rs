@@ -77,14 +77,14 @@ struct Entry {
 
 /// The names of one shard. `tail` is always the offset below which its log is safe.
 #[derive(Clone, Debug, Default)]
-pub struct Names {
+pub struct NamedSubscriptions {
     entries: BTreeMap<SubscriptionName, Entry>,
     /// The latest control batches in a row. Positions move past them without a commit: otherwise each commit would cause the next,
     /// and a name that has read everything would be told a gap when retention removes them.
     controls: Range<Offset>,
 }
 
-impl Names {
+impl NamedSubscriptions {
     /// The claim on a name, if `generation` holds it.
     pub fn held_by(&self, name: &SubscriptionName, generation: Generation) -> Result<Claim, NameRefusal> {
         match self.claim(name) {

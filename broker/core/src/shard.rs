@@ -19,7 +19,7 @@ use crate::cursors::{Cursors, Dropped};
 use crate::effect::{Effect, PublisherId};
 use crate::history::History;
 use crate::limits::Limits;
-use crate::names::Names;
+use crate::names::NamedSubscriptions;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
 pub use read::{LogStart, Source};
@@ -81,7 +81,7 @@ pub struct Shard {
     /// What every copy of a quorum shard has synced.
     synced_by_all: Offset,
     producers: Producers,
-    names: Names,
+    names: NamedSubscriptions,
     acks: Acks,
     cursors: Cursors,
     publishers_wait: bool,
@@ -102,7 +102,7 @@ impl Shard {
             last_append_time: Nanos(0),
             synced_by_all: Offset::ZERO,
             producers: Producers::new(config.limits.max_producers),
-            names: Names::default(),
+            names: NamedSubscriptions::default(),
             acks: Acks::default(),
             cursors: Cursors::new(),
             publishers_wait: false,

@@ -7,7 +7,7 @@ use felix_wire::Offset;
 use crate::{
     audit::{Audit, FileDamage},
     machine::Machine,
-    notes::{Note, Notes},
+    notes::{HardState, Notes},
     paths::ShardKey,
     recovery::survey::Folder,
     state_file::{Loaded, StateFile},
@@ -93,7 +93,7 @@ pub fn check<'a>(
 fn check_log(
     mut folder: Folder<'_>,
     state: Loaded,
-    note: Note,
+    note: HardState,
     in_journal: &InJournal,
 ) -> io::Result<Checked> {
     let (state, finding) = match state {

@@ -32,7 +32,7 @@ const MAX_BYTES: u64 = 64 << 20;
 
 /// What a copy of a shard has promised to the other copies. A log without replicas uses only `answered`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Note {
+pub struct HardState {
     /// The copy that the log belongs to, or 0.
     pub copy: u64,
     /// The highest term that it has heard of.
@@ -45,7 +45,7 @@ pub struct Note {
     pub committed: u64,
 }
 
-impl Note {
+impl HardState {
     /// A lost copy notes this as committed, so that no log ever satisfies its note.
     pub const LOST: u64 = u64::MAX;
     /// This vote says that the journal has lost entries since the log was last opened.
@@ -68,7 +68,7 @@ pub(crate) struct Numbered {
     shard: ShardKey,
     /// The highest one counts, because the files of the journal have no order.
     pub(crate) serial: u64,
-    note: Note,
+    note: HardState,
 }
 
 impl Numbered {
@@ -79,7 +79,7 @@ impl Numbered {
     pub(crate) fn encode(&self, out: &mut impl BufMut) {
         out.put_u128_le(self.shard.incarnation.0);
         out.put_u32_le(self.shard.shard.0);
-        let Note {
+        let HardState {
             copy,
             term,
             vote,
@@ -100,7 +100,7 @@ impl Numbered {
                 shard: ShardId(rest.get_u32_le()),
             },
             serial: rest.get_u64_le(),
-            note: Note {
+            note: HardState {
                 copy: rest.get_u64_le(),
                 term: Term(rest.get_u64_le()),
                 vote: rest.get_u64_le(),
@@ -140,7 +140,7 @@ impl Notes {
         lock(&self.state).safe.is_empty()
     }
 
-    pub(crate) fn of(&self, shard: ShardKey) -> Note {
+    pub(crate) fn of(&self, shard: ShardKey) -> HardState {
         lock(&self.state)
             .safe
             .get(&shard)
@@ -149,7 +149,7 @@ impl Notes {
     }
 
     /// Takes a note in place of the log's last one that still waits. Gives its serial number, and whether no other note waited.
-    pub(crate) fn push(&self, log: &Arc<ShardLog>, note: Note) -> (u64, bool) {
+    pub(crate) fn push(&self, log: &Arc<ShardLog>, note: HardState) -> (u64, bool) {
         let mut state = lock(&self.state);
         state.serial += 1;
         let (shard, serial, is_first) = (log.key, state.serial, state.waiting.is_empty());
@@ -213,14 +213,14 @@ impl Notes {
         let known: Vec<ShardKey> = state.safe.keys().copied().collect();
         for shard in shards.chain(known) {
             let last = state.safe.get(&shard).map(|safe| safe.note).unwrap_or_default();
-            let note = Note {
+            let note = HardState {
                 copy: 0,
                 vote: if cost == Cost::Records {
-                    Note::END_LOST
+                    HardState::END_LOST
                 } else {
                     last.vote
                 },
-                committed: Note::LOST,
+                committed: HardState::LOST,
                 ..last
             };
             let serial = state.serial;

@@ -3,7 +3,7 @@
 use felix_wire::{Batch, Nanos, Offset, Term};
 
 /// The shard that a log belongs to. It is called from the log's threads, and may use the log meanwhile.
-pub trait Owner: Send + Sync {
+pub trait LogListener: Send + Sync {
     /// Recovery has found something that the shard has to know again. The oldest comes first.
     fn recall(&self, recalled: Recalled<'_>);
     /// Recovery is done. The log takes batches from `end` on, and all before is safe.
@@ -36,7 +36,7 @@ pub trait Owner: Send + Sync {
 /// A part of a shard's past.
 #[derive(Clone, Copy, Debug)]
 pub enum Recalled<'a> {
-    /// What [`Owner::summary`] once gave. It stands for all batches before the next one.
+    /// What [`LogListener::summary`] once gave. It stands for all batches before the next one.
     Summary(&'a [u8]),
     /// A batch that is kept.
     Batch(&'a Batch),

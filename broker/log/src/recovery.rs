@@ -11,7 +11,7 @@ use crate::{
     disk::{Disk, write_in_place},
     frame::Place,
     machine::{Access, FileInfo, if_found},
-    owner::{Owner, Recalled},
+    owner::{LogListener, Recalled},
     paths::ShardKey,
     retention::Age,
     scanner::Scanner,
@@ -34,7 +34,7 @@ pub(crate) struct Recovered {
 pub(crate) fn recover(
     disk: &Disk,
     shard: ShardKey,
-    owner: &dyn Owner,
+    owner: &dyn LogListener,
     stops: impl Fn() -> bool,
 ) -> io::Result<Recovered> {
     // Folders are made before their stream, so a missing one is lost and not new.
@@ -156,7 +156,7 @@ fn recall(
     folder: &Folder<'_>,
     state: &StateFile,
     noted: Offset,
-    owner: &dyn Owner,
+    owner: &dyn LogListener,
     stops: impl Fn() -> bool,
 ) -> io::Result<Survey> {
     owner.recall(Recalled::Summary(&state.summary));

@@ -19,7 +19,7 @@ use std::{
 use felix_wire::{Batch, Nanos, Offset};
 
 use crate::{
-    disk::Disk, frame::Framed, lock, notes::Note, owner::Owner, paths::ShardKey, queue::Queue,
+    disk::Disk, frame::Framed, lock, notes::HardState, owner::LogListener, paths::ShardKey, queue::Queue,
     retention::Retention, segments::Segments, state_file::StateFile, volume::keeper::Job, writer::Writer,
 };
 pub use cut::Cut;
@@ -48,7 +48,7 @@ pub struct ShardLog {
     pub(crate) key: ShardKey,
     pub(crate) disk: Arc<Disk>,
     queues: Arc<Queues>,
-    owner: Weak<dyn Owner>,
+    owner: Weak<dyn LogListener>,
     /// Locked briefly, and never while the disk or the owner is called.
     shared: Mutex<Shared>,
     /// Whoever holds this has the log's [`Turn`]. `None` unless the log is open.
@@ -162,7 +162,7 @@ impl ShardLog {
     pub(crate) fn new(
         key: ShardKey,
         retention: Retention,
-        owner: Weak<dyn Owner>,
+        owner: Weak<dyn LogListener>,
         disk: Arc<Disk>,
         queues: Arc<Queues>,
     ) -> Self {
@@ -230,8 +230,8 @@ impl ShardLog {
         Ok(Slot { log: self, shared })
     }
 
-    /// Has a note of an open log made safe, before or after the batches that wait. Gives its serial number for [`Owner::noted`].
-    pub fn take_note(self: &Arc<Self>, note: Note) -> u64 {
+    /// Has a note of an open log made safe, before or after the batches that wait. Gives its serial number for [`LogListener::noted`].
+    pub fn take_note(self: &Arc<Self>, note: HardState) -> u64 {
         let (serial, is_first) = self.disk.notes.push(self, note);
         if is_first {
             self.queues.journal.push(None);
@@ -240,7 +240,7 @@ impl ShardLog {
     }
 
     /// The last note that was written. The one that a log is opened with is safe.
-    pub fn note(&self) -> Note {
+    pub fn note(&self) -> HardState {
         self.disk.notes.of(self.key)
     }
 
@@ -354,7 +354,7 @@ impl ShardLog {
         self.ask_for_turn(shared);
     }
 
-    pub(crate) fn tell(&self, news: impl FnOnce(&dyn Owner)) {
+    pub(crate) fn tell(&self, news: impl FnOnce(&dyn LogListener)) {
         if let Some(owner) = self.owner.upgrade() {
             news(&*owner);
         }

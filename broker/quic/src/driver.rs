@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use felix_udp::{Alarm, MAX_TRAIN_BYTES, Socket, Train};
+use felix_udp::{Alarm, GroBatch, MAX_TRAIN_BYTES, Socket};
 use quinn_proto::{ConnectionEvent, ConnectionHandle, VarInt};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -48,7 +48,7 @@ pub(crate) struct Driver {
     /// wakes one of these threads, which costs more than it saves.
     has_other_threads: bool,
     /// These two are empty between turns, and kept for their memory.
-    trains: Vec<Train>,
+    trains: Vec<GroBatch>,
     events: Vec<(ConnectionHandle, ConnectionEvent)>,
 }
 

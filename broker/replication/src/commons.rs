@@ -32,7 +32,7 @@ impl Limits {
 
 /// A broker has one of these.
 #[derive(Debug)]
-pub struct Commons {
+pub struct ReplicationBudget {
     pub(crate) limits: Limits,
     unsynced: AtomicU64,
     kept: AtomicU64,
@@ -40,7 +40,7 @@ pub struct Commons {
     pub(crate) hung_at: AtomicU64,
 }
 
-impl Commons {
+impl ReplicationBudget {
     /// One of which nothing is used yet.
     pub fn new(limits: Limits) -> Arc<Self> {
         Arc::new(Self {
@@ -59,13 +59,13 @@ impl Commons {
 
 /// What one copy holds. It counts until this is dropped.
 pub(crate) struct Share {
-    pub(crate) commons: Arc<Commons>,
+    pub(crate) commons: Arc<ReplicationBudget>,
     unsynced: u64,
     kept: u64,
 }
 
 impl Share {
-    pub(crate) const fn new(commons: Arc<Commons>) -> Self {
+    pub(crate) const fn new(commons: Arc<ReplicationBudget>) -> Self {
         Self {
             commons,
             unsynced: 0,
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_follower_that_never_syncs_leaves_room_for_the_others() {
-        let commons = Commons::new(Limits::new(4000));
+        let commons = ReplicationBudget::new(Limits::new(4000));
         let [mut stuck, other] = [(); 2].map(|()| Share::new(Arc::clone(&commons)));
         while stuck.has_room() {
             stuck.count(stuck.unsynced + 100, 0);

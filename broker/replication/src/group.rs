@@ -11,15 +11,15 @@ mod lead;
 
 use std::sync::Arc;
 
-use felix_log::{Note, ShardKey};
+use felix_log::{HardState, ShardKey};
 use felix_wire::{Nanos, Offset, Term};
 use raft::{
     Config, INVALID_ID, RawNode, StateRole,
-    eraftpb::{self, HardState, MessageType},
+    eraftpb::{self, MessageType},
 };
 
 use crate::{
-    Commons, CopyId, Message, Output, Placement, Role,
+    Message, Output, Placement, ReplicaId, ReplicationBudget, Role,
     commons::Share,
     outline::Outline,
     placement::Contacts,
@@ -40,7 +40,7 @@ const NOTE_TICKS: u64 = 5;
 pub(crate) struct Local {
     pub(crate) key: ShardKey,
     pub(crate) placement: Placement,
-    pub(crate) commons: Arc<Commons>,
+    pub(crate) commons: Arc<ReplicationBudget>,
     pub(crate) writes: Writes,
     pub(crate) fitness: Fitness,
     pub(crate) now: Nanos,
@@ -66,7 +66,7 @@ pub(crate) struct Group {
 impl Group {
     /// Joins with a log that is safe and has all that its note says.
     pub(crate) fn open(outline: Outline, local: &Local, seed: u64) -> Self {
-        let Note {
+        let HardState {
             term: noted_term,
             vote,
             ..
@@ -74,7 +74,7 @@ impl Group {
         // A crash may keep a batch and tear the note of its term. Nothing was answered in that term then.
         let term = noted_term.max(outline.end().term);
         let (commit, limits) = (outline.settled.number, local.commons.limits);
-        let state = HardState {
+        let state = eraftpb::HardState {
             term: term.0,
             vote: if term == noted_term { vote } else { INVALID_ID },
             commit,
@@ -107,16 +107,16 @@ impl Group {
         }
     }
 
-    fn id(&self) -> CopyId {
-        CopyId(self.node.raft.id)
+    fn id(&self) -> ReplicaId {
+        ReplicaId(self.node.raft.id)
     }
 
     pub(crate) fn term(&self) -> Term {
         Term(self.node.raft.term)
     }
 
-    pub(crate) fn leader(&self) -> Option<CopyId> {
-        Some(CopyId(self.node.raft.leader_id)).filter(|id| id.0 != INVALID_ID)
+    pub(crate) fn leader(&self) -> Option<ReplicaId> {
+        Some(ReplicaId(self.node.raft.leader_id)).filter(|id| id.0 != INVALID_ID)
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -216,7 +216,7 @@ impl Group {
     }
 
     /// A message that the library has not made.
-    fn message_to(&self, to: CopyId, msg_type: MessageType) -> Message {
+    fn message_to(&self, to: ReplicaId, msg_type: MessageType) -> Message {
         self.message(eraftpb::Message {
             msg_type,
             from: self.id().0,

@@ -23,11 +23,11 @@ mod status;
 mod store;
 mod writes;
 
-pub use commons::{Commons, Limits};
+pub use commons::{Limits, ReplicationBudget};
 pub use members::Members;
 pub use message::{MAX_MESSAGE_BYTES, Message, MessageError};
 pub use output::{Cause, Event, Output};
-pub use placement::{Contact, CopyId, Placement};
+pub use placement::{Contact, Placement, ReplicaId};
 pub use read::{FinishedRead, LogRead};
 pub use replica::{
     Replica, ReplicaConfig,

@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut};
 use felix_wire::{Batch, IncomingBatch, Nanos};
 use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState};
 
-use crate::CopyId;
+use crate::ReplicaId;
 
 /// The key of a control record that has all members.
 const KEY: &[u8] = b"members";
@@ -15,16 +15,16 @@ const KEY: &[u8] = b"members";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     /// A decision needs most of these.
-    pub voters: BTreeSet<CopyId>,
+    pub voters: BTreeSet<ReplicaId>,
     /// The voters before a change that is under way. A decision needs most of these too.
-    pub outgoing: BTreeSet<CopyId>,
+    pub outgoing: BTreeSet<ReplicaId>,
     /// These only copy.
-    pub learners: BTreeSet<CopyId>,
+    pub learners: BTreeSet<ReplicaId>,
 }
 
 impl Members {
     /// The members while nothing changes.
-    pub fn of(voters: BTreeSet<CopyId>) -> Self {
+    pub fn of(voters: BTreeSet<ReplicaId>) -> Self {
         Self {
             voters,
             ..Self::default()
@@ -32,26 +32,26 @@ impl Members {
     }
 
     /// Whether these copies can decide.
-    pub fn are_majority(&self, counts: impl Fn(CopyId) -> bool) -> bool {
+    pub fn are_majority(&self, counts: impl Fn(ReplicaId) -> bool) -> bool {
         [&self.voters, &self.outgoing]
             .iter()
             .all(|set| set.is_empty() || 2 * set.iter().filter(|id| counts(**id)).count() > set.len())
     }
 
-    pub(crate) fn are_just(&self, voters: &BTreeSet<CopyId>) -> bool {
+    pub(crate) fn are_just(&self, voters: &BTreeSet<ReplicaId>) -> bool {
         self.outgoing.is_empty() && self.learners.is_empty() && self.voters == *voters
     }
 
     /// The voters, the outgoing voters and the learners.
-    pub fn all(&self) -> impl Iterator<Item = CopyId> {
+    pub fn all(&self) -> impl Iterator<Item = ReplicaId> {
         self.voters.union(&self.outgoing).chain(&self.learners).copied()
     }
 
     /// The next step towards `wanted`, if one can be taken now.
     pub(crate) fn step_to(
         &self,
-        wanted: &BTreeSet<CopyId>,
-        has_caught_up: impl Fn(&CopyId) -> bool,
+        wanted: &BTreeSet<ReplicaId>,
+        has_caught_up: impl Fn(&ReplicaId) -> bool,
     ) -> Option<Self> {
         let mut next = self.clone();
         if !self.outgoing.is_empty() {
@@ -91,7 +91,7 @@ impl Members {
                 &(&self.voters | &self.learners) - &(&next.voters | &next.learners),
             ),
         ] {
-            for CopyId(node_id) in ids {
+            for ReplicaId(node_id) in ids {
                 change.changes.push(ConfChangeSingle {
                     change_type,
                     node_id,
@@ -113,7 +113,7 @@ impl Members {
     }
 
     pub(crate) fn conf_state(&self) -> ConfState {
-        let ids = |set: &BTreeSet<CopyId>| set.iter().map(|id| id.0).collect();
+        let ids = |set: &BTreeSet<ReplicaId>| set.iter().map(|id| id.0).collect();
         ConfState {
             voters: ids(&self.voters),
             voters_outgoing: ids(&self.outgoing),
@@ -135,9 +135,9 @@ impl Members {
     }
 
     pub(crate) fn decode(bytes: &mut &[u8]) -> Option<Self> {
-        let mut set = || -> Option<BTreeSet<CopyId>> {
+        let mut set = || -> Option<BTreeSet<ReplicaId>> {
             (0..bytes.try_get_u8().ok()?)
-                .map(|_| bytes.try_get_u64_le().ok().map(CopyId))
+                .map(|_| bytes.try_get_u64_le().ok().map(ReplicaId))
                 .collect()
         };
         Some(Self {

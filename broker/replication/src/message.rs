@@ -10,7 +10,7 @@ use felix_log::ShardKey;
 use felix_wire::{Batch, BatchError, Incarnation, MAX_BATCH_BYTES, Offset, ShardId, Term};
 use raft::eraftpb::{self, MessageType};
 
-use crate::{CopyId, status::Fitness};
+use crate::{ReplicaId, status::Fitness};
 
 /// No message is longer.
 pub const MAX_MESSAGE_BYTES: usize = MAX_BATCH_BYTES + 4096;
@@ -76,13 +76,13 @@ impl Message {
     }
 
     /// The copy that sends it.
-    pub const fn sender(&self) -> CopyId {
-        CopyId(self.head.from)
+    pub const fn sender(&self) -> ReplicaId {
+        ReplicaId(self.head.from)
     }
 
     /// The copy that is to get it.
-    pub const fn receiver(&self) -> CopyId {
-        CopyId(self.head.to)
+    pub const fn receiver(&self) -> ReplicaId {
+        ReplicaId(self.head.to)
     }
 
     /// Whether it should overtake the messages that carry batches.
@@ -107,7 +107,7 @@ impl Message {
     }
 
     /// The vote of its sender, if it tells of one.
-    pub fn vote(&self) -> Option<(Term, CopyId)> {
+    pub fn vote(&self) -> Option<(Term, ReplicaId)> {
         let (kind, term) = (self.head.msg_type, Term(self.head.term));
         if kind == MessageType::MsgRequestVote {
             return Some((term, self.sender()));
@@ -309,7 +309,7 @@ mod tests {
             previous_term: Term(7),
             ..Stamp::default()
         };
-        let batch = Members::of([CopyId(1), CopyId(2)].into())
+        let batch = Members::of([ReplicaId(1), ReplicaId(2)].into())
             .to_batch(Nanos(1))
             .stamp(&stamp);
         let is = |kind| msg_type == kind;

@@ -7,7 +7,7 @@ use felix_core::{Fact, Limits, Tables};
 use felix_log::{End, ShardKey};
 use felix_wire::{Batch, Nanos, Offset, Stamp, Term};
 
-use crate::{CopyId, Members};
+use crate::{Members, ReplicaId};
 
 /// The tag of its section in a state file.
 const SECTION: u32 = 4;
@@ -35,7 +35,7 @@ impl Default for Outline {
             settled: End::default(),
             known_to: 0,
             tables: Tables::from_summary(&[], Limits::default()),
-            members: Members::of([1, 2, 3].map(CopyId).into()),
+            members: Members::of([1, 2, 3].map(ReplicaId).into()),
             members_at: 0,
             synced_by_all: Offset::ZERO,
             lines: VecDeque::new(),
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn a_change_of_members_puts_the_one_before_in_force() {
-        let members = |id| Members::of([CopyId(id)].into());
+        let members = |id| Members::of([ReplicaId(id)].into());
         let mut outline = Outline::default();
         for id in [4, 5] {
             outline.recall(&members(id).to_batch(Nanos(1)).stamp(&Stamp::default()), 0);

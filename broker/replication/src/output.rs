@@ -3,7 +3,7 @@
 use felix_core::Effect;
 use felix_wire::Term;
 
-use crate::{CopyId, LogRead, Message};
+use crate::{LogRead, Message, ReplicaId};
 
 /// The caller empties these lists, in this order, and uses them again.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ pub enum Event {
     /// A copy has committed batches that the leader lacks, so acknowledged records may be missing from the shard.
     Diverged {
         /// This copy, or one of its followers.
-        copy: CopyId,
+        copy: ReplicaId,
     },
 }
 

@@ -6,26 +6,26 @@ use felix_wire::Term;
 
 /// Names a copy of a shard. The founders are 1, 2 and 3. Later ids rise, and none is given out again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct CopyId(pub u64);
+pub struct ReplicaId(pub u64);
 
 /// What the catalogue says about a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
     /// The copy on this broker.
-    pub id: CopyId,
+    pub id: ReplicaId,
     /// The voters that a leader works towards.
-    pub wanted: BTreeSet<CopyId>,
+    pub wanted: BTreeSet<ReplicaId>,
     /// The copy that stands for election first.
-    pub preferred: CopyId,
+    pub preferred: ReplicaId,
     /// No higher id has been given out. A leader that has one in its group knows that its catalogue is old.
-    pub highest: CopyId,
+    pub highest: ReplicaId,
     /// The copy that takes over the files on its broker and founds the group anew, because a person has said so.
-    pub forced: Option<CopyId>,
+    pub forced: Option<ReplicaId>,
 }
 
 impl Placement {
     /// Of two copies with equal logs, the one with the higher rank is to lead.
-    pub(crate) fn rank(&self, id: CopyId) -> impl Ord + use<> {
+    pub(crate) fn rank(&self, id: ReplicaId) -> impl Ord + use<> {
         (self.wanted.contains(&id), id == self.preferred, Reverse(id))
     }
 }
@@ -39,4 +39,4 @@ pub struct Contact {
     pub leads: Option<Term>,
 }
 
-pub(crate) type Contacts<'a> = &'a dyn Fn(CopyId) -> Option<Contact>;
+pub(crate) type Contacts<'a> = &'a dyn Fn(ReplicaId) -> Option<Contact>;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use felix_log::{End, Reader, ShardLog, ShardState};
 use felix_wire::{Batch, Offset, Term};
 
-use crate::CopyId;
+use crate::ReplicaId;
 
 /// A read that the broker runs where it may block.
 #[derive(Debug)]
 pub struct LogRead {
     pub(crate) log: Arc<ShardLog>,
     pub(crate) reader: Reader,
-    pub(crate) follower: CopyId,
+    pub(crate) follower: ReplicaId,
     pub(crate) term: Term,
     pub(crate) number: u64,
     pub(crate) bytes: usize,

@@ -12,7 +12,7 @@ use felix_wire::{Nanos, Offset, Reached, Term};
 use raft::eraftpb::MessageType;
 
 use crate::{
-    Commons, Contact, CopyId, FinishedRead, Message, Output, Placement, Role, Status,
+    Contact, FinishedRead, Message, Output, Placement, ReplicaId, ReplicationBudget, Role, Status,
     group::{Group, Local},
     outline::Outline,
     status::Fitness,
@@ -27,7 +27,7 @@ pub struct ReplicaConfig {
     /// What the catalogue says.
     pub placement: Placement,
     /// What it shares with the other copies on its broker.
-    pub commons: Arc<Commons>,
+    pub commons: Arc<ReplicationBudget>,
     /// Its time-outs follow from this.
     pub seed: u64,
     /// The time, until the first tick.
@@ -110,7 +110,7 @@ impl Replica {
     }
 
     /// To be called each 100 ms. `contact` gives nothing for a copy whose broker is silent or unknown.
-    pub fn tick(&mut self, now: Nanos, contact: impl Fn(CopyId) -> Option<Contact>, out: &mut Output) {
+    pub fn tick(&mut self, now: Nanos, contact: impl Fn(ReplicaId) -> Option<Contact>, out: &mut Output) {
         self.local.now = now;
         let Stage::Member(group) = &mut self.stage else {
             return;
@@ -199,7 +199,7 @@ impl Replica {
         }
     }
 
-    /// The memory of its core and its tables. [`Commons`] counts the rest.
+    /// The memory of its core and its tables. [`ReplicationBudget`] counts the rest.
     pub fn held_bytes(&self) -> u64 {
         self.core.held_bytes() + self.outline().tables.bytes()
     }

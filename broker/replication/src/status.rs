@@ -2,7 +2,7 @@
 
 use felix_wire::Term;
 
-use crate::{CopyId, Members};
+use crate::{Members, ReplicaId};
 
 /// A copy at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct Status {
     /// The term of the last batch in its log.
     pub last_term: Term,
     /// The copy that it takes for the leader.
-    pub leader: Option<CopyId>,
+    pub leader: Option<ReplicaId>,
     /// Whether its disk has space and answers.
     pub can_write: bool,
     /// Whether it is a learner, and its disk has no space for it.
@@ -31,7 +31,7 @@ pub struct Status {
 
 impl Status {
     /// Whether it leads a majority that has caught up, even without this copy.
-    pub fn can_spare(&self, spared: CopyId) -> bool {
+    pub fn can_spare(&self, spared: ReplicaId) -> bool {
         self.members.are_majority(|id| {
             id != spared && self.copies.iter().any(|copy| copy.id == id && copy.has_caught_up)
         })
@@ -64,7 +64,7 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// Which one.
-    pub id: CopyId,
+    pub id: ReplicaId,
     /// Whether it is a voter.
     pub votes: bool,
     /// How many committed offsets it lacks.

@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use felix_log::{Cut, Need, NoRoom, Note, ShardLog, ShardState};
+use felix_log::{Cut, HardState, Need, NoRoom, ShardLog, ShardState};
 use felix_wire::{Batch, Offset};
 
-use crate::{Commons, status::Fitness};
+use crate::{ReplicationBudget, status::Fitness};
 
 /// The disk hangs if a write waits for so many ticks while the volume finishes no sync, or if one commit takes so long.
 const HANG_TICKS: u32 = 50;
@@ -20,7 +20,7 @@ const HANG_TIME: Duration = Duration::from_secs(5);
 pub(crate) enum Write {
     Append(Batch),
     /// It may reach the disk before or after its neighbours.
-    Note(Note),
+    HardState(HardState),
     /// It begins after all earlier writes are safe, and ends before any later one begins.
     Cut(Cut),
     /// Later writes begin after all earlier ones are safe.
@@ -30,7 +30,7 @@ pub(crate) enum Write {
 /// What shows that a write is safe.
 enum Sign {
     Synced(Offset),
-    Noted(u64, Note),
+    Noted(u64, HardState),
     /// The log is open again: at this offset, or else with an outline to be recalled.
     Opened(Option<Offset>),
 }
@@ -44,8 +44,8 @@ pub(crate) struct Writes {
     pub(crate) synced: Offset,
     /// The serial number of the last safe note.
     pub(crate) noted: u64,
-    pub(crate) last_note: Note,
-    pub(crate) safe_note: Note,
+    pub(crate) last_note: HardState,
+    pub(crate) safe_note: HardState,
     /// For how many ticks the oldest write has waited, and for how many of them the volume has been at `progress`.
     waited: u32,
     stood_still: u32,
@@ -64,8 +64,8 @@ impl Writes {
             safe: 0,
             synced: Offset::ZERO,
             noted: 0,
-            last_note: Note::default(),
-            safe_note: Note::default(),
+            last_note: HardState::default(),
+            safe_note: HardState::default(),
             waited: 0,
             stood_still: 0,
             progress: 0,
@@ -95,9 +95,10 @@ impl Writes {
     }
 
     pub(crate) fn push(&mut self, write: Write) {
-        if let Write::Note(note) = write {
+        if let Write::HardState(note) = write {
             self.last_note = note;
-            self.waiting.pop_back_if(|last| matches!(last, Write::Note(_)));
+            self.waiting
+                .pop_back_if(|last| matches!(last, Write::HardState(_)));
         }
         self.waiting.push_back(write);
     }
@@ -155,7 +156,7 @@ impl Writes {
                     slot.append(batch.clone());
                     self.under_way.push_back(Sign::Synced(batch.next_offset()));
                 }
-                Write::Note(note) => self
+                Write::HardState(note) => self
                     .under_way
                     .push_back(Sign::Noted(self.log.take_note(*note), *note)),
                 Write::Cut(_) | Write::Barrier if !self.under_way.is_empty() => return,
@@ -173,7 +174,7 @@ impl Writes {
     }
 
     /// Counts a tick, and says whether the disk hangs. One that is only slow, or has a long queue, does not.
-    pub(crate) fn tick(&mut self, commons: &Commons) -> bool {
+    pub(crate) fn tick(&mut self, commons: &ReplicationBudget) -> bool {
         let progress = self.log.volume_progress();
         if self.are_done() {
             self.waiting.shrink_to(4);
@@ -203,7 +204,7 @@ impl Writes {
         let volume_hangs = commons.hung_at.load(Relaxed) == progress;
         if volume_hangs && self.are_done() {
             // Only a sync can show that it works again.
-            self.push(Write::Note(self.last_note));
+            self.push(Write::HardState(self.last_note));
         }
         let is_held_up = self.waited >= HANG_TICKS || self.log.turn_time() >= HANG_TIME;
         volume_hangs

@@ -38,7 +38,7 @@ use std::{
 };
 
 use felix_catalogue::{Catalogue, Contact};
-use felix_catalogue_raft::Mark;
+use felix_catalogue_raft::SyncCounter;
 use felix_wire::{ErrorCode, Owner};
 use serde::Serialize;
 use tokio::{sync::watch, time};
@@ -76,7 +76,7 @@ pub(crate) struct Cluster {
     pub(crate) forwarded_streams: Gauge,
     /// The level that this broker tells its peers. It is that of an older release while formats are held.
     level: u32,
-    started: Mark,
+    started: SyncCounter,
     started_at: time::Instant,
     join: Vec<String>,
     disk: Disk,
@@ -127,7 +127,7 @@ impl Cluster {
         logs: Arc<LogMetrics>,
     ) -> Result<Self, StartError> {
         let key = protocol::key_of(&contact.id);
-        let started = Mark {
+        let started = SyncCounter {
             run: rand::random_range(1..=u64::MAX),
             syncs: kept.log.syncs() + kept.witness.own_syncs,
         };

@@ -20,4 +20,4 @@ pub use alarm::Alarm;
 pub use portable::Alarm;
 pub use quinn_udp::{EcnCodepoint, RecvMeta, Transmit};
 pub use sender::{MAX_TRAIN_BYTES, Sender};
-pub use socket::{Socket, Train};
+pub use socket::{GroBatch, Socket};

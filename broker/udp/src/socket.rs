@@ -29,7 +29,7 @@ thread_local! {
 
 /// A train that was received.
 #[derive(Debug)]
-pub struct Train {
+pub struct GroBatch {
     /// Where it came from, and the size of its datagrams.
     pub meta: RecvMeta,
     /// The datagrams, one behind the other.
@@ -84,12 +84,12 @@ impl Socket {
     ///
     /// # Errors
     /// The runtime ends.
-    pub fn poll_receive(&self, cx: &mut Context<'_>, trains: &mut Vec<Train>) -> Poll<io::Result<()>> {
+    pub fn poll_receive(&self, cx: &mut Context<'_>, trains: &mut Vec<GroBatch>) -> Poll<io::Result<()>> {
         self.watched.poll_read(cx, || self.receive(trains))
     }
 
     /// Reads once without asking the runtime, and returns whether that has left the socket empty.
-    pub fn receive(&self, trains: &mut Vec<Train>) -> bool {
+    pub fn receive(&self, trains: &mut Vec<GroBatch>) -> bool {
         let asked = self.asks_for.get();
         match BUFFERS.with_borrow_mut(|buffers| self.read(buffers, asked, trains)) {
             // This saves the further call that would only say that nothing is left.
@@ -103,7 +103,7 @@ impl Socket {
         }
     }
 
-    fn read(&self, buffers: &mut Buffers, asked: usize, trains: &mut Vec<Train>) -> io::Result<usize> {
+    fn read(&self, buffers: &mut Buffers, asked: usize, trains: &mut Vec<GroBatch>) -> io::Result<usize> {
         let mut free = buffers.first(asked).iter_mut();
         let mut slices: [_; BATCH_SIZE] =
             std::array::from_fn(|_| IoSliceMut::new(free.next().map_or(&mut [], |buffer| &mut buffer[..])));
@@ -111,7 +111,7 @@ impl Socket {
         let Sender { socket, state } = &*self.sender;
         let count = state.recv((&**socket).into(), &mut slices[..asked], &mut metas)?;
         self.asks_for.set(next_read(&metas[..count]));
-        trains.extend(metas[..count].iter().enumerate().map(|(index, &meta)| Train {
+        trains.extend(metas[..count].iter().enumerate().map(|(index, &meta)| GroBatch {
             meta,
             bytes: buffers.take(index, meta.len),
         }));
@@ -150,7 +150,7 @@ mod tests {
         UdpSocket::bind("127.0.0.1:0").unwrap()
     }
 
-    async fn receive(socket: &Socket, count: usize) -> Vec<Train> {
+    async fn receive(socket: &Socket, count: usize) -> Vec<GroBatch> {
         let mut trains = Vec::new();
         while trains.len() < count {
             let read = poll_fn(|cx| socket.poll_receive(cx, &mut trains));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use felix_catalogue_raft::{Document, Group, Log, Mark, Presence, Witness};
+use felix_catalogue_raft::{Document, Group, Log, Presence, RollbackDetector, SyncCounter};
 use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use crate::ledger::Ledger;
@@ -42,7 +42,7 @@ pub(crate) struct World {
     under_way: Vec<(u64, u64, Vec<u8>)>,
     cut: BTreeSet<(u64, u64)>,
     /// What the peers together have heard of each disk.
-    witness: Witness,
+    witness: RollbackDetector,
     /// Every version that any broker has shown.
     history: BTreeMap<u64, Ledger>,
     /// For each ticket, the newest version that had been shown when it was drawn.
@@ -60,7 +60,7 @@ impl World {
             last_id: 0,
             under_way: Vec::new(),
             cut: BTreeSet::new(),
-            witness: Witness::default(),
+            witness: RollbackDetector::default(),
             history: BTreeMap::new(),
             reads: Vec::new(),
         };
@@ -193,7 +193,7 @@ impl World {
             .witness
             .meet(
                 id,
-                Mark {
+                SyncCounter {
                     run,
                     syncs: log.syncs(),
                 },
@@ -258,7 +258,7 @@ impl World {
         };
         input(group);
         let output = group.take_output().unwrap();
-        let mark = Mark {
+        let mark = SyncCounter {
             run: *run,
             syncs: group.log().syncs(),
         };

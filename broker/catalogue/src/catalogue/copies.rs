@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ShardEntry, ShardRef, is_default};
-use crate::CopyReport;
+use crate::ReplicaStatus;
 
 /// How many copies a quorum shard has.
 pub const COPIES: usize = 3;
@@ -13,14 +13,14 @@ pub(crate) const MAJORITY: usize = COPIES / 2 + 1;
 /// One copy of a quorum shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct CopyEntry {
+pub struct ReplicaEntry {
     /// Its id in the shard's group: 1 to 3 for the founders, and for a later copy the version of the catalogue that has added it.
     pub id: u64,
     /// The key of its broker.
     pub broker: u64,
 }
 
-impl CopyEntry {
+impl ReplicaEntry {
     /// Whether it votes from the beginning. Any other copy waits for a leader to take it in.
     pub const fn is_founder(self) -> bool {
         self.id <= COPIES as u64
@@ -30,12 +30,12 @@ impl CopyEntry {
 /// The copies of a quorum shard, each on another broker. A copy that has lost something is no longer listed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Copies {
+pub struct Replicas {
     /// The copies that should vote.
-    pub wanted: [CopyEntry; COPIES],
+    pub wanted: [ReplicaEntry; COPIES],
     /// The copies that go on working until the group is known to do without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub leaving: Vec<CopyEntry>,
+    pub leaving: Vec<ReplicaEntry>,
     /// The version that has last changed `wanted`. A group with a higher id has seen a later catalogue.
     pub changed: u64,
     /// The latest value of `changed` that the group is known to have reached.
@@ -45,10 +45,10 @@ pub struct Copies {
     pub seed: u64,
 }
 
-impl Copies {
+impl Replicas {
     pub(super) fn founded(brokers: [u64; COPIES], version: u64) -> Self {
         Self {
-            wanted: std::array::from_fn(|index| CopyEntry {
+            wanted: std::array::from_fn(|index| ReplicaEntry {
                 id: index as u64 + 1,
                 broker: brokers[index],
             }),
@@ -60,12 +60,12 @@ impl Copies {
     }
 
     /// The wanted copies, and then the leaving ones.
-    pub fn all(&self) -> impl Iterator<Item = CopyEntry> {
+    pub fn all(&self) -> impl Iterator<Item = ReplicaEntry> {
         self.wanted.iter().chain(&self.leaving).copied()
     }
 
     /// The copy that a broker has.
-    pub fn on(&self, broker: u64) -> Option<CopyEntry> {
+    pub fn on(&self, broker: u64) -> Option<ReplicaEntry> {
         self.all().find(|copy| copy.broker == broker)
     }
 
@@ -80,14 +80,19 @@ impl Copies {
     }
 
     /// Whether a copy voted when the group was last settled.
-    pub(crate) const fn has_voted(&self, copy: CopyEntry) -> bool {
+    pub(crate) const fn has_voted(&self, copy: ReplicaEntry) -> bool {
         copy.id <= self.settled
     }
 }
 
 impl ShardEntry {
     /// Wants `new` in the place of the copy on the broker `from`, and returns that one.
-    pub(super) fn replace_copy(&mut self, from: u64, new: CopyEntry, version: u64) -> Option<CopyEntry> {
+    pub(super) fn replace_copy(
+        &mut self,
+        from: u64,
+        new: ReplicaEntry,
+        version: u64,
+    ) -> Option<ReplicaEntry> {
         let copies = self.copies.as_mut()?;
         let former = std::mem::replace(copies.wanted.iter_mut().find(|copy| copy.broker == from)?, new);
         copies.leaving.retain(|copy| copy.broker != new.broker);
@@ -101,7 +106,7 @@ impl ShardEntry {
 
 impl Catalogue {
     /// Whether [`Self::note_report`] would change anything.
-    pub fn is_news(&self, at: &ShardRef, report: &CopyReport) -> bool {
+    pub fn is_news(&self, at: &ShardRef, report: &ReplicaStatus) -> bool {
         let Some(copies) = self.shard(at).and_then(|shard| shard.copies.as_ref()) else {
             return false;
         };
@@ -115,7 +120,7 @@ impl Catalogue {
 
     /// Gives a new id to a wanted copy that has lost something, so that nobody counts on what it has answered. Strikes out the leaving
     /// copies if a leader says that its group consists of the wanted ones.
-    pub fn note_report(&mut self, at: &ShardRef, report: &CopyReport) {
+    pub fn note_report(&mut self, at: &ShardRef, report: &ReplicaStatus) {
         if !self.is_news(at, report) {
             return;
         }
@@ -123,7 +128,7 @@ impl Catalogue {
             let copies = shard.copies.as_mut()?;
             if report.is_lost {
                 let broker = copies.broker_of(report.id)?;
-                shard.replace_copy(broker, CopyEntry { id: version, broker }, version)?;
+                shard.replace_copy(broker, ReplicaEntry { id: version, broker }, version)?;
             } else {
                 (copies.settled, copies.seed) = (copies.changed, 0);
                 copies.leaving.clear();

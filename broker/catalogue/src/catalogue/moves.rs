@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, CopyEntry, ShardRef};
+use super::{Catalogue, ReplicaEntry, ShardRef};
 
 /// The move of a durable shard. Its broker serves it until the move is finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ impl Catalogue {
             } else {
                 let former = shard.replace_copy(
                     from,
-                    CopyEntry {
+                    ReplicaEntry {
                         id: version,
                         broker: to,
                     },

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{COPIES, Catalogue, Copies, Member, REPLICATION_LEVEL, ShardEntry};
+use super::{COPIES, Catalogue, Member, REPLICATION_LEVEL, Replicas, ShardEntry};
 use crate::{SpecError, StreamClass};
 
 /// How many of something each broker has.
@@ -113,7 +113,7 @@ impl Catalogue {
             let mut chosen: [u64; COPIES] = std::array::from_fn(|_| brokers.next().unwrap_or_default());
             chosen.sort_by_key(|key| (of_stream.of(*key), of_class.of(*key)));
             (shard.broker, shard.placed) = (chosen[0], version);
-            shard.copies = Some(Copies::founded(chosen, version));
+            shard.copies = Some(Replicas::founded(chosen, version));
             of_stream.add(shard.broker, 1);
             of_class.add(shard.broker, 1);
         }

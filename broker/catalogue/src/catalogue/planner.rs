@@ -3,7 +3,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use super::{Catalogue, CopyEntry, REPLICATION_LEVEL, ShardEntry, ShardRef, placement::Tally};
+use super::{Catalogue, REPLICATION_LEVEL, ReplicaEntry, ShardEntry, ShardRef, placement::Tally};
 use crate::StreamClass;
 
 /// So many shards of each class move at a time. Their bytes share one rate, so this only bounds the memory and the files in use.
@@ -98,7 +98,7 @@ impl Catalogue {
             let Some(copies) = shard.copies.filter(|copies| copies.seed == 0) else {
                 continue;
             };
-            let is_astray = |copy: &&CopyEntry| {
+            let is_astray = |copy: &&ReplicaEntry| {
                 !copies.has_voted(**copy)
                     && (silent.contains(&copy.broker)
                         || brokers.draining.contains(&copy.broker)

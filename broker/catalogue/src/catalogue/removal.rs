@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::{
-    COPIES, Catalogue, ChangeError, CopyEntry, Member, REPLICATION_LEVEL, ShardEntry, ShardRef,
+    COPIES, Catalogue, ChangeError, Member, REPLICATION_LEVEL, ReplicaEntry, ShardEntry, ShardRef,
     copies::MAJORITY, placement::Tally,
 };
-use crate::{Census, SpecError, StreamClass};
+use crate::{BrokerStatuses, SpecError, StreamClass};
 
 const STREAMS_NAMED: usize = 10;
 
@@ -90,7 +90,7 @@ impl Catalogue {
     ///
     /// # Errors
     /// It is unknown or not silent, a quorum shard would have no majority, or no broker can take a copy. Nothing is changed then.
-    pub fn remove_lost_broker(&mut self, broker: u64, census: &Census) -> Result<(), ChangeError> {
+    pub fn remove_lost_broker(&mut self, broker: u64, census: &BrokerStatuses) -> Result<(), ChangeError> {
         if self.has_removed(broker) {
             return Ok(());
         }
@@ -182,7 +182,7 @@ impl Catalogue {
             .copied()
             .find(|copy| !self.members()[&copy.broker].silent);
         let new = staying.or_else(|| {
-            Some(CopyEntry {
+            Some(ReplicaEntry {
                 id: self.version + 1,
                 broker: self.choose_taker(at, takers, tally)?,
             })

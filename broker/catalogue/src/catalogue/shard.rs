@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, Copies, Move, StreamEntry, is_default};
+use super::{Catalogue, Move, Replicas, StreamEntry, is_default};
 
 /// One shard as the catalogue knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct ShardEntry {
     pub losses: u32,
     /// The copies of a quorum shard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub copies: Option<Copies>,
+    pub copies: Option<Replicas>,
     /// Where a durable shard is going.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Move>,
@@ -52,7 +52,7 @@ impl ShardEntry {
     /// The brokers that have a copy or are getting one.
     pub fn holders(&self) -> impl Iterator<Item = u64> {
         let only = self.copies.is_none().then_some(self.broker);
-        let copies = self.copies.iter().flat_map(Copies::all).map(|copy| copy.broker);
+        let copies = self.copies.iter().flat_map(Replicas::all).map(|copy| copy.broker);
         copies.chain(only).chain(self.moving.map(|moving| moving.to))
     }
 

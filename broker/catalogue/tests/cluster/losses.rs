@@ -1,7 +1,7 @@
 //! Volumes are given up.
 
 use felix_catalogue::{
-    Census, CopyReport, ShardRef, Statement,
+    BrokerStatus, BrokerStatuses, ReplicaStatus, ShardRef,
     StreamClass::{Durable, Quorum},
     Voters,
 };
@@ -46,22 +46,22 @@ fn a_copy_stays_if_the_target_of_its_move_is_lost() {
 fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
     let (mut world, at) = World::with_one_shard();
     let census = |copies: &[(u64, u64, u64)]| {
-        Census::new(copies.iter().map(|&(broker, id, last_term)| {
+        BrokerStatuses::new(copies.iter().map(|&(broker, id, last_term)| {
             let copies = vec![(
                 at.clone(),
-                CopyReport {
+                ReplicaStatus {
                     id,
                     last_term,
                     // A deposed leader may have the longest log.
                     next_offset: 100 - last_term,
-                    ..CopyReport::default()
+                    ..ReplicaStatus::default()
                 },
             )];
             (
                 broker,
-                Statement {
+                BrokerStatus {
                     copies,
-                    ..Statement::default()
+                    ..BrokerStatus::default()
                 },
             )
         }))
@@ -76,10 +76,10 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
     );
     world.0.note_report(
         &at,
-        &CopyReport {
+        &ReplicaStatus {
             id: 2,
             is_lost: true,
-            ..CopyReport::default()
+            ..ReplicaStatus::default()
         },
     );
     assert_refused(world.give_up(1), "without a majority");
@@ -101,21 +101,21 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
 }
 
 /// What the brokers that are up say of their copies, given the voters that each of them knows.
-fn census_of(world: &World, at: &ShardRef, knows: impl Fn(u64) -> Voters) -> Census {
+fn census_of(world: &World, at: &ShardRef, knows: impl Fn(u64) -> Voters) -> BrokerStatuses {
     let copies = world.copies(at);
-    Census::new(world.up().into_iter().map(|broker| {
-        let report = copies.on(broker).map(|copy| CopyReport {
+    BrokerStatuses::new(world.up().into_iter().map(|broker| {
+        let report = copies.on(broker).map(|copy| ReplicaStatus {
             id: copy.id,
             next_offset: knows(broker).since,
             voters: Some(knows(broker)),
-            ..CopyReport::default()
+            ..ReplicaStatus::default()
         });
         let copies = report.map(|report| (at.clone(), report)).into_iter().collect();
         (
             broker,
-            Statement {
+            BrokerStatus {
                 copies,
-                ..Statement::default()
+                ..BrokerStatus::default()
             },
         )
     }))

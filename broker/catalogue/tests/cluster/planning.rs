@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use felix_catalogue::{
-    Catalogue, CopyReport,
+    Catalogue, ReplicaStatus,
     StreamClass::{self, Durable, Memory, Quorum},
 };
 use proptest::{collection::vec, prelude::*, sample::select};
@@ -65,10 +65,10 @@ fn happen(world: &mut World, event: Event) {
                     .map_or(0, |copy| copy.id);
                 world.0.note_report(
                     &at,
-                    &CopyReport {
+                    &ReplicaStatus {
                         id,
                         is_lost: true,
-                        ..CopyReport::default()
+                        ..ReplicaStatus::default()
                     },
                 );
             }

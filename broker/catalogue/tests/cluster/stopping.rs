@@ -1,6 +1,6 @@
 //! Which brokers may stop.
 
-use felix_catalogue::{Census, CopyReport, Lead, Statement};
+use felix_catalogue::{BrokerStatus, BrokerStatuses, Lead, ReplicaStatus};
 
 use crate::world::World;
 
@@ -27,15 +27,15 @@ fn may_stop(group: Option<[&[u64]; 3]>, catalogue_voters: &[u64], stopping: u64)
     });
     let mut copies = vec![(
         at,
-        CopyReport {
+        ReplicaStatus {
             lead,
-            ..CopyReport::default()
+            ..ReplicaStatus::default()
         },
     )];
-    let census = Census::new((1..=5).map(|key| {
+    let census = BrokerStatuses::new((1..=5).map(|key| {
         (
             key,
-            Statement {
+            BrokerStatus {
                 is_stopping: key == stopping,
                 copies: std::mem::take(&mut copies),
             },
@@ -77,19 +77,19 @@ fn a_broker_that_stops_counts_neither_for_shards_nor_for_the_catalogue() {
 #[test]
 fn a_failed_copy_does_not_hold_up_the_restart_that_cures_it() {
     let (world, at) = World::with_one_shard();
-    let census = Census::new((1..=3).map(|key| {
+    let census = BrokerStatuses::new((1..=3).map(|key| {
         let copies = vec![(
             at.clone(),
-            CopyReport {
+            ReplicaStatus {
                 has_failed: key < 3,
-                ..CopyReport::default()
+                ..ReplicaStatus::default()
             },
         )];
         (
             key,
-            Statement {
+            BrokerStatus {
                 copies,
-                ..Statement::default()
+                ..BrokerStatus::default()
             },
         )
     }));

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use felix_catalogue::{
-    Catalogue, Census, ChangeError, Contact, Copies, CopyReport, Lead, PutStream, ShardEntry, ShardRef,
-    StreamClass, StreamSpec,
+    BrokerStatuses, Catalogue, ChangeError, Contact, Lead, PutStream, ReplicaStatus, Replicas, ShardEntry,
+    ShardRef, StreamClass, StreamSpec,
 };
 
 pub(crate) struct World(pub(crate) Catalogue);
@@ -18,9 +18,9 @@ fn contact(broker: u64) -> Contact {
 }
 
 /// What the leader says when its group has arrived.
-pub(crate) fn settled(copies: &Copies) -> CopyReport {
+pub(crate) fn settled(copies: &Replicas) -> ReplicaStatus {
     let voters = copies.wanted.map(|copy| copy.id).to_vec();
-    CopyReport {
+    ReplicaStatus {
         id: voters[0],
         changed: copies.changed,
         lead: Some(Lead {
@@ -29,7 +29,7 @@ pub(crate) fn settled(copies: &Copies) -> CopyReport {
             is_settled: true,
             ..Lead::default()
         }),
-        ..CopyReport::default()
+        ..ReplicaStatus::default()
     }
 }
 
@@ -67,7 +67,7 @@ impl World {
 
     /// Gives a volume up while no copy says anything.
     pub(crate) fn give_up(&mut self, broker: u64) -> Result<(), ChangeError> {
-        self.0.remove_lost_broker(broker, &Census::default())
+        self.0.remove_lost_broker(broker, &BrokerStatuses::default())
     }
 
     pub(crate) fn put(&mut self, class: StreamClass, shards: u16) -> Result<(), ChangeError> {
@@ -108,7 +108,7 @@ impl World {
             .collect()
     }
 
-    pub(crate) fn copies(&self, at: &ShardRef) -> Copies {
+    pub(crate) fn copies(&self, at: &ShardRef) -> Replicas {
         self.0.shard(at).unwrap().copies.clone().unwrap()
     }
 

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use felix_wire::{Batch, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
-use super::{Claim, Entry, Names, Standing};
+use super::{Claim, Entry, NamedSubscriptions, Standing};
 
 /// The key of the control record that holds names. Records with other keys are left for other uses.
 const KEY: &[u8] = b"names";
@@ -45,7 +45,7 @@ pub(super) fn changes(batch: &Batch) -> impl Iterator<Item = (SubscriptionName, 
         .map(|(name, standing)| (name, (standing != DELETED).then_some(standing)))
 }
 
-impl Names {
+impl NamedSubscriptions {
     /// Appends the table as it holds for a log that a crash cuts at `tail`.
     pub(crate) fn summarize(&self, tail: Offset, out: &mut Vec<u8>) {
         for offset in [self.controls.start, self.controls.end] {

@@ -3,11 +3,11 @@
 use felix_wire::{Batch, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
 use super::Shard;
-use crate::names::{NameRefusal, Names};
+use crate::names::{NameRefusal, NamedSubscriptions};
 
 impl Shard {
     /// The names of the shard's subscriptions.
-    pub const fn names(&self) -> &Names {
+    pub const fn names(&self) -> &NamedSubscriptions {
         &self.names
     }
 

@@ -7,7 +7,7 @@ use felix_wire::{Batch, Nanos, Offset, Term};
 
 use super::Shard;
 use crate::history::History;
-use crate::names::Names;
+use crate::names::NamedSubscriptions;
 use crate::producers::Producers;
 
 /// The tags of a summary's sections. Sections with other tags are skipped.
@@ -31,12 +31,15 @@ impl Shard {
 
     /// Knows again what a [`Self::summary`] says, and nothing else: a recovery may begin a second time.
     pub fn recall_summary(&mut self, mut summary: &[u8]) {
-        (self.producers, self.names) = (Producers::new(self.config.limits.max_producers), Names::default());
+        (self.producers, self.names) = (
+            Producers::new(self.config.limits.max_producers),
+            NamedSubscriptions::default(),
+        );
         while let Some((tag, section)) = read_section(&mut summary) {
             if tag == PRODUCERS {
                 self.producers.read_summary(section);
             } else if tag == NAMES {
-                self.names = Names::from_summary(section).unwrap_or_default();
+                self.names = NamedSubscriptions::from_summary(section).unwrap_or_default();
             }
         }
     }

@@ -8,7 +8,7 @@ use super::recall::{FORGOTTEN, NAMES, PRODUCERS, read_section, write_section};
 use super::{Shard, ShardConfig};
 use crate::history::History;
 use crate::limits::Limits;
-use crate::names::Names;
+use crate::names::NamedSubscriptions;
 use crate::producers::{Forgotten, Producers};
 
 /// What a batch means to the tables. It does not keep the records in memory.
@@ -49,19 +49,22 @@ impl Fact {
 #[derive(Clone, Debug)]
 pub struct Tables {
     producers: Producers,
-    names: Names,
+    names: NamedSubscriptions,
 }
 
 impl Tables {
     /// Reads what [`Self::summarize`] wrote. An empty summary is that of an empty log.
     pub fn from_summary(mut summary: &[u8], limits: Limits) -> Self {
-        let (mut producers, mut names) = (Producers::new(limits.max_producers), Names::default());
+        let (mut producers, mut names) = (
+            Producers::new(limits.max_producers),
+            NamedSubscriptions::default(),
+        );
         producers.forgotten = Some(Forgotten::default());
         while let Some((tag, section)) = read_section(&mut summary) {
             match tag {
                 FORGOTTEN => producers.forgotten = Some(Forgotten::from_bytes(section)),
                 PRODUCERS => producers.read_summary(section),
-                NAMES => names = Names::from_summary(section).unwrap_or_default(),
+                NAMES => names = NamedSubscriptions::from_summary(section).unwrap_or_default(),
                 _ => {}
             }
         }

@@ -32,7 +32,7 @@ pub(super) enum Pending {
 
 impl ShardLog {
     /// Has the log cut and recovered again. All that it has taken must be safe, and its note must not reach beyond the new end.
-    /// Nobody uses it until [`Owner::opened`](crate::Owner::opened), and its old readers are of no use any more.
+    /// Nobody uses it until [`LogListener::opened`](crate::Owner::opened), and its old readers are of no use any more.
     pub fn cut(self: &Arc<Self>, cut: Cut) {
         self.queues.jobs.push(Job::Cut(Arc::clone(self), cut));
     }

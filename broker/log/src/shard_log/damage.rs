@@ -8,7 +8,7 @@ use std::{
 use felix_wire::Offset;
 
 use super::ShardLog;
-use crate::{lock, notes::Note, segments::Segments};
+use crate::{lock, notes::HardState, segments::Segments};
 
 impl ShardLog {
     /// Whether there are other copies from which it can be repaired.
@@ -19,9 +19,9 @@ impl ShardLog {
     /// Has the end of an open log noted, so that a later loss of its last batches is not taken for a torn write. A replica takes
     /// its own notes.
     pub(super) fn note_end(self: &Arc<Self>) {
-        let note = Note {
+        let note = HardState {
             answered: self.segments(|segments| segments.end().offset),
-            ..Note::default()
+            ..HardState::default()
         };
         if self.owner.upgrade().is_some_and(|owner| !owner.is_replicated()) && self.note() != note {
             self.take_note(note);

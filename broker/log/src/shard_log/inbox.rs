@@ -21,7 +21,7 @@ pub enum Need {
 /// Why a log does not take a batch now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoRoom {
-    /// Room is being made. Ask again after [`Owner::room_changed`](crate::Owner::room_changed).
+    /// Room is being made. Ask again after [`LogListener::room_changed`](crate::Owner::room_changed).
     Coming,
     /// The disk is full, or the log has stalled for another lack. It tries again at each tick.
     Full,

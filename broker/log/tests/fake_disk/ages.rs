@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use felix_log::{End, Machine, Need, Owner, Recalled, Retention};
+use felix_log::{End, LogListener, Machine, Need, Recalled, Retention};
 use felix_wire::{Nanos, Offset};
 
 use crate::{
@@ -112,7 +112,7 @@ fn a_long_log_is_not_read_whole_to_find_its_age() {
 /// The owner of a log that gets its batches from another broker.
 struct Follower;
 
-impl Owner for Follower {
+impl LogListener for Follower {
     fn recall(&self, _: Recalled<'_>) {}
     fn opened(&self, _: End) {}
     fn synced_to(&self, _: Offset) {}
@@ -138,7 +138,7 @@ fn records_that_a_follower_gets_late_and_together_keep_their_ages() {
     let leader = with_record(SMALL);
     leader.machine.state().pass(3 * HOUR);
     assert!(publish(&leader, 0..1, SMALL));
-    let (shard, owner) = (&leader.shards[0], Arc::new(Follower) as Arc<dyn Owner>);
+    let (shard, owner) = (&leader.shards[0], Arc::new(Follower) as Arc<dyn LogListener>);
     let follower = Broker::new(FakeMachine::new(1), SIZES);
     follower.machine.state().pass(7 * HOUR);
     follower.volume().create(shard.key.incarnation, [0]).unwrap();

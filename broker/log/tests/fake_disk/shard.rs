@@ -9,8 +9,8 @@ use std::{
 use bytes::BytesMut;
 use felix_core::{Delivery, Effect, Limits, PublisherId, Shard, ShardConfig, Source};
 use felix_log::{
-    End, Machine, Need, NoRoom, Owner, Read, Reader, Recalled, Retention, ShardKey, ShardLog, ShardState,
-    Volume,
+    End, LogListener, Machine, Need, NoRoom, Read, Reader, Recalled, Retention, ShardKey, ShardLog,
+    ShardState, Volume,
 };
 use felix_wire::{
     AckEntry, BatchBuilder, ErrorCode, GapReason, IncomingBatch, Nanos, Offset, Origin, ProducerEpoch,
@@ -325,7 +325,7 @@ impl Served {
     }
 }
 
-impl Owner for Served {
+impl LogListener for Served {
     fn recall(&self, recalled: Recalled<'_>) {
         let core = &mut self.state().core;
         match recalled {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use felix_udp::{Sender, Train};
+use felix_udp::{GroBatch, Sender};
 use quinn_proto::{
     ConnectionError, ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint, EndpointEvent, Transmit,
     TransportErrorCode, VarInt,
@@ -115,7 +115,7 @@ impl Router {
     fn route(
         &self,
         now: Instant,
-        Train { meta, mut bytes }: Train,
+        GroBatch { meta, mut bytes }: GroBatch,
         events: &mut Vec<(ConnectionHandle, ConnectionEvent)>,
     ) {
         let mut routes = self.lock();
@@ -164,7 +164,7 @@ impl Router {
     pub(crate) fn deliver(
         &self,
         now: Instant,
-        train: Train,
+        train: GroBatch,
         events: &mut Vec<(ConnectionHandle, ConnectionEvent)>,
     ) {
         self.route(now, train, events);

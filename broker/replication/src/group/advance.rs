@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use felix_core::leader_batch;
-use felix_log::{Cut, Note};
+use felix_log::{Cut, HardState};
 use felix_wire::Batch;
 use raft::{
     INVALID_ID,
@@ -166,7 +166,7 @@ impl Group {
     /// Has a note written, unless it says nothing new.
     pub(super) fn note(&mut self, writes: &mut Writes) {
         let (raft, last) = (&self.node.raft, writes.last_note);
-        let note = Note {
+        let note = HardState {
             copy: raft.id,
             term: self.term(),
             vote: raft.vote,
@@ -178,7 +178,7 @@ impl Group {
             committed: self.outline().settled.number,
         };
         if note != last {
-            writes.push(Write::Note(note));
+            writes.push(Write::HardState(note));
         }
         if (note.term, note.vote) != (last.term, last.vote) {
             self.rounds.vote_writes = writes.given();

@@ -7,7 +7,7 @@ use felix_wire::Offset;
 use raft::eraftpb::MessageType;
 
 use super::{Group, Local};
-use crate::{CopyId, FinishedRead, LogRead, Output, read::Found};
+use crate::{FinishedRead, LogRead, Output, ReplicaId, read::Found};
 
 /// So many messages that were read may be on their way to a follower.
 const READS_IN_FLIGHT: usize = 4;
@@ -42,15 +42,15 @@ impl Group {
         )
     }
 
-    fn catch_up(&mut self, id: CopyId) -> Option<&mut CatchUp> {
+    fn catch_up(&mut self, id: ReplicaId) -> Option<&mut CatchUp> {
         Some(&mut self.lead.as_mut()?.followers.get_mut(&id)?.catch_up)
     }
 
-    fn can_wait_for(&self, follower: CopyId) -> bool {
+    fn can_wait_for(&self, follower: ReplicaId) -> bool {
         self.may_serve().is_some() && self.has_majority(|id, _| id != follower && self.has_caught_up(id))
     }
 
-    fn next_read(&self) -> Option<(CopyId, u64)> {
+    fn next_read(&self) -> Option<(ReplicaId, u64)> {
         self.followers().find_map(|(id, follower)| {
             let progress = self.node.raft.prs().get(id.0)?;
             let is_due = progress.next_idx < self.node.store().first_recent()
@@ -147,7 +147,7 @@ impl Group {
     }
 
     /// It has no answer. If it is lost, the follower refuses the next batches and gets another.
-    fn send_snapshot(&mut self, to: CopyId, base: End, skips_damage: bool, out: &mut Output) {
+    fn send_snapshot(&mut self, to: ReplicaId, base: End, skips_damage: bool, out: &mut Output) {
         let mut message = self.heartbeat(to);
         (message.head.msg_type, message.head.reject) = (MessageType::MsgSnapshot, skips_damage);
         message.summary = self.outline().snapshot(base);

@@ -8,7 +8,7 @@ use raft::{INVALID_ID, StateRole, eraftpb::MessageType};
 use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use super::{FRESH_TICKS, Group, Local};
-use crate::{Cause, CopyId, Message, Placement, placement::Contacts, status::Fitness};
+use crate::{Cause, Message, Placement, ReplicaId, placement::Contacts, status::Fitness};
 
 /// A copy waits so many ticks for each better one.
 const TURN_TICKS: u32 = 3;
@@ -22,12 +22,12 @@ pub(super) struct Election {
     /// For so many more ticks it stays true to a leader that does not claim the shard.
     trust: u32,
     /// The leader with the process of its broker, as of the last tick.
-    watched: Option<(CopyId, u64)>,
+    watched: Option<(ReplicaId, u64)>,
     /// The ticks until it stands.
     wait: u32,
     leaderless: u32,
     /// The copy to which it has left the next term.
-    yielded_to: Option<CopyId>,
+    yielded_to: Option<ReplicaId>,
     cause: Cause,
 }
 
@@ -91,7 +91,7 @@ impl Group {
             }
             let rank = |id| local.placement.rank(id);
             let is_better =
-                |id: &&CopyId| **id != leader && contacts(**id).is_some() && rank(**id) > rank(self.id());
+                |id: &&ReplicaId| **id != leader && contacts(**id).is_some() && rank(**id) > rank(self.id());
             self.election.wait =
                 TURN_TICKS * self.outline().members.voters.iter().filter(is_better).count() as u32;
             self.election.cause = Cause::Failover {
@@ -102,7 +102,7 @@ impl Group {
         let (is_able, id) = (self.can_stand(local), self.id());
         let (election, raft) = (&mut self.election, &self.node.raft);
         election.count_tick();
-        let chosen = election.yielded_to.unwrap_or(CopyId(raft.vote));
+        let chosen = election.yielded_to.unwrap_or(ReplicaId(raft.vote));
         if ![INVALID_ID, id.0].contains(&chosen.0)
             && contacts(chosen).is_none()
             && election.wait > 2 * FRESH_TICKS
@@ -127,7 +127,7 @@ impl Group {
         }
     }
 
-    fn keeps_leader(&mut self, leader: CopyId, contacts: Contacts<'_>) -> bool {
+    fn keeps_leader(&mut self, leader: ReplicaId, contacts: Contacts<'_>) -> bool {
         let (contact, term, election) = (contacts(leader), self.term(), &mut self.election);
         election.trust = election.trust.saturating_sub(1);
         let now = contact.map(|contact| (leader, contact.process));

@@ -4,7 +4,7 @@
 use raft::eraftpb::MessageType;
 
 use super::{Group, Local};
-use crate::{CopyId, Output, status::Fitness};
+use crate::{Output, ReplicaId, status::Fitness};
 
 /// A hand-over is given up after so many ticks, and the leader does not try again by itself for as many.
 const PATIENCE: u64 = 30;
@@ -13,7 +13,7 @@ const PATIENCE: u64 = 30;
 pub(super) struct HandOver {
     is_under_way: bool,
     /// `None` stands for the first copy that is ready.
-    to: Option<CopyId>,
+    to: Option<ReplicaId>,
     /// The tick at which the attempt, or the pause after it, ends.
     until: u64,
     hung_ticks: u64,
@@ -31,7 +31,7 @@ impl Group {
         self.lead.as_ref().is_some_and(|lead| lead.hand_over.is_under_way)
     }
 
-    fn successors(&self, to: Option<CopyId>, local: &Local) -> impl Iterator<Item = CopyId> {
+    fn successors(&self, to: Option<ReplicaId>, local: &Local) -> impl Iterator<Item = ReplicaId> {
         self.outline().members.voters.iter().copied().filter(move |id| {
             let is_meant = to.map_or_else(
                 || local.fitness != Fitness::Fit || local.placement.wanted.contains(id),
@@ -41,12 +41,12 @@ impl Group {
         })
     }
 
-    pub(crate) fn can_hand_over(&self, to: Option<CopyId>, local: &Local) -> bool {
+    pub(crate) fn can_hand_over(&self, to: Option<ReplicaId>, local: &Local) -> bool {
         self.successors(to, local).next().is_some()
     }
 
     /// Whether all that a copy lacks is in memory. What has to be read from the log for it may wait behind many other shards.
-    pub(crate) fn is_close_behind(&self, id: CopyId) -> bool {
+    pub(crate) fn is_close_behind(&self, id: ReplicaId) -> bool {
         self.matched(id) + 1 >= self.node.store().first_recent()
     }
 
@@ -58,7 +58,7 @@ impl Group {
             && (local.fitness != Fitness::Fit || !local.placement.wanted.contains(&self.id()))
     }
 
-    pub(crate) fn begin_hand_over(&mut self, to: Option<CopyId>) {
+    pub(crate) fn begin_hand_over(&mut self, to: Option<ReplicaId>) {
         if let Some(lead) = &mut self.lead {
             lead.hand_over = HandOver {
                 is_under_way: true,

@@ -11,7 +11,7 @@ use super::{
     hand_over::HandOver,
 };
 use crate::{
-    CopyId, Event, Members, Message, Output, Progress, Role, placement::Contacts, status::Fitness,
+    Event, Members, Message, Output, Progress, ReplicaId, Role, placement::Contacts, status::Fitness,
     store::entry,
 };
 
@@ -20,7 +20,7 @@ const MARK_TICKS: u64 = 10;
 
 #[derive(Default)]
 pub(super) struct Lead {
-    pub(super) followers: BTreeMap<CopyId, Follower>,
+    pub(super) followers: BTreeMap<ReplicaId, Follower>,
     /// What was committed at the last two marks, the older first.
     marks: [u64; 2],
     pub(super) hand_over: HandOver,
@@ -61,7 +61,7 @@ impl Group {
         }
     }
 
-    pub(super) fn followers(&self) -> impl Iterator<Item = (CopyId, &Follower)> {
+    pub(super) fn followers(&self) -> impl Iterator<Item = (ReplicaId, &Follower)> {
         self.lead
             .iter()
             .flat_map(|lead| &lead.followers)
@@ -69,14 +69,14 @@ impl Group {
     }
 
     /// Whether this leader and such followers can decide.
-    pub(super) fn has_majority(&self, counts: impl Fn(CopyId, &Follower) -> bool) -> bool {
+    pub(super) fn has_majority(&self, counts: impl Fn(ReplicaId, &Follower) -> bool) -> bool {
         let follower = |id| self.lead.as_ref()?.followers.get(&id);
         self.outline()
             .members
             .are_majority(|id| follower(id).is_none_or(|follower| counts(id, follower)))
     }
 
-    pub(super) fn matched(&self, id: CopyId) -> u64 {
+    pub(super) fn matched(&self, id: ReplicaId) -> u64 {
         self.node.raft.prs().get(id.0).map_or(0, |copy| copy.matched)
     }
 
@@ -156,7 +156,7 @@ impl Group {
         })
     }
 
-    pub(super) fn heartbeat(&self, to: CopyId) -> Message {
+    pub(super) fn heartbeat(&self, to: ReplicaId) -> Message {
         let mut message = self.message_to(to, MessageType::MsgHeartbeat);
         message.head.commit = self.matched(to).min(self.node.raft.raft_log.committed);
         message
@@ -197,7 +197,7 @@ impl Group {
         true
     }
 
-    pub(super) fn has_caught_up(&self, id: CopyId) -> bool {
+    pub(super) fn has_caught_up(&self, id: ReplicaId) -> bool {
         self.lead.as_ref().is_some_and(|lead| {
             lead.followers
                 .get(&id)

@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use felix_log::{Cut, End, Note};
+use felix_log::{Cut, End, HardState};
 use felix_wire::{IncomingBatch, Offset, Term};
 
 use super::{Replica, Stage};
@@ -10,7 +10,7 @@ use crate::{
     Event, Members, Message, Output, Role, group::Group, outline::Outline, status::Fitness, writes::Write,
 };
 
-pub(super) const LOST: u64 = Note::LOST;
+pub(super) const LOST: u64 = HardState::LOST;
 /// A forced group skips so many terms, and 2^32 offsets so many times. The lost copies cannot have been that far ahead.
 const SKIPPED_TERMS: u64 = 1 << 20;
 const LOSS_BATCHES: usize = 16;
@@ -70,7 +70,9 @@ impl Replica {
         } else if note.copy < id.0 && self.local.placement.forced == Some(id) {
             self.found_anew();
         } else if note.copy == 0 && is_whole && end.number == 0 {
-            self.local.writes.push(Write::Note(Note { copy: id.0, ..note }));
+            self.local
+                .writes
+                .push(Write::HardState(HardState { copy: id.0, ..note }));
         } else if [0, id.0].contains(&note.copy) {
             self.give_up(out);
         } else {
@@ -81,7 +83,7 @@ impl Replica {
     fn give_up(&mut self, out: &mut Output) {
         self.leave(Role::Lost);
         let writes = &mut self.local.writes;
-        writes.push(Write::Note(Note {
+        writes.push(Write::HardState(HardState {
             copy: self.local.placement.id.0,
             committed: LOST,
             ..writes.last_note
@@ -95,16 +97,16 @@ impl Replica {
         // Otherwise the catalogue is older than the files.
         if former.copy < copy {
             self.begin_log(
-                Note {
+                HardState {
                     committed: LOST,
                     ..former
                 },
                 Offset::ZERO,
                 Cut::All(End::default(), Vec::new()),
             );
-            self.local.writes.push(Write::Note(Note {
+            self.local.writes.push(Write::HardState(HardState {
                 copy,
-                ..Note::default()
+                ..HardState::default()
             }));
         }
     }
@@ -127,11 +129,11 @@ impl Replica {
         }
     }
 
-    fn begin_log(&mut self, note: Note, base: Offset, cut: Cut) {
+    fn begin_log(&mut self, note: HardState, base: Offset, cut: Cut) {
         self.leave(Role::Opening);
         let writes = &mut self.local.writes;
         writes.drop_waiting();
-        writes.push(Write::Note(Note {
+        writes.push(Write::HardState(HardState {
             answered: note.answered.min(base),
             ..note
         }));
@@ -158,7 +160,7 @@ impl Replica {
         }
         let end = outline.end();
         local.writes.push(Write::Barrier);
-        local.writes.push(Write::Note(Note {
+        local.writes.push(Write::HardState(HardState {
             copy: local.placement.id.0,
             term,
             vote: 0,

@@ -1,4 +1,4 @@
-//! What a copy hears from its log. The broker's [`Owner`](felix_log::Owner) passes each call on to the method of the same name.
+//! What a copy hears from its log. The broker's [`LogListener`](felix_log::Owner) passes each call on to the method of the same name.
 
 use bytes::Buf;
 use felix_core::Effect;

@@ -5,7 +5,7 @@ use felix_log::{Need, NoRoom};
 use felix_wire::{Batch, ErrorCode, IncomingBatch, Nanos, Term};
 
 use super::{Replica, Stage};
-use crate::{CopyId, Event, Output, group::Group};
+use crate::{Event, Output, ReplicaId, group::Group};
 
 impl Replica {
     /// The term in which it takes clients, if it does.
@@ -71,7 +71,7 @@ impl Replica {
     }
 
     /// Begins to make this copy, or any, the leader. Says whether one has caught up. It gives up after 3 s.
-    pub fn hand_over(&mut self, to: Option<CopyId>, out: &mut Output) -> bool {
+    pub fn hand_over(&mut self, to: Option<ReplicaId>, out: &mut Output) -> bool {
         let has_begun = self.begin_hand_over(to, out);
         self.advance(out);
         has_begun
@@ -82,7 +82,7 @@ impl Replica {
         self.group().is_some_and(Group::hands_over)
     }
 
-    fn begin_hand_over(&mut self, to: Option<CopyId>, out: &mut Output) -> bool {
+    fn begin_hand_over(&mut self, to: Option<ReplicaId>, out: &mut Output) -> bool {
         let Stage::Member(group) = &mut self.stage else {
             return false;
         };

@@ -7,7 +7,7 @@ use std::{
 
 use felix_core::ShardConfig;
 use felix_log::{Sizes, Volume, VolumeConfig, is_lack};
-use felix_replication::{Commons, Contact, Limits, ReplicaConfig};
+use felix_replication::{Contact, Limits, ReplicaConfig, ReplicationBudget};
 use felix_wire::{Nanos, Reached, Term};
 
 use crate::{copy::Copy, machine::FakeMachine, model::Shard};
@@ -28,7 +28,7 @@ pub(crate) struct Pulse {
 pub(crate) struct Process {
     id: u64,
     pub(crate) volume: Volume,
-    pub(crate) commons: Arc<Commons>,
+    pub(crate) commons: Arc<ReplicationBudget>,
     pub(crate) copies: BTreeMap<usize, Arc<Copy>>,
     pub(crate) pulses: BTreeMap<usize, Pulse>,
     /// The living processes and their claims at the last tick.
@@ -50,7 +50,7 @@ impl Process {
         Some(Self {
             id,
             volume: Volume::new(config).ok()?,
-            commons: Commons::new(limits),
+            commons: ReplicationBudget::new(limits),
             copies: BTreeMap::new(),
             pulses: BTreeMap::new(),
             known: Vec::new(),

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use felix_log::{End, Owner, Read, Reader, Recalled, ShardLog, ShardState, Volume};
-use felix_replication::{Contact, CopyId, Output, Placement, Replica, ReplicaConfig, Role};
+use felix_log::{End, LogListener, Read, Reader, Recalled, ShardLog, ShardState, Volume};
+use felix_replication::{Contact, Output, Placement, Replica, ReplicaConfig, ReplicaId, Role};
 use felix_wire::{GapReason, Nanos, Offset};
 
 use crate::model::Shard;
@@ -68,7 +68,7 @@ impl Copy {
     }
 
     /// Leaves out the ticks that [`Replica::rests`] says it can do without, as a broker does.
-    pub(crate) fn tick(&self, now: Nanos, has_news: bool, contact: impl Fn(CopyId) -> Option<Contact>) {
+    pub(crate) fn tick(&self, now: Nanos, has_news: bool, contact: impl Fn(ReplicaId) -> Option<Contact>) {
         let State {
             replica, out, rested, ..
         } = &mut *self.state();
@@ -115,7 +115,7 @@ impl Copy {
     }
 }
 
-impl Owner for Copy {
+impl LogListener for Copy {
     fn recall(&self, recalled: Recalled<'_>) {
         self.state().replica.recall(recalled);
     }

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes};
 use crc_fast::CrcAlgorithm;
-use felix_replication::{CopyId, Message, Role};
+use felix_replication::{Message, ReplicaId, Role};
 use felix_wire::Offset;
 
 use crate::{
@@ -59,7 +59,7 @@ fn a_diverged_copy_leaves_its_group_and_keeps_its_files() {
             acks,
             "one disk has acknowledged a batch"
         );
-        assert_eq!(shard.diverged, [CopyId(1)]);
+        assert_eq!(shard.diverged, [ReplicaId(1)]);
         let replica = &copy.state().replica;
         assert_eq!(
             (replica.status().role, replica.settled()),
@@ -76,7 +76,7 @@ fn a_diverged_copy_is_filled_anew_once_its_folder_is_gone() {
     cluster.run_until("the divergence", |cluster| !cluster.shards[0].diverged.is_empty());
     cluster.kill(0, None, 0);
     cluster.brokers[0].machine = FakeMachine::new(2);
-    cluster.shards[0].harmed = Some(CopyId(1));
+    cluster.shards[0].harmed = Some(ReplicaId(1));
     cluster.check_history();
     assert_eq!(cluster.counts.lost_copies, 1);
 }
@@ -111,6 +111,6 @@ fn a_leader_does_not_count_a_diverged_follower_that_does_not_notice() {
             acks,
             "one disk has acknowledged a batch"
         );
-        assert_eq!(shard.diverged, [CopyId(1)]);
+        assert_eq!(shard.diverged, [ReplicaId(1)]);
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use felix_log::{Retention, ShardKey};
-use felix_replication::{Cause, CopyId, Placement};
+use felix_replication::{Cause, Placement, ReplicaId};
 use felix_wire::{Batch, Incarnation, Offset, ShardId, Term};
 
 use crate::producer::{Outcomes, Producer, label_of};
@@ -35,14 +35,14 @@ pub(crate) struct Shard {
     pub(crate) retention: Retention,
     pub(crate) may_have_gaps: bool,
     pub(crate) may_diverge: bool,
-    pub(crate) wanted: BTreeSet<CopyId>,
+    pub(crate) wanted: BTreeSet<ReplicaId>,
     /// The brokers of the wanted copies, and of those that are leaving.
-    pub(crate) placed: BTreeMap<CopyId, usize>,
-    pub(crate) forced: Option<CopyId>,
+    pub(crate) placed: BTreeMap<ReplicaId, usize>,
+    pub(crate) forced: Option<ReplicaId>,
     /// The copy that may have lost something, until it has read all again or another one votes in its place.
-    pub(crate) harmed: Option<CopyId>,
+    pub(crate) harmed: Option<ReplicaId>,
     /// The new id of a copy that was lost to a distrusted note, until that note is known to be replaced on the disk.
-    pub(crate) successor: Option<CopyId>,
+    pub(crate) successor: Option<ReplicaId>,
     ids: u64,
     pub(crate) producers: [Producer; 2],
     /// Every batch that was read.
@@ -50,17 +50,17 @@ pub(crate) struct Shard {
     pub(crate) outcomes: Outcomes,
     /// The stored position of the name, and the term of the leader that had it.
     pub(crate) position: (Term, Option<Offset>),
-    pub(crate) leaders: BTreeMap<Term, CopyId>,
+    pub(crate) leaders: BTreeMap<Term, ReplicaId>,
     pub(crate) causes: Vec<Cause>,
     /// The copies that were found to have committed other batches than their leader.
-    pub(crate) diverged: Vec<CopyId>,
-    votes: BTreeMap<(CopyId, Term), CopyId>,
+    pub(crate) diverged: Vec<ReplicaId>,
+    votes: BTreeMap<(ReplicaId, Term), ReplicaId>,
 }
 
 impl Shard {
     pub(crate) fn new(number: usize, brokers: usize) -> Self {
         let placed: BTreeMap<_, _> = (0..3)
-            .map(|copy| (CopyId(copy as u64 + 1), (number + copy) % brokers))
+            .map(|copy| (ReplicaId(copy as u64 + 1), (number + copy) % brokers))
             .collect();
         Self {
             number,
@@ -98,7 +98,7 @@ impl Shard {
         (self.retention.bytes, self.may_have_gaps) = (Some(2000), true);
     }
 
-    pub(crate) fn copy_on(&self, broker: usize) -> Option<CopyId> {
+    pub(crate) fn copy_on(&self, broker: usize) -> Option<ReplicaId> {
         self.placed
             .iter()
             .find(|(_, on)| **on == broker)
@@ -110,7 +110,7 @@ impl Shard {
             id: self.copy_on(broker)?,
             wanted: self.wanted.clone(),
             preferred: *self.wanted.first()?,
-            highest: CopyId(self.ids),
+            highest: ReplicaId(self.ids),
             forced: self.forced,
         })
     }
@@ -121,8 +121,8 @@ impl Shard {
 
     pub(crate) fn add_copy(&mut self, broker: usize) {
         self.ids += 1;
-        self.wanted.insert(CopyId(self.ids));
-        self.placed.insert(CopyId(self.ids), broker);
+        self.wanted.insert(ReplicaId(self.ids));
+        self.placed.insert(ReplicaId(self.ids), broker);
     }
 
     /// Wants a leaving copy again, in the place of the newest one.
@@ -136,7 +136,7 @@ impl Shard {
     }
 
     /// A distrusted note names no copy. If a restart finds it still there, the same damage costs the new id too.
-    pub(crate) fn report_loss(&mut self, lost: CopyId, is_distrusted: bool) {
+    pub(crate) fn report_loss(&mut self, lost: ReplicaId, is_distrusted: bool) {
         if is_distrusted && self.successor == Some(lost) {
             self.harmed = Some(lost);
         }
@@ -145,7 +145,7 @@ impl Shard {
         self.successor = self.copy_on(broker).filter(|_| is_distrusted);
     }
 
-    pub(crate) fn replace(&mut self, lost: CopyId) {
+    pub(crate) fn replace(&mut self, lost: ReplicaId) {
         assert_eq!(
             self.harmed,
             Some(lost),
@@ -158,7 +158,7 @@ impl Shard {
         }
     }
 
-    pub(crate) fn voted(&mut self, voter: CopyId, (term, chosen): (Term, CopyId)) {
+    pub(crate) fn voted(&mut self, voter: ReplicaId, (term, chosen): (Term, ReplicaId)) {
         assert_eq!(
             *self.votes.entry((voter, term)).or_insert(chosen),
             chosen,
@@ -166,7 +166,7 @@ impl Shard {
         );
     }
 
-    pub(crate) fn leads(&mut self, id: CopyId, term: Term) {
+    pub(crate) fn leads(&mut self, id: ReplicaId, term: Term) {
         assert_eq!(
             *self.leaders.entry(term).or_insert(id),
             id,

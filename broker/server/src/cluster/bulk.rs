@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use anyhow::{Context, ensure};
-use felix_catalogue_raft::Mark;
+use felix_catalogue_raft::SyncCounter;
 use felix_quic::{Connection, RecvStream, SendStream};
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time};
@@ -117,7 +117,7 @@ impl Cluster {
             "this broker does not serve the transfer"
         );
         ensure!(
-            !self.catalogue().has_removed(from) && self.peers.hear(from, Mark { run, syncs }),
+            !self.catalogue().has_removed(from) && self.peers.hear(from, SyncCounter { run, syncs }),
             "the sender is not known"
         );
         connection.set_receive_window(STREAM_WINDOW.into());

@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use felix_catalogue::{Catalogue, Census, REPLICATION_LEVEL, Statement, Store as _};
+use felix_catalogue::{BrokerStatus, BrokerStatuses, Catalogue, REPLICATION_LEVEL, Store as _};
 use futures::future::join_all;
 use tokio::time;
 
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     process::broker::Broker,
-    shards::{catalogue::CatalogueError, copies::Copies},
+    shards::{catalogue::CatalogueError, copies::LocalReplicas},
 };
 
 /// A shard that still has a majority elects a leader within this time.
@@ -84,30 +84,33 @@ impl Cluster {
         self.statement(broker).whole_shards() + others.into_iter().flatten().sum::<usize>()
     }
 
-    pub(super) fn statement(&self, broker: &Broker) -> Statement {
-        Statement {
+    pub(super) fn statement(&self, broker: &Broker) -> BrokerStatus {
+        BrokerStatus {
             is_stopping: self.is_stopping.load(Relaxed),
-            copies: broker.catalogue.streams().copy_reports(Copies::all),
+            copies: broker.catalogue.streams().copy_reports(LocalReplicas::all),
         }
     }
 
     /// The statements of the brokers that serve and have caught up with `catalogue`.
-    pub(crate) async fn census(&self, broker: &Broker, catalogue: &Catalogue) -> Census {
+    pub(crate) async fn census(&self, broker: &Broker, catalogue: &Catalogue) -> BrokerStatuses {
         let version = catalogue.version();
         let asked = self.serving().into_iter().map(|key| async move {
             let statement = if key == self.key {
                 self.statement(broker)
             } else if self.peers.level(key)? >= REPLICATION_LEVEL {
-                self.peers.ask(key, &Request::Statement { version }).await?.ok()?
+                self.peers
+                    .ask(key, &Request::BrokerStatus { version })
+                    .await?
+                    .ok()?
             } else {
                 self.peers
                     .ask::<()>(key, &Request::Follow { version })
                     .await?
                     .ok()?;
-                Statement::default()
+                BrokerStatus::default()
             };
             Some((key, statement))
         });
-        Census::new(join_all(asked).await.into_iter().flatten())
+        BrokerStatuses::new(join_all(asked).await.into_iter().flatten())
     }
 }

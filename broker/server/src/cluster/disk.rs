@@ -7,7 +7,7 @@ use std::{
 };
 
 use felix_catalogue::{Catalogue, FileStore, OpenError, refill_reserve, with_reserve};
-use felix_catalogue_raft::{FileError, Log, Witness};
+use felix_catalogue_raft::{FileError, Log, RollbackDetector};
 
 use super::store::Replica;
 use crate::process::{
@@ -29,7 +29,7 @@ pub(crate) struct Disk {
 /// What a broker finds at its start.
 pub(crate) struct Kept {
     pub(super) log: Log<Replica>,
-    pub(super) witness: Witness,
+    pub(super) witness: RollbackDetector,
     /// Whether the file of marks was read. Otherwise `witness` is empty.
     pub(super) has_marks: bool,
     pub(super) prepared: u64,
@@ -106,8 +106,8 @@ impl Disk {
     }
 
     /// `None` if the file is missing or damaged. That does not end the start, since the directory may have the only copy of healthy logs.
-    fn read_marks(&self) -> Result<Option<Witness>, StartError> {
-        let marks = self.read(MARKS, |bytes| match Witness::decode(bytes) {
+    fn read_marks(&self) -> Result<Option<RollbackDetector>, StartError> {
+        let marks = self.read(MARKS, |bytes| match RollbackDetector::decode(bytes) {
             Err(FileError::Damaged) => Ok(None),
             decoded => decoded.map(Some),
         });
@@ -158,7 +158,7 @@ impl Disk {
     }
 
     /// The reserve is left for the change of the catalogue that frees a full disk.
-    pub(super) fn write_marks(&self, witness: &Witness) -> io::Result<()> {
+    pub(super) fn write_marks(&self, witness: &RollbackDetector) -> io::Result<()> {
         files::write_atomic(
             &self.data_dir.join(CLUSTER).join(MARKS),
             &witness.encode(),

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a target fails by panicking")]
 
 use felix_catalogue::Catalogue;
-use felix_catalogue_raft::{Document, Group, Log, Witness};
+use felix_catalogue_raft::{Document, Group, Log, RollbackDetector};
 
 use super::{messages::MESSAGES, protocol::Pulse, store::Replica, traffic::frames::Splitter};
 
@@ -58,8 +58,8 @@ fn files(input: &[u8]) {
     if let Ok(log) = Log::<Replica>::decode(&file) {
         log.newest_document();
     }
-    if let Ok(marks) = Witness::decode(&file) {
-        assert_eq!(Witness::decode(&marks.encode()), Ok(marks));
+    if let Ok(marks) = RollbackDetector::decode(&file) {
+        assert_eq!(RollbackDetector::decode(&marks.encode()), Ok(marks));
     }
 }
 

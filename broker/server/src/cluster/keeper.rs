@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use felix_catalogue::{Catalogue, Contact, SwapError};
-use felix_catalogue_raft::{Group, Halt, Witness};
+use felix_catalogue_raft::{Group, Halt, RollbackDetector};
 use tokio::{
     sync::{oneshot, watch},
     time,
@@ -202,7 +202,7 @@ struct Thread {
     /// How many syncs of this process's logs `marks` counts.
     log_syncs: u64,
     /// What the file of marks holds.
-    marks: Witness,
+    marks: RollbackDetector,
     has_written: bool,
     /// Turns the number of a read into a ticket that no other process uses.
     ticket_mask: u64,

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
-use felix_catalogue_raft::Mark;
+use felix_catalogue_raft::SyncCounter;
 use felix_quic::{Connection, Incoming, RecvStream, SendStream, VarInt};
 use felix_wire::ErrorCode;
 use serde_json::{Value, json};
@@ -207,7 +207,7 @@ impl Host {
             ensure!(
                 cluster.peers.hear(
                     key,
-                    Mark {
+                    SyncCounter {
                         run: other.run,
                         syncs
                     }
@@ -233,7 +233,7 @@ impl Host {
         let (syncs, request) = protocol::read(&mut recv, MAX_REQUEST_BYTES).await?;
         ensure!(self.cluster.peers.hear(
             key,
-            Mark {
+            SyncCounter {
                 run: other.run,
                 syncs
             }
@@ -293,7 +293,7 @@ impl Host {
                     .await
                     .map(Value::from);
             }
-            Request::Statement { version } => {
+            Request::BrokerStatus { version } => {
                 self.cluster
                     .until_followed(version)
                     .await

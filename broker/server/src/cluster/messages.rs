@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_catalogue::{Catalogue, Change, Statement};
+use felix_catalogue::{BrokerStatus, Catalogue, Change};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -28,7 +28,7 @@ pub(super) const MESSAGES: &[(&str, Rewrite)] = &[
     ("EmptyAnswer", rewrite::<Answer<()>>),
     ("NumberAnswer", rewrite::<Answer<u64>>),
     ("TracesAnswer", rewrite::<Answer<BTreeMap<usize, Trace>>>),
-    ("StatementAnswer", rewrite::<Answer<Statement>>),
+    ("StatementAnswer", rewrite::<Answer<BrokerStatus>>),
     ("ClientsAnswer", rewrite::<Answer<ClientsReport>>),
     ("TroublesAnswer", rewrite::<Answer<Troubles>>),
     ("ShardsAnswer", rewrite::<Answer<ShardsView>>),

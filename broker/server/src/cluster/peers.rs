@@ -10,7 +10,7 @@ use std::{
 };
 
 use felix_catalogue::Catalogue;
-use felix_catalogue_raft::{Mark, Witness};
+use felix_catalogue_raft::{RollbackDetector, SyncCounter};
 use felix_quic::{Connection, VarInt};
 use felix_wire::ErrorCode;
 use futures::future::join_all;
@@ -48,7 +48,7 @@ pub(crate) struct Peers {
 
 #[derive(Default)]
 struct State {
-    witness: Witness,
+    witness: RollbackDetector,
     links: HashMap<u64, Link>,
     greetings: HashMap<u64, Greeting>,
     /// The rounds since each was heard. They are counted and not read from the clock, so that a pause of this broker counts as one.
@@ -58,7 +58,7 @@ struct State {
 }
 
 impl Peers {
-    pub(super) fn new(witness: Witness, own_syncs: u64) -> Self {
+    pub(super) fn new(witness: RollbackDetector, own_syncs: u64) -> Self {
         Self {
             state: Mutex::new(State {
                 witness,
@@ -77,7 +77,7 @@ impl Peers {
         self.own_syncs.store(syncs, Relaxed);
     }
 
-    pub(super) fn witness(&self) -> Witness {
+    pub(super) fn witness(&self) -> RollbackDetector {
         self.lock().witness.clone()
     }
 
@@ -104,7 +104,7 @@ impl Peers {
         let mut state = self.lock();
         state.witness.meet(
             key,
-            Mark {
+            SyncCounter {
                 run: other.run,
                 syncs: other.syncs_at_start,
             },
@@ -122,7 +122,7 @@ impl Peers {
     }
 
     /// Notes a sign of life. Returns false if another process has taken the sender's place.
-    pub(super) fn hear(&self, key: u64, mark: Mark) -> bool {
+    pub(super) fn hear(&self, key: u64, mark: SyncCounter) -> bool {
         let mut state = self.lock();
         let counts = state.witness.hear(key, mark);
         if counts {

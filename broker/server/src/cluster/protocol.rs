@@ -87,7 +87,7 @@ pub(crate) enum Request {
     },
     Admin(Question),
     /// Asks a broker about its copies. It is answered when this version of the catalogue is in force.
-    Statement {
+    BrokerStatus {
         version: u64,
     },
     /// Asks how many of the quorum shards that a broker leads have all their copies.

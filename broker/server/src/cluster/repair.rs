@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     process::broker::Broker,
-    shards::{copies::LocalCopy, storage},
+    shards::{copies::LocalReplica, storage},
 };
 
 /// The time between two looks for damage.
@@ -61,7 +61,7 @@ pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
 struct Repair<'a> {
     cluster: &'a Cluster,
     broker: &'a Broker,
-    copy: &'a LocalCopy,
+    copy: &'a LocalReplica,
     /// The brokers that were asked. One that has failed to answer has `None`.
     donors: BTreeMap<u64, Option<(SendStream, RecvStream)>>,
 }

@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{Cluster, full_targets::FullTargets};
-use crate::{process::broker::Broker, shards::copies::Copies};
+use crate::{process::broker::Broker, shards::copies::LocalReplicas};
 
 /// What happens within this time goes into one change.
 const ROUND: Duration = Duration::from_millis(250);
@@ -100,11 +100,11 @@ async fn find_full_targets(cluster: &Cluster, broker: &Broker, full: &watch::Sen
 async fn tell_of_copies(cluster: &Cluster, broker: &Broker) {
     loop {
         let catalogue = cluster.catalogue();
-        let (round, copies): (_, fn(&Copies) -> _) = if catalogue.moving_shards() > 0 {
-            (ROUND, Copies::all)
+        let (round, copies): (_, fn(&LocalReplicas) -> _) = if catalogue.moving_shards() > 0 {
+            (ROUND, LocalReplicas::all)
         } else {
             // A lost copy does not rest.
-            (IDLE_ROUND, Copies::awake)
+            (IDLE_ROUND, LocalReplicas::awake)
         };
         let mut reports = broker.catalogue.streams().copy_reports(copies);
         reports.retain(|(at, report)| catalogue.is_news(at, report));

@@ -48,7 +48,7 @@ use crate::{
     process::tls::{self, CA_FILE, Certificate, CertificateFiles, TlsError},
     process::upkeep,
     shards::catalogue::{CatalogueError, CatalogueService},
-    shards::copies::{Copies, Outlets, Reads},
+    shards::copies::{LocalReplicas, Outlets, Reads},
     shards::disk_reads::DiskReads,
     shards::memory_account::MemoryAccount,
     shards::names,
@@ -477,7 +477,7 @@ async fn assemble(
     let key = cluster.as_ref().map_or(0, |cluster| cluster.key);
     let pace = Arc::new(Pace::new(settings.catch_up_bytes_per_second.0));
     let copies = cluster.as_ref().map(|cluster| {
-        Copies::start(Outlets {
+        LocalReplicas::start(Outlets {
             broker: key,
             traffic: Arc::clone(&cluster.traffic),
             reads: Reads::new(background.clone(), Arc::clone(&pace), memory.clone()),

@@ -22,12 +22,12 @@ use std::{
 use bytes::Bytes;
 use felix_catalogue::{Catalogue, ShardRef};
 use felix_log::{ShardKey, Volume};
-use felix_replication::{Commons, Limits, Message};
+use felix_replication::{Limits, Message, ReplicationBudget};
 use felix_wire::{Incarnation, Offset, ShardId};
 
 use crate::{cluster::traffic::Listener, process::fatal, shards::storage::parse};
 use homing::Turns;
-pub(crate) use local::{LocalCopy, Member};
+pub(crate) use local::{LocalReplica, Member};
 pub(crate) use outlets::Outlets;
 pub(crate) use reads::Reads;
 use rest::{Alarm, Awake};
@@ -37,12 +37,12 @@ use roster::Roster;
 /// wait for it: rings give way, and publishers wait.
 const REPLICATION_PART: u64 = 3;
 
-type Table = BTreeMap<ShardKey, Arc<LocalCopy>>;
+type Table = BTreeMap<ShardKey, Arc<LocalReplica>>;
 
-pub(crate) struct Copies {
+pub(crate) struct LocalReplicas {
     table: RwLock<Table>,
     outlets: Arc<Outlets>,
-    commons: Arc<Commons>,
+    commons: Arc<ReplicationBudget>,
     /// What the memory account counts for the commons.
     counted: AtomicU64,
     alarm: Alarm,
@@ -50,12 +50,12 @@ pub(crate) struct Copies {
     is_stopping: AtomicBool,
 }
 
-impl Copies {
+impl LocalReplicas {
     /// Begins to listen to the peers, without any copies yet.
     pub(crate) fn start(outlets: Outlets) -> Arc<Self> {
         let copies = Arc::new(Self {
             table: RwLock::default(),
-            commons: Commons::new(Limits::new(outlets.memory.budget() / REPLICATION_PART)),
+            commons: ReplicationBudget::new(Limits::new(outlets.memory.budget() / REPLICATION_PART)),
             outlets: Arc::new(outlets),
             counted: AtomicU64::new(0),
             alarm: Alarm::default(),
@@ -66,22 +66,22 @@ impl Copies {
         copies
     }
 
-    pub(crate) fn get(&self, key: ShardKey) -> Option<Arc<LocalCopy>> {
+    pub(crate) fn get(&self, key: ShardKey) -> Option<Arc<LocalReplica>> {
         self.table().get(&key).cloned()
     }
 
-    pub(crate) fn all(&self) -> Vec<Arc<LocalCopy>> {
+    pub(crate) fn all(&self) -> Vec<Arc<LocalReplica>> {
         self.table().values().cloned().collect()
     }
 
     /// All but those that have rested for a second, as idle members of their groups.
-    pub(crate) fn awake(&self) -> Vec<Arc<LocalCopy>> {
+    pub(crate) fn awake(&self) -> Vec<Arc<LocalReplica>> {
         let (keys, table) = (self.awake.keys(), self.table());
         keys.iter().filter_map(|key| table.get(key).cloned()).collect()
     }
 
     /// The copies of one stream, in the order of their shards.
-    pub(crate) fn of(&self, incarnation: Incarnation) -> Vec<Arc<LocalCopy>> {
+    pub(crate) fn of(&self, incarnation: Incarnation) -> Vec<Arc<LocalReplica>> {
         let key = |number| ShardKey {
             incarnation,
             shard: ShardId(number),
@@ -132,7 +132,7 @@ impl Copies {
                     Some(copy) => copy.place(roster),
                     None => {
                         let shard = (key, ShardRef::new(name, stream, number), floor(key));
-                        self.add(LocalCopy::open(self, volume, shard, &stream.spec, roster));
+                        self.add(LocalReplica::open(self, volume, shard, &stream.spec, roster));
                     }
                 }
             }
@@ -147,7 +147,7 @@ impl Copies {
         }
     }
 
-    fn add(&self, copy: Arc<LocalCopy>) {
+    fn add(&self, copy: Arc<LocalReplica>) {
         self.table_mut().insert(copy.key, Arc::clone(&copy));
         if self.is_stopping.load(SeqCst) {
             copy.retire();
@@ -163,7 +163,7 @@ impl Copies {
     }
 }
 
-impl Listener for Copies {
+impl Listener for LocalReplicas {
     fn receive(&self, from: u64, messages: &mut dyn Iterator<Item = Bytes>) -> anyhow::Result<()> {
         for mut bytes in messages {
             let message = Message::decode(&mut bytes)?;

@@ -10,7 +10,7 @@ use felix_log::ShardLog;
 /// Where the batches of a shard are made safe.
 ///
 /// The shard hands batches over while it is locked, so a log takes them without waiting. One that answers later does so from a
-/// thread of its own, to the shard as its [`Owner`](felix_log::Owner).
+/// thread of its own, to the shard as its [`LogListener`](felix_log::Owner).
 #[derive(Clone, Debug)]
 pub(crate) enum Log {
     /// That of a memory stream: a batch is safe as soon as it lies in the ring.

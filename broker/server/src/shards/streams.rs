@@ -7,13 +7,13 @@ use std::{
     sync::{Arc, Mutex, RwLock},
 };
 
-use felix_catalogue::{Catalogue, CopyReport, ShardEntry, ShardRef, SlowSubscriberPolicy};
+use felix_catalogue::{Catalogue, ReplicaStatus, ShardEntry, ShardRef, SlowSubscriberPolicy};
 use felix_wire::{StreamClass, StreamName};
 
 use crate::{
     process::fatal,
     process::metrics,
-    shards::copies::{Copies, LocalCopy},
+    shards::copies::{LocalReplica, LocalReplicas},
     shards::log::Log,
     shards::memory_account::{Holder, MemoryAccount},
     shards::storage::Storage,
@@ -35,7 +35,7 @@ pub(crate) struct LiveStreams {
     /// That of the memory streams which are yet to begin.
     log: Mutex<Log>,
     storage: Arc<Storage>,
-    copies: Option<Arc<Copies>>,
+    copies: Option<Arc<LocalReplicas>>,
     memory: MemoryAccount,
 }
 
@@ -53,20 +53,20 @@ impl LiveStreams {
     }
 
     /// A broker with peers also has copies of quorum shards.
-    pub(crate) fn with_copies(self, copies: Option<Arc<Copies>>) -> Self {
+    pub(crate) fn with_copies(self, copies: Option<Arc<LocalReplicas>>) -> Self {
         Self { copies, ..self }
     }
 
     /// `None` for a broker without peers.
-    pub(crate) fn copies(&self) -> Option<&Copies> {
+    pub(crate) fn copies(&self) -> Option<&LocalReplicas> {
         self.copies.as_deref()
     }
 
     /// What the chosen copies on this broker say about themselves.
     pub(crate) fn copy_reports(
         &self,
-        choose: fn(&Copies) -> Vec<Arc<LocalCopy>>,
-    ) -> Vec<(ShardRef, CopyReport)> {
+        choose: fn(&LocalReplicas) -> Vec<Arc<LocalReplica>>,
+    ) -> Vec<(ShardRef, ReplicaStatus)> {
         let chosen = self.copies.iter().flat_map(|copies| choose(copies));
         chosen
             .filter_map(|copy| Some((copy.name.clone(), copy.report()?)))
@@ -202,7 +202,7 @@ impl LiveStreams {
         live.values()
             .flat_map(|stream| stream.shards())
             .map(|(_, shard)| shard.bytes_beside_ring())
-            .chain(self.copies().map(Copies::held_bytes))
+            .chain(self.copies().map(LocalReplicas::held_bytes))
             .sum()
     }
 

@@ -4,7 +4,7 @@ use std::{future::poll_fn, sync::Arc};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use felix_catalogue_raft::Mark;
+use felix_catalogue_raft::SyncCounter;
 use felix_quic::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
 use felix_wire::ErrorCode;
 use tokio::task;
@@ -117,7 +117,10 @@ impl Inlet {
     }
 
     fn hear(&self, syncs: u64) -> anyhow::Result<()> {
-        let counts = self.traffic.peers.hear(self.peer, Mark { run: self.run, syncs });
+        let counts = self
+            .traffic
+            .peers
+            .hear(self.peer, SyncCounter { run: self.run, syncs });
         ensure!(counts, "another process has this id now");
         Ok(())
     }

@@ -9,17 +9,17 @@ mod owner;
 use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use felix_catalogue::{CopyReport, ShardRef, StreamSpec};
+use felix_catalogue::{ReplicaStatus, ShardRef, StreamSpec};
 use felix_core::{Limits, ShardConfig};
 use felix_log::{ShardKey, ShardLog, Volume};
 use felix_replication::{Message, Output, Replica, ReplicaConfig};
 use felix_wire::{Nanos, Offset, Reached, Term};
 
-use super::{Copies, Roster, homing::Turns, rest::Rest};
+use super::{LocalReplicas, Roster, homing::Turns, rest::Rest};
 use crate::shards::{shard::ShardHandle, streams::retention};
 pub(crate) use member::Member;
 
-pub(crate) struct LocalCopy {
+pub(crate) struct LocalReplica {
     pub(crate) key: ShardKey,
     pub(crate) name: ShardRef,
     pub(crate) log: Arc<ShardLog>,
@@ -29,9 +29,9 @@ pub(crate) struct LocalCopy {
     served: ArcSwapOption<ShardHandle>,
 }
 
-impl LocalCopy {
+impl LocalReplica {
     pub(super) fn open(
-        copies: &Copies,
+        copies: &LocalReplicas,
         volume: &Volume,
         (key, name, floor): (ShardKey, ShardRef, Offset),
         spec: &StreamSpec,
@@ -109,7 +109,7 @@ impl LocalCopy {
     }
 
     /// `None` while its log is being opened, and once it is closed.
-    pub(crate) fn report(&self) -> Option<CopyReport> {
+    pub(crate) fn report(&self) -> Option<ReplicaStatus> {
         let end = self.log.status().offsets.end;
         self.with_member(|member| member.report(end))?
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use felix_replication::LogRead;
 use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 
-use super::LocalCopy;
+use super::LocalReplica;
 use crate::{
     process::fatal::essential_blocking,
     shards::{memory_account::MemoryAccount, pace::Pace},
@@ -36,11 +36,11 @@ impl Reads {
     }
 
     /// A copy asks for one read for each follower at a time, which bounds the tasks.
-    pub(super) fn begin(self: &Arc<Self>, read: LogRead, copy: Weak<LocalCopy>) {
+    pub(super) fn begin(self: &Arc<Self>, read: LogRead, copy: Weak<LocalReplica>) {
         self.threads.spawn(Arc::clone(self).run(read, copy));
     }
 
-    async fn run(self: Arc<Self>, read: LogRead, copy: Weak<LocalCopy>) -> Option<()> {
+    async fn run(self: Arc<Self>, read: LogRead, copy: Weak<LocalReplica>) -> Option<()> {
         let is_paced = read.is_paced();
         let permits = if is_paced { &self.paced } else { &self.prompt };
         let _permit = permits.acquire().await.ok()?;

@@ -1,13 +1,13 @@
 //! What the catalogue says to one copy, in the terms of its group.
 
-use felix_catalogue::{Catalogue, Copies, ShardEntry};
-use felix_replication::{CopyId, Placement};
+use felix_catalogue::{Catalogue, Replicas, ShardEntry};
+use felix_replication::{Placement, ReplicaId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Roster {
-    pub(super) own: CopyId,
-    pub(super) copies: Copies,
-    preferred: CopyId,
+    pub(super) own: ReplicaId,
+    pub(super) copies: Replicas,
+    preferred: ReplicaId,
     preferred_drains: bool,
 }
 
@@ -16,8 +16,8 @@ impl Roster {
     pub(super) fn of(catalogue: &Catalogue, shard: &ShardEntry, broker: u64) -> Option<Self> {
         let copies = shard.copies.as_ref()?;
         Some(Self {
-            own: CopyId(copies.on(broker)?.id),
-            preferred: CopyId(copies.on(shard.broker).unwrap_or(copies.wanted[0]).id),
+            own: ReplicaId(copies.on(broker)?.id),
+            preferred: ReplicaId(copies.on(shard.broker).unwrap_or(copies.wanted[0]).id),
             preferred_drains: catalogue
                 .members()
                 .get(&shard.broker)
@@ -30,19 +30,19 @@ impl Roster {
         let copies = &self.copies;
         Placement {
             id: self.own,
-            wanted: copies.wanted.iter().map(|copy| CopyId(copy.id)).collect(),
+            wanted: copies.wanted.iter().map(|copy| ReplicaId(copy.id)).collect(),
             preferred: self.preferred,
-            highest: CopyId(copies.all().map(|copy| copy.id).fold(copies.changed, u64::max)),
-            forced: (copies.seed > 0).then_some(CopyId(copies.seed)),
+            highest: ReplicaId(copies.all().map(|copy| copy.id).fold(copies.changed, u64::max)),
+            forced: (copies.seed > 0).then_some(ReplicaId(copies.seed)),
         }
     }
 
-    pub(super) fn broker_of(&self, copy: CopyId) -> Option<u64> {
+    pub(super) fn broker_of(&self, copy: ReplicaId) -> Option<u64> {
         self.copies.broker_of(copy.0)
     }
 
     /// The other copy that should lead in place of this one.
-    pub(super) fn better_leader(&self) -> Option<CopyId> {
+    pub(super) fn better_leader(&self) -> Option<ReplicaId> {
         (self.preferred != self.own && !self.preferred_drains).then_some(self.preferred)
     }
 }

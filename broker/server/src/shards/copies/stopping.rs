@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 use futures::{StreamExt, future::join_all, stream};
 use tokio::time::timeout;
 
-use super::{Copies, LocalCopy};
+use super::{LocalReplica, LocalReplicas};
 
 /// So many shards are handed over at a time. The others go on serving, so no pause grows with the number of shards.
 const AT_ONCE: usize = 16;
@@ -16,7 +16,7 @@ const ALL_TURNS: Duration = Duration::from_secs(4);
 /// The wait for the last ones. A shard that still has no other leader then elects one when this broker is gone.
 const LAST_WAIT: Duration = Duration::from_secs(3);
 
-impl Copies {
+impl LocalReplicas {
     /// Hands over every shard that another copy can take. The copies go on following and voting, but never lead again.
     pub(crate) async fn retire(&self) {
         self.is_stopping.store(true, SeqCst);
@@ -44,7 +44,7 @@ impl Copies {
     }
 
     /// Waits until another broker serves the shard, unless none can.
-    async fn hand_over(&self, copy: &LocalCopy) {
+    async fn hand_over(&self, copy: &LocalReplica) {
         copy.retire();
         if copy.drive(|replica, out| replica.serves().is_none() || replica.hand_over(None, out)) == Some(true)
         {

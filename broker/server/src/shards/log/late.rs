@@ -12,7 +12,7 @@ use std::{
 };
 
 use felix_core::Effect;
-use felix_log::Owner;
+use felix_log::LogListener;
 use felix_wire::Offset;
 
 use crate::shards::shard::ShardHandle;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use felix_core::{AttachError, Delivery, Effect, LogStart, Publish, PublisherId, Shard, Source};
-use felix_log::{End, Need, NoRoom, Owner, Recalled, ShardLog, ShardState, Status};
+use felix_log::{End, LogListener, Need, NoRoom, Recalled, ShardLog, ShardState, Status};
 use felix_wire::{Batch, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, Start};
 
 use super::{Core, Ended, ShardHandle, State};
@@ -156,7 +156,7 @@ impl ShardHandle {
     }
 }
 
-impl Owner for ShardHandle {
+impl LogListener for ShardHandle {
     fn recall(&self, recalled: Recalled<'_>) {
         let core = &mut self.lock().core;
         match recalled {

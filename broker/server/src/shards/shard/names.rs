@@ -2,7 +2,7 @@
 
 use std::sync::MutexGuard;
 
-use felix_core::{Claim, NAME_BYTES, NameRefusal, Names, Shard};
+use felix_core::{Claim, NAME_BYTES, NameRefusal, NamedSubscriptions, Shard};
 use felix_log::{Need, NoRoom, ShardState};
 use felix_wire::{ErrorCode, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
@@ -47,7 +47,7 @@ type Prepared = Result<Option<IncomingBatch>, NamesError>;
 
 impl ShardHandle {
     /// Looks at the names, and at the offset below which the log is safe.
-    pub(crate) fn with_names<T>(&self, look: impl FnOnce(&Names, Offset) -> T) -> T {
+    pub(crate) fn with_names<T>(&self, look: impl FnOnce(&NamedSubscriptions, Offset) -> T) -> T {
         let core = &self.lock().core;
         look(core.names(), core.tail())
     }

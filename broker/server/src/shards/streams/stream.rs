@@ -11,7 +11,7 @@ use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamN
 use crate::{
     process::fatal,
     shards::{
-        copies::{Copies, LocalCopy},
+        copies::{LocalReplica, LocalReplicas},
         log::Log,
         memory_account::MemoryAccount,
         shard::ShardHandle,
@@ -25,7 +25,7 @@ pub(crate) struct Stream {
     spec: ArcSwap<StreamSpec>,
     places: RwLock<Vec<Place>>,
     /// For a quorum stream. They know its leaders, which the catalogue does not.
-    copies: Option<Arc<Copies>>,
+    copies: Option<Arc<LocalReplicas>>,
     /// What former lives of its shards have dropped here.
     formerly_dropped: Mutex<Dropped>,
     /// Which policies a subscription has had, in the order of [`SlowSubscriberPolicy::ALL`].
@@ -89,7 +89,7 @@ pub(crate) fn retention(spec: &StreamSpec) -> Retention {
 }
 
 impl Stream {
-    pub(super) fn new(name: &StreamName, entry: &StreamEntry, copies: Option<&Arc<Copies>>) -> Self {
+    pub(super) fn new(name: &StreamName, entry: &StreamEntry, copies: Option<&Arc<LocalReplicas>>) -> Self {
         // The catalogue was checked when it was written; a damaged id only has to differ from every other.
         let incarnation = entry
             .incarnation
@@ -170,7 +170,7 @@ impl Stream {
         stored
     }
 
-    fn copies(&self) -> impl Iterator<Item = Arc<LocalCopy>> {
+    fn copies(&self) -> impl Iterator<Item = Arc<LocalReplica>> {
         self.copies.iter().flat_map(|copies| copies.of(self.incarnation))
     }
 

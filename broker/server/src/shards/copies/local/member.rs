@@ -6,13 +6,13 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use felix_catalogue::{CopyReport, Lead, Voters};
+use felix_catalogue::{Lead, ReplicaStatus, Voters};
 use felix_core::ShardConfig;
 use felix_log::ShardKey;
-use felix_replication::{CopyId, Event, Message, Output, Replica, Role};
+use felix_replication::{Event, Message, Output, Replica, ReplicaId, Role};
 use felix_wire::{Nanos, Offset};
 
-use super::LocalCopy;
+use super::LocalReplica;
 use crate::shards::{
     copies::{
         Outlets, Roster,
@@ -31,7 +31,7 @@ pub(crate) struct Member {
     homing: Homing,
     rest: Rest,
     is_closed: bool,
-    copy: Weak<LocalCopy>,
+    copy: Weak<LocalReplica>,
     outlets: Arc<Outlets>,
 }
 
@@ -41,7 +41,7 @@ impl Member {
         config: ShardConfig,
         roster: Roster,
         rest: Rest,
-        copy: Weak<LocalCopy>,
+        copy: Weak<LocalReplica>,
         outlets: Arc<Outlets>,
     ) -> Self {
         Self {
@@ -99,10 +99,10 @@ impl Member {
         self.is_closed = true;
     }
 
-    pub(super) fn report(&self, end: Offset) -> Option<CopyReport> {
+    pub(super) fn report(&self, end: Offset) -> Option<ReplicaStatus> {
         let status = self.replica.status();
-        let ids = |copies: &BTreeSet<CopyId>| copies.iter().map(|copy| copy.0).collect();
-        (status.role != Role::Opening).then(|| CopyReport {
+        let ids = |copies: &BTreeSet<ReplicaId>| copies.iter().map(|copy| copy.0).collect();
+        (status.role != Role::Opening).then(|| ReplicaStatus {
             id: self.roster.own.0,
             changed: self.roster.copies.changed,
             is_lost: status.role == Role::Lost,

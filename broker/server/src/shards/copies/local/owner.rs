@@ -1,12 +1,12 @@
 //! What a copy hears from its log.
 
-use felix_log::{End, Owner, Recalled};
+use felix_log::{End, LogListener, Recalled};
 use felix_replication::Replica;
 use felix_wire::Offset;
 
-use super::LocalCopy;
+use super::LocalReplica;
 
-impl Owner for LocalCopy {
+impl LogListener for LocalReplica {
     fn recall(&self, recalled: Recalled<'_>) {
         self.drive(|replica, _| replica.recall(recalled));
     }
