@@ -1,42 +1,19 @@
-//! The Felix operator: keeps FelixClusters, FelixStreams and FelixBenchmarks as they are written.
+//! The Felix operator: reconciles FelixClusters, FelixStreams and FelixBenchmarks.
 
-mod api_error;
-mod apply;
 mod benchmark;
-mod benchmark_metrics;
 mod broker_api;
 mod brokers;
 mod cluster;
 mod config;
-mod context;
-mod controllers;
-mod difference;
-mod events;
-mod failure;
-#[cfg(test)]
-mod fake_api;
-#[cfg(test)]
-mod fake_broker;
-mod finalizer;
-mod gate;
-mod lasting;
-mod leader;
-mod log_conditions;
+mod k8s;
 mod metrics;
-mod names;
-mod patience;
-mod pods;
-mod probes;
-mod ready_metrics;
-mod retry;
+mod node_tuner;
 mod run;
-mod signing_keys;
-mod status;
-mod stores;
+mod runtime;
 mod stream;
-mod tune;
-mod watch_pause;
+#[cfg(test)]
+mod testing;
 
 pub use config::{Cli, Command, LogFormat, RunArgs, TuneNodeArgs};
+pub use node_tuner::tune_node;
 pub use run::run;
-pub use tune::tune_node;

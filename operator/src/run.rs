@@ -12,13 +12,17 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     benchmark, cluster,
     config::RunArgs,
-    context::{Context, Place},
-    finalizer,
-    gate::{Gate, GateLayer},
-    leader::Candidate,
+    k8s::{
+        timeout::PatienceLayer,
+        write_gate::{Gate, GateLayer},
+    },
     metrics::Metrics,
-    patience::PatienceLayer,
-    probes::{self, Readiness},
+    runtime::{
+        context::{Context, Place},
+        finalizer,
+        leader::Candidate,
+        probes::{self, Readiness},
+    },
     stream,
 };
 
@@ -231,7 +235,7 @@ mod tests {
     use super::*;
     use crate::{
         config::{Cli, Command},
-        fake_api::FakeApi,
+        testing::fake_api::FakeApi,
     };
 
     #[tokio::test(start_paused = true)]

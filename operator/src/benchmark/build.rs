@@ -23,7 +23,7 @@ use k8s_openapi::{
 };
 
 use super::validate::ValidatedRun;
-use crate::{
+use crate::k8s::{
     names::{CLUSTER_LABEL, ClusterNames, FIELD_MANAGER, MANAGED_BY_LABEL, string_map},
     pods::{outside_of_meshes, scheduling},
 };

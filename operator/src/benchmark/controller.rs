@@ -22,14 +22,18 @@ use super::{
     verdict::{self, Evidence, Progress},
 };
 use crate::{
-    api_error::is_not_found,
-    apply::{Desired, apply, delete_unchanged},
-    context::Context,
-    controllers::Reconciler,
-    failure::{Failures, Obstacle, reporting},
-    names::FIELD_MANAGER,
-    retry::ReconcileError,
-    status::write,
+    k8s::{
+        api_error::is_not_found,
+        apply::{Desired, apply, delete_unchanged},
+        names::FIELD_MANAGER,
+    },
+    runtime::{
+        context::Context,
+        controllers::Reconciler,
+        failure::{Failures, Obstacle, reporting},
+        retry::ReconcileError,
+        status::write,
+    },
 };
 
 /// How often a run under way is looked at although nothing was heard of it: a pod that cannot start says nothing more.
@@ -285,8 +289,8 @@ mod tests {
     use super::{super::summary::tests::document, *};
     use crate::{
         config::{Cli, Command},
-        fake_api::FakeApi,
         metrics::Metrics,
+        testing::fake_api::FakeApi,
     };
 
     const PATH: &str = "/apis/felix.dev/v1alpha1/namespaces/ns/felixbenchmarks/b";

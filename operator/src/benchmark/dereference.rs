@@ -11,7 +11,7 @@ use super::{
     summary::{SUMMARY_KEY, Summary, SummaryError},
     validate::{Found, run_name},
 };
-use crate::context::Context;
+use crate::runtime::context::Context;
 
 /// What there is of a run.
 #[derive(Default)]

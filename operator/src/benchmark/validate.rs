@@ -13,7 +13,7 @@ use k8s_openapi::{
 use kube::{Resource, ResourceExt};
 
 use super::verdict::Progress;
-use crate::names::ClusterNames;
+use crate::k8s::names::ClusterNames;
 
 /// The longest part of a benchmark's own name in the names of its objects: an Indexed Job's host names (name, hyphen,
 /// index) must fit 63 bytes beside the uid of 36.

@@ -17,9 +17,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{build::BENCHMARK_LABEL, controller::BenchmarkReconciler};
 use crate::{
-    context::{Context, Place},
-    controllers::{self, watch},
-    stores::Guarded,
+    k8s::stores::Guarded,
+    runtime::{
+        context::{Context, Place},
+        controllers::{self, watch},
+    },
 };
 
 type Reference = ObjectRef<Guarded<FelixBenchmark>>;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::fake_broker::{Asked, FakeBroker, HOST, certificates};
+use crate::testing::fake_broker::{Asked, FakeBroker, HOST, certificates};
 
 fn api(address: SocketAddr, host: &str, ca_bundle: &str, token: &str) -> Result<BrokerApi, BrokerApiError> {
     BrokerApi::new(Endpoint {

@@ -12,7 +12,7 @@ use felix_crds::AuthenticationSpec;
 use tokio::{sync::Mutex, time::Instant};
 
 use super::document::{HeldStream, StreamsAnswer};
-use crate::{broker_api::BrokerApi, names::ClusterNames};
+use crate::{broker_api::BrokerApi, k8s::names::ClusterNames};
 
 /// How long a broker that was found is taken without another look. What changes is told by watches; this is for what they
 /// miss.

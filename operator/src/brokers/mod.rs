@@ -2,6 +2,7 @@
 
 mod document;
 mod known;
+pub(crate) mod log_conditions;
 mod silence;
 mod view;
 

@@ -13,14 +13,15 @@ use rustls::{
 };
 
 use self::document::{Body, Document, Sources};
-use super::{access::Reached, validate::ValidatedCluster};
+use super::{admin_connection::Reached, validate::ValidatedCluster};
 use crate::{
     broker_api::{BrokerApi, Mode},
     brokers::StreamsAnswer,
-    context::Context,
-    names::{ClusterNames, owner_of, stream_name},
-    retry::ReconcileError,
-    stores::Guarded,
+    k8s::{
+        names::{ClusterNames, owner_of, stream_name},
+        stores::Guarded,
+    },
+    runtime::{context::Context, retry::ReconcileError},
 };
 
 /// Most bytes of an issuer's CA certificates that a broker takes.

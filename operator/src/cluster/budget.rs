@@ -5,10 +5,11 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
 use super::{build, dereference::Observed, disruption::Evictions, validate::ValidatedCluster};
 use crate::{
-    api_error::{is_denied, message},
-    apply::{ApplyError, Desired, Outcome, apply},
-    context::Context,
-    retry::ReconcileError,
+    k8s::{
+        api_error::{is_denied, message},
+        apply::{ApplyError, Desired, Outcome, apply},
+    },
+    runtime::{context::Context, retry::ReconcileError},
 };
 
 /// Whether the budget forbids evictions when it should. It exists only while it is False.

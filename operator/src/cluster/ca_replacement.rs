@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use time::OffsetDateTime;
 
 use super::{
-    access::{credentials, endpoint},
+    admin_connection::{credentials, endpoint},
     build::has_peers,
     dereference::{BrokerTrust, Observed},
     material::{Authority, Step, requested},
@@ -17,8 +17,8 @@ use super::{
 };
 use crate::{
     broker_api::{BrokerApi, BrokerApiError, BrokerInfo, Endpoint},
-    context::Context,
-    names::{REPLACE_CA, REPLACE_CA_DELAY},
+    k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
+    runtime::context::Context,
 };
 
 /// Whether only the newest CA is trusted. A cluster has it while its CA is replaced, and while it has the annotation.

@@ -21,7 +21,10 @@ use super::{
     restart,
     validate::identify_to_delete,
 };
-use crate::{apply::delete_same, context::Context, finalizer, names::CLUSTER_ID_LABEL, stores::Guarded};
+use crate::{
+    k8s::{apply::delete_same, names::CLUSTER_ID_LABEL, stores::Guarded},
+    runtime::{context::Context, finalizer},
+};
 
 /// How long a cluster waits for a stream that is being deleted.
 const LEAVING_STREAM: SignedDuration = SignedDuration::from_secs(60);

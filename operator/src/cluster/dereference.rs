@@ -14,9 +14,8 @@ use k8s_openapi::{
 use kube::{Api, ResourceExt, api::ListParams};
 
 use crate::{
-    context::Context,
-    lasting,
-    names::{CLUSTER_LABEL, ClusterNames, FIELD_MANAGER, MANAGED_BY_LABEL, selector_text, string_map},
+    k8s::names::{CLUSTER_LABEL, ClusterNames, FIELD_MANAGER, MANAGED_BY_LABEL, selector_text, string_map},
+    runtime::{context::Context, retained},
 };
 
 /// What there is of a cluster before anything is written.
@@ -86,7 +85,7 @@ pub(crate) async fn dereference(
     let budgets: Api<PodDisruptionBudget> = context.api(namespace);
     Ok(Some(Observed {
         ca: ours(secrets.get_opt(&names.ca()).await?, name).filter(|ca| {
-            !lasting::goes_with_another(ca, cluster.metadata.uid.as_deref().unwrap_or_default())
+            !retained::goes_with_another(ca, cluster.metadata.uid.as_deref().unwrap_or_default())
         }),
         server_certificate: ours(secrets.get_opt(&names.server_certificate()).await?, name),
         admin_token: ours(secrets.get_opt(&names.admin_token()).await?, name),

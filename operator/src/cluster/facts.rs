@@ -15,8 +15,8 @@ use super::{
     validate::ValidatedCluster,
 };
 use crate::{
-    api_error::{is_forbidden, is_not_found},
-    context::Context,
+    k8s::api_error::{is_forbidden, is_not_found},
+    runtime::context::Context,
 };
 
 /// Reads nothing while all claims are bound and as large as they should be, and all pods exist.

@@ -20,9 +20,11 @@ use super::{
     validate::ValidatedCluster,
 };
 use crate::{
-    api_error::{is_forbidden, is_invalid, message},
-    context::Context,
-    names::FIELD_MANAGER,
+    k8s::{
+        api_error::{is_forbidden, is_invalid, message},
+        names::FIELD_MANAGER,
+    },
+    runtime::context::Context,
 };
 
 /// The reason of the condition while a volume cannot grow. By this word the rule of the definition lets the size be put back.

@@ -11,14 +11,15 @@ use kube::{
 use serde::Deserialize;
 use serde_json::json;
 
-use super::access::any_broker;
+use super::admin_connection::any_broker;
 use crate::{
-    api_error::is_not_found,
     broker_api::{BrokerApi, BrokerApiError},
-    context::Context,
-    names::{ClusterNames, DELETE_STREAMS, FIELD_MANAGER, owner_of, stream_name},
-    retry::ReconcileError,
-    stores::Guarded,
+    k8s::{
+        api_error::is_not_found,
+        names::{ClusterNames, DELETE_STREAMS, FIELD_MANAGER, owner_of, stream_name},
+        stores::Guarded,
+    },
+    runtime::{context::Context, retry::ReconcileError},
 };
 
 /// Most names in a status.
@@ -133,7 +134,7 @@ pub(crate) async fn refresh(
     };
     let mut after = before.clone();
     list(context, names, &broker.streams().await?, &mut after).await?;
-    if crate::status::write(&api, &cluster, Some(before), &after).await? {
+    if crate::runtime::status::write(&api, &cluster, Some(before), &after).await? {
         tell(context, &cluster, &after).await;
     }
     Ok(())

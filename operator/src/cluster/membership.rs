@@ -13,7 +13,7 @@ pub(crate) use self::{
     views::Views,
 };
 use super::{
-    access::{Credentials, credentials, endpoint},
+    admin_connection::{Credentials, credentials, endpoint},
     build::has_peers,
     dereference::Observed,
     restart::{is_leaving, is_ready},
@@ -22,8 +22,8 @@ use super::{
 use crate::{
     broker_api::{BrokerApi, BrokerApiError},
     brokers::{ClusterView, MayStop, Member},
-    context::Context,
-    names::ClusterNames,
+    k8s::names::ClusterNames,
+    runtime::context::Context,
 };
 
 /// Asks all brokers that have peers, and takes the next step if it `may_write`. A single broker is not asked anything.

@@ -1,6 +1,6 @@
 //! FelixCluster: brokers that are as their object says.
 
-mod access;
+mod admin_connection;
 mod authentication;
 mod budget;
 mod build;
@@ -50,17 +50,21 @@ use tokio_util::sync::CancellationToken;
 #[cfg(test)]
 pub(crate) use self::kept_streams::delete_asked as delete_streams_asked;
 pub(crate) use self::{
-    access::any_broker,
+    admin_connection::any_broker,
     kept_streams::{how_to_delete as how_to_delete_streams, refresh as refresh_kept_streams},
     status::is_planned,
     udp_buffers::keep as keep_udp_buffers,
 };
 use crate::{
-    context::{Context, Place},
-    controllers::{self, Reconciler, watch},
-    names::{CLUSTER_LABEL, ClusterNames},
-    retry::ReconcileError,
-    stores::Guarded,
+    k8s::{
+        names::{CLUSTER_LABEL, ClusterNames},
+        stores::Guarded,
+    },
+    runtime::{
+        context::{Context, Place},
+        controllers::{self, Reconciler, watch},
+        retry::ReconcileError,
+    },
 };
 
 /// Keeps clusters.

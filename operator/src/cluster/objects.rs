@@ -20,11 +20,13 @@ use super::{
     validate::ValidatedCluster,
 };
 use crate::{
-    apply::{Desired, apply, apply_if_unchanged, delete_same, delete_unchanged},
-    context::Context,
-    failure::{Failures, Obstacle},
-    lasting::{self, Owner},
-    retry::ReconcileError,
+    k8s::apply::{Desired, apply, apply_if_unchanged, delete_same, delete_unchanged},
+    runtime::{
+        context::Context,
+        failure::{Failures, Obstacle},
+        retained::{self, Owner},
+        retry::ReconcileError,
+    },
 };
 
 /// What came of applying the objects.
@@ -99,7 +101,7 @@ async fn apply_certificates(
     objects: &Objects,
 ) -> Result<(), ReconcileError> {
     let client = &context.client;
-    lasting::apply_lasting(owner, &objects.ca, observed.ca.as_ref()).await?;
+    retained::apply_lasting(owner, &objects.ca, observed.ca.as_ref()).await?;
     apply_if_unchanged(
         client,
         &objects.server_certificate,

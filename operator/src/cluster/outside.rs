@@ -7,11 +7,12 @@ use kube::{Api, ResourceExt, api::PropagationPolicy};
 
 use super::{authentication::Applied, build, dereference::Observed, validate::ValidatedCluster};
 use crate::{
-    apply::{Desired, apply, delete_same},
     broker_api::{BrokerApi, Endpoint, Mode},
-    context::Context,
-    names::{QUIC_PORT, REQUESTED_CLASS},
-    retry::ReconcileError,
+    k8s::{
+        apply::{Desired, apply, delete_same},
+        names::{QUIC_PORT, REQUESTED_CLASS},
+    },
+    runtime::{context::Context, retry::ReconcileError},
 };
 
 /// Whether clients can connect to `status.externalAddress`. Only clusters with `spec.external` have it.

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt, api::PropagationPolicy, runtime::controller::Action};
 
 use super::{
-    access,
+    admin_connection,
     authentication::{self, Limits},
     budget, ca_replacement,
     deletion::{self, Farewell},
@@ -21,13 +21,14 @@ use super::{
     validate::{Defaults, InvalidCluster, ValidatedCluster, validate},
 };
 use crate::{
-    apply::delete_same,
     broker_api::Mode,
-    context::Context,
-    failure::{Failures, Obstacle, reporting},
-    finalizer,
-    names::ClusterNames,
-    retry::ReconcileError,
+    k8s::{apply::delete_same, names::ClusterNames},
+    runtime::{
+        context::Context,
+        failure::{Failures, Obstacle, reporting},
+        finalizer,
+        retry::ReconcileError,
+    },
 };
 
 /// While something is on its way that no watch tells.
@@ -56,7 +57,12 @@ pub(crate) async fn reconcile(context: &Context, cluster: &FelixCluster) -> Resu
 async fn report(context: &Context, cluster: &FelixCluster, obstacle: Obstacle) -> Result<(), ReconcileError> {
     let names = ClusterNames::new(cluster.namespace().unwrap_or_default(), cluster.name_any());
     let workload = workload(context, &names).await.ok();
-    let status = status::interrupted(cluster, workload.as_ref(), &obstacle, &crate::status::now());
+    let status = status::interrupted(
+        cluster,
+        workload.as_ref(),
+        &obstacle,
+        &crate::runtime::status::now(),
+    );
     Ok(write_status(context, cluster, status).await?)
 }
 
@@ -119,7 +125,7 @@ async fn keep(
     let status = FelixClusterStatus {
         kept_stream_count: kept.kept_stream_count,
         kept_streams: kept.kept_streams,
-        ..status::status(observed, cluster, &outcome, &crate::status::now())
+        ..status::status(observed, cluster, &outcome, &crate::runtime::status::now())
     };
     let requeue = next_look(&status, context.resync);
     write_status(context, &observed.cluster, status).await?;
@@ -141,7 +147,7 @@ async fn refuse(
         message: invalid.to_string(),
     };
     let obstacle = failures.obstacle(Some(invalid.clone())).unwrap_or(invalid);
-    let status = status::refused(observed, &obstacle, &crate::status::now());
+    let status = status::refused(observed, &obstacle, &crate::runtime::status::now());
     write_status(context, &observed.cluster, status).await?;
     failures.into_result(context.resync)
 }
@@ -157,7 +163,7 @@ fn leaving(observed: &Observed) -> FelixClusterStatus {
             pods.join(", ")
         ),
     };
-    status::leaving(observed, &obstacle, &crate::status::now())
+    status::leaving(observed, &obstacle, &crate::runtime::status::now())
 }
 
 /// Reads what has become of it, asks the brokers, tells them whom to let in, and restarts a pod if one must be.
@@ -170,7 +176,7 @@ async fn look_again(
 ) -> Result<Outcome, ReconcileError> {
     let paused = observed.cluster.spec.paused;
     let mut workload = workload(context, &cluster.names).await?;
-    access::end_silences_for_new_spec(context, &observed.cluster, &workload.pods);
+    admin_connection::end_silences_for_new_spec(context, &observed.cluster, &workload.pods);
     let views = membership::keep(
         context,
         observed,
@@ -180,7 +186,8 @@ async fn look_again(
     )
     .await?;
     let answers =
-        access::ask_brokers(context, &cluster.names, &workload.pods, &observed.cluster, &views).await?;
+        admin_connection::ask_brokers(context, &cluster.names, &workload.pods, &observed.cluster, &views)
+            .await?;
     // A Service that cannot be deleted is still there.
     let exposed = failures.record(outside::remove_unwanted(context, observed, cluster).await)?;
     let limits = Limits {
@@ -294,7 +301,7 @@ async fn write_status(
     status: FelixClusterStatus,
 ) -> Result<(), kube::Error> {
     let api: Api<FelixCluster> = context.api(&cluster.namespace().unwrap_or_default());
-    if !crate::status::write(&api, cluster, cluster.status.as_ref(), &status).await? {
+    if !crate::runtime::status::write(&api, cluster, cluster.status.as_ref(), &status).await? {
         return Ok(());
     }
     let planned = status::is_planned(&status.conditions);

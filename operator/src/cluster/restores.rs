@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{EnvVar, PodTemplateSpec};
 use kube::ResourceExt;
 
 use super::dereference::Observed;
-use crate::names::RESTORES;
+use crate::k8s::names::RESTORES;
 
 const VARIABLE: &str = "FELIX_RESTORES";
 /// What brokers accept.

@@ -19,7 +19,7 @@ pub(crate) use self::{
 };
 use self::{health::Health, storage::storage_bound, workload::diagnose};
 use super::{
-    access::Answers,
+    admin_connection::Answers,
     authentication::Applied,
     ca_replacement,
     dereference::{Observed, Workload},
@@ -32,9 +32,9 @@ use super::{
     validate::ValidatedCluster,
 };
 use crate::{
-    failure::Obstacle,
-    log_conditions::point_out,
-    names::{ADMIN_PORT, RESTARTED_AT, selector_text},
+    brokers::log_conditions::point_out,
+    k8s::names::{ADMIN_PORT, RESTARTED_AT, selector_text},
+    runtime::failure::Obstacle,
 };
 
 /// Whether all brokers serve as the spec says. Scripts wait for it after a change, so it is False until a restart is over.

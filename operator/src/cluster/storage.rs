@@ -20,7 +20,7 @@ use super::{
     template::is_reproducible,
     validate::{StorageRequest, ValidatedCluster},
 };
-use crate::names::{CLUSTER_ID_LABEL, REQUESTED_STORAGE};
+use crate::k8s::names::{CLUSTER_ID_LABEL, REQUESTED_STORAGE};
 
 /// The reason of conditions while a claim of another cluster has the name of one of ours.
 pub(crate) const FOREIGN_CLAIM: &str = "ForeignClaim";

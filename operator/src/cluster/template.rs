@@ -18,7 +18,7 @@ use super::{
     dereference::Observed,
     validate::ValidatedCluster,
 };
-use crate::{
+use crate::k8s::{
     difference::{difference, hex_digest, without_nulls},
     names::{
         BROKER_CONTAINER, RESTARTED_AT, ROLLOUT_RESTART, SPEC_GENERATION, SPEC_HASH, TEMPLATE_HASH,

@@ -9,7 +9,7 @@ use super::{
     template,
     validate::{Defaults, ValidatedCluster, validate},
 };
-use crate::names::ClusterNames;
+use crate::k8s::names::ClusterNames;
 
 /// The identity of the test cluster: the uid of its object.
 pub(super) const CLUSTER_ID: &str = "1d7e6f6c-0000-4000-8000-000000000001";

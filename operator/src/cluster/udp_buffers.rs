@@ -21,11 +21,13 @@ use kube::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    api_error::is_forbidden,
-    apply::{Desired, apply},
-    context::Context,
-    names::{FIELD_MANAGER, MANAGED_BY_LABEL, UDP_BUFFERS_CONFIG_MAP, string_map},
-    stores::Guarded,
+    k8s::{
+        api_error::is_forbidden,
+        apply::{Desired, apply},
+        names::{FIELD_MANAGER, MANAGED_BY_LABEL, UDP_BUFFERS_CONFIG_MAP, string_map},
+        stores::Guarded,
+    },
+    runtime::context::Context,
 };
 
 /// The wait after a failed write.
@@ -120,7 +122,7 @@ async fn write(
     context: &Context,
     namespace: &str,
     buffers: UdpBufferSpec,
-) -> Result<(), crate::apply::ApplyError> {
+) -> Result<(), crate::k8s::apply::ApplyError> {
     let desired = Desired::new(&config_map(namespace, buffers))?;
     apply(&context.client, &desired).await.map(drop)
 }
@@ -164,8 +166,8 @@ mod tests {
     use super::*;
     use crate::{
         config::{Cli, Command},
-        fake_api::FakeApi,
         metrics::Metrics,
+        testing::fake_api::FakeApi,
     };
 
     const CONFIG_MAP: &str = "/api/v1/namespaces/tuner/configmaps/felix-udp-buffers";

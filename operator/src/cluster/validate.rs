@@ -12,7 +12,7 @@ use kube::{Resource as _, ResourceExt};
 use super::{build, dereference::Observed, disruption::Evictions, outside::reported_names, template};
 use crate::{
     brokers::SMALLEST_CLUSTER,
-    names::{CLUSTER_ID_LABEL, ClusterNames, MIN_REPLICAS, RESTARTED_AT},
+    k8s::names::{CLUSTER_ID_LABEL, ClusterNames, MIN_REPLICAS, RESTARTED_AT},
 };
 
 /// The most brokers that the definition allows.

@@ -16,16 +16,20 @@ use super::{
     status::{self, NOT_YET, Outcome},
 };
 use crate::{
-    api_error::{is_conflict, is_not_found},
     broker_api::{BrokerApiError, Mode, Refusal},
     brokers::{Broker, ClusterView, HeldStream, Look, SharedBroker, StreamAnswer, StreamSettings},
     cluster::how_to_delete_streams,
-    context::Context,
-    controllers::Reconciler,
-    failure::{Failures, reporting},
-    names::stream_name,
-    retry::ReconcileError,
-    status::{now, write},
+    k8s::{
+        api_error::{is_conflict, is_not_found},
+        names::stream_name,
+    },
+    runtime::{
+        context::Context,
+        controllers::Reconciler,
+        failure::{Failures, reporting},
+        retry::ReconcileError,
+        status::{now, write},
+    },
 };
 
 /// How often a change is tried again at once when changes of other streams have come in between.

@@ -16,10 +16,8 @@ use crate::{
     broker_api::{BrokerApi, BrokerApiError},
     brokers::{Broker, Look, StreamAnswer},
     cluster::refresh_kept_streams,
-    context::Context,
-    finalizer,
-    names::ClusterNames,
-    retry::ReconcileError,
+    k8s::names::ClusterNames,
+    runtime::{context::Context, finalizer, retry::ReconcileError},
 };
 
 /// How far a deletion has come.

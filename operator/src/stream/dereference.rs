@@ -12,11 +12,13 @@ use crate::{
     broker_api::BrokerApi,
     brokers::{Broker, Look, Seen},
     cluster::{any_broker, is_planned},
-    context::Context,
-    controllers::{TIME_LIMIT, within},
-    finalizer,
-    names::ClusterNames,
-    retry::ReconcileError,
+    k8s::names::ClusterNames,
+    runtime::{
+        context::Context,
+        controllers::{TIME_LIMIT, within},
+        finalizer,
+        retry::ReconcileError,
+    },
 };
 
 /// How long one look at a cluster may take: others wait for it within the time of their own reconciles.

@@ -4,9 +4,8 @@ use felix_crds::{ConditionStatus, FelixStream, Finding, StreamClass};
 use kube::ResourceExt;
 
 use crate::{
-    brokers::StreamStorage,
-    log_conditions::Troubles,
-    names::{ACCEPT_LOSS, ClusterNames},
+    brokers::{StreamStorage, log_conditions::Troubles},
+    k8s::names::{ACCEPT_LOSS, ClusterNames},
 };
 
 /// Stands between an incarnation and the count of its losses, if only some of its shards were lost.

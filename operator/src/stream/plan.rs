@@ -5,7 +5,7 @@ use kube::ResourceExt;
 
 use crate::{
     brokers::{HeldStream, PutStream, StreamAnswer, StreamSettings},
-    names::{owner_of, stream_name},
+    k8s::names::{owner_of, stream_name},
 };
 
 /// A stream that can be asked for.

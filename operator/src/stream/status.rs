@@ -5,7 +5,10 @@ use std::time::Duration;
 use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, merge};
 
 use super::logs;
-use crate::{brokers::StreamStorage, failure::Obstacle, log_conditions::point_out};
+use crate::{
+    brokers::{StreamStorage, log_conditions::point_out},
+    runtime::failure::Obstacle,
+};
 
 /// How often the broker is asked whether a stream still is as it should be: only a look, nothing is written.
 const DRIFT_CHECK: Duration = Duration::from_secs(60);

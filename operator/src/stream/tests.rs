@@ -24,12 +24,16 @@ use crate::{
     brokers::Look,
     cluster::{delete_streams_asked, reached_through},
     config::{Cli, Command},
-    context::{Context, Place},
-    controllers::Reconciler as _,
-    fake_api::FakeApi,
-    fake_broker::{Asked, FakeBroker, certificates, in_secret},
     metrics::Metrics,
-    retry::ReconcileError,
+    runtime::{
+        context::{Context, Place},
+        controllers::Reconciler as _,
+        retry::ReconcileError,
+    },
+    testing::{
+        fake_api::FakeApi,
+        fake_broker::{Asked, FakeBroker, certificates, in_secret},
+    },
 };
 
 const STREAMS: usize = 50;
@@ -138,7 +142,7 @@ async fn lab_with(
         TOKEN,
         json!({ "metadata": { "name": "demo-admin-token" }, "data": { "token": "c2VjcmV0" } }),
     );
-    let labels = crate::names::ClusterNames::new("ns", "demo").selector();
+    let labels = crate::k8s::names::ClusterNames::new("ns", "demo").selector();
     let pod = json!({
         "metadata": { "name": "demo-broker-0", "namespace": "ns", "labels": labels },
         "status": { "podIP": "127.0.0.1", "conditions": [{ "type": "Ready", "status": "True" }] },

@@ -16,11 +16,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{controller::StreamReconciler, deletion};
 use crate::{
-    context::{Context, Place},
-    controllers::{self, TIME_LIMIT, within},
-    names::ClusterNames,
-    retry::ReconcileError,
-    stores::Guarded,
+    k8s::{names::ClusterNames, stores::Guarded},
+    runtime::{
+        context::{Context, Place},
+        controllers::{self, TIME_LIMIT, within},
+        retry::ReconcileError,
+    },
 };
 
 /// How many deleted streams are released at once.

@@ -8,7 +8,7 @@ use felix_crds::{AccessRule, AuthenticationSpec, IssuerSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{broker_api::Mode, signing_keys::Signer};
+use crate::{broker_api::Mode, k8s::signing_keys::Signer};
 
 /// Whom a broker lets in.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

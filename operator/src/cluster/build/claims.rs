@@ -10,7 +10,7 @@ use crate::{
         storage::{ClaimTemplate, requested_text},
         validate::ValidatedCluster,
     },
-    names::{CLAIM_TEMPLATE, REQUESTED_STORAGE, string_map},
+    k8s::names::{CLAIM_TEMPLATE, REQUESTED_STORAGE, string_map},
 };
 
 /// An absent class stays absent: the API server then puts in the default one, if there is one.

@@ -9,8 +9,10 @@ use serde_json::{Map, Value, json};
 use super::metadata::owned;
 use crate::{
     cluster::validate::ValidatedCluster,
-    difference::hex_digest,
-    names::{ADMIN_PORT, METRICS_PORT, QUIC_PORT, string_map},
+    k8s::{
+        difference::hex_digest,
+        names::{ADMIN_PORT, METRICS_PORT, QUIC_PORT, string_map},
+    },
 };
 
 /// Where the configuration, the certificate and the token are mounted.

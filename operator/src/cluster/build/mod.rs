@@ -20,7 +20,7 @@ pub(crate) use self::{
     services::outside as outside_service,
 };
 use super::{material::Material, storage::ClaimTemplate, template::Template, validate::ValidatedCluster};
-use crate::apply::{ApplyError, Desired};
+use crate::k8s::apply::{ApplyError, Desired};
 
 /// The objects of a cluster that do not depend on what its brokers say.
 #[derive(Clone, Debug, PartialEq)]

@@ -19,11 +19,13 @@ use super::{
 };
 use crate::{
     cluster::{restores, validate::ValidatedCluster},
-    names::{
-        ADMIN_PORT, BROKER_CONTAINER, CLAIM_TEMPLATE, CONFIG_HASH, METRICS_PORT, PEER_PORT, QUIC_PORT,
-        RESTARTED_AT,
+    k8s::{
+        names::{
+            ADMIN_PORT, BROKER_CONTAINER, CLAIM_TEMPLATE, CONFIG_HASH, METRICS_PORT, PEER_PORT, QUIC_PORT,
+            RESTARTED_AT,
+        },
+        pods::{not_empty, outside_of_meshes, scheduling},
     },
-    pods::{not_empty, outside_of_meshes, scheduling},
 };
 
 /// User and group of the images.

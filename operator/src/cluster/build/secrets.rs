@@ -10,7 +10,7 @@ use k8s_openapi::{
 use super::metadata::{lasting, owned};
 use crate::{
     cluster::{material::Material, validate::ValidatedCluster},
-    names::{MIN_REPLICAS, string_map},
+    k8s::names::{MIN_REPLICAS, string_map},
 };
 
 /// The CA with its key, and all CAs of the bundle. No pod of the cluster mounts it.

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     cluster::dereference::{BrokerTrust, Observed, secret_text},
-    names::{REPLACE_CA, REPLACE_CA_DELAY},
+    k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
 };
 
 /// Most CAs in a bundle. More than a few means that somebody deletes the key again and again.

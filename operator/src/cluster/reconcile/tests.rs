@@ -24,9 +24,11 @@ use super::*;
 use crate::{
     cluster::{build, material, storage::ClaimTemplate, template, test_support::validated},
     config::{Cli, Command},
-    fake_api::{FakeApi, Moment},
-    fake_broker::{FakeBroker, in_secret},
     metrics::Metrics,
+    testing::{
+        fake_api::{FakeApi, Moment},
+        fake_broker::{FakeBroker, in_secret},
+    },
 };
 
 const CLUSTER: &str = "/apis/felix.dev/v1alpha1/namespaces/ns/felixclusters/demo";

@@ -10,7 +10,7 @@ use crate::{
         dereference::Observed,
         validate::ValidatedCluster,
     },
-    names::{ADMIN_PORT, ClusterNames},
+    k8s::names::{ADMIN_PORT, ClusterNames},
 };
 
 /// Whether the brokers have the keys and rules of the spec. A cluster that is open and is to be open lacks it.

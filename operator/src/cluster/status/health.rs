@@ -14,7 +14,7 @@ use crate::{
         restart::{self, RestartStep, is_leaving, is_ready},
         validate::ValidatedCluster,
     },
-    failure::Obstacle,
+    runtime::failure::Obstacle,
 };
 
 /// Whether clients are served: by the single broker, or by a majority of several.

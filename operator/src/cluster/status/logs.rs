@@ -4,8 +4,8 @@ use felix_crds::{FelixClusterStatus, Finding};
 
 use crate::{
     broker_api::BrokerStorage,
-    cluster::{access::Answers, dereference::Observed},
-    log_conditions::{LOGS_INTACT, STORAGE_WRITABLE, Troubles},
+    brokers::log_conditions::{LOGS_INTACT, STORAGE_WRITABLE, Troubles},
+    cluster::{admin_connection::Answers, dereference::Observed},
 };
 
 /// Whether a status has these conditions.

@@ -12,7 +12,7 @@ use crate::{
         membership::{Change, Views},
         validate::ValidatedCluster,
     },
-    names::{ADMIN_PORT, PEER_PORT},
+    k8s::names::{ADMIN_PORT, PEER_PORT},
 };
 
 /// Whether all brokers are members of one cluster and reach each other.

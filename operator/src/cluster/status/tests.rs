@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Explanations, Obstacle, Outcome, Outside, refused, status};
 use crate::cluster::{
-    access::Answers,
+    admin_connection::Answers,
     dereference::Workload,
     growth::Refusal,
     restart::RestartStep,

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
-use crate::fake_broker::about_itself;
+use crate::testing::fake_broker::about_itself;
 
 const NAME: &str = "stream-0";
 

@@ -1,7 +1,7 @@
 //! Streams of a cluster of three brokers, of which some have not joined yet or are away.
 
 use super::*;
-use crate::fake_broker::cluster_view;
+use crate::testing::fake_broker::cluster_view;
 
 /// Two streams and three ready pods. `view` gives what the broker of an ordinal sees; without a leader it changes nothing.
 async fn three(view: impl Fn(usize) -> Value + Send + Sync + 'static) -> Lab {
@@ -87,7 +87,7 @@ async fn shards_that_were_lost_with_a_volume_are_told_until_that_is_accepted() {
         lab.held.0.lock().unwrap().get_mut("stream-0").unwrap()["losses"] = json!(losses);
         lab.context
             .brokers
-            .forget(&crate::names::ClusterNames::new("ns", "demo"));
+            .forget(&crate::k8s::names::ClusterNames::new("ns", "demo"));
         lab.reconcile("stream-0").await;
         let mut stream = lab.api.get(&path).unwrap();
         assert!(stream["status"].to_string().contains("some shards have gone on"));

@@ -7,7 +7,7 @@ use crate::{
         dereference::BrokerTrust,
         material::certificate::{Parsed, split},
     },
-    names::{REPLACE_CA, REPLACE_CA_DELAY},
+    k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
 };
 
 fn annotate(observed: &mut Observed, key: &str, value: &str) {

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 
 use super::*;
 use crate::{
-    fake_broker::{FakeBroker, about_itself},
-    signing_keys::{DISCOVERY_PATH, KEYS_PATH, SigningKeys},
+    k8s::signing_keys::{DISCOVERY_PATH, KEYS_PATH, SigningKeys},
+    testing::fake_broker::{FakeBroker, about_itself},
 };
 
 /// A cluster whose broker answers.

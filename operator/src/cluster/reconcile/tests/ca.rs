@@ -2,8 +2,8 @@
 
 use super::{authentication::served, *};
 use crate::{
-    fake_broker::certificates,
-    names::{REPLACE_CA, REPLACE_CA_DELAY},
+    k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
+    testing::fake_broker::certificates,
 };
 
 const BUNDLE: &str = "/api/v1/namespaces/ns/configmaps/demo-ca";

@@ -42,7 +42,7 @@ async fn a_restart_reads_as_progress_from_the_first_pod_to_the_last() {
         lab.settle().await;
         assert_eq!(lab.api.get(&pod(ordinal)), None);
         lab.api.put(&pod(ordinal), stopping);
-        set_metadata(lab, ordinal, "deletionTimestamp", &crate::status::now());
+        set_metadata(lab, ordinal, "deletionTimestamp", &crate::runtime::status::now());
         expect().await;
         set_up(&model, ordinal, false);
         lab.api.remove(&pod(ordinal));

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use super::*;
 use crate::{
-    fake_broker::{FakeBroker, about_itself, cluster_view},
-    signing_keys::{DISCOVERY_PATH, KEYS_PATH},
+    k8s::signing_keys::{DISCOVERY_PATH, KEYS_PATH},
+    testing::fake_broker::{FakeBroker, about_itself, cluster_view},
 };
 
 const FOUNDED: &str = "0 POST /api/v1/cluster/found";

@@ -4,7 +4,7 @@ use super::{
     authentication::{Served, served},
     *,
 };
-use crate::fake_broker::HOST;
+use crate::testing::fake_broker::HOST;
 
 const SERVICE: &str = "/api/v1/namespaces/ns/services/demo-outside";
 

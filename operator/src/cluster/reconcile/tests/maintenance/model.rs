@@ -7,7 +7,7 @@ use super::{
     super::membership::{pod, single, start},
     *,
 };
-use crate::fake_broker::{Asked, FakeBroker, about_itself};
+use crate::testing::fake_broker::{Asked, FakeBroker, about_itself};
 
 /// No procedure takes more.
 pub(crate) const MOST_STEPS: usize = 30;

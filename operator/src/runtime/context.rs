@@ -7,10 +7,8 @@ use kube::{Api, Client, Resource, core::NamespaceResourceScope};
 use crate::{
     brokers::{Brokers, Silences},
     config::{RunArgs, Scope},
-    events::Events,
+    k8s::{events::Events, names::ADMIN_PORT, signing_keys::SigningKeys},
     metrics::Metrics,
-    names::ADMIN_PORT,
-    signing_keys::SigningKeys,
 };
 
 /// Where one controller runs.

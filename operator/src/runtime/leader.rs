@@ -20,10 +20,10 @@ use kube::{
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::{
+use crate::k8s::{
     api_error::is_conflict,
-    gate::Gate,
     names::{FIELD_MANAGER, MANAGED_BY_LABEL, string_map},
+    write_gate::Gate,
 };
 
 /// After this time without a renewal others take the Lease.

@@ -12,7 +12,7 @@ use prometheus_client::{
     collector::Collector, encoding::DescriptorEncoder, metrics::MetricType, registry::Registry,
 };
 
-use crate::{stores::Guarded, stores::Stores};
+use crate::k8s::stores::{Guarded, Stores};
 
 /// Where the conditions are read at each scrape.
 #[derive(Clone, Debug, Default)]

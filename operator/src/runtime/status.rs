@@ -11,7 +11,7 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use crate::context::Context;
+use crate::runtime::context::Context;
 
 /// The field manager of the status: what the spec's manager owns is no concern of it.
 const STATUS_MANAGER: &str = "felix-operator-status";

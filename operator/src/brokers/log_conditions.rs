@@ -4,7 +4,7 @@
 
 use felix_crds::{ConditionStatus, Finding};
 
-use crate::names::{ClusterNames, RESTARTED_AT};
+use crate::k8s::names::{ClusterNames, RESTARTED_AT};
 
 /// Whether all shards take records.
 pub(crate) const STORAGE_WRITABLE: &str = "StorageWritable";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kube::{Resource, runtime::controller::Action};
 
-use crate::{
+use crate::runtime::{
     context::Context,
     controllers::{TIME_LIMIT, within},
     retry::ReconcileError,

@@ -1,5 +1,8 @@
 //! What the operator counts and measures of itself and tells of its objects, in the registry that /metrics shows.
 
+mod benchmarks;
+mod readiness;
+
 use std::time::Duration;
 
 use prometheus_client::{
@@ -8,7 +11,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::{benchmark_metrics::Results, ready_metrics::ReadyMetrics};
+use self::{benchmarks::Results, readiness::ReadyMetrics};
 
 /// Upper bounds of a reconcile's duration in seconds: from one without a write to one that ran into the time limit.
 const DURATION_BUCKETS: [f64; 10] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];

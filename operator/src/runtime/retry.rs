@@ -5,9 +5,11 @@ use std::{collections::HashMap, hash::Hash, sync::Mutex, time::Duration};
 use kube::runtime::controller::Action;
 
 use crate::{
-    api_error::{is_conflict, message},
-    apply::ApplyError,
     broker_api::BrokerApiError,
+    k8s::{
+        api_error::{is_conflict, message},
+        apply::ApplyError,
+    },
 };
 
 /// The wait after the first failure.

@@ -67,7 +67,7 @@ mod tests {
     use tower::service_fn;
 
     use super::*;
-    use crate::fake_api::FakeApi;
+    use crate::testing::fake_api::FakeApi;
 
     #[tokio::test(start_paused = true)]
     async fn a_list_and_a_watch_that_are_never_answered_are_tried_again() {

@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::api_error::message;
+use crate::k8s::api_error::message;
 
 /// Where the API server names the issuer.
 pub(crate) const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";

@@ -25,7 +25,7 @@ use kube::{
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::{api_error::is_not_found, names::FIELD_MANAGER};
+use crate::k8s::{api_error::is_not_found, names::FIELD_MANAGER};
 
 /// Most bytes of an event's note; the API server refuses more than 1 kB.
 const MAX_NOTE_BYTES: usize = 1000;
@@ -215,7 +215,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::fake_api::FakeApi;
+    use crate::testing::fake_api::FakeApi;
 
     /// 253 bytes: the longest name that an object may have.
     fn long_name() -> String {

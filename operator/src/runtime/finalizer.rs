@@ -13,10 +13,12 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::{
-    api_error::{is_forbidden, is_not_found},
-    context::Context,
-    names::{FIELD_MANAGER, FINALIZER},
-    stores::Guarded,
+    k8s::{
+        api_error::{is_forbidden, is_not_found},
+        names::{FIELD_MANAGER, FINALIZER},
+        stores::Guarded,
+    },
+    runtime::context::Context,
 };
 
 /// Whether an object has it.

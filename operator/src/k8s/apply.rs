@@ -13,7 +13,7 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use crate::{
+use crate::k8s::{
     api_error::{is_conflict, is_not_found, message},
     difference::{difference, hex_digest, without_nulls},
     names::{APPLIED_HASH, CLUSTER_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL},

@@ -19,12 +19,16 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     config::CONCURRENCY,
-    context::Context,
-    names::{FIELD_MANAGER, MANAGED_BY_LABEL},
-    retry::{ReconcileError, Retries},
-    status,
-    stores::Guarded,
-    watch_pause::WatchPause,
+    k8s::{
+        names::{FIELD_MANAGER, MANAGED_BY_LABEL},
+        stores::Guarded,
+    },
+    runtime::{
+        context::Context,
+        retry::{ReconcileError, Retries},
+        status,
+        watch_pause::WatchPause,
+    },
 };
 
 /// How long one reconcile may take: longer means that the API server or a broker hangs.
@@ -45,7 +49,7 @@ pub(crate) trait Reconciler: Send + Sync + 'static {
     /// Its name, for metrics and messages.
     const KIND: &'static str;
 
-    /// Brings one object to what it should be, through [`crate::failure::reporting`].
+    /// Brings one object to what it should be, through [`crate::runtime::failure::reporting`].
     fn reconcile(
         &self,
         object: Arc<Self::Object>,
@@ -197,8 +201,8 @@ mod tests {
     use super::*;
     use crate::{
         config::{Cli, Command},
-        fake_api::FakeApi,
         metrics::Metrics,
+        testing::fake_api::FakeApi,
     };
 
     const CLUSTER: &str = "/apis/felix.dev/v1alpha1/namespaces/ns/felixclusters/odd";

@@ -9,9 +9,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Api, Resource, ResourceExt};
 
 use crate::{
-    apply::{ApplyError, Desired, change, check_unchanged, create, differs, find},
-    context::Context,
-    retry::ReconcileError,
+    k8s::apply::{ApplyError, Desired, change, check_unchanged, create, differs, find},
+    runtime::{context::Context, retry::ReconcileError},
 };
 
 /// The FelixCluster that something is made for.

@@ -9,7 +9,7 @@ use prometheus_client::{
     collector::Collector, encoding::DescriptorEncoder, metrics::MetricType, registry::Registry,
 };
 
-use crate::stores::Stores;
+use crate::k8s::stores::Stores;
 
 /// Nanoseconds of a second.
 const NANOSECONDS: f64 = 1e9;
@@ -138,7 +138,7 @@ mod tests {
     use prometheus_client::encoding::text;
 
     use super::*;
-    use crate::stores::Guarded;
+    use crate::k8s::stores::Guarded;
 
     fn benchmark(name: &str, rows: Vec<LatencyResult>) -> Guarded<FelixBenchmark> {
         let mut benchmark: FelixBenchmark = serde_json::from_value(serde_json::json!({

@@ -11,9 +11,8 @@ use super::{dereference::secret_text, kept_streams::Held, membership::Views, res
 use crate::{
     broker_api::{BrokerApi, BrokerStorage, Endpoint, Mode},
     brokers::ClusterView,
-    context::Context,
-    names::{ClusterNames, selector_text},
-    retry::ReconcileError,
+    k8s::names::{ClusterNames, selector_text},
+    runtime::{context::Context, retry::ReconcileError},
 };
 
 /// What proves both ends to each other.

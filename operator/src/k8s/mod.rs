@@ -1,0 +1,12 @@
+//! Helpers for the Kubernetes API that know nothing of controllers: apply, errors, events, object names and client middleware.
+
+pub(crate) mod api_error;
+pub(crate) mod apply;
+pub(crate) mod difference;
+pub(crate) mod events;
+pub(crate) mod names;
+pub(crate) mod pods;
+pub(crate) mod signing_keys;
+pub(crate) mod stores;
+pub(crate) mod timeout;
+pub(crate) mod write_gate;
