@@ -1,32 +1,19 @@
 //! What a broker with peers has beyond one without: its place in the cluster, and the parts that keep it there.
 
 pub(crate) mod bulk;
-mod census;
 mod cut_off;
 mod dial;
 pub(crate) mod disk;
-mod duties;
 mod follow;
 mod full_targets;
-#[cfg(any(test, feature = "fuzzer"))]
-pub(crate) mod fuzz;
-mod hindrance;
-mod keeper;
-pub(crate) mod leaders;
-mod listen;
-#[cfg(any(test, feature = "fuzzer"))]
-mod messages;
+mod membership;
 mod moves;
-mod peers;
-pub(crate) mod port;
-pub(crate) mod protocol;
-mod rebuff;
+mod raft_driver;
+mod rebalancer;
 mod repair;
+mod replica_status;
 pub(crate) mod report;
-mod steward;
-mod store;
-mod tls;
-pub(crate) mod traffic;
+pub(crate) mod store;
 mod trust;
 
 use std::{
@@ -45,21 +32,20 @@ use tokio::{sync::watch, time};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    app::{broker::Broker, peer_listener, server::StartError},
+    base::{data_dir::Identity, fatal, limiter::Gauge, metrics::LogMetrics, settings::Settings},
     clients::refusal::close_code,
-    process::fatal,
-    process::{
-        broker::Broker, data_dir::Identity, gauge::Gauge, metrics::LogMetrics, server::StartError,
-        settings::Settings,
+    peers::{
+        join_error::{Hindrance, Source},
+        links::Peers,
+        port::PeerPort,
+        protocol::{self, Greeting},
+        rejection::{Rebuff, RebuffCode},
+        replication::Traffic,
     },
 };
 use disk::{Disk, Kept};
-use hindrance::{Hindrance, Source};
-use keeper::Keeper;
-use peers::Peers;
-use port::PeerPort;
-use protocol::Greeting;
-use rebuff::{Rebuff, RebuffCode};
-use traffic::Traffic;
+use raft_driver::Keeper;
 
 /// For so long after its start a broker looks for an existing cluster before it founds one.
 const LOOK_AROUND: Duration = Duration::from_secs(1);
@@ -84,13 +70,13 @@ pub(crate) struct Cluster {
     had_marks_at_start: bool,
     /// Whether a person has declared the data directory the newest since the start.
     is_trusted: AtomicBool,
-    keeper: Keeper,
+    pub(crate) keeper: Keeper,
     /// The version of the catalogue that the live streams stand for.
     followed: watch::Sender<u64>,
     has_begun: AtomicBool,
     is_stopping: AtomicBool,
     refusal: OnceLock<Refusal>,
-    refused: CancellationToken,
+    pub(crate) refused: CancellationToken,
     hindrance: Mutex<Hindrance>,
 }
 
@@ -166,7 +152,7 @@ impl Cluster {
         let work = async {
             tokio::join!(
                 async {
-                    listen::run(&self, &broker).await;
+                    peer_listener::run(&self, &broker).await;
                     fatal::abort("its endpoint for peers has ended")
                 },
                 dial::run(&self),
@@ -177,9 +163,9 @@ impl Cluster {
                 follow::run(&self, &broker),
                 moves::run(&self, &broker),
                 repair::run(&self, &broker),
-                duties::keep_own_entry(&self, &broker),
-                duties::watch_others(&self, &broker),
-                steward::run(&self, &broker),
+                membership::keep_own_entry(&self, &broker),
+                membership::watch_others(&self, &broker),
+                rebalancer::run(&self, &broker),
             )
         };
         tokio::select! {
@@ -218,7 +204,7 @@ impl Cluster {
     }
 
     /// Waits until a majority has accepted this broker's disk.
-    async fn until_serving(&self) {
+    pub(crate) async fn until_serving(&self) {
         let mut followed = self.followed.subscribe();
         while self.standing() != Standing::Serving && followed.changed().await.is_ok() {}
     }
@@ -290,7 +276,7 @@ impl Cluster {
         }
     }
 
-    fn greeting(&self) -> Greeting {
+    pub(crate) fn greeting(&self) -> Greeting {
         let catalogue = self.catalogue();
         Greeting {
             contact: self.contact.clone(),

@@ -3,32 +3,37 @@
 //! [`Server::start`] runs a broker with [`settings::Settings`], as the binary `felix-broker` does; [`embedded`] runs one
 //! inside another program.
 
-mod access;
+mod admin;
+mod app;
+mod auth;
+mod base;
 mod clients;
 mod cluster;
-mod http;
-mod port;
-mod process;
+mod net;
+mod peers;
 mod shards;
+mod subscriptions;
 
+pub use admin::api::TokenError;
 #[cfg(any(test, feature = "fuzzer"))]
 #[doc(hidden)]
-pub use cluster::fuzz::FUZZ_TARGETS;
+pub use app::fuzz::FUZZ_TARGETS;
+pub use app::{
+    check::check,
+    embedded::{EmbeddedBroker, EmbeddedConfig, EmbeddedError, FullStreamSpec, StreamSpec, embedded},
+    reference,
+    server::{Addresses, Server, StartError},
+};
+pub use base::{
+    data_dir::{DataDirError, restores::mark_restored},
+    logging, settings,
+    tls::TlsError,
+};
 pub use felix_access::{Authentication, Issuer, Kubernetes, Mode as AuthenticationMode, Right, Rule};
 pub use felix_catalogue::{
     OverloadPolicy, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass,
 };
-pub use http::admin::TokenError;
-pub use port::{lanes::LaneThreads, transport::ConfigError, udp::BindError};
-pub use process::{
-    check::check,
-    data_dir::{DataDirError, restores::mark_restored},
-    embedded::{EmbeddedBroker, EmbeddedConfig, EmbeddedError, FullStreamSpec, StreamSpec, embedded},
-    logging, reference,
-    server::{Addresses, Server, StartError},
-    settings,
-    tls::TlsError,
-};
+pub use net::{lanes::LaneThreads, transport::ConfigError, udp::BindError};
 pub use shards::catalogue::CatalogueError;
 #[cfg(feature = "late-log")]
 #[doc(hidden)]

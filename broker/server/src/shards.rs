@@ -5,7 +5,6 @@ pub(crate) mod copies;
 pub(crate) mod disk_reads;
 pub(crate) mod log;
 pub(crate) mod memory_account;
-pub(crate) mod names;
 pub(crate) mod pace;
 pub(crate) mod shard;
 pub(crate) mod storage;

@@ -9,19 +9,23 @@ use tokio::{task::JoinSet, time};
 use tracing::{Instrument as _, debug_span};
 
 use crate::{
-    access::lobby::Seat,
-    clients::connections::Entered,
-    clients::control::{displaced, greet, out_of_place},
-    clients::door::{Caller, Wish, find_owner},
-    clients::forward::{Passed, Relays, pass_on},
-    clients::frames::{FrameError, FrameReader},
-    clients::publish,
-    clients::refusal::{Refused, close_code, refuse},
-    clients::subscribe::{self, Named},
-    process::broker::Broker,
-    process::gauge::{Counted, Gauge},
-    process::memory::STREAM_BYTES,
-    process::metrics::Limit,
+    app::broker::Broker,
+    auth::unauthenticated::Seat,
+    base::{
+        limiter::{Counted, Gauge},
+        memory::STREAM_BYTES,
+        metrics::Limit,
+    },
+    clients::{
+        connections::Entered,
+        control::{displaced, greet, out_of_place},
+        door::{Caller, Wish, find_owner},
+        forward::{Passed, Relays, pass_on},
+        frames::{FrameError, FrameReader},
+        publish,
+        refusal::{Refused, close_code, refuse},
+        subscribe::{self, Named},
+    },
 };
 
 /// Longest wait for the hello, and for the first frame of each further stream.

@@ -14,12 +14,14 @@ use std::{
 use felix_quic::{Connection, VarInt};
 
 use crate::{
+    base::{
+        limiter::{Counted, Gauge},
+        memory::{Budget, InFlight, OWN_STREAMS},
+        metrics::{LaneTotals, QuicTotals},
+        settings::MIN_MEMORY_BUDGET,
+    },
     clients::turns::Turns,
-    port::lanes::Lane,
-    process::gauge::{Counted, Gauge},
-    process::memory::{Budget, InFlight, OWN_STREAMS},
-    process::metrics::{LaneTotals, QuicTotals},
-    process::settings::MIN_MEMORY_BUDGET,
+    net::lanes::Lane,
     shards::shard::WakeGroup,
 };
 pub(crate) use signs::ROUND as LOOKS_A_ROUND;

@@ -10,16 +10,18 @@ use felix_wire::{
 use tokio::time;
 
 use crate::{
-    access::{lobby::Seat, policy::Action, session::Session},
-    clients::connections::Entered,
-    clients::door::{find_stream, settle_doubt},
-    clients::forward::Relays,
-    clients::frames::{FrameError, FrameReader},
-    clients::refusal::{Refused, encode},
-    clients::routes::RouteNews,
-    clients::subscribe,
-    process::broker::{Broker, Phase},
-    process::metrics::Limit,
+    app::broker::{Broker, Phase},
+    auth::{policy::Action, session::Session, unauthenticated::Seat},
+    base::metrics::Limit,
+    clients::{
+        connections::Entered,
+        door::{find_stream, settle_doubt},
+        forward::Relays,
+        frames::{FrameError, FrameReader},
+        refusal::{Refused, encode},
+        routes::RouteNews,
+        subscribe,
+    },
     shards::streams::Stream,
 };
 

@@ -8,16 +8,20 @@ use felix_wire::{ErrorCode, Frame, Incarnation, ShardId, StreamClass, StreamName
 use tokio::time::Instant;
 
 use crate::{
-    access::{
+    app::broker::{Broker, Phase},
+    auth::{
         policy::Action,
         session::{Grant, Session},
     },
-    clients::connections::{Entered, InUse, Use},
-    clients::leader::{ELECTION_TIME, Serving},
-    clients::refusal::Refused,
-    process::broker::{Broker, Phase},
-    shards::shard::ShardHandle,
-    shards::streams::{Place, Stream},
+    clients::{
+        connections::{Entered, InUse, Use},
+        leader::{ELECTION_TIME, Serving},
+        refusal::Refused,
+    },
+    shards::{
+        shard::ShardHandle,
+        streams::{Place, Stream},
+    },
 };
 
 /// The client behind a request.

@@ -13,6 +13,8 @@ use relay::Relay;
 pub(crate) use relay::Relays;
 
 use crate::{
+    app::broker::Broker,
+    base::limiter::{Counted, Gauge},
     clients::{
         connections::{Entered, Use},
         door::Wish,
@@ -20,11 +22,7 @@ use crate::{
         refusal::{Refused, close_code},
         turns::Line,
     },
-    cluster::protocol::read_exactly,
-    process::{
-        broker::Broker,
-        gauge::{Counted, Gauge},
-    },
+    peers::protocol::read_exactly,
 };
 
 /// So many bytes are moved at once while the peers' share of the memory has room.

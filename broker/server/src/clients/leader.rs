@@ -7,14 +7,14 @@ use felix_wire::{ErrorCode, ShardId, StreamClass, Term};
 use tokio::{sync::watch, time};
 
 use crate::{
+    app::broker::Broker,
     clients::{door::find_place, refusal::Refused},
-    cluster::leaders::Leader,
-    process::broker::Broker,
+    peers::leaders::Leader,
     shards::streams::Stream,
 };
 
 /// For so long a request waits for an election. A refusal would make the client pause, or fail its first opening.
-pub(super) const ELECTION_TIME: Duration = Duration::from_secs(3);
+pub(crate) const ELECTION_TIME: Duration = Duration::from_secs(3);
 
 /// The broker that serves a shard now.
 pub(crate) struct Serving {
@@ -25,7 +25,7 @@ pub(crate) struct Serving {
 
 impl Serving {
     /// Waits up to the deadline if the shard has no leader.
-    pub(super) async fn find(
+    pub(crate) async fn find(
         broker: &Broker,
         stream: &Stream,
         shard: ShardId,
@@ -61,17 +61,17 @@ impl Serving {
         })
     }
 
-    pub(super) const fn is_elected(&self) -> bool {
+    pub(crate) const fn is_elected(&self) -> bool {
         self.elected.is_some()
     }
 
     /// Ends when a newer leader is known, so never for a shard with one copy.
-    pub(super) async fn deposed(&mut self) {
+    pub(crate) async fn deposed(&mut self) {
         self.until(|own, known| known > Some(own)).await;
     }
 
     /// Also ends when the leader has stepped down or is silent, and has no successor yet.
-    pub(super) async fn gone(&mut self) {
+    pub(crate) async fn gone(&mut self) {
         self.until(|own, known| known != Some(own)).await;
     }
 

@@ -25,15 +25,19 @@ use answers::{Answers, Sent};
 use reading::Incoming;
 
 use crate::{
-    access::session::Grant,
-    clients::connections::{Entered, Use},
-    clients::door::{Caller, Opened, open_shard},
-    clients::frames::FrameReader,
-    clients::refusal::{Refused, close_code, refuse, write_frame},
-    process::broker::{Broker, Phase},
-    process::metrics::Limit,
-    shards::shard::{Ended, Mailbox, ShardHandle},
-    shards::streams::Stream,
+    app::broker::{Broker, Phase},
+    auth::session::Grant,
+    base::metrics::Limit,
+    clients::{
+        connections::{Entered, Use},
+        door::{Caller, Opened, open_shard},
+        frames::FrameReader,
+        refusal::{Refused, close_code, refuse, write_frame},
+    },
+    shards::{
+        shard::{Ended, Mailbox, ShardHandle},
+        streams::Stream,
+    },
 };
 
 /// Largest batch that a publisher is told of, where records may not be larger: bulk gains nothing beyond.

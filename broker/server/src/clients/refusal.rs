@@ -9,8 +9,8 @@ use felix_wire::{ErrorCode, ErrorFrame, Frame, Refusal};
 use tokio::time;
 
 use crate::{
+    app::broker::{Broker, Phase},
     clients::frames::FrameError,
-    process::broker::{Broker, Phase},
     shards::shard::{Ended, ShardHandle},
 };
 

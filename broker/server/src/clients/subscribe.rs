@@ -1,8 +1,5 @@
 //! Serves one subscription: asks its cursor what comes next, hands the bytes to QUIC as they are stored, and waits for more.
 
-mod log_cursor;
-mod lost_names;
-mod named;
 mod write;
 
 use std::{
@@ -20,26 +17,29 @@ use felix_quic::SendStream;
 use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, SlowPolicy, Subscribe, Subscribed, SubscribedNamed};
 use tokio::time;
 
-use log_cursor::LogCursor;
 #[cfg(any(test, feature = "fuzzer"))]
-pub(crate) use lost_names::Trace;
-pub(crate) use lost_names::traces;
-pub(crate) use named::{Named, commit, creator_for_peer};
-use write::{MAX_HEADS_BYTES, Write};
-
+pub(crate) use crate::subscriptions::name_recovery::Trace;
+pub(crate) use crate::subscriptions::name_recovery::traces;
+pub(crate) use crate::subscriptions::named::{Named, commit, creator_for_peer};
 use crate::{
-    access::{report::Progress, session::Grant},
-    clients::connections::{Entered, InUse, Use},
-    clients::door::{Caller, Opened, open_shard},
-    clients::frames::{FrameError, FrameReader},
-    clients::patience::{Patience, Watched},
-    clients::refusal::{Refused, close_code, confirmed, encode, refuse, write_frame},
-    clients::turns::Line,
-    process::broker::{Broker, Phase},
-    process::metrics::Limit,
-    shards::memory_account::Batches,
-    shards::shard::{Attached, ShardHandle},
+    app::broker::{Broker, Phase},
+    auth::{report::Progress, session::Grant},
+    base::metrics::Limit,
+    clients::{
+        connections::{Entered, InUse, Use},
+        door::{Caller, Opened, open_shard},
+        frames::{FrameError, FrameReader},
+        patience::{Patience, Watched},
+        refusal::{Refused, close_code, confirmed, encode, refuse, write_frame},
+        turns::Line,
+    },
+    shards::{
+        memory_account::Batches,
+        shard::{Attached, ShardHandle},
+    },
+    subscriptions::{log_cursor::LogCursor, named},
 };
+use write::{MAX_HEADS_BYTES, Write};
 
 /// Most bytes of batches in one write. While QUIC has no room, the write holds them in addition to the subscription's window.
 const MAX_WRITE_BYTES: u64 = 256 << 10;

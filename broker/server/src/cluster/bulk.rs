@@ -11,15 +11,18 @@ use tokio::{task::spawn_blocking, time};
 use super::{
     Cluster, Standing,
     moves::{self, MoveId},
-    protocol::{self, Opening, PATIENTLY},
     repair,
 };
-use crate::{clients::connections::STREAM_WINDOW, process::broker::Broker};
+use crate::{
+    app::broker::Broker,
+    clients::connections::STREAM_WINDOW,
+    peers::protocol::{self, Opening, PATIENTLY},
+};
 
 /// A broker serves so many transfers at once.
-pub(super) const MAX_TRANSFERS: usize = 8;
+pub(crate) const MAX_TRANSFERS: usize = 8;
 /// A transfer holds so many bytes of a log at a time, and up to one batch more.
-pub(super) const PIECE_BYTES: usize = 256 << 10;
+pub(crate) const PIECE_BYTES: usize = 256 << 10;
 
 /// What a transfer is for.
 #[derive(Serialize, Deserialize)]
@@ -46,7 +49,7 @@ async fn dispatch(
 }
 
 /// Lends `tool` to a thread that may wait for the disk.
-pub(super) async fn on_disk<T: Send + 'static, R: Send + 'static>(
+pub(crate) async fn on_disk<T: Send + 'static, R: Send + 'static>(
     mut tool: T,
     work: impl FnOnce(&mut T) -> io::Result<R> + Send + 'static,
 ) -> io::Result<(T, R)> {
@@ -98,7 +101,7 @@ impl Cluster {
     }
 
     /// Serves a transfer if it comes from the process whose greeting was accepted.
-    pub(super) async fn serve_bulk(
+    pub(crate) async fn serve_bulk(
         &self,
         broker: &Arc<Broker>,
         connection: &Connection,

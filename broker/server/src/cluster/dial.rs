@@ -13,15 +13,17 @@ use felix_quic::{Connection, SendStream};
 use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::{net, sync::mpsc, task::JoinSet, time};
 
-use super::{
-    Cluster,
-    hindrance::{Hindrance, Source},
-    peers::Link,
-    port::LINK_WINDOW,
-    protocol::{self, Greeting, MAX_REQUEST_BYTES, Opening, PATIENTLY, Pulse},
-    rebuff::{Rebuff, RebuffCode},
+use super::Cluster;
+use crate::{
+    base::fatal::essential,
+    peers::{
+        join_error::{Hindrance, Source},
+        links::Link,
+        port::LINK_WINDOW,
+        protocol::{self, Greeting, MAX_REQUEST_BYTES, Opening, PATIENTLY, Pulse},
+        rejection::{Rebuff, RebuffCode},
+    },
 };
-use crate::process::fatal::essential;
 
 /// While a broker is missing, names are resolved and addresses are tried at this interval.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -10,10 +10,12 @@ use felix_catalogue::{Catalogue, FileStore, OpenError, refill_reserve, with_rese
 use felix_catalogue_raft::{FileError, Log, RollbackDetector};
 
 use super::store::Replica;
-use crate::process::{
-    data_dir::{CATALOGUE, CLUSTER, DataDirError, damage::damaged, renewal},
-    files,
-    server::StartError,
+use crate::{
+    app::server::StartError,
+    base::{
+        data_dir::{CATALOGUE, CLUSTER, DataDirError, damage::damaged, renewal},
+        files,
+    },
 };
 
 pub(crate) const GROUP: &str = "group";

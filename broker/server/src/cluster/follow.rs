@@ -10,14 +10,14 @@ use felix_catalogue::{Catalogue, Store as _};
 use tokio::{task::spawn_blocking, time};
 
 use super::Cluster;
-use crate::{process::broker::Broker, shards::storage::Storage};
+use crate::{app::broker::Broker, shards::storage::Storage};
 
 /// The time between two tries to make the folders of new shards.
 const PAUSE: Duration = Duration::from_secs(5);
 /// The longest wait for the live streams, which wait for the disk.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
+pub(crate) async fn run(cluster: &Cluster, broker: &Broker) {
     let (mut newest, streams) = (cluster.watch(), broker.catalogue.streams());
     let mut prepared = cluster.prepared_at_start;
     loop {
@@ -102,7 +102,7 @@ async fn prepare(
 
 impl Cluster {
     /// Waits until the live streams stand for this version or a later one.
-    pub(super) async fn until_followed(&self, version: u64) -> Option<()> {
+    pub(crate) async fn until_followed(&self, version: u64) -> Option<()> {
         let mut followed = self.followed.subscribe();
         time::timeout(PATIENCE, followed.wait_for(|followed| *followed >= version))
             .await

@@ -19,8 +19,8 @@ use felix_wire::ShardId;
 use serde::{Deserialize, Serialize};
 use tokio::time::{self, Instant};
 
-use super::{Cluster, Standing, protocol::BRIEFLY};
-use crate::process::broker::Broker;
+use super::{Cluster, Standing};
+use crate::{app::broker::Broker, peers::protocol::BRIEFLY};
 pub(super) use receive::receive;
 use send::Sender;
 

@@ -14,10 +14,10 @@ use tokio::time::{self, Instant};
 use super::{
     Cluster,
     bulk::{PIECE_BYTES, Transfer, on_disk},
-    protocol::{self, MAX_REQUEST_BYTES},
 };
 use crate::{
-    process::broker::Broker,
+    app::broker::Broker,
+    peers::protocol::{self, MAX_REQUEST_BYTES},
     shards::{copies::LocalReplica, storage},
 };
 

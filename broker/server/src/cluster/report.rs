@@ -8,7 +8,7 @@ use felix_wire::ShardId;
 use serde::Serialize;
 
 use super::{Cluster, Standing};
-use crate::process::broker::Broker;
+use crate::app::broker::Broker;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

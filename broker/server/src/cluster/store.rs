@@ -6,10 +6,8 @@ use felix_catalogue::{Catalogue, CatchUpFuture, Member, Store, SwapError, SwapFu
 use felix_catalogue_raft::{Document, Presence};
 use tokio::{sync::watch, time};
 
-use super::{
-    Cluster,
-    protocol::{BRIEFLY, Request},
-};
+use super::Cluster;
+use crate::peers::protocol::{BRIEFLY, Request};
 
 /// A proposal is repeated so often, since a change of the leader may lose it.
 const PROPOSALS: usize = 10;
@@ -17,7 +15,7 @@ const PROPOSAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// One broker's copy of the catalogue.
 #[derive(Clone)]
-pub(super) struct Replica(pub(super) Arc<Catalogue>);
+pub(crate) struct Replica(pub(crate) Arc<Catalogue>);
 
 impl Document for Replica {
     fn encode(&self) -> Vec<u8> {

@@ -7,10 +7,8 @@ use std::{sync::atomic::Ordering::Relaxed, time::UNIX_EPOCH};
 
 use tokio::task::spawn_blocking;
 
-use super::{
-    Cluster,
-    rebuff::{Rebuff, RebuffCode},
-};
+use super::Cluster;
+use crate::peers::rejection::{Rebuff, RebuffCode};
 
 const MARKS_LOST: &str = "cluster/marks is missing or damaged, so peers cannot tell the data directory from an older copy; if it was never restored or copied, send POST /api/v1/cluster/trust-volume to this broker and restart it; otherwise put the newest one back, or move this one aside";
 pub(super) const TRUSTED: &str = "a person has declared this data directory the newest; restart the broker";

@@ -7,7 +7,8 @@ use felix_wire::StreamName;
 use tokio::sync::{Mutex, watch};
 
 use crate::{
-    process::clock::Clock, process::fatal::essential, shards::storage::Storage, shards::streams::LiveStreams,
+    base::{clock::Clock, fatal::essential},
+    shards::{storage::Storage, streams::LiveStreams},
 };
 
 /// So often a change is decided anew because another broker was first.

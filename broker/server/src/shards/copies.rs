@@ -25,7 +25,7 @@ use felix_log::{ShardKey, Volume};
 use felix_replication::{Limits, Message, ReplicationBudget};
 use felix_wire::{Incarnation, Offset, ShardId};
 
-use crate::{cluster::traffic::Listener, process::fatal, shards::storage::parse};
+use crate::{base::fatal, peers::replication::Listener, shards::storage::parse};
 use homing::Turns;
 pub(crate) use local::{LocalReplica, Member};
 pub(crate) use outlets::Outlets;

@@ -22,7 +22,7 @@ use std::{
 use felix_wire::Nanos;
 use tokio::sync::{Notify, futures::Notified};
 
-use crate::process::clock::Clock;
+use crate::base::clock::Clock;
 pub(crate) use writes::Batches;
 use writes::Written;
 

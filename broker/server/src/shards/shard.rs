@@ -23,7 +23,7 @@ use felix_wire::{
 use tokio::sync::Notify;
 
 use crate::{
-    process::fatal,
+    base::fatal,
     shards::{
         log::Log,
         memory_account::{Holder, MemoryAccount},

@@ -19,7 +19,7 @@ use tokio::{
     task::spawn_blocking,
 };
 
-use crate::process::{
+use crate::base::{
     data_dir::{LOGS, NAMES_LOGGED, damage, restores::Restores},
     metrics::LogMetrics,
 };

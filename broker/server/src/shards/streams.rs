@@ -11,12 +11,13 @@ use felix_catalogue::{Catalogue, ReplicaStatus, ShardEntry, ShardRef, SlowSubscr
 use felix_wire::{StreamClass, StreamName};
 
 use crate::{
-    process::fatal,
-    process::metrics,
-    shards::copies::{LocalReplica, LocalReplicas},
-    shards::log::Log,
-    shards::memory_account::{Holder, MemoryAccount},
-    shards::storage::Storage,
+    base::{fatal, metrics},
+    shards::{
+        copies::{LocalReplica, LocalReplicas},
+        log::Log,
+        memory_account::{Holder, MemoryAccount},
+        storage::Storage,
+    },
 };
 use stream::Logs;
 pub(crate) use stream::{Place, Stream, retention};

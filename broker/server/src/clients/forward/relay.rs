@@ -17,13 +17,11 @@ use futures::future::join_all;
 use tokio::{sync::Mutex, time};
 
 use crate::{
-    access::session::Session,
+    auth::session::Session,
+    base::limiter::{Counted, Gauge},
     clients::refusal::{Refused, encode},
-    cluster::{
-        Cluster,
-        protocol::{self, Opening, PATIENTLY, read_exactly},
-    },
-    process::gauge::{Counted, Gauge},
+    cluster::Cluster,
+    peers::protocol::{self, Opening, PATIENTLY, read_exactly},
 };
 
 /// What a connection takes beside its windows.

@@ -17,11 +17,13 @@ use super::{
     reading::{BATCH_FLOOR, BATCH_GRACE, BATCH_TIMEOUT},
 };
 use crate::{
-    clients::patience::{Patience, Watched},
-    clients::refusal::{Refused, close_code, encode},
-    clients::turns::Line,
-    process::broker::Phase,
-    process::metrics::Metrics,
+    app::broker::Phase,
+    base::metrics::Metrics,
+    clients::{
+        patience::{Patience, Watched},
+        refusal::{Refused, close_code, encode},
+        turns::Line,
+    },
     shards::shard::Ended,
 };
 

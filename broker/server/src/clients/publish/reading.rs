@@ -9,10 +9,12 @@ use tokio::time;
 
 use super::Publisher;
 use crate::{
-    clients::frames::{FrameError, FrameReader},
-    clients::patience::Patience,
-    clients::refusal::Refused,
-    process::memory::InFlightPermit,
+    base::memory::InFlightPermit,
+    clients::{
+        frames::{FrameError, FrameReader},
+        patience::Patience,
+        refusal::Refused,
+    },
 };
 
 /// Longest time from the head of a batch to its last byte.

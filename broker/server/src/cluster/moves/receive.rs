@@ -6,11 +6,7 @@ use felix_quic::{RecvStream, SendStream};
 use felix_wire::ShardId;
 
 use super::MoveId;
-use crate::{
-    cluster::{bulk::on_disk, protocol},
-    process::broker::Broker,
-    shards::storage,
-};
+use crate::{app::broker::Broker, cluster::bulk::on_disk, peers::protocol, shards::storage};
 
 /// Takes a log of about `bytes` from the broker `from`.
 pub(crate) async fn receive(

@@ -13,8 +13,8 @@ use crate::{
     cluster::{
         Cluster,
         bulk::{PIECE_BYTES, Transfer, on_disk},
-        protocol::{self, MAX_REQUEST_BYTES},
     },
+    peers::protocol::{self, MAX_REQUEST_BYTES},
     shards::pace::Pace,
 };
 

@@ -7,8 +7,8 @@ use felix_replication::{Cause, Contact, Message};
 
 use super::Reads;
 use crate::{
-    cluster::traffic::{TICK, Traffic},
-    process::{clock::Clock, metrics::ClusterMetrics},
+    base::{clock::Clock, metrics::ClusterMetrics},
+    peers::replication::{TICK, Traffic},
     shards::memory_account::MemoryAccount,
 };
 

@@ -7,7 +7,7 @@ use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 
 use super::LocalReplica;
 use crate::{
-    process::fatal::essential_blocking,
+    base::fatal::essential_blocking,
     shards::{memory_account::MemoryAccount, pace::Pace},
 };
 

@@ -10,7 +10,7 @@ use std::{
 
 use felix_log::ShardKey;
 
-use crate::process::fatal;
+use crate::base::fatal;
 
 /// A copy that has rested for so many ticks gets only one of so many.
 const TICKS: u64 = 10;

@@ -11,7 +11,7 @@ use felix_wire::Nanos;
 
 use super::{Ended, ShardHandle, State};
 use crate::{
-    cluster::traffic::TICK,
+    peers::replication::TICK,
     shards::{copies::Member, log::Log, memory_account::MemoryAccount},
 };
 

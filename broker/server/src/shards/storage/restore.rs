@@ -12,7 +12,7 @@ use felix_wire::{Offset, ShardId};
 use tokio::task::spawn_blocking;
 
 use super::{Storage, parse};
-use crate::process::data_dir::restores::Restores;
+use crate::base::data_dir::restores::Restores;
 
 impl Storage {
     /// Stores the losses that the shards have in the backup, if a leap is pending and that is not done yet.

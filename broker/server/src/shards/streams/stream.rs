@@ -9,7 +9,7 @@ use felix_log::{Retention, ShardKey, Status, Volume};
 use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
 
 use crate::{
-    process::fatal,
+    base::fatal,
     shards::{
         copies::{LocalReplica, LocalReplicas},
         log::Log,

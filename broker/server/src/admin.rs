@@ -1,0 +1,6 @@
+//! What is served over HTTP: the admin API, and probes and metrics on a port of their own.
+
+pub(crate) mod api;
+pub(crate) mod metrics;
+pub(crate) mod probes;
+pub(crate) mod serve;

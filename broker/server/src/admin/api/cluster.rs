@@ -1,0 +1,138 @@
+//! The part of the admin API that shows, founds, shrinks and repairs a cluster.
+
+use axum::{
+    Json,
+    extract::{Path, Query, Request, State, rejection::QueryRejection},
+    http::Method,
+    middleware::Next,
+    response::{IntoResponse, Response},
+};
+use felix_catalogue::Store as _;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time;
+
+use super::{Api, answer::ApiError, body::JsonBody};
+use crate::{
+    cluster::{Cluster, report::ClusterReport},
+    peers::protocol::{BRIEFLY, key_of},
+};
+
+impl Api {
+    fn cluster(&self) -> Result<&Cluster, ApiError> {
+        self.broker.cluster.as_deref().ok_or_else(ApiError::no_peers)
+    }
+}
+
+/// Keeps a broker that does not serve from answering with an empty or old catalogue, and lets reads see all earlier changes.
+pub(super) async fn require_serving(State(api): State<Api>, request: Request, next: Next) -> Response {
+    if let Some(cluster) = &api.broker.cluster {
+        if let Some(problem) = cluster.problem() {
+            return ApiError::not_serving(problem).into_response();
+        }
+        if request.method() == Method::GET {
+            // Without a majority the answer shows what this broker serves.
+            time::timeout(BRIEFLY, cluster.catch_up()).await.ok();
+        }
+    }
+    next.run(request).await
+}
+
+pub(super) async fn show(State(api): State<Api>) -> Result<Json<ClusterReport>, ApiError> {
+    Ok(Json(ClusterReport::of(api.cluster()?, &api.broker).await))
+}
+
+pub(super) async fn found(api: State<Api>) -> Result<Json<ClusterReport>, ApiError> {
+    api.cluster()?
+        .found()
+        .await
+        .map_err(|reason| ApiError::conflict("AlreadyFounded", reason))?;
+    show(api).await
+}
+
+pub(super) async fn recover(api: State<Api>) -> Result<Json<ClusterReport>, ApiError> {
+    api.cluster()?
+        .recover()
+        .await
+        .map_err(|reason| ApiError::conflict("NotRecovered", reason))?;
+    show(api).await
+}
+
+pub(super) async fn trust_volume(api: State<Api>) -> Result<Json<Value>, ApiError> {
+    api.cluster()?
+        .trust_volume()
+        .await
+        .map_err(|reason| ApiError::conflict("NotTrusted", reason))?;
+    Ok(Json(
+        json!({"message": "the data directory is trusted; restart the broker"}),
+    ))
+}
+
+pub(super) async fn may_stop(api: State<Api>) -> Result<Json<Value>, ApiError> {
+    let reason = api.cluster()?.objection_to_stop(&api.broker).await;
+    Ok(Json(json!({"mayStop": reason.is_none(), "reason": reason})))
+}
+
+/// A put begins to drain a broker, and a delete takes that back.
+pub(super) async fn drain(
+    api: State<Api>,
+    method: Method,
+    Path(id): Path<String>,
+) -> Result<Json<ClusterReport>, ApiError> {
+    api.cluster()?;
+    api.broker
+        .catalogue
+        .change(|next| next.set_draining(key_of(&id), method == Method::PUT))
+        .await?;
+    show(api).await
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct RemoveQuery {
+    #[serde(default)]
+    volume_lost: bool,
+}
+
+pub(super) async fn remove_broker(
+    api: State<Api>,
+    Path(id): Path<String>,
+    query: Result<Query<RemoveQuery>, QueryRejection>,
+) -> Result<Json<ClusterReport>, ApiError> {
+    let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
+    let (cluster, key) = (api.cluster()?, key_of(&id));
+    let census = if query.volume_lost {
+        Some(cluster.census(&api.broker, &cluster.catalogue()).await)
+    } else {
+        None
+    };
+    let removed = api.broker.catalogue.change(|next| {
+        if let Some(census) = &census {
+            cluster.raise_level(next, &[key]);
+            next.remove_lost_broker(key, census)
+        } else {
+            next.remove_broker(key, cluster.voters().contains(&key))
+        }
+    });
+    tokio::select! {
+        removed = removed => drop(removed?),
+        // Nobody confirms a change to a broker that is no member any more.
+        _ = cluster.until_removed(), if key == cluster.key => {}
+    }
+    show(api).await
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct RecoverBody {
+    lost_brokers: Vec<String>,
+}
+
+pub(super) async fn recover_shards(
+    api: State<Api>,
+    JsonBody(body): JsonBody<RecoverBody>,
+) -> Result<Json<Value>, ApiError> {
+    let lost: Vec<_> = body.lost_brokers.iter().map(|id| key_of(id)).collect();
+    let shards = api.cluster()?.recover_shards(&api.broker, &lost).await?;
+    Ok(Json(json!({"recoveredShards": shards})))
+}

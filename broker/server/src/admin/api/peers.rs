@@ -1,0 +1,84 @@
+//! What the admin API asks other brokers about their shards and clients, so that any broker can answer for all.
+
+use std::time::Duration;
+
+use felix_wire::{ErrorCode, SubscriptionName};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+
+use super::storage::{ShardsView, Troubles};
+use crate::{
+    app::broker::Broker, auth::report::ClientsReport, clients::refusal::Refused, peers::protocol::Request,
+    subscriptions::committed_offsets,
+};
+
+/// The longest wait for a broker whose part may be left out. A dead one must not make the caller give up.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Question {
+    Clients,
+    /// What is wrong with the logs of one stream, or of all.
+    Troubles(Option<String>),
+    Shards(String),
+    Names(String),
+    /// See [`committed_offsets::delete`].
+    DeleteName {
+        stream: String,
+        name: String,
+        up_to: u64,
+    },
+}
+
+/// This broker's part of the answer.
+pub(crate) async fn answer_peer(broker: &Broker, question: &Question) -> Result<Value, Refused> {
+    let streams = broker.catalogue.streams();
+    let find = |name: &str| {
+        streams.get(name).ok_or_else(|| {
+            Refused::new(
+                ErrorCode::NotLeader,
+                "a broker does not know the stream; try again",
+            )
+        })
+    };
+    Ok(match question {
+        Question::Clients => json!(ClientsReport::of(broker).await),
+        Question::Troubles(stream) => json!(Troubles::here(streams, stream.as_deref())),
+        Question::Shards(stream) => json!(ShardsView::here(broker, &*find(stream)?).await),
+        Question::Names(stream) => json!(committed_offsets::list_when_open(&*find(stream)?)?),
+        Question::DeleteName { stream, name, up_to } => {
+            let name = SubscriptionName::new(name)
+                .map_err(|error| Refused::new(ErrorCode::UnknownName, error.to_string()))?;
+            json!(committed_offsets::delete(&*find(stream)?, &name, *up_to, broker.clock.now()).await?)
+        }
+    })
+}
+
+/// The parts of the other brokers, as far as they answer.
+pub(super) async fn ask_others<T: DeserializeOwned>(broker: &Broker, question: Question) -> Vec<T> {
+    let Some(cluster) = &broker.cluster else {
+        return Vec::new();
+    };
+    cluster
+        .peers
+        .ask_all(&Request::Admin(question), PATIENCE)
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// The part of a broker that has shards of the stream. `None` if that is this broker.
+pub(super) async fn ask_owner<T: DeserializeOwned>(
+    broker: &Broker,
+    owner: u64,
+    question: Question,
+) -> Result<Option<T>, Refused> {
+    let Some(cluster) = broker.cluster.as_ref().filter(|cluster| cluster.key != owner) else {
+        return Ok(None);
+    };
+    let answer = cluster.peers.ask(owner, &Request::Admin(question)).await;
+    answer
+        .ok_or_else(|| cluster.away(owner, "a shard of the stream"))?
+        .map(Some)
+}

@@ -1,0 +1,62 @@
+//! The part of the admin API that lists and deletes the names of a stream's subscriptions.
+
+use axum::{
+    Json,
+    extract::{Path, State},
+    http::StatusCode,
+};
+use felix_wire::SubscriptionName;
+use serde::Serialize;
+
+use super::{
+    Api,
+    answer::ApiError,
+    peers::{Question, ask_owner},
+};
+use crate::subscriptions::committed_offsets::{self, NameReport};
+
+#[derive(Serialize)]
+pub(super) struct SubscriptionsView {
+    subscriptions: Vec<NameReport>,
+}
+
+pub(super) async fn list(
+    State(api): State<Api>,
+    Path(stream): Path<String>,
+) -> Result<Json<SubscriptionsView>, ApiError> {
+    let stream = api.live_stream(&stream)?;
+    let mut parts = committed_offsets::list_when_open(&stream)?;
+    for owner in stream.owners() {
+        let part = ask_owner(&api.broker, owner, Question::Names(stream.name().to_string())).await?;
+        parts.append(&mut part.unwrap_or_default());
+    }
+    let subscriptions = committed_offsets::merge(parts);
+    Ok(Json(SubscriptionsView { subscriptions }))
+}
+
+pub(super) async fn delete(
+    State(api): State<Api>,
+    Path((stream, name)): Path<(String, String)>,
+) -> Result<StatusCode, ApiError> {
+    let stream = api.live_stream(&stream)?;
+    let name =
+        SubscriptionName::new(&name).map_err(|error| ApiError::invalid("subscription", error.to_string()))?;
+    let (mut was_known, mut up_to) = (false, u64::MAX);
+    for owner in stream.owners() {
+        let question = Question::DeleteName {
+            stream: stream.name().to_string(),
+            name: name.to_string(),
+            up_to,
+        };
+        let (knew, bound) = match ask_owner(&api.broker, owner, question).await? {
+            Some(answer) => answer,
+            None => committed_offsets::delete(&stream, &name, up_to, api.broker.clock.now()).await?,
+        };
+        (was_known, up_to) = (was_known || knew, bound);
+    }
+    if was_known {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(ApiError::no_such_subscription())
+    }
+}

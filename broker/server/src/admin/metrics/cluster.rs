@@ -1,0 +1,37 @@
+//! The metrics of the cluster.
+
+use prometheus_client::registry::Registry;
+
+use super::{gauge, register};
+use crate::{
+    base::metrics::{cluster::ClusterMetrics, table::*},
+    cluster::report::ClusterFigures,
+};
+
+pub(super) fn register_cluster(registry: &mut Registry, counted: &ClusterMetrics, figures: &ClusterFigures) {
+    for (row, value) in [
+        (&BROKERS, figures.brokers),
+        (&BROKERS_UP, figures.brokers_up),
+        (&LEADER, figures.leads.into()),
+        (&MAJORITY, figures.has_majority.into()),
+        (&SHARDS_LED, figures.shards_led),
+        (&SHARDS_WAITING, figures.shards_waiting),
+        (&FORWARDED_OPEN, figures.forwarded_streams),
+        (&COPIES, figures.copies),
+        (&QUORUM_LEADERS, figures.leaders),
+        (&SHORT_OF_COPIES, figures.short_of_copies),
+        (&WITHOUT_LEADER, figures.without_leader),
+        (&MOVING, figures.moving),
+    ] {
+        register(registry, row, gauge(value as u64));
+    }
+    register(registry, &REPLICATION_LAG, gauge(figures.lag_records));
+    register(registry, &FORWARDED_STREAMS, counted.forwarded_streams.clone());
+    register(registry, &FORWARDED_BYTES, counted.forwarded_bytes.clone());
+    register(registry, &PEERS_REFUSED, counted.peers_refused.clone());
+    register(registry, &ABANDONED, counted.abandoned_records.clone());
+    register(registry, &REPAIRED, counted.repaired_batches.clone());
+    register(registry, &FAILOVERS, counted.failovers.clone());
+    register(registry, &HANDOVERS, counted.handovers.clone());
+    register(registry, &FAILOVER_TIME, counted.failover_seconds.clone());
+}

@@ -1,0 +1,60 @@
+//! The metrics of the volume and its logs.
+
+use felix_log::ShardState;
+use prometheus_client::{
+    metrics::{counter::Counter, family::Family},
+    registry::Registry,
+};
+
+use super::{gauge, gauges, register};
+use crate::{
+    base::metrics::{LogMetrics, log::Commits, table::*},
+    shards::storage_report::StorageReport,
+};
+
+pub(super) fn register_storage(registry: &mut Registry, counted: &LogMetrics, report: &StorageReport) {
+    register(registry, &SYNC_TIME, counted.sync_time.clone());
+    let by_file = |counter: fn(&Commits) -> &Counter| {
+        counters(
+            "file",
+            [
+                ("journal", counter(&counted.journal)),
+                ("segment", counter(&counted.segments)),
+            ],
+        )
+    };
+    register(registry, &SYNCS, by_file(|commits| &commits.syncs));
+    register(registry, &SYNCED_BATCHES, by_file(|commits| &commits.batches));
+    register(registry, &SYNCED_BYTES, by_file(|commits| &commits.bytes));
+    register(registry, &READ_BYTES, counted.read_bytes.clone());
+    register(
+        registry,
+        &SKIPPED,
+        counters(
+            "reason",
+            [("not_kept", &counted.not_kept), ("damaged", &counted.damaged)],
+        ),
+    );
+    let bytes = report
+        .bytes
+        .iter()
+        .map(|(stream, bytes)| ([("stream", stream.clone())], *bytes));
+    register(registry, &LOG_BYTES, gauges(bytes));
+    let states = ShardState::ALL.map(|state| ([("state", state.name())], report.shards_that_are(state)));
+    register(registry, &LOG_SHARDS, gauges(states));
+    register(registry, &DAMAGED_SHARDS, gauge(report.damaged_shards));
+    register(registry, &VOLUME_FREE, gauge(report.space.free));
+    register(registry, &VOLUME_SIZE, gauge(report.space.size));
+    register(registry, &VOLUME_FULL, gauge(u64::from(report.is_full)));
+}
+
+fn counters(
+    label: &'static str,
+    values: [(&'static str, &Counter); 2],
+) -> Family<[(&'static str, &'static str); 1], Counter> {
+    let family = Family::<_, Counter>::default();
+    for (value, counter) in values {
+        family.get_or_create(&[(label, value)]).inc_by(counter.get());
+    }
+    family
+}

@@ -1,0 +1,189 @@
+//! Serving HTTP/1.1 for few clients: bounded connections, time-outs on everything, TLS where asked for.
+
+use std::{
+    cmp::Reverse,
+    io,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+use axum::Router;
+use hyper::server::conn::http1;
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    service::TowerToHyperService,
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, TcpStream},
+    task::{self, AbortHandle},
+    time,
+};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use crate::net::udp::BindError;
+
+/// Probes, a scraper or two, the operator and people. For one more an older one is ended, see [`spare`].
+const MAX_CONNECTIONS: usize = 128;
+/// Longest TLS handshake, and longest wait for the head of a request; also closes idle connections.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// Pause after a failed accept, which fails again at once while the process has no file descriptor left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Longest wait for requests under way when the server stops.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Largest head of a request, in bytes.
+const MAX_HEAD_BYTES: usize = 64 << 10;
+
+/// A bound port that does not serve yet.
+pub(crate) struct HttpPort {
+    listener: TcpListener,
+    address: SocketAddr,
+}
+
+impl HttpPort {
+    /// Binds a port. `setting` is named in errors.
+    pub(crate) async fn bind(setting: &'static str, address: SocketAddr) -> Result<Self, BindError> {
+        let failed = |source| BindError::new(setting, address, source);
+        let listener = TcpListener::bind(address).await.map_err(failed)?;
+        let address = listener.local_addr().map_err(failed)?;
+        Ok(Self { listener, address })
+    }
+
+    /// The address, with the port that was given by the system if 0 was asked for.
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Serves until `stop`, then finishes requests under way.
+    pub(crate) async fn serve(self, tls: Option<TlsAcceptor>, router: Router, stop: CancellationToken) {
+        // Oldest first.
+        let mut open: Vec<(IpAddr, AbortHandle)> = Vec::with_capacity(MAX_CONNECTIONS);
+        let connections = TaskTracker::new();
+        loop {
+            let accepted = tokio::select! {
+                () = stop.cancelled() => break,
+                accepted = self.accept() => accepted,
+            };
+            match accepted {
+                Ok((stream, peer)) => {
+                    open.retain(|(_, connection)| !connection.is_finished());
+                    if open.len() >= MAX_CONNECTIONS {
+                        open.remove(spare(&open)).1.abort();
+                    }
+                    let serving = serve_connection(stream, tls.clone(), router.clone(), stop.clone());
+                    open.push((peer.ip(), connections.spawn(serving).abort_handle()));
+                    // Lets it answer a request that is there already, before others may take its place.
+                    task::yield_now().await;
+                }
+                Err(error) => {
+                    tracing::warn!(%error, address = %self.address, "cannot accept a connection");
+                    time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+        connections.close();
+        time::timeout(STOP_TIMEOUT, connections.wait()).await.ok();
+    }
+
+    async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        let (stream, peer) = self.listener.accept().await?;
+        stream.set_nodelay(true)?;
+        Ok((stream, peer))
+    }
+}
+
+/// Which connection is ended for a new one: the oldest of the address that has the most. So who opens many, whatever it does
+/// with them, takes places from itself and not from the probes, without whose answers the broker would be killed.
+fn spare<T>(open: &[(IpAddr, T)]) -> usize {
+    let of = |address| open.iter().filter(|(other, _)| *other == address).count();
+    // Of equal ones this is the first.
+    (0..open.len())
+        .min_by_key(|place| Reverse(of(open[*place].0)))
+        .unwrap_or_default()
+}
+
+async fn serve_connection(
+    stream: TcpStream,
+    tls: Option<TlsAcceptor>,
+    router: Router,
+    stop: CancellationToken,
+) {
+    let Some(tls) = tls else {
+        return serve_requests(stream, router, stop).await;
+    };
+    match time::timeout(HEAD_TIMEOUT, tls.accept(stream)).await {
+        Ok(Ok(stream)) => serve_requests(stream, router, stop).await,
+        Ok(Err(error)) => tracing::debug!(%error, "TLS handshake of an HTTP client failed"),
+        Err(_) => tracing::debug!("TLS handshake of an HTTP client took too long"),
+    }
+}
+
+async fn serve_requests(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    router: Router,
+    stop: CancellationToken,
+) {
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_TIMEOUT)
+        .max_buf_size(MAX_HEAD_BYTES)
+        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+    tokio::pin!(connection);
+    let served = tokio::select! {
+        served = connection.as_mut() => served,
+        () = stop.cancelled() => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    if let Err(error) = served {
+        tracing::debug!(%error, "an HTTP connection ended early");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::routing::get;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    /// Of what is to come at once, and well below the time that a silent connection has.
+    const DEADLINE: Duration = Duration::from_secs(10);
+
+    #[test]
+    fn who_has_the_most_connections_loses_its_oldest() {
+        let open = [1, 2, 3, 2, 3, 3].map(|last| (IpAddr::from([10, 0, 0, last]), ()));
+        assert_eq!(spare(&open), 2);
+        assert_eq!(spare(&open[..4]), 1);
+        assert_eq!(spare(&open[..3]), 0);
+    }
+
+    #[tokio::test]
+    async fn silent_connections_do_not_keep_a_probe_waiting() {
+        let port = HttpPort::bind("metrics_bind", ([127, 0, 0, 1], 0).into())
+            .await
+            .unwrap();
+        let (address, stop) = (port.address(), CancellationToken::new());
+        let router = Router::new().route("/livez", get(async || "ok\n"));
+        let serving = tokio::spawn(port.serve(None, router, stop.clone()));
+        let mut silent = Vec::new();
+        for _ in 0..MAX_CONNECTIONS {
+            silent.push(TcpStream::connect(address).await.unwrap());
+        }
+        let probe = async {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            let request = b"GET /livez HTTP/1.1\r\nhost: broker\r\nconnection: close\r\n\r\n";
+            stream.write_all(request).await.unwrap();
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).await.unwrap();
+            answer
+        };
+        let answer = time::timeout(DEADLINE, probe).await.expect("no answer");
+        assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
+        drop(silent);
+        stop.cancel();
+        serving.await.unwrap();
+    }
+}

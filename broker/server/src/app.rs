@@ -1,0 +1,15 @@
+//! Puts a broker together from the other folders, runs it and stops it. Only this folder knows all parts.
+
+pub(crate) mod broker;
+pub(crate) mod check;
+pub(crate) mod client_listener;
+pub(crate) mod client_port;
+pub(crate) mod embedded;
+#[cfg(any(test, feature = "fuzzer"))]
+pub(crate) mod fuzz;
+pub(crate) mod maintenance;
+pub(crate) mod peer_listener;
+#[cfg(any(test, feature = "fuzzer"))]
+pub(crate) mod peer_messages;
+pub mod reference;
+pub(crate) mod server;

@@ -1,0 +1,88 @@
+//! The fuzz targets for what peers send to this crate, and for the files of the catalogue's group. `broker/fuzz` runs them. Each
+//! fails by panicking.
+#![allow(clippy::unwrap_used, reason = "a target fails by panicking")]
+
+use felix_catalogue::Catalogue;
+use felix_catalogue_raft::{Document, Group, Log, RollbackDetector};
+
+use super::peer_messages::MESSAGES;
+use crate::{
+    cluster::store::Replica,
+    peers::{protocol::Pulse, replication::frames::Splitter},
+};
+
+type Target = fn(&[u8]);
+
+/// Every target with the name of its corpus.
+pub const FUZZ_TARGETS: &[(&str, Target)] = &[
+    ("peer-json", json),
+    ("peer-frames", frames),
+    ("catalogue-files", files),
+];
+
+/// A JSON message of any type. What is parsed can be sent and parsed again.
+fn json(input: &[u8]) {
+    for (_, rewrite) in MESSAGES {
+        if let Ok(message) = rewrite(input) {
+            assert_eq!(rewrite(message.to_string().as_bytes()).unwrap(), message);
+        }
+    }
+    let mut document = Replica::decode(input).unwrap_or_else(|| Replica(Catalogue::new("test").into()));
+    document.apply(input);
+    document.members();
+}
+
+/// A stream for replication, a pulse, or a message of the catalogue's group.
+fn frames(input: &[u8]) {
+    let split = |size: usize| {
+        let (mut splitter, mut frames) = (Splitter::default(), Vec::new());
+        let is_good = input
+            .chunks(size)
+            .all(|chunk| splitter.take(chunk, &mut frames).is_ok());
+        (is_good, frames)
+    };
+    assert_eq!(split(usize::MAX), split(7));
+    if let Ok(pulse) = Pulse::decode(input.to_vec()) {
+        assert_eq!(pulse.encode(), input);
+    }
+    // raft-rs trusts its peers, and panics if they break the rules of Raft. This heartbeat halts the member, which then parses
+    // messages but keeps them from raft-rs.
+    let mut member = Group::<Replica>::open(1, Log::empty(), 0);
+    member.receive(
+        2,
+        include_bytes!("../../../../tests/released/0.2.0/peers/catalogue-raft/MsgHeartbeat.bin"),
+    );
+    member.receive(2, input);
+    assert!(member.take_output().is_err());
+}
+
+/// `cluster/group` or `cluster/marks`, without the checksum at its end.
+fn files(input: &[u8]) {
+    let file = [input, &crc32c::crc32c(input).to_le_bytes()].concat();
+    if let Ok(log) = Log::<Replica>::decode(&file) {
+        log.newest_document();
+    }
+    if let Ok(marks) = RollbackDetector::decode(&file) {
+        assert_eq!(RollbackDetector::decode(&marks.encode()), Ok(marks));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn the_fuzz_corpus_is_replayed() {
+        for (name, target) in FUZZ_TARGETS {
+            let inputs = fs::read_dir(format!("../fuzz/corpus/{name}")).unwrap();
+            assert!(
+                inputs
+                    .map(|input| target(&fs::read(input.unwrap().path()).unwrap()))
+                    .count()
+                    > 0
+            );
+        }
+    }
+}

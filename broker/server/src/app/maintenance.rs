@@ -1,0 +1,175 @@
+//! What a running broker looks after: UDP buffers that fell short, clients that are gone, logs, and files that change.
+
+use std::{fmt::Display, sync::Arc, time::Duration};
+
+use felix_wire::ErrorCode;
+use tokio::{
+    task::spawn_blocking,
+    time::{self, MissedTickBehavior},
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    admin::api::AdminToken,
+    app::broker::Broker,
+    base::{fatal::essential_blocking, metrics::WatchedFile, tls::RELOAD_INTERVAL},
+    clients::{connections::LOOKS_A_ROUND, refusal::close_code},
+    net::udp::BufferHandle,
+    subscriptions::committed_offsets,
+};
+
+/// How often buffers are asked for while they are short.
+const BUFFER_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Asks for the UDP buffers again while the kernel gives less than was asked for.
+pub(crate) async fn buffers(broker: Arc<Broker>, handle: BufferHandle, stop: CancellationToken) {
+    let mut known = broker.buffers();
+    if known.is_short() {
+        tracing::warn!(
+            receive_asked = known.receive.asked,
+            receive_granted = known.receive.granted,
+            send_asked = known.send.asked,
+            send_granted = known.send.granted,
+            "UDP buffers are smaller than asked for; raise net.core.rmem_max and net.core.wmem_max on the node"
+        );
+    }
+    while known.is_short() {
+        tokio::select! {
+            () = time::sleep(BUFFER_INTERVAL) => {}
+            () = stop.cancelled() => return,
+        }
+        match handle.ask() {
+            Ok(buffers) if buffers != known => {
+                tracing::info!(?buffers, "the kernel grants other UDP buffers than before");
+                known = buffers;
+                broker.buffers.store(Arc::new(buffers));
+            }
+            Ok(_) => {}
+            Err(error) => tracing::warn!(%error, "cannot ask for UDP buffers"),
+        }
+    }
+}
+
+/// Time between two looks for clients that are gone.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Closes the connections of clients that ended without a word, while others want places: without that these places would stay
+/// taken until QUIC gives the connections up.
+pub(crate) async fn places(broker: Arc<Broker>, stop: CancellationToken) {
+    let (code, reason) = (
+        close_code(ErrorCode::Overloaded),
+        "no sign of life while others wait for a place",
+    );
+    while stop
+        .run_until_cancelled(broker.limits.room_wanted())
+        .await
+        .is_some()
+    {
+        let mut looks = time::interval(LOOK_INTERVAL);
+        // After a pause of the whole process, what clients have sent is read first.
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        for _ in 0..LOOKS_A_ROUND {
+            if stop.run_until_cancelled(looks.tick()).await.is_none() {
+                return;
+            }
+            let closed = broker.connections.close_lost(code, reason);
+            if closed > 0 {
+                broker.metrics.observe_lost_clients(closed);
+                tracing::info!(closed, "clients were gone, and others need their places");
+            }
+        }
+    }
+}
+
+/// Time between two ticks of the logs.
+const TICK: Duration = Duration::from_secs(1);
+/// Time between two tries to remove the logs of a deleted stream.
+const DELETION_PAUSE: Duration = Duration::from_secs(30);
+
+/// Lets time pass for the logs, gives them the positions of names, and removes those of deleted streams.
+pub(crate) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
+    let ticks = async {
+        loop {
+            time::sleep(TICK).await;
+            if let Some(volume) = broker.catalogue.streams().storage().volume() {
+                volume.tick();
+            }
+        }
+    };
+    let positions = async {
+        loop {
+            time::sleep(TICK).await;
+            committed_offsets::write_positions(broker.catalogue.streams(), broker.clock.now()).await;
+        }
+    };
+    let deletions = async {
+        loop {
+            if let Err(error) = broker.catalogue.finish_deletions().await {
+                tracing::warn!(%error, "the logs of a deleted stream are not removed yet");
+                time::sleep(DELETION_PAUSE).await;
+            }
+        }
+    };
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = ticks => {}
+        () = positions => {}
+        () = deletions => {}
+    }
+}
+
+/// Takes changed certificates and tokens into use.
+pub(crate) async fn files(broker: Arc<Broker>, token: Arc<AdminToken>, stop: CancellationToken) {
+    let (mut certificate_failure, mut token_failure) = (Failure::default(), Failure::default());
+    let mut peer_failure = Failure::default();
+    loop {
+        tokio::select! {
+            () = time::sleep(RELOAD_INTERVAL) => {}
+            () = stop.cancelled() => return,
+        }
+        let (certificate, admin_token) = (Arc::clone(&broker.certificate), Arc::clone(&token));
+        let looked = spawn_blocking(move || {
+            essential_blocking("certificates", || (certificate.reload(), admin_token.reload()))
+        })
+        .await;
+        let Ok((certificate, admin_token)) = looked else {
+            return;
+        };
+        certificate_failure.note(&broker, WatchedFile::Certificate, certificate);
+        token_failure.note(&broker, WatchedFile::AdminToken, admin_token);
+        if let Some(cluster) = broker.cluster.clone()
+            && let Ok(looked) = spawn_blocking(move || cluster.port.reload()).await
+        {
+            peer_failure.note(&broker, WatchedFile::Certificate, looked);
+        }
+    }
+}
+
+/// The latest failure to read a file, said once for as long as it lasts.
+#[derive(Default)]
+struct Failure(Option<String>);
+
+impl Failure {
+    fn note<E: Display>(&mut self, broker: &Broker, file: WatchedFile, looked: Result<bool, E>) {
+        match looked {
+            Ok(changed) => {
+                if changed {
+                    tracing::info!(?file, "a changed file is in use");
+                }
+                self.0 = None;
+            }
+            Err(error) => {
+                let message = error.to_string();
+                if self.0.as_deref() != Some(&message) {
+                    broker.metrics.observe_reload_failure(file);
+                    tracing::warn!(
+                        ?file,
+                        message,
+                        "a changed file cannot be used, the one before stays in use"
+                    );
+                    self.0 = Some(message);
+                }
+            }
+        }
+    }
+}

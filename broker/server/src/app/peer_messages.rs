@@ -1,0 +1,94 @@
+//! Lists the type of every JSON message between brokers. Tests compare each with what released versions send, and the fuzzer
+//! feeds each.
+
+use std::collections::BTreeMap;
+
+use felix_catalogue::{BrokerStatus, Catalogue, Change};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
+
+use crate::{
+    admin::api::{ShardsView, Troubles},
+    auth::report::ClientsReport,
+    clients::subscribe::Trace,
+    peers::{
+        protocol::{Answer, Greeting, Opening, Request},
+        rejection::Rebuff,
+    },
+    subscriptions::committed_offsets::NameReport,
+};
+
+/// Parses a message, and returns it as this version would send it.
+type Rewrite = fn(&[u8]) -> serde_json::Result<Value>;
+
+pub(crate) const MESSAGES: &[(&str, Rewrite)] = &[
+    ("Opening", rewrite::<Opening>),
+    ("LinkAnswer", rewrite::<Result<Greeting, Rebuff>>),
+    ("Request", rewrite::<(u64, Request)>),
+    ("EmptyAnswer", rewrite::<Answer<()>>),
+    ("NumberAnswer", rewrite::<Answer<u64>>),
+    ("TracesAnswer", rewrite::<Answer<BTreeMap<usize, Trace>>>),
+    ("StatementAnswer", rewrite::<Answer<BrokerStatus>>),
+    ("ClientsAnswer", rewrite::<Answer<ClientsReport>>),
+    ("TroublesAnswer", rewrite::<Answer<Troubles>>),
+    ("ShardsAnswer", rewrite::<Answer<ShardsView>>),
+    ("NamesAnswer", rewrite::<Answer<Vec<NameReport>>>),
+    ("DeleteNameAnswer", rewrite::<Answer<(bool, u64)>>),
+    ("Catalogue", rewrite::<Catalogue>),
+    ("Change", rewrite::<Change>),
+];
+
+fn rewrite<T: Serialize + DeserializeOwned>(message: &[u8]) -> serde_json::Result<Value> {
+    serde_json::to_value(serde_json::from_slice::<T>(message)?)
+}
+
+/// The messages of one type that a released version sends.
+#[cfg(test)]
+pub(crate) fn released(version: &str, name: &str) -> Vec<Value> {
+    let root = env!("CARGO_MANIFEST_DIR");
+    let file = std::fs::read(format!(
+        "{root}/../../tests/released/{version}/peers/{name}.jsonl"
+    ));
+    let file = file.unwrap_or_default();
+    let messages = serde_json::Deserializer::from_slice(&file).into_iter();
+    messages.map(Result::unwrap).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Released brokers refuse unknown fields in these, and ignore them elsewhere.
+    const CLOSED: [&str; 3] = ["Catalogue", "Change", "contact"];
+
+    fn assert_readable(released: &Value, today: &Value, name: &str) {
+        match (released, today) {
+            (Value::Object(released), Value::Object(today)) if !CLOSED.contains(&name) => {
+                for (field, released) in released {
+                    assert!(today.contains_key(field), "{name}.{field} is no longer sent");
+                    assert_readable(released, &today[field], field);
+                }
+            }
+            (Value::Array(released), Value::Array(today)) if released.len() == today.len() => {
+                for (released, today) in released.iter().zip(today) {
+                    assert_readable(released, today, name);
+                }
+            }
+            _ => assert_eq!(released, today, "{name}"),
+        }
+    }
+
+    #[test]
+    fn json_messages_of_0_2_0_are_read_and_sent_as_they_were() {
+        let mut count = 0;
+        for (name, rewrite) in MESSAGES {
+            for message in released("0.2.0", name) {
+                let today = rewrite(message.to_string().as_bytes());
+                let today = today.unwrap_or_else(|error| panic!("{name} {message}: {error}"));
+                assert_readable(&message, &today, name);
+                count += 1;
+            }
+        }
+        assert_eq!(count, 37, "a file has no type in the list");
+    }
+}

@@ -1,0 +1,131 @@
+//! Logs and counts who is let in and who is refused. No token is ever passed here, and foreign text is already cut and escaped.
+
+use std::{
+    net::SocketAddr,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use felix_access::{Mode, TokenRefusal};
+use felix_wire::StreamName;
+
+use super::policy::Action;
+use crate::base::metrics::AccessMetrics;
+
+const TARGET: &str = "felix::audit";
+/// Strangers must not be able to fill the log.
+const REFUSALS_A_SECOND: u32 = 10;
+
+/// The client that a line is about.
+pub(super) struct Subject<'a> {
+    pub(super) who: Option<String>,
+    pub(super) address: SocketAddr,
+    pub(super) agent: &'a str,
+}
+
+pub(super) struct Audit {
+    metrics: AccessMetrics,
+    quota: Mutex<Quota>,
+}
+
+impl Audit {
+    pub(super) fn new(metrics: AccessMetrics) -> Self {
+        Self {
+            metrics,
+            quota: Mutex::default(),
+        }
+    }
+
+    pub(super) fn note_mode(from: Mode, to: Mode) {
+        tracing::info!(target: TARGET, ?from, ?to, "the type of authentication has changed");
+    }
+
+    pub(super) fn note_accepted(&self, Subject { who, address, agent }: Subject<'_>) {
+        self.metrics.observe_accepted();
+        tracing::info!(target: TARGET, who, %address, agent, "a client is accepted");
+    }
+
+    /// A client that was accepted has a new token of the same owner, which is not worth a line.
+    pub(super) fn note_renewed(&self) {
+        self.metrics.observe_accepted();
+    }
+
+    pub(super) fn note_refused(
+        &self,
+        mode: Mode,
+        Subject { who, address, agent }: Subject<'_>,
+        refusal: &TokenRefusal,
+    ) {
+        self.metrics.observe_refused(refusal);
+        if self.quota().take(Instant::now()) {
+            let (result, reason) = (refusal.kind(), refusal.to_string());
+            tracing::warn!(target: TARGET, who, %address, agent, result, reason, "a client {} refused", verb(mode));
+        }
+    }
+
+    pub(super) fn note_forbidden(
+        &self,
+        mode: Mode,
+        Subject { who, address, agent }: Subject<'_>,
+        (stream, action): (&StreamName, Action),
+        reason: &str,
+    ) {
+        self.metrics.observe_forbidden(action);
+        if self.quota().take(Instant::now()) {
+            let action = action.name();
+            tracing::warn!(target: TARGET, who, %address, agent, %stream, action, reason, "a request {} refused", verb(mode));
+        }
+    }
+
+    /// Says how many refusals had no line of their own.
+    pub(super) fn flush(&self) {
+        let refusals = std::mem::take(&mut self.quota().left_out);
+        if refusals > 0 {
+            tracing::warn!(target: TARGET, refusals, "further refusals were not logged");
+        }
+    }
+
+    fn quota(&self) -> MutexGuard<'_, Quota> {
+        self.quota.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+const fn verb(mode: Mode) -> &'static str {
+    match mode {
+        Mode::Token => "is",
+        Mode::None | Mode::Audit => "would be",
+    }
+}
+
+/// The lines of the present second.
+#[derive(Default)]
+struct Quota {
+    until: Option<Instant>,
+    lines: u32,
+    left_out: u64,
+}
+
+impl Quota {
+    /// Takes a line if one is left, and otherwise counts it as left out.
+    fn take(&mut self, now: Instant) -> bool {
+        if self.until.is_none_or(|until| now >= until) {
+            (self.until, self.lines) = (Some(now + Duration::from_secs(1)), 0);
+        }
+        let is_left = self.lines < REFUSALS_A_SECOND;
+        self.lines += u32::from(is_left);
+        self.left_out += u64::from(!is_left);
+        is_left
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ten_refusals_a_second_are_logged_and_the_rest_is_counted() {
+        let (mut quota, start) = (Quota::default(), Instant::now());
+        let logged = (0..3000).filter(|millis| quota.take(start + Duration::from_millis(*millis)));
+        assert_eq!((logged.count(), quota.left_out), (30, 2970));
+    }
+}

@@ -1,0 +1,398 @@
+//! One client after its hello: its newest token, and what it has open by which right.
+//!
+//! Token and open streams are kept with every type of authentication, so that living connections can be judged when the type changes.
+//! The policy is always read under the session's lock. So whatever is opened under an old policy is seen by the next review.
+
+use std::{
+    collections::HashMap,
+    net::SocketAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Instant,
+};
+
+use felix_access::{Checked, Mode, TokenRefusal, Verifier, printable};
+use felix_quic::Connection;
+use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName, VERSION};
+use tokio::sync::oneshot;
+
+use super::{
+    audit::Subject,
+    policy::{Action, Policy},
+    report::{ClientReport, Progress},
+    sessions::Gate,
+};
+use crate::{
+    base::{limiter::Counted, memory::STREAM_BYTES},
+    clients::refusal::Refused,
+};
+
+/// A client that has said hello.
+pub(crate) struct Session {
+    gate: Arc<Gate>,
+    connection: Connection,
+    /// The address of a client that another broker passes on.
+    forwarded_for: Option<SocketAddr>,
+    agent: String,
+    since: Instant,
+    state: Mutex<State>,
+}
+
+struct State {
+    token: Token,
+    /// The kind of refusal that the log has last told about this token, or `Ok` for its acceptance.
+    told: Option<Result<(), &'static str>>,
+    /// The version of the catalogue whose rules were last applied to all that is open, for this token.
+    reviewed: Option<u64>,
+    open: HashMap<u64, Open>,
+    next_id: u64,
+}
+
+struct Token {
+    bytes: Box<[u8]>,
+    checked: Checked,
+    checked_by: Arc<Verifier>,
+    _memory: Counted,
+}
+
+/// A publisher or a subscription on one shard.
+struct Open {
+    stream: StreamName,
+    action: Action,
+    revoke: oneshot::Sender<Refused>,
+    /// Whether the log has told that it would be refused.
+    is_tolerated: bool,
+    progress: Option<Arc<Progress>>,
+}
+
+/// The right of a publisher or subscription to go on. Its session lists it until this is dropped.
+pub(crate) struct Grant {
+    session: Arc<Session>,
+    id: u64,
+    revoked: oneshot::Receiver<Refused>,
+}
+
+impl Token {
+    fn new(gate: &Gate, bytes: &[u8], policy: &Policy) -> Result<Self, Refused> {
+        Ok(Self {
+            _memory: reserve(gate, bytes.len())?,
+            bytes: bytes.into(),
+            checked: policy.verifier.check(bytes),
+            checked_by: Arc::clone(&policy.verifier),
+        })
+    }
+}
+
+/// Counts the memory for a token and for the groups that it names. A token below 4 KiB is a part of what every connection may have.
+fn reserve(gate: &Gate, bytes: usize) -> Result<Counted, Refused> {
+    let places = gate.places.enter_many(2 * bytes / STREAM_BYTES as usize);
+    places.ok_or_else(|| {
+        Refused::new(
+            ErrorCode::Overloaded,
+            "the broker has no memory for so long a token; try again, or raise memory_budget",
+        )
+    })
+}
+
+impl Session {
+    /// Lets a client in, or says why not.
+    pub(crate) fn begin(
+        gate: &Arc<Gate>,
+        connection: &Connection,
+        hello: &Hello,
+        forwarded_for: Option<SocketAddr>,
+    ) -> Result<Arc<Self>, Refused> {
+        let token = match hello.auth {
+            AuthMethod::Token => &hello.token[..],
+            AuthMethod::None | AuthMethod::Unlisted(_) => &[],
+        };
+        let session = Arc::new(Self {
+            gate: Arc::clone(gate),
+            connection: connection.clone(),
+            forwarded_for,
+            agent: printable(&hello.agent),
+            since: Instant::now(),
+            state: Mutex::new(State {
+                token: Token::new(gate, token, &gate.policies.current())?,
+                told: None,
+                reviewed: None,
+                open: HashMap::new(),
+                next_id: 0,
+            }),
+        });
+        let (mut state, policy) = session.lock_with_policy();
+        session.judge_token(&mut state, &policy)?;
+        drop(state);
+        gate.add(connection.stable_id(), &session);
+        Ok(session)
+    }
+
+    /// The hello that the client would say now, with its newest token.
+    pub(crate) fn hello(&self, features: u64) -> Hello {
+        let token = self.lock().token.bytes.clone();
+        let auth = if token.is_empty() {
+            AuthMethod::None
+        } else {
+            AuthMethod::Token
+        };
+        Hello {
+            min_version: VERSION,
+            max_version: VERSION,
+            features,
+            agent: self.agent.clone(),
+            auth,
+            token: token.into(),
+        }
+    }
+
+    /// Counts the memory for a renewal while it is read.
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<Counted, Refused> {
+        reserve(&self.gate, bytes)
+    }
+
+    /// Takes a new token. A bad one never replaces a good one.
+    pub(crate) fn renew(&self, token: &[u8]) -> Result<(), Refused> {
+        let (mut state, policy) = self.lock_with_policy();
+        let token = Token::new(&self.gate, token, &policy)?;
+        let was_good = state.token.checked.at(policy.now).is_ok();
+        match token.checked.at(policy.now) {
+            Err(refusal) if was_good || policy.mode() == Mode::Token => {
+                self.note_refused(&token, &policy, &refusal);
+                return Err(refusal.into());
+            }
+            Ok(_) if was_good && token.checked.owner() == state.token.checked.owner() => {
+                self.gate.audit.note_renewed()
+            }
+            Ok(_) | Err(_) => state.told = None,
+        }
+        (state.token, state.reviewed) = (token, None);
+        self.judge_all(&mut state, &policy)
+    }
+
+    /// Decides about a request that is answered at once.
+    pub(crate) fn check(&self, stream: &StreamName, action: Action) -> Result<(), Refused> {
+        let (mut state, policy) = self.lock_with_policy();
+        self.judge_request(&mut state, &policy, stream, action).map(drop)
+    }
+
+    /// Refuses early what would be refused later. What is only tolerated is left to the later decision, so that it is counted once.
+    pub(crate) fn screen(&self, stream: &StreamName, action: Action) -> Result<(), Refused> {
+        let (mut state, policy) = self.lock_with_policy();
+        match policy.mode() {
+            Mode::Token => self.judge_request(&mut state, &policy, stream, action).map(drop),
+            Mode::None | Mode::Audit => Ok(()),
+        }
+    }
+
+    /// Decides about a publisher or a subscription.
+    pub(crate) fn open(self: &Arc<Self>, stream: &StreamName, action: Action) -> Result<Grant, Refused> {
+        let (mut state, policy) = self.lock_with_policy();
+        let is_tolerated = self.judge_request(&mut state, &policy, stream, action)?;
+        let (revoke, revoked) = oneshot::channel();
+        let id = state.next_id;
+        state.next_id += 1;
+        state.open.insert(
+            id,
+            Open {
+                stream: stream.clone(),
+                action,
+                revoke,
+                is_tolerated,
+                progress: None,
+            },
+        );
+        Ok(Grant {
+            session: Arc::clone(self),
+            id,
+            revoked,
+        })
+    }
+
+    /// Applies what holds now to the connection and to all that it has open.
+    pub(super) fn review(&self) {
+        let (mut state, policy) = self.lock_with_policy();
+        // A refusal has closed the connection, so there is nobody else to tell.
+        self.judge_all(&mut state, &policy).ok();
+    }
+
+    pub(super) fn report(&self) -> ClientReport {
+        let (state, policy) = self.lock_with_policy();
+        let mut report = ClientReport::new(self.subject(&state.token), self.since.elapsed());
+        for open in state.open.values() {
+            report.add(&open.stream, open.action, open.progress.as_deref());
+        }
+        if policy.mode() == Mode::Audit {
+            report.would_be_refused = match state.token.checked.at(policy.now) {
+                Ok(who) => state
+                    .open
+                    .values()
+                    .find_map(|open| policy.objection(who, &open.stream, open.action)),
+                Err(refusal) => Some(refusal.to_string()),
+            };
+        }
+        report
+    }
+
+    /// Logs what is new about the token, and closes the connection if it needs a better one.
+    fn judge_token(&self, state: &mut State, policy: &Policy) -> Result<(), Refused> {
+        if policy.mode() == Mode::None {
+            return Ok(());
+        }
+        let verdict = state.token.checked.at(policy.now);
+        let news = Some(verdict.as_ref().map(|_| ()).map_err(TokenRefusal::kind));
+        let is_new = std::mem::replace(&mut state.told, news) != news;
+        match verdict {
+            Err(refusal) if policy.mode() == Mode::Token => {
+                if is_new || self.connection.close_reason().is_none() {
+                    self.note_refused(&state.token, policy, &refusal);
+                    Refused::from(refusal.clone()).close(&self.connection);
+                }
+                return Err(refusal.into());
+            }
+            Err(refusal) if is_new => self.note_refused(&state.token, policy, &refusal),
+            Ok(_) if is_new => self.gate.audit.note_accepted(self.subject(&state.token)),
+            Ok(_) | Err(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Refuses a request, or says whether it is only tolerated for want of a rule.
+    fn judge_request(
+        &self,
+        state: &mut State,
+        policy: &Policy,
+        stream: &StreamName,
+        action: Action,
+    ) -> Result<bool, Refused> {
+        self.judge_token(state, policy)?;
+        // A client without a good token only gets here if the broker lets everybody in.
+        let who = state.token.checked.at(policy.now).ok();
+        let Some(reason) = who.and_then(|who| policy.objection(who, stream, action)) else {
+            return Ok(false);
+        };
+        self.gate.audit.note_forbidden(
+            policy.mode(),
+            self.subject(&state.token),
+            (stream, action),
+            &reason,
+        );
+        match policy.mode() {
+            Mode::Token => Err(Refused::new(ErrorCode::Forbidden, reason)),
+            Mode::None | Mode::Audit => Ok(true),
+        }
+    }
+
+    fn judge_all(&self, state: &mut State, policy: &Policy) -> Result<(), Refused> {
+        self.judge_token(state, policy)?;
+        let Ok(who) = state.token.checked.at(policy.now) else {
+            return Ok(());
+        };
+        let version = policy.catalogue.version();
+        if state.reviewed.replace(version) == Some(version) {
+            return Ok(());
+        }
+        let is_enforced = policy.mode() == Mode::Token;
+        let mut lost = Vec::new();
+        for (id, open) in &mut state.open {
+            // A deleted stream ends its publishers and subscriptions itself, and tells them the true reason.
+            let exists = policy.catalogue.streams().contains_key(open.stream.as_str());
+            let objection = policy
+                .objection(who, &open.stream, open.action)
+                .filter(|_| exists);
+            let was_told = std::mem::replace(&mut open.is_tolerated, objection.is_some());
+            if let Some(reason) = objection.filter(|_| is_enforced || !was_told) {
+                self.gate.audit.note_forbidden(
+                    policy.mode(),
+                    self.subject(&state.token),
+                    (&open.stream, open.action),
+                    &reason,
+                );
+                lost.extend(is_enforced.then_some((*id, reason)));
+            }
+        }
+        for (id, reason) in lost {
+            if let Some(open) = state.open.remove(&id) {
+                open.revoke.send(Refused::new(ErrorCode::Forbidden, reason)).ok();
+            }
+        }
+        Ok(())
+    }
+
+    fn note_refused(&self, token: &Token, policy: &Policy, refusal: &TokenRefusal) {
+        self.gate
+            .audit
+            .note_refused(policy.mode(), self.subject(token), refusal);
+        if let TokenRefusal::UnknownKey { provider: Some(name) } = refusal {
+            self.gate.unknown_keys.note(name);
+        }
+    }
+
+    fn subject(&self, token: &Token) -> Subject<'_> {
+        let mut address = self
+            .forwarded_for
+            .unwrap_or_else(|| self.connection.remote_address());
+        address.set_ip(address.ip().to_canonical());
+        Subject {
+            who: token.checked.owner(),
+            address,
+            agent: &self.agent,
+        }
+    }
+
+    /// The state, with its token checked against the keys of the policy.
+    fn lock_with_policy(&self) -> (MutexGuard<'_, State>, Policy) {
+        let mut state = self.lock();
+        let policy = self.gate.policies.current();
+        if !Arc::ptr_eq(&state.token.checked_by, &policy.verifier) {
+            state.token.checked = policy.verifier.check(&state.token.bytes);
+            state.token.checked_by = Arc::clone(&policy.verifier);
+            state.reviewed = None;
+        }
+        (state, policy)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.gate.remove(self.connection.stable_id());
+    }
+}
+
+impl Grant {
+    /// Waits until the right is taken away. Polling this reads one atomic. It must not be called again after it has returned.
+    pub(crate) async fn revoked(&mut self) -> Refused {
+        (&mut self.revoked)
+            .await
+            .unwrap_or_else(|_| Refused::new(ErrorCode::Forbidden, "the right was taken away"))
+    }
+
+    /// Lets the list of clients show how far behind a subscription is.
+    pub(crate) fn show(&self, progress: Arc<Progress>) {
+        if let Some(open) = self.session.lock().open.get_mut(&self.id) {
+            open.progress = Some(progress);
+        }
+    }
+}
+
+impl Drop for Grant {
+    fn drop(&mut self) {
+        let open = &mut self.session.lock().open;
+        open.remove(&self.id);
+        // Only streams that are open count towards the memory budget.
+        open.shrink_to(4 * open.len());
+    }
+}
+
+impl From<TokenRefusal> for Refused {
+    fn from(refusal: TokenRefusal) -> Self {
+        let code = if refusal.is_temporary() {
+            ErrorCode::TokenNotYetValid
+        } else {
+            ErrorCode::Unauthenticated
+        };
+        Self::new(code, refusal.to_string())
+    }
+}

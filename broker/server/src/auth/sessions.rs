@@ -1,0 +1,124 @@
+//! Owns the sessions of all clients, and has them reviewed when the catalogue changes and as time passes.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    time::Duration,
+};
+
+use felix_access::{Invalid, Mode};
+use felix_catalogue::{Catalogue, ChangeError, PutAuthentication};
+use tokio::{sync::watch, task, time};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    audit::Audit,
+    policy::Policies,
+    providers::{self, UnknownKeys},
+    session::Session,
+};
+use crate::{
+    app::broker::Broker,
+    base::{limiter::Gauge, metrics::AccessMetrics},
+    shards::catalogue::CatalogueError,
+};
+
+/// How often the machine's clock is read. No timer can wait for an expiry, because timers do not follow corrections of that clock.
+pub(super) const TICK: Duration = Duration::from_secs(1);
+/// Least time between two reviews, so that many changes of the catalogue share one.
+const REVIEW_PAUSE: Duration = Duration::from_millis(100);
+
+/// What all sessions share.
+pub(crate) struct Gate {
+    pub(crate) policies: Policies,
+    pub(super) audit: Audit,
+    pub(super) unknown_keys: UnknownKeys,
+    /// The places of open streams, which also pay for the memory of long tokens.
+    pub(super) places: Gauge,
+    /// By the ID of the connection.
+    sessions: Mutex<HashMap<usize, Weak<Session>>>,
+}
+
+impl Gate {
+    pub(crate) fn new(
+        catalogue: watch::Receiver<Arc<Catalogue>>,
+        places: Gauge,
+        metrics: AccessMetrics,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            policies: Policies::new(catalogue),
+            audit: Audit::new(metrics),
+            unknown_keys: UnknownKeys::default(),
+            places,
+            sessions: Mutex::default(),
+        })
+    }
+
+    pub(super) fn add(&self, id: usize, session: &Arc<Session>) {
+        self.lock().insert(id, Arc::downgrade(session));
+    }
+
+    pub(super) fn remove(&self, id: usize) {
+        self.lock().remove(&id);
+    }
+
+    /// The present sessions. Going through them holds no lock.
+    pub(super) fn sessions(&self) -> impl Iterator<Item = Arc<Session>> + use<> {
+        let all: Vec<_> = self.lock().values().cloned().collect();
+        all.into_iter().filter_map(|session| session.upgrade())
+    }
+
+    /// Ends the connections whose tokens no longer count, and the publishers and subscriptions that have lost their right.
+    pub(crate) async fn review(self: Arc<Self>, stop: CancellationToken) {
+        let mut catalogue = self.policies.watch();
+        let reviews = async {
+            loop {
+                time::timeout(TICK, catalogue.changed()).await.ok();
+                if self.policies.current().mode() != Mode::None {
+                    for session in self.sessions() {
+                        session.review();
+                        task::consume_budget().await;
+                    }
+                }
+                self.audit.flush();
+                time::sleep(REVIEW_PAUSE).await;
+            }
+        };
+        stop.run_until_cancelled(reviews).await;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<usize, Weak<Session>>> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Broker {
+    /// Changes how clients are known. It holds for new requests when the future is done.
+    pub(crate) async fn put_authentication(
+        &self,
+        put: PutAuthentication,
+    ) -> Result<Arc<Catalogue>, CatalogueError> {
+        for (index, issuer) in put.spec.issuers.iter().enumerate() {
+            if issuer
+                .ca_pem
+                .as_deref()
+                .is_some_and(|pem| providers::roots_in(pem).is_empty())
+            {
+                let field = format!("spec.issuers[{index}].caPem");
+                let message =
+                    "has no certificate in PEM; give the provider's CA, or leave it out to trust public CAs";
+                return Err(ChangeError::from(Invalid::new(field, message)).into());
+            }
+        }
+        let change = self.catalogue.change(|next| {
+            let former = next.mode();
+            next.put_authentication(put.clone(), self.gate.policies.now())
+                .map(|()| former)
+        });
+        let (former, catalogue) = change.await?;
+        if former != catalogue.mode() {
+            Audit::note_mode(former, catalogue.mode());
+        }
+        Ok(catalogue)
+    }
+}

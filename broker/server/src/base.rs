@@ -1,0 +1,13 @@
+//! What all other folders use: settings, clock, memory budget, files and keys, limits and counters.
+
+pub(crate) mod clock;
+pub(crate) mod data_dir;
+pub(crate) mod fatal;
+pub(crate) mod files;
+pub(crate) mod limiter;
+pub(crate) mod limits;
+pub mod logging;
+pub(crate) mod memory;
+pub(crate) mod metrics;
+pub mod settings;
+pub(crate) mod tls;

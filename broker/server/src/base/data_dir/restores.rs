@@ -1,0 +1,85 @@
+//! The file `restores`: which restores from a backup this data directory has been told of, and which it has made its offsets leap for.
+//!
+//! People number the restores, because a backup cannot know of those that came after it. If the same backup is restored twice, the
+//! second leap has to be longer than the first. All functions block.
+
+use std::{collections::BTreeMap, fs, io, path::Path};
+
+use anyhow::{Context, ensure};
+use felix_catalogue::with_reserve;
+use serde::{Deserialize, Serialize};
+
+use super::{DataDirError, lock, read_identity, unusable};
+use crate::base::{
+    files::{self, PRIVATE},
+    settings::RESTORE_RANGE,
+};
+
+pub(super) const FILE: &str = "restores";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Restores {
+    /// The highest number that a person has given.
+    pub(crate) asked: u32,
+    /// The highest number for which the leap is stored.
+    pub(crate) done: u32,
+    /// For each replica, by the name of its folder: the offset that its log must pass before it serves as the leader.
+    pub(crate) floors: BTreeMap<String, u64>,
+    /// While a leap is pending, for each shard by the name of its folder: its losses in the backup.
+    #[serde(default)]
+    pub(crate) losses: BTreeMap<String, u32>,
+}
+
+impl Restores {
+    /// Reads the file, which only a restored directory has. `asked` is the setting `restores`.
+    pub(crate) fn read(data_dir: &Path, asked: Option<u32>) -> Result<Self, DataDirError> {
+        let path = data_dir.join(FILE);
+        let mut restores: Self = match fs::read(&path) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|_| DataDirError::Damaged {
+                path,
+                reason: "it is damaged; restore it from a copy, or remove it and run `felix-broker restored` with the last number".to_owned(),
+            })?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::default(),
+            Err(source) => return Err(unusable(&path, source)),
+        };
+        restores.asked = restores.asked.max(asked.unwrap_or(0));
+        Ok(restores)
+    }
+
+    /// The number of restores for which offsets have yet to leap.
+    pub(crate) const fn pending(&self) -> u32 {
+        self.asked.saturating_sub(self.done)
+    }
+
+    pub(crate) fn write(&self, data_dir: &Path) -> io::Result<()> {
+        let (path, bytes) = (data_dir.join(FILE), serde_json::to_vec(self)?);
+        with_reserve(data_dir, || files::write_atomic(&path, &bytes, PRIVATE))
+    }
+}
+
+/// Marks the data directory of a stopped broker as restored from a backup, so that its offsets leap at the next start. `number` is 1
+/// for a cluster's first restore, and rises with each further one.
+///
+/// # Errors
+/// The directory is in use, is no data directory or cannot be written, or the number was used before the backup was taken.
+pub fn mark_restored(data_dir: &Path, number: u32) -> anyhow::Result<()> {
+    ensure!(
+        RESTORE_RANGE.contains(&number),
+        "NUMBER must be {} to {}: 1 for the cluster's first restore, and one more for each further one",
+        RESTORE_RANGE.start(),
+        RESTORE_RANGE.end()
+    );
+    read_identity(data_dir)
+        .with_context(|| format!("{} is not the data directory of a broker", data_dir.display()))?;
+    let _no_broker_starts = lock(data_dir)?;
+    let restores = Restores::read(data_dir, Some(number))?;
+    ensure!(
+        number > restores.done,
+        "this backup was taken after restore number {}; give a higher number",
+        restores.done
+    );
+    restores
+        .write(data_dir)
+        .with_context(|| format!("writing {}", data_dir.join(FILE).display()))
+}

@@ -1,0 +1,156 @@
+//! What the broker counts where it happens. Everything that is a state is read when somebody asks.
+
+mod access;
+pub(crate) mod cluster;
+mod histogram;
+pub(crate) mod log;
+pub(crate) mod table;
+
+use std::sync::Arc;
+
+use felix_wire::ErrorCode;
+use prometheus_client::{
+    encoding::EncodeLabelSet,
+    metrics::{counter::Counter, family::Family},
+};
+
+pub(crate) use crate::admin::metrics::{Dropped, LaneTotals, MemoryShare, QuicTotals, Snapshot};
+pub(crate) use access::AccessMetrics;
+pub(crate) use cluster::ClusterMetrics;
+pub(crate) use histogram::LatencyHistogram;
+pub(crate) use log::LogMetrics;
+pub(crate) use table::TABLE;
+
+/// What is counted where it happens.
+#[derive(Debug, Default)]
+pub(crate) struct Metrics {
+    pub(crate) log: Arc<LogMetrics>,
+    pub(crate) access: AccessMetrics,
+    pub(crate) cluster: Arc<ClusterMetrics>,
+    pub(crate) stored: Counter,
+    pub(crate) refused: Family<ResultLabel, Counter>,
+    pub(crate) publish_records: Counter,
+    pub(crate) publish_bytes: Counter,
+    pub(crate) subscribe_records: Counter,
+    pub(crate) subscribe_bytes: Counter,
+    pub(crate) publish_ack: LatencyHistogram,
+    pub(crate) delivery: LatencyHistogram,
+    pub(crate) connections_refused: Counter,
+    pub(crate) lost_clients: Counter,
+    pub(crate) limited: [Counter; Limit::ALL.len()],
+    pub(crate) reload_failures: Family<FileLabel, Counter>,
+}
+
+impl Metrics {
+    /// A batch was stored.
+    pub(crate) fn observe_stored(&self, records: u32, bytes: usize) {
+        self.stored.inc();
+        self.publish_records.inc_by(u64::from(records));
+        self.publish_bytes.inc_by(bytes as u64);
+    }
+
+    /// A batch, or the opening of a publisher, was refused.
+    pub(crate) fn observe_refused(&self, code: ErrorCode) {
+        self.refused
+            .get_or_create(&ResultLabel { result: code.name() })
+            .inc();
+    }
+
+    /// An answer was handed to QUIC, so long after its batch had been read.
+    pub(crate) fn observe_ack(&self, nanoseconds: u64) {
+        self.publish_ack.observe(nanoseconds);
+    }
+
+    /// Batches were handed to QUIC for a subscription; the oldest had been stored so long before.
+    pub(crate) fn observe_delivered(&self, records: u64, bytes: u64, nanoseconds: Option<u64>) {
+        self.subscribe_records.inc_by(records);
+        self.subscribe_bytes.inc_by(bytes);
+        if let Some(nanoseconds) = nanoseconds {
+            self.delivery.observe(nanoseconds);
+        }
+    }
+
+    /// A connection was refused.
+    pub(crate) fn observe_connection_refused(&self) {
+        self.connections_refused.inc();
+    }
+
+    /// Connections were closed whose clients had gone without a word.
+    pub(crate) fn observe_lost_clients(&self, number: u64) {
+        self.lost_clients.inc_by(number);
+    }
+
+    /// A limit was reached.
+    pub(crate) fn observe_limit(&self, limit: Limit) {
+        self.limited[limit as usize].inc();
+    }
+
+    /// A changed file could not be used.
+    pub(crate) fn observe_reload_failure(&self, file: WatchedFile) {
+        self.reload_failures
+            .get_or_create(&FileLabel { file: file.name() })
+            .inc();
+    }
+}
+
+/// Limits whose refusals are counted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Limit {
+    Retry,
+    Handshakes,
+    Connections,
+    Unauthenticated,
+    Streams,
+    Publishers,
+    Subscriptions,
+}
+
+impl Limit {
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Retry,
+        Self::Handshakes,
+        Self::Connections,
+        Self::Unauthenticated,
+        Self::Streams,
+        Self::Publishers,
+        Self::Subscriptions,
+    ];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Retry => "retry",
+            Self::Handshakes => "handshakes",
+            Self::Connections => "connections",
+            Self::Unauthenticated => "unauthenticated",
+            Self::Streams => "streams",
+            Self::Publishers => "publishers",
+            Self::Subscriptions => "subscriptions",
+        }
+    }
+}
+
+/// Files that are read again when they change.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WatchedFile {
+    Certificate,
+    AdminToken,
+}
+
+impl WatchedFile {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Certificate => "certificate",
+            Self::AdminToken => "admin_token",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub(crate) struct ResultLabel {
+    pub(crate) result: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub(crate) struct FileLabel {
+    pub(crate) file: &'static str,
+}

@@ -1,0 +1,61 @@
+//! What the broker counts about the logs of durable streams.
+
+use felix_log::{Commit, CommitFile, Read};
+use felix_wire::GapReason;
+use prometheus_client::metrics::counter::Counter;
+
+use super::LatencyHistogram;
+
+#[derive(Debug, Default)]
+pub(crate) struct LogMetrics {
+    pub(crate) sync_time: LatencyHistogram,
+    pub(crate) journal: Commits,
+    pub(crate) segments: Commits,
+    pub(crate) read_bytes: Counter,
+    pub(crate) not_kept: Counter,
+    pub(crate) damaged: Counter,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Commits {
+    pub(crate) syncs: Counter,
+    pub(crate) batches: Counter,
+    pub(crate) bytes: Counter,
+}
+
+impl LogMetrics {
+    pub(crate) fn observe_commit(&self, commit: Commit) {
+        self.sync_time
+            .observe(u64::try_from(commit.sync_time.as_nanos()).unwrap_or(u64::MAX));
+        let commits = match commit.file {
+            CommitFile::Journal => &self.journal,
+            CommitFile::Segment => &self.segments,
+        };
+        commits.syncs.inc();
+        commits.batches.inc_by(commit.batches);
+        commits.bytes.inc_by(commit.bytes);
+    }
+
+    /// How often logs were synced.
+    pub(crate) fn syncs(&self) -> u64 {
+        self.journal.syncs.get() + self.segments.syncs.get()
+    }
+
+    /// A log was read for a subscription.
+    pub(crate) fn observe_read(&self, read: &Read) {
+        match read {
+            Read::Batches(batches) => self
+                .read_bytes
+                .inc_by(batches.iter().map(|batch| batch.len() as u64).sum()),
+            Read::Gap(gap) if gap.lost == felix_wire::Lost::Unknown => 0,
+            Read::Gap(gap) => {
+                let skipped = if gap.reason == GapReason::Damaged {
+                    &self.damaged
+                } else {
+                    &self.not_kept
+                };
+                skipped.inc_by(gap.to.map_or(0, |to| gap.from.distance_to(to)))
+            }
+        };
+    }
+}

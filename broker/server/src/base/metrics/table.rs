@@ -1,0 +1,121 @@
+//! The table of all metrics: the only file that names one.
+
+/// One row of the documentation, and of the registry.
+pub(crate) struct Row {
+    /// The name as it stands in the exposition.
+    pub(crate) name: &'static str,
+    pub(crate) kind: &'static str,
+    pub(crate) labels: &'static str,
+    pub(crate) help: &'static str,
+}
+
+/// Declares a constant for each metric, and the table of all.
+macro_rules! metrics {
+    ($($id:ident = $kind:literal $name:literal [$labels:literal] $help:literal;)+) => {
+        $(pub(crate) const $id: Row = Row { name: $name, kind: $kind, labels: $labels, help: $help };)+
+        pub(crate) const TABLE: &[Row] = &[$($id),+];
+    };
+}
+
+metrics! {
+    DROPPED = "counter" "felix_subscribe_dropped_total" ["stream, policy"]
+        "Records that subscriptions missed because they were slow, counted even before they read the gap";
+    SKIPPED = "counter" "felix_subscribe_skipped_total" ["reason"]
+        "Offsets of durable streams that subscriptions got as a gap: not_kept or damaged";
+    PUBLISH_REQUESTS = "counter" "felix_publish_requests_total" ["result"]
+        "Batches from publishers by result: stored, or the name of the error";
+    PUBLISH_RECORDS = "counter" "felix_publish_records_total" [""] "Records stored";
+    PUBLISH_BYTES = "counter" "felix_publish_bytes_total" [""] "Bytes stored, headers included";
+    SUBSCRIBE_RECORDS = "counter" "felix_subscribe_records_total" [""] "Records sent to subscriptions";
+    SUBSCRIBE_BYTES = "counter" "felix_subscribe_bytes_total" [""]
+        "Bytes sent to subscriptions, headers included";
+    PUBLISH_ACK = "histogram" "felix_publish_ack_seconds" [""]
+        "Time from receiving a batch to sending its acknowledgement";
+    DELIVERY = "histogram" "felix_delivery_seconds" [""]
+        "Time from storing a batch to sending it from memory, one observation for each write to a subscription";
+    CONNECTIONS = "gauge" "felix_connections" [""] "Client connections";
+    CONNECTIONS_REFUSED = "counter" "felix_connections_refused_total" [""]
+        "Connections refused because there were too many or the broker was stopping";
+    CONNECTION_LIMIT = "gauge" "felix_connections_limit" [""]
+        "Highest number of client connections: max_connections, or less if memory_budget allows fewer";
+    LOST_CLIENTS = "counter" "felix_connections_lost_total" [""]
+        "Connections closed early because the client had gone and others needed the place";
+    LIMITED = "counter" "felix_limit_refusals_total" ["limit"]
+        "Refusals by the limit that was reached";
+    AUTHENTICATIONS = "counter" "felix_authentications_total" ["result"]
+        "Tokens that were checked, by result: accepted, or the kind of refusal; with Audit the client is let in anyway";
+    FORBIDDEN = "counter" "felix_forbidden_total" ["action"]
+        "Requests that no rule allows: publish, subscribe or metadata; with Audit they are served anyway";
+    KEYS_AGE = "gauge" "felix_issuer_keys_age_seconds" ["issuer"]
+        "Seconds since the keys of an identity provider were fetched, or since it was added if they never were";
+    SUBSCRIPTIONS = "gauge" "felix_subscriptions" [""] "Subscriptions, one for each subscriber and shard";
+    LAG = "gauge" "felix_subscription_lag_records" ["stream, name"]
+        "Upper limit of the records that a name has not committed; beyond the 1,000 largest, names are summed as _others";
+    PUBLISHERS = "gauge" "felix_publishers" [""] "Publishers, one for each publisher and shard";
+    STREAMS = "gauge" "felix_streams" [""] "Streams in the catalogue";
+    CATALOGUE_VERSION = "gauge" "felix_catalogue_version" [""] "Version of the catalogue";
+    LEADER = "gauge" "felix_catalogue_leader" [""] "Whether this broker leads the catalogue, 1 or 0";
+    MAJORITY = "gauge" "felix_catalogue_has_majority" [""] "Whether this broker is in touch with a leader of the catalogue, 1 or 0";
+    BROKERS = "gauge" "felix_cluster_brokers" [""] "Brokers in the catalogue";
+    BROKERS_UP = "gauge" "felix_cluster_brokers_up" [""] "Brokers that this one reaches and that serve, itself included";
+    SHARDS_LED = "gauge" "felix_shards_led" [""] "Shards that this broker leads";
+    SHARDS_WAITING = "gauge" "felix_shards_waiting" [""] "Shards of the whole cluster whose broker is down";
+    FORWARDED_OPEN = "gauge" "felix_forwarded_streams_open" [""] "Publishers and subscriptions that are being passed on to another broker";
+    FORWARDED_STREAMS = "counter" "felix_forwarded_streams_total" [""] "Publishers and subscriptions that were passed on";
+    FORWARDED_BYTES = "counter" "felix_forwarded_bytes_total" [""] "Bytes passed on, in both directions";
+    PEERS_REFUSED = "counter" "felix_peers_refused_total" [""] "Connections to the peer port that were not let in";
+    ABANDONED = "counter" "felix_abandoned_records_total" [""]
+        "Upper limit of the records that memory shards took here after they had begun a new life elsewhere";
+    COPIES = "gauge" "felix_quorum_copies" [""] "Copies of quorum shards on this broker";
+    QUORUM_LEADERS = "gauge" "felix_quorum_leaders" [""] "Quorum shards that this broker leads";
+    SHORT_OF_COPIES = "gauge" "felix_quorum_shards_short_of_copies" [""]
+        "Quorum shards that this broker leads, and of which fewer than three copies have caught up";
+    WITHOUT_LEADER = "gauge" "felix_quorum_shards_without_leader" [""] "Quorum shards of which this broker knows no leader";
+    REPLICATION_LAG = "gauge" "felix_replication_lag_records" [""] "Most records that a follower of this broker lacks in one shard";
+    MOVING = "gauge" "felix_shards_moving" [""] "Shards of the cluster with a copy that is being moved or replaced";
+    FAILOVERS = "counter" "felix_failovers_total" [""] "Quorum shards that this broker took over from a leader that was gone";
+    FAILOVER_TIME = "histogram" "felix_failover_seconds" [""] "Time from the last sign of a leader until its successor served";
+    HANDOVERS = "counter" "felix_handovers_total" [""] "Quorum shards that a leader handed over to this broker";
+    REPAIRED = "counter" "felix_repaired_batches_total" [""] "Damaged batches that this broker has fetched from another copy";
+    RING_BYTES = "gauge" "felix_ring_bytes" [""] "Bytes of batches kept in the rings of all shards";
+    SYNC_TIME = "histogram" "felix_log_sync_seconds" [""] "Time of a sync that acknowledgements wait for";
+    SYNCS = "counter" "felix_log_syncs_total" ["file"] "Syncs that acknowledgements waited for: of the journal or of a segment";
+    SYNCED_BATCHES = "counter" "felix_log_synced_batches_total" ["file"] "Batches that these syncs made safe";
+    SYNCED_BYTES = "counter" "felix_log_synced_bytes_total" ["file"] "Bytes of batches that these syncs made safe";
+    READ_BYTES = "counter" "felix_log_read_bytes_total" [""] "Bytes read from logs for subscriptions";
+    LOG_BYTES = "gauge" "felix_log_bytes" ["stream"] "Bytes in the logs of a durable stream";
+    LOG_SHARDS = "gauge" "felix_log_shards" ["state"] "Durable shards by state: opening, open, full, failed or unreadable";
+    DAMAGED_SHARDS = "gauge" "felix_log_damaged_shards" [""] "Durable shards in which damaged records were found";
+    VOLUME_FREE = "gauge" "felix_volume_free_bytes" [""] "Free space on the volume of the data directory";
+    VOLUME_SIZE = "gauge" "felix_volume_size_bytes" [""] "Size of that volume";
+    VOLUME_FULL = "gauge" "felix_volume_full" [""] "Whether durable streams refuse records for want of space, 1 or 0";
+    MEMORY_BUDGET = "gauge" "felix_memory_budget_bytes" ["share"] "Memory budget by share";
+    MEMORY_USED = "gauge" "felix_memory_used_bytes" ["share"]
+        "Memory in use by share of the budget; for send and receive, bytes reserved";
+    UDP_ASKED = "gauge" "felix_udp_buffer_asked_bytes" ["direction"] "UDP socket buffer that the broker asked for";
+    UDP_GRANTED = "gauge" "felix_udp_buffer_granted_bytes" ["direction"]
+        "UDP socket buffer that the kernel granted, the smallest of all sockets";
+    QUIC_SENT = "counter" "felix_quic_sent_packets_total" [""] "QUIC packets sent";
+    QUIC_LOST = "counter" "felix_quic_lost_packets_total" [""] "QUIC packets considered lost";
+    QUIC_CONGESTION = "counter" "felix_quic_congestion_events_total" [""] "Times that QUIC reduced a congestion window";
+    QUIC_BLACK_HOLES = "counter" "felix_quic_black_holes_total" [""]
+        "Times that a path turned out to lose large datagrams";
+    QUIC_MTU = "gauge" "felix_quic_mtu_bytes" ["stat"]
+        "Smallest and largest datagram size in use, 0 without connections";
+    QUIC_MTU_LIMIT = "gauge" "felix_quic_mtu_limit_bytes" ["peer"]
+        "Largest datagram size that is tried, for clients on this machine and on others";
+    LARGE_ARRIVE = "gauge" "felix_udp_large_datagrams_arrive" [""]
+        "Whether large datagrams arrived in a test when the broker started, 1 or 0; if not, it uses 1,200 bytes";
+    LANE_CONNECTIONS = "gauge" "felix_lane_connections" ["lane"] "Client connections by lane";
+    LANE_RECEIVED = "counter" "felix_lane_received_bytes_total" ["lane"] "Bytes received from clients by lane";
+    LANE_SENT = "counter" "felix_lane_sent_bytes_total" ["lane"] "Bytes sent to clients by lane";
+    LANE_BUSY = "counter" "felix_lane_busy_seconds_total" ["lane"]
+        "Time that the thread of a lane was busy; 1 s per second is full load";
+    INFO = "gauge" "felix_broker_info" ["version, cluster_id, broker_id"] "Identity of the broker; always 1";
+    UPTIME = "gauge" "felix_uptime_seconds" [""] "Seconds since the broker started";
+    READY = "gauge" "felix_ready" [""] "Whether the broker serves clients, 1 or 0";
+    CERTIFICATE_EXPIRY = "gauge" "felix_tls_certificate_expiry_seconds" [""]
+        "Seconds until the server certificate expires, negative afterwards";
+    RELOAD_FAILURES = "counter" "felix_reload_failures_total" ["file"]
+        "Times that a changed certificate or token file was unusable; the previous one stays in use";
+}

@@ -1,0 +1,168 @@
+//! The changes of the catalogue that brokers make by themselves: to join, to note their start, and to give up on a silent peer.
+
+use std::time::Duration;
+
+use felix_catalogue::Store as _;
+use felix_catalogue_raft::Distrust;
+use felix_wire::ErrorCode;
+use tokio::time;
+
+use super::{
+    Cluster, Standing,
+    cut_off::{CutOff, LeaderWatch},
+};
+use crate::{
+    app::broker::Broker,
+    peers::{
+        join_error::Source,
+        protocol::{PATIENTLY, Request},
+    },
+};
+
+const ROUND: Duration = Duration::from_millis(500);
+/// After so many rounds of silence, 10 s, a broker's memory shards go to others. A false alarm costs all their records.
+const SILENT_ROUNDS: u32 = 20;
+/// Without a leader the silence may be this broker's own. So it counts only so far, and the others have time to be heard again.
+const DOUBTFUL_ROUNDS: u32 = 12;
+/// For so long the only voter waits after its start until it has met a peer.
+const WAIT_FOR_PEERS: Duration = Duration::from_secs(10);
+/// The log says at this interval what a broker waits for.
+const REMINDER: Duration = Duration::from_secs(10);
+
+/// Sees to it that the catalogue lists this process as running.
+pub(super) async fn keep_own_entry(cluster: &Cluster, broker: &Broker) {
+    let (mut newest, mut reminded) = (cluster.watch(), time::Instant::now());
+    loop {
+        // The standing is read first, so that the catalogue is at least as new.
+        let has_served = cluster.standing() == Standing::Serving;
+        let own = newest
+            .borrow_and_update()
+            .members()
+            .get(&cluster.key)
+            .map(|own| (own.run, own.silent));
+        match own {
+            Some((run, false)) if run == cluster.started.run => {}
+            Some((run, _)) if has_served && ![0, cluster.started.run].contains(&run) => {
+                return cluster.refuse(&Distrust::Twin.into());
+            }
+            Some(_) => note_running(cluster, broker, has_served).await,
+            None if cluster.catalogue().has_removed(cluster.key) => {
+                return cluster.refuse(&crate::peers::rejection::Rebuff::removed());
+            }
+            None => enter(cluster).await,
+        }
+        if let Some(problem) = cluster.problem().filter(|_| reminded.elapsed() >= REMINDER) {
+            tracing::warn!(problem, "the broker does not serve yet");
+            reminded = time::Instant::now();
+        }
+        tokio::select! {
+            Ok(()) = newest.changed() => {}
+            () = cluster.peers.changed.notified() => {}
+            () = time::sleep(ROUND) => {}
+        }
+    }
+}
+
+async fn enter(cluster: &Cluster) {
+    if cluster.join.is_empty() && cluster.found().await.is_ok() {
+        return;
+    }
+    // A catalogue from the time without peers would be lost by joining.
+    if cluster.catalogue().version() > 1 {
+        return;
+    }
+    for answer in cluster.peers.ask_all::<()>(&Request::Join, PATIENTLY).await {
+        match answer {
+            Ok(()) => cluster.note_hindrance(
+                Source::Answer,
+                format!(
+                    "it is let in, and its peers have to reach it at {}; check advertised_host",
+                    cluster.contact.peer_address
+                ),
+            ),
+            Err(refused) if refused.refusal.code == ErrorCode::Forbidden => {
+                cluster.note_hindrance(Source::Answer, refused.message)
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+async fn note_running(cluster: &Cluster, broker: &Broker, has_served: bool) {
+    let (key, run) = (cluster.key, cluster.started.run);
+    // The only voter needs nobody's consent. Its peers still get the time to tell it that its disk is an old one.
+    if cluster.started.syncs > 0 && cluster.keeper.status.borrow().voters == [key] {
+        while !cluster.join.is_empty()
+            && cluster.peers.addresses().is_empty()
+            && cluster.started_at.elapsed() < WAIT_FOR_PEERS
+        {
+            time::sleep(ROUND).await;
+        }
+        time::sleep(super::LOOK_AROUND).await;
+    }
+    let storage = broker.catalogue.streams().storage();
+    let noted = broker.catalogue.change(|next| {
+        // In the same change as the start, before which no log is opened.
+        if next.members().get(&key).is_some_and(|own| own.run != run) {
+            storage.count_restore(next, key);
+        }
+        if !has_served
+            || next
+                .members()
+                .get(&key)
+                .is_some_and(|own| [0, run].contains(&own.run))
+        {
+            next.note_running(key, run, &cluster.contact);
+        }
+        Ok(())
+    });
+    // The next round tries again.
+    noted.await.ok();
+}
+
+/// Counts how long peers are silent. The leader acts on it.
+pub(super) async fn watch_others(cluster: &Cluster, broker: &Broker) {
+    let (mut watch, mut round_at) = (LeaderWatch::default(), time::Instant::now());
+    loop {
+        time::sleep(ROUND).await;
+        let took = std::mem::replace(&mut round_at, time::Instant::now()).elapsed();
+        let (catalogue, leader) = (cluster.catalogue(), cluster.keeper.status.borrow().leader);
+        if let Some(cut_off) = watch.count_round(took, leader.is_some()) {
+            tracing::warn!(
+                "the catalogue has no leader; shards are served as before, and nothing can be changed"
+            );
+            if cut_off == CutOff::JustNow {
+                broker.catalogue.streams().note_cut_off();
+            }
+        }
+        let silences = cluster.peers.count_round(
+            &catalogue,
+            if leader.is_some() {
+                u32::MAX
+            } else {
+                DOUBTFUL_ROUNDS
+            },
+        );
+        if leader != Some(cluster.key) {
+            continue;
+        }
+        let mut silent = Vec::new();
+        for (key, member) in catalogue.members() {
+            if *key != cluster.key && !member.silent && silences.get(key) > Some(&SILENT_ROUNDS) {
+                tracing::warn!(
+                    peer = member.contact.name,
+                    "a peer is silent; its memory shards begin a new life elsewhere"
+                );
+                silent.push((*key, member.run));
+            }
+        }
+        if !silent.is_empty() {
+            let noted = broker.catalogue.change(|next| {
+                next.note_silent(&silent);
+                Ok(())
+            });
+            // The next round tries again.
+            noted.await.ok();
+        }
+    }
+}

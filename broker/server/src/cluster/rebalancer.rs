@@ -1,0 +1,186 @@
+//! The changes of the catalogue that keep shards where they belong. The catalogue's leader plans moves. Each broker tells what has
+//! become of its copies, and removes the folders of those that have left.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use felix_catalogue::{Catalogue, ShardEntry, Store as _, StreamClass};
+use tokio::{
+    sync::watch,
+    time::{self, Instant},
+};
+
+use super::{Cluster, full_targets::FullTargets};
+use crate::{app::broker::Broker, shards::copies::LocalReplicas};
+
+/// What happens within this time goes into one change.
+const ROUND: Duration = Duration::from_millis(250);
+/// While nothing moves, the copies are asked at this interval whether one is lost.
+const IDLE_ROUND: Duration = Duration::from_secs(1);
+/// A broker takes part in moves when it has served for so long. So brokers that start together get their parts in one go.
+const STEADY: Duration = Duration::from_secs(5);
+/// While copies of quorum shards move, their brokers are asked at this interval whether they fit.
+const SPACE_ROUND: Duration = Duration::from_secs(2);
+/// The time between two tries to remove a folder.
+const PAUSE: Duration = Duration::from_secs(30);
+
+pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
+    cluster.until_serving().await;
+    let full = watch::Sender::default();
+    tokio::join!(
+        plan(cluster, broker, full.subscribe()),
+        find_full_targets(cluster, broker, &full),
+        tell_of_copies(cluster, broker),
+        remove_folders(cluster, broker)
+    );
+}
+
+/// Says whether the change is known to be made.
+async fn change(broker: &Broker, change: impl Fn(&mut Catalogue)) -> bool {
+    let changed = broker.catalogue.change(|next| {
+        change(next);
+        Ok(())
+    });
+    changed.await.is_ok()
+}
+
+async fn plan(cluster: &Cluster, broker: &Broker, full: watch::Receiver<BTreeSet<u64>>) {
+    let (mut serving_since, mut planned_for) = (BTreeMap::new(), None);
+    loop {
+        let (catalogue, serving) = (cluster.catalogue(), cluster.serving());
+        serving_since.retain(|key, _| serving.contains(key));
+        let is_steady =
+            |key: &u64| serving_since.entry(*key).or_insert_with(Instant::now).elapsed() >= STEADY;
+        let up: BTreeSet<_> = serving.iter().copied().filter(is_steady).collect();
+        let full = full.borrow().clone();
+        let inputs = Some((catalogue.version(), serving, up.clone(), full.clone()));
+        let step = |next: &mut Catalogue| {
+            cluster.raise_level(next, &[]);
+            next.plan_moves_sparing(&up, &full);
+        };
+        if cluster.keeper.status.borrow().leader == Some(cluster.key)
+            && planned_for != inputs
+            && change(broker, step).await
+        {
+            planned_for = inputs;
+        }
+        time::sleep(ROUND).await;
+    }
+}
+
+async fn find_full_targets(cluster: &Cluster, broker: &Broker, full: &watch::Sender<BTreeSet<u64>>) {
+    let mut targets = FullTargets::default();
+    loop {
+        time::sleep(SPACE_ROUND).await;
+        let catalogue = cluster.catalogue();
+        let leads = cluster.keeper.status.borrow().leader == Some(cluster.key);
+        if leads
+            && catalogue
+                .shards_of(StreamClass::Quorum)
+                .any(ShardEntry::is_moving)
+        {
+            for key in cluster.census(broker, &catalogue).await.full_targets() {
+                if let Some(pause) = targets.note(key, broker.clock.uptime())
+                    && let Some(member) = catalogue.members().get(&key)
+                {
+                    tracing::warn!(
+                        broker = member.contact.name,
+                        ?pause,
+                        "a copy of a quorum shard does not fit on the broker that it moves to; enlarge that volume, or shorten the retention of a stream"
+                    );
+                }
+            }
+        }
+        full.send_replace(targets.at(broker.clock.uptime()));
+    }
+}
+
+async fn tell_of_copies(cluster: &Cluster, broker: &Broker) {
+    loop {
+        let catalogue = cluster.catalogue();
+        let (round, copies): (_, fn(&LocalReplicas) -> _) = if catalogue.moving_shards() > 0 {
+            (ROUND, LocalReplicas::all)
+        } else {
+            // A lost copy does not rest.
+            (IDLE_ROUND, LocalReplicas::awake)
+        };
+        let mut reports = broker.catalogue.streams().copy_reports(copies);
+        reports.retain(|(at, report)| catalogue.is_news(at, report));
+        let note = |next: &mut Catalogue| {
+            reports
+                .iter()
+                .for_each(|(at, report)| next.note_report(at, report))
+        };
+        if !reports.is_empty() {
+            // The next round tries again.
+            change(broker, note).await;
+        }
+        time::sleep(round).await;
+    }
+}
+
+async fn remove_folders(cluster: &Cluster, broker: &Broker) {
+    let mut newest = cluster.watch();
+    let dropped = |catalogue: &Catalogue| {
+        catalogue
+            .members()
+            .get(&cluster.key)
+            .map(|own| own.dropped.clone())
+            .unwrap_or_default()
+    };
+    while newest
+        .wait_for(|catalogue| !dropped(catalogue).is_empty())
+        .await
+        .is_ok()
+    {
+        let catalogue = cluster.catalogue();
+        if cluster.until_followed(catalogue.version()).await.is_none() {
+            continue;
+        }
+        let (mut gone, mut pause) = (Vec::new(), ROUND);
+        for (incarnation, shard) in dropped(&catalogue) {
+            match broker
+                .catalogue
+                .streams()
+                .storage()
+                .remove_shard(&incarnation, shard)
+                .await
+            {
+                Ok(()) => gone.push((incarnation, shard)),
+                Err(error) => {
+                    tracing::warn!(%error, incarnation, shard, "the folder of a shard that has moved is not removed yet");
+                    pause = PAUSE;
+                }
+            }
+        }
+        // A change that is not confirmed may yet be made, and the shard may then return. So no folder is removed a second time.
+        while !change(broker, |next| {
+            gone.iter()
+                .for_each(|folder| next.forget_dropped(cluster.key, folder))
+        })
+        .await
+        {
+            time::sleep(ROUND).await;
+        }
+        time::sleep(pause).await;
+    }
+}
+
+impl Cluster {
+    /// Raises the catalogue's level to the lowest one of all brokers, apart from those that the same change removes. All have to run.
+    pub(crate) fn raise_level(&self, next: &mut Catalogue, removed: &[u64]) {
+        let lowest = next
+            .members()
+            .iter()
+            .filter(|(key, _)| **key != self.key && !removed.contains(key))
+            .try_fold(self.level, |lowest, (key, member)| {
+                let link = self.peers.link(*key).filter(|link| link.run == member.run)?;
+                Some(lowest.min(link.level))
+            });
+        if let Some(level) = lowest {
+            next.raise_level(level);
+        }
+    }
+}

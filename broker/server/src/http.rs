@@ -1,5 +1,0 @@
-//! What is served over HTTP: the admin API, and probes and metrics on a port of their own.
-
-pub(crate) mod admin;
-pub(crate) mod probes;
-pub(crate) mod serve;

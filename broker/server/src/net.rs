@@ -1,0 +1,8 @@
+//! UDP sockets and lanes, and how QUIC is configured on them.
+
+pub(crate) mod lanes;
+pub(crate) mod mtu;
+pub(crate) mod reset_table;
+pub(crate) mod steering;
+pub(crate) mod transport;
+pub(crate) mod udp;

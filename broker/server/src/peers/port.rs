@@ -1,0 +1,182 @@
+//! The UDP port on which brokers reach each other, and its settings of QUIC.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, ensure};
+use felix_quic::{
+    ClientConfig, Connection, Endpoint, IdleTimeout, MtuDiscoveryConfig, ServerConfig, TransportConfig,
+    VarInt, congestion_control,
+    crypto::rustls::{QuicClientConfig, QuicServerConfig},
+    first_round_trip,
+};
+use felix_wire::ErrorCode;
+use tokio::{runtime::Handle, task::JoinSet, time};
+
+use super::protocol::{BRIEFLY, PATIENTLY};
+pub(crate) use super::tls::PeerTls;
+use crate::{
+    app::server::StartError,
+    base::{data_dir::QuicKeys, settings::Settings},
+    clients::{connections::STREAM_WINDOW, refusal::close_code},
+    net::{
+        lanes::{Lane, LaneThreads},
+        mtu::DatagramSizes,
+        transport::{self, ConfigError},
+        udp::{self, BufferHandle},
+    },
+};
+
+/// The bytes that may be on their way over a link. That is more than its streams for data and for the catalogue can take, so
+/// urgent messages always find room.
+pub(crate) const LINK_WINDOW: u32 = 4 * STREAM_WINDOW;
+/// Larger datagrams are tried again after this time. A cut link or a full socket buffer looks like a path that carries none.
+const BLACK_HOLE_COOLDOWN: Duration = Duration::from_secs(5);
+/// A peer that is silent for so long counts as down.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+const KEEP_ALIVE: Duration = Duration::from_secs(2);
+/// So many first packets may wait to be looked at, with so many bytes behind them.
+const MAX_INCOMING: usize = 128;
+const INCOMING_BYTES: u64 = 256 << 10;
+const WITHDRAWN: &str = "a CA was removed from peer_ca";
+
+pub(crate) struct PeerPort {
+    pub(crate) endpoint: Endpoint,
+    tls: Arc<PeerTls>,
+    sizes: DatagramSizes,
+    ack_threshold: u32,
+    thread: LaneThreads,
+}
+
+impl PeerPort {
+    /// Opens the port on a thread of its own, so that neither busy lanes nor the admin API make the broker seem dead.
+    pub(crate) fn open(
+        settings: &Settings,
+        tls: Arc<PeerTls>,
+        keys: &QuicKeys,
+        sizes: DatagramSizes,
+    ) -> Result<Self, StartError> {
+        let socket = udp::bind_alone("peer_bind", settings.peer_bind)?;
+        BufferHandle::new(
+            std::slice::from_ref(&socket),
+            settings.udp_recv_buffer.0,
+            settings.udp_send_buffer.0,
+        )?
+        .ask()?;
+        let ack_threshold = settings.ack_eliciting_threshold;
+        let crypto = QuicServerConfig::try_from(tls.server_config().map_err(ConfigError::from)?)
+            .map_err(ConfigError::from)?;
+        let mut config = ServerConfig::with_crypto(Arc::new(crypto));
+        config
+            .transport_config(Arc::new(between_peers(sizes, ack_threshold)))
+            .max_incoming(MAX_INCOMING)
+            .incoming_buffer_size_total(INCOMING_BYTES);
+        let own = transport::endpoint_config(&keys.for_peers(), Lane { index: 0, of: 1 });
+        let thread = LaneThreads::start_named(["felix-peers".to_owned()])?;
+        let runtime = thread.handles()[0].clone();
+        let _on_that_thread = runtime.enter();
+        Ok(Self {
+            thread,
+            endpoint: Endpoint::new(own, Some(config), socket)?,
+            tls,
+            sizes,
+            ack_threshold,
+        })
+    }
+
+    /// The runtime of the port's thread.
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.thread.handles()[0]
+    }
+
+    /// Runs `work` on the port's thread for as long as this future lives. `None` if it has panicked.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let mut task = JoinSet::new();
+        task.spawn_on(work, self.runtime());
+        task.join_next().await?.ok()
+    }
+
+    /// An address in the family of the socket, if it can be reached from there.
+    pub(crate) fn reachable(&self, address: SocketAddr) -> Option<SocketAddr> {
+        match (self.endpoint.local_addr().is_ipv6(), address.ip()) {
+            (true, IpAddr::V4(ip)) => Some((ip.to_ipv6_mapped(), address.port()).into()),
+            (false, IpAddr::V6(_)) => None,
+            (true, IpAddr::V6(_)) | (false, IpAddr::V4(_)) => Some(address),
+        }
+    }
+
+    /// Makes a connection on which `window` bytes may be on their way in each direction.
+    pub(crate) async fn connect(&self, address: SocketAddr, window: u32) -> anyhow::Result<Connection> {
+        let mut sizes = self.sizes;
+        if address.ip().to_canonical().is_loopback() {
+            sizes.largest = sizes.loopback;
+        }
+        let mut transport = between_peers(sizes, self.ack_threshold);
+        transport
+            .keep_alive_interval(Some(KEEP_ALIVE))
+            .max_concurrent_bidi_streams(0_u32.into())
+            .send_window(window.into())
+            .receive_window(window.into())
+            // A stream that is not read leaves room for others.
+            .stream_receive_window((window / 4).into());
+        let trust = self.tls.trust();
+        let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(self.tls.client_config()?)?));
+        config.transport_config(Arc::new(transport));
+        let connecting = self
+            .endpoint
+            .connect_with(config, address, &self.tls.name.to_str())?;
+        // `reload` may have closed all connections just before this one was among them.
+        ensure!(self.tls.trust().includes(&trust), WITHDRAWN);
+        let connected = time::timeout(PATIENTLY, connecting.established())
+            .await
+            .ok()
+            .context("nobody answers")?;
+        connected.context("this is no peer port of this cluster; check the port, cluster_id and peer_ca")
+    }
+
+    /// Reads certificate and CAs again, and says whether any has changed. Blocks.
+    ///
+    /// Certificates are checked only in handshakes. So all connections end when a CA is withdrawn, and real peers connect anew.
+    pub(crate) fn reload(&self) -> Result<bool, StartError> {
+        // The certificate comes first, so that the new connections show it. A fault in it must not keep a CA trusted.
+        let certificate = self.tls.reload_certificate();
+        let (before, now) = (self.tls.reload_trust()?, self.tls.trust());
+        if !now.includes(&before) {
+            tracing::info!("{WITHDRAWN}; all connections with peers are made anew");
+            self.endpoint
+                .close_connections(VarInt::default(), WITHDRAWN.as_bytes());
+        }
+        Ok(certificate? || now.fingerprints != before.fingerprints)
+    }
+
+    /// The SHA-256 of each CA that is accepted from peers.
+    pub(crate) fn trusted_cas(&self) -> Vec<String> {
+        self.tls.trust().fingerprints.clone()
+    }
+
+    pub(crate) async fn close(&self) {
+        self.endpoint
+            .close(close_code(ErrorCode::ShuttingDown), b"the broker stops");
+        time::timeout(BRIEFLY, self.endpoint.wait_idle()).await.ok();
+    }
+}
+
+fn between_peers(sizes: DatagramSizes, ack_threshold: u32) -> TransportConfig {
+    let mut discovery = MtuDiscoveryConfig::default();
+    discovery
+        .upper_bound(sizes.largest)
+        .black_hole_cooldown(BLACK_HOLE_COOLDOWN);
+    let mut transport = transport::transport(ack_threshold);
+    transport
+        .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
+        .initial_rtt(first_round_trip(false))
+        .congestion_controller_factory(congestion_control(sizes.initial))
+        .mtu_discovery_config(Some(discovery));
+    transport
+}

@@ -1,0 +1,121 @@
+//! Why a broker refuses a link from another. The code says what the refused broker does, and the text is for people.
+//!
+//! Brokers of 0.2.0 know no code and compare three texts instead. These texts must not change while such a broker can be a peer.
+
+use felix_catalogue_raft::Distrust;
+use serde::{Deserialize, Serialize};
+
+const ITSELF: &str = "this is the broker itself, and join has led to no other";
+const REMOVED: &str =
+    "the broker was removed from the cluster; move the data directory aside, so that it joins as a new one";
+
+/// Why a broker is not let in.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+#[error("{reason}")]
+pub(crate) struct Rebuff {
+    pub(crate) reason: String,
+    /// The fault lies with its data directory, so it has to stop serving.
+    pub(crate) is_final: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<RebuffCode>,
+}
+
+/// The reasons that the refused broker acts on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RebuffCode {
+    /// It has dialled its own address.
+    Itself,
+    /// It was removed from the cluster.
+    Removed,
+    /// Its data directory is an older copy.
+    Restored,
+    /// Any other reason, including the codes of later versions.
+    #[serde(other)]
+    Other,
+}
+
+impl Rebuff {
+    pub(crate) fn itself() -> Self {
+        Self::new(RebuffCode::Itself, ITSELF, false)
+    }
+
+    pub(crate) fn removed() -> Self {
+        Self::new(RebuffCode::Removed, REMOVED, true)
+    }
+
+    /// The refused broker goes on, and dials again later.
+    pub(crate) fn for_now(reason: &str) -> Self {
+        Self::new(RebuffCode::Other, reason, false)
+    }
+
+    /// The refused broker stops serving.
+    pub(crate) fn for_good(reason: &str) -> Self {
+        Self::new(RebuffCode::Other, reason, true)
+    }
+
+    fn new(code: RebuffCode, reason: &str, is_final: bool) -> Self {
+        Self {
+            reason: reason.to_owned(),
+            is_final,
+            code: Some(code),
+        }
+    }
+
+    /// The code that was sent, or the one that a text of 0.2.0 stands for.
+    pub(crate) fn code(&self) -> RebuffCode {
+        self.code.unwrap_or_else(|| match self.reason.as_str() {
+            ITSELF => RebuffCode::Itself,
+            REMOVED => RebuffCode::Removed,
+            reason if reason.starts_with(Distrust::RESTORED) => RebuffCode::Restored,
+            _ => RebuffCode::Other,
+        })
+    }
+}
+
+impl From<Distrust> for Rebuff {
+    fn from(distrust: Distrust) -> Self {
+        let code = match distrust {
+            Distrust::Restored { .. } => RebuffCode::Restored,
+            Distrust::Twin => RebuffCode::Other,
+        };
+        Self::new(code, &distrust.to_string(), true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::app::peer_messages::released;
+
+    fn read(message: Value) -> Rebuff {
+        serde_json::from_value(message).unwrap()
+    }
+
+    #[test]
+    fn brokers_without_codes_understand_and_are_understood() {
+        let today = [
+            Rebuff::itself(),
+            Rebuff::removed(),
+            Distrust::Restored { found: 3, known: 9 }.into(),
+            Distrust::Twin.into(),
+        ];
+        let sent = released("0.2.0", "LinkAnswer");
+        let rebuffs = Vec::from_iter(sent.iter().filter_map(|answer| answer.get("Err")));
+        assert_eq!(rebuffs.len(), today.len());
+        for (older, today) in rebuffs.into_iter().zip(today) {
+            let older = read(older.clone());
+            assert_eq!((older.code, older.code()), (None, today.code.unwrap()));
+            assert_eq!((older.reason, older.is_final), (today.reason, today.is_final));
+        }
+    }
+
+    #[test]
+    fn a_code_counts_whatever_the_text_says() {
+        let code = |reason, code| read(json!({"reason": reason, "is_final": true, "code": code})).code();
+        assert_eq!(code("new words", "Removed"), RebuffCode::Removed);
+        assert_eq!(code(REMOVED, "OfALaterVersion"), RebuffCode::Other);
+        assert_eq!(json!(Rebuff::removed())["code"], "Removed");
+    }
+}

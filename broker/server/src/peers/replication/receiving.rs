@@ -1,0 +1,127 @@
+//! Reads what a peer sends over the link that it has dialled.
+
+use std::{future::poll_fn, sync::Arc};
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use felix_catalogue_raft::SyncCounter;
+use felix_quic::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
+use felix_wire::ErrorCode;
+use tokio::task;
+
+use super::{
+    Kind, Traffic,
+    frames::{Frame, Splitter},
+};
+use crate::{clients::refusal::close_code, peers::protocol};
+
+/// After so many bytes the other streams have their turn.
+const READ_BYTES: usize = 512 << 10;
+
+/// The receiving end of one stream.
+pub(crate) struct Inlet {
+    pub(crate) traffic: Arc<Traffic>,
+    pub(crate) peer: u64,
+    pub(crate) run: u64,
+    pub(crate) connection: Connection,
+    pub(crate) kind: Kind,
+}
+
+impl Inlet {
+    /// Lets the peer send, and reads until the link ends.
+    pub(crate) async fn serve(self, send: SendStream, recv: RecvStream) {
+        if let Err(error) = self.read(send, recv).await {
+            tracing::debug!(%error, "a stream for replication has ended");
+            self.connection
+                .close(VarInt::default(), error.to_string().as_bytes());
+        }
+        if self.kind == Kind::Urgent
+            && let Some(ConnectionError::ApplicationClosed(close)) = self.connection.close_reason()
+            && close.error_code == close_code(ErrorCode::ShuttingDown)
+        {
+            let was_alive = self.traffic.lives().end(self.peer, self.run);
+            if was_alive {
+                self.traffic.lose(self.peer);
+            }
+        }
+    }
+
+    async fn read(&self, mut send: SendStream, mut recv: RecvStream) -> anyhow::Result<()> {
+        let traffic = &self.traffic;
+        self.hear(0)?;
+        protocol::write(&mut send, &()).await?;
+        if self.kind == Kind::Urgent
+            && traffic
+                .lives()
+                .begin(self.peer, self.run, self.connection.stable_id())
+        {
+            traffic.lose(self.peer);
+        }
+        let (mut splitter, mut chunks, mut frames) = (Splitter::default(), Vec::new(), Vec::new());
+        let mut has_claims = false;
+        loop {
+            let mut wanted = READ_BYTES;
+            let read = poll_fn(|cx| {
+                recv.poll_read(cx, wanted, |chunk| {
+                    wanted -= chunk.len();
+                    chunks.push(chunk);
+                    wanted
+                })
+            });
+            read.await?.context("the peer has ended the stream")?;
+            chunks
+                .drain(..)
+                .try_for_each(|chunk| splitter.take(&chunk, &mut frames))?;
+            // The first pulse waits for the list behind it, or it would bring the claims of a former link back to life.
+            has_claims = has_claims || frames.iter().any(|frame| matches!(frame, Frame::AllClaims(_)));
+            if has_claims || self.kind == Kind::Data {
+                self.take(&mut frames)?;
+            }
+            ensure!(
+                frames.len() <= 1,
+                "the stream does not begin with the peer's claims"
+            );
+            if wanted == 0 {
+                task::yield_now().await;
+            }
+        }
+    }
+
+    fn take(&self, frames: &mut Vec<Frame>) -> anyhow::Result<()> {
+        let (traffic, peer) = (&self.traffic, self.peer);
+        let link = traffic.lives().link(peer);
+        ensure!(
+            link == Some(self.connection.stable_id()),
+            "this link was given up, or a newer one has taken its place"
+        );
+        let mut messages = Vec::<Bytes>::new();
+        for frame in frames.drain(..) {
+            match frame {
+                Frame::Message(message) => messages.push(message),
+                Frame::Pulse { syncs } => self.hear(syncs)?,
+                Frame::Claim(shard, term) => {
+                    traffic.leaders.set(peer, shard, term);
+                }
+                Frame::AllClaims(claims) => traffic.leaders.replace(peer, claims),
+            }
+        }
+        if self.kind == Kind::Urgent && traffic.lives().hear(peer) {
+            traffic.leaders.set_lost(peer, false);
+        }
+        if !messages.is_empty() {
+            traffic
+                .tell(|listener| listener.receive(peer, &mut messages.into_iter()))
+                .transpose()?;
+        }
+        Ok(())
+    }
+
+    fn hear(&self, syncs: u64) -> anyhow::Result<()> {
+        let counts = self
+            .traffic
+            .peers
+            .hear(self.peer, SyncCounter { run: self.run, syncs });
+        ensure!(counts, "another process has this id now");
+        Ok(())
+    }
+}

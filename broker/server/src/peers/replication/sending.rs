@@ -1,0 +1,175 @@
+//! Writes what waits for a peer to the link that this broker has dialled.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use anyhow::anyhow;
+use felix_quic::{Connection, SendStream, VarInt};
+use tokio::{sync::Notify, time};
+
+use super::{Kind, TICK, Traffic, frames::Frame, outbox::Outbox};
+use crate::{
+    base::fatal,
+    peers::{
+        liveness::SILENT_TICKS,
+        protocol::{self, MAX_REQUEST_BYTES, Request},
+    },
+};
+
+/// This holds a claim and a few messages for each shard of a cluster. If more waits, the peer does not read.
+const MAX_URGENT_BYTES: usize = 4 << 20;
+
+/// The sending end of a link.
+pub(super) struct Outlet {
+    connection: Connection,
+    pub(super) urgent: Queue,
+    pub(super) data: Queue,
+}
+
+/// An outbox that any thread can fill.
+#[derive(Default)]
+pub(super) struct Queue {
+    outbox: Mutex<Outbox>,
+    filled: Notify,
+}
+
+impl Outlet {
+    /// Nothing urgent is dropped from a link that goes on, so a full outbox ends the link.
+    pub(super) fn add_urgent(&self, fill: impl FnOnce(&mut Outbox)) {
+        if !self.urgent.add(MAX_URGENT_BYTES, fill) {
+            self.connection
+                .close(VarInt::default(), b"urgent messages are not read");
+        }
+    }
+}
+
+impl Queue {
+    /// Adds something of any size unless the limit is reached, and returns whether it did.
+    pub(super) fn add(&self, limit: usize, fill: impl FnOnce(&mut Outbox)) -> bool {
+        let mut outbox = self.outbox();
+        if outbox.bytes() >= limit {
+            return false;
+        }
+        let is_first = outbox.is_empty();
+        fill(&mut outbox);
+        drop(outbox);
+        if is_first {
+            self.wake();
+        }
+        true
+    }
+
+    /// Causes a write, which is at least a pulse.
+    pub(super) fn wake(&self) {
+        self.filled.notify_one();
+    }
+
+    pub(super) fn outbox(&self) -> MutexGuard<'_, Outbox> {
+        self.outbox.lock().unwrap_or_else(fatal::poisoned)
+    }
+}
+
+/// Takes an outlet out of use when its task ends.
+struct InUse<'a> {
+    traffic: &'a Traffic,
+    outlet: Arc<Outlet>,
+}
+
+impl Drop for InUse<'_> {
+    fn drop(&mut self) {
+        let mut outlets = self.traffic.outlets.write().unwrap_or_else(fatal::poisoned);
+        outlets.retain(|_, outlet| !Arc::ptr_eq(outlet, &self.outlet));
+    }
+}
+
+impl Traffic {
+    /// Sends to a peer from the moment that it serves, until the link is of no more use.
+    pub(crate) async fn send_over(self: Arc<Self>, peer: u64, connection: Connection) -> anyhow::Result<()> {
+        let mut urgent = self.open(&connection, Kind::Urgent).await?;
+        let mut data = self.open(&connection, Kind::Data).await?;
+        // The catalogue's messages and requests go between the two.
+        urgent.set_priority(1);
+        data.set_priority(-1);
+        let in_use = self.take_into_use(peer, connection.clone());
+        tokio::select! {
+            biased;
+            ended = self.write(&in_use.outlet.urgent, urgent) => ended,
+            ended = self.write(&in_use.outlet.data, data) => ended,
+            () = self.give_up_when_deaf(peer, &connection) => Err(anyhow!("the peer does not answer")),
+        }
+    }
+
+    async fn open(&self, connection: &Connection, kind: Kind) -> anyhow::Result<SendStream> {
+        let (mut send, mut recv) = connection.open_bi().await?;
+        protocol::write(&mut send, &(self.peers.own_syncs(), Request::Replicate(kind))).await?;
+        protocol::read::<()>(&mut recv, MAX_REQUEST_BYTES).await?;
+        Ok(send)
+    }
+
+    fn take_into_use(&self, peer: u64, connection: Connection) -> InUse<'_> {
+        let outlet = Arc::new(Outlet {
+            connection,
+            urgent: Queue::default(),
+            data: Queue::default(),
+        });
+        let mut outlets = self.outlets.write().unwrap_or_else(fatal::poisoned);
+        let claims = Frame::AllClaims(self.leaders.claims(self.key));
+        outlet.add_urgent(|outbox| outbox.push(&claims));
+        outlets.insert(peer, Arc::clone(&outlet));
+        InUse {
+            traffic: self,
+            outlet,
+        }
+    }
+
+    async fn write(&self, queue: &Queue, mut stream: SendStream) -> anyhow::Result<()> {
+        loop {
+            queue.filled.notified().await;
+            // The number is read under the lock, so it is no older than any message behind it.
+            let mut chunks = queue.outbox().take(&Frame::Pulse {
+                syncs: self.peers.own_syncs(),
+            });
+            let mut rest = &mut chunks[..];
+            while !rest.is_empty() {
+                let written = stream.write_chunks(rest).await?;
+                rest = &mut rest[written.chunks..];
+                queue.outbox().note_written(written.bytes);
+            }
+        }
+    }
+
+    /// Ends when the peer has not even acknowledged a pulse for as long as it may be silent. QUIC doubles the time between its
+    /// tries, so after such a cut a new link is quicker.
+    ///
+    /// The peer is lost then even if its own pulses arrive. Otherwise copies would follow, or vote for, one that cannot hear them.
+    async fn give_up_when_deaf(&self, peer: u64, connection: &Connection) {
+        let (mut received, mut silence, mut its_link) = (0, 0, None);
+        while silence < SILENT_TICKS {
+            time::sleep(TICK).await;
+            let before = std::mem::replace(&mut received, connection.stats().udp_rx.datagrams);
+            if received == before {
+                silence += 1;
+            } else {
+                (silence, its_link) = (0, self.lives().link(peer));
+            }
+        }
+        if its_link.is_some_and(|link| self.lives().give_up(peer, link)) {
+            self.lose(peer);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_queue_is_full_until_what_was_taken_is_written() {
+        let queue = Queue::default();
+        let add = || queue.add(1000, |outbox| outbox.push_message(|_| [vec![0; 2000].into()]));
+        assert_eq!([add(), add()], [true, false]);
+        let taken = queue.outbox().take(&Frame::Pulse { syncs: 0 });
+        assert!(!add());
+        queue.outbox().note_written(taken.concat().len());
+        assert!(add());
+    }
+}

@@ -1,0 +1,126 @@
+//! Where a subscription of a durable stream stands. It reads the ring while that has its next batch, and the log otherwise.
+
+use std::{io, sync::Arc};
+
+use felix_core::{Delivery, LogStart, Source};
+use felix_log::{Read, Reader, ShardLog, is_lack};
+use felix_wire::{ErrorCode, Gap, GapReason, Lost, Offset, Subscribe};
+
+use crate::{
+    app::broker::{Broker, Phase},
+    clients::refusal::Refused,
+    shards::shard::ShardHandle,
+};
+
+pub(crate) struct LogCursor {
+    shard: Arc<ShardHandle>,
+    reader: Reader,
+    next: Offset,
+    /// A gap for a former life of the stream that is yet to be told.
+    opening_gap: Option<Gap>,
+}
+
+impl LogCursor {
+    pub(crate) async fn begin(
+        broker: &Broker,
+        shard: &Arc<ShardHandle>,
+        log: &Arc<ShardLog>,
+        request: &Subscribe,
+    ) -> Result<Self, Refused> {
+        if request.policy.is_some() {
+            let message = "a slow subscriber of a durable stream reads from the disk and loses nothing; subscribe without a policy";
+            return Err(Refused::new(ErrorCode::PolicyNotAllowed, message));
+        }
+        let reader = Reader::new(Arc::clone(log));
+        let (next, opening_gap) = match shard.start_in_log(request.start, request.incarnation)? {
+            LogStart::At(offset) => (offset, None),
+            LogStart::AfterFormerLife(gap) => (Offset::ZERO, Some(gap)),
+            LogStart::Time(time) => {
+                let mut reader = reader.clone();
+                let found = broker.disk_reads.search(move || reader.find_time(time)).await;
+                // The log of a copy may have more than is committed.
+                (found.map_err(unreadable)?.min(shard.tail()), None)
+            }
+        };
+        // Only a shard that is still served has named the right start.
+        shard.check_served()?;
+        Ok(Self {
+            shard: Arc::clone(shard),
+            reader,
+            next,
+            opening_gap,
+        })
+    }
+
+    /// The first offset that has not been handed out.
+    pub(crate) const fn next(&self) -> Offset {
+        self.next
+    }
+
+    /// Fills the empty list `out` with what comes next: at most `credit` bytes of batches, and from the ring at most `from_ring`.
+    pub(crate) async fn poll(
+        &mut self,
+        broker: &Broker,
+        credit: u64,
+        from_ring: u64,
+        out: &mut Vec<Delivery>,
+    ) -> Result<Source, Refused> {
+        out.extend(self.opening_gap.take().map(Delivery::Gap));
+        let source = self.shard.read(self.next, from_ring, out)?;
+        if source == Source::Log {
+            // Boxed, so that the tasks of subscriptions which never read the disk stay small.
+            Box::pin(self.read_log(broker, credit, out)).await?;
+        }
+        match out.last() {
+            Some(Delivery::Batch { to, .. } | Delivery::Gap(Gap { to: Some(to), .. })) => self.next = *to,
+            Some(Delivery::Gap(_)) | None => {}
+        }
+        Ok(source)
+    }
+
+    async fn read_log(
+        &mut self,
+        broker: &Broker,
+        credit: u64,
+        out: &mut Vec<Delivery>,
+    ) -> Result<(), Refused> {
+        // Damage in one copy is no gap. Its repair wakes the shard's readers.
+        let copy = self.shard.disk_log().filter(|log| log.is_replicated());
+        if copy.is_some_and(|log| log.awaits_repair_from(self.next) == Some(self.next)) {
+            return Ok(());
+        }
+        let read = tokio::select! {
+            biased;
+            // The records will still be there for the next process.
+            () = broker.stopping.reached(Phase::Draining) => return Err(Refused::stopping()),
+            read = broker.disk_reads.read(&mut self.reader, self.next, credit) => read,
+        };
+        self.shard.check_served()?;
+        let mut read = read.map_err(unreadable)?;
+        if let (Some(log), Read::Gap(gap)) = (copy, &mut read)
+            && gap.reason == GapReason::Damaged
+            && gap.lost != Lost::Unknown
+        {
+            let Some(to) = gap.to.min(log.lost_until(gap.from)) else {
+                return Ok(());
+            };
+            (gap.to, gap.lost) = (Some(to), Lost::AtMost(gap.from.distance_to(to)));
+        }
+        broker.metrics.log.observe_read(&read);
+        match read {
+            Read::Batches(batches) => out.extend(self.shard.deliveries_of(self.next, batches)),
+            Read::Gap(gap) => out.push(Delivery::Gap(gap)),
+        }
+        Ok(())
+    }
+}
+
+fn unreadable(error: io::Error) -> Refused {
+    tracing::error!(%error, "a log cannot be read for a subscription");
+    let code = if is_lack(&error) {
+        ErrorCode::Overloaded
+    } else {
+        ErrorCode::LogFailed
+    };
+    Refused::new(code, format!("the broker cannot read the log: {error}"))
+}

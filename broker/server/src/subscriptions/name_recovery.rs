@@ -1,0 +1,198 @@
+//! Brings back the names that shard 0 has lost with volumes or by damage. The positions in the other shards count only under
+//! the generation that has created the name, so shard 0 asks them for it. Its own position is 0, where a gap is told.
+
+use std::collections::BTreeMap;
+
+use felix_core::{Claim, NameRefusal};
+use felix_log::{ShardState, start_of_life};
+use felix_replication::behind_lost_copies;
+use felix_wire::{Commit, ErrorCode, Generation, Offset, ShardId, SubscriptionName};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    app::broker::Broker,
+    clients::refusal::Refused,
+    peers::protocol::{PATIENTLY, Request},
+    shards::{
+        shard::{NamesError, ShardHandle},
+        streams::Stream,
+    },
+};
+
+/// The claim of a name of which no trace is left. No generation is lower.
+const UNTRACED: Claim = Claim {
+    created: Generation(1),
+    generation: Generation(1),
+};
+
+/// What one shard knows of a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Trace {
+    Held {
+        created: u64,
+        generation: u64,
+    },
+    Absent,
+    /// The shard does not have it, but has lost something too.
+    Unknown,
+}
+
+/// An offset behind all that a shard has lost with volumes or by damage; 0 if it has lost nothing.
+fn lost_below(broker: &Broker, stream: &Stream, (number, shard): (ShardId, &ShardHandle)) -> Offset {
+    let catalogue = broker.catalogue.current();
+    let entry = catalogue
+        .streams()
+        .get(stream.name().as_str())
+        .and_then(|entry| entry.shards.get(number.0 as usize));
+    match entry {
+        Some(entry) if entry.copies.is_none() => {
+            let damaged_to = shard
+                .status()
+                .damaged
+                .last()
+                .map_or(Offset::ZERO, |range| range.end);
+            start_of_life(shard.tail()).max(damaged_to)
+        }
+        Some(entry) if entry.losses > 0 => behind_lost_copies(shard.tail()),
+        Some(_) | None => Offset::ZERO,
+    }
+}
+
+/// The same if the shard does not know the sender of a commit, and otherwise 0.
+pub(crate) fn forgotten_below(
+    broker: &Broker,
+    stream: &Stream,
+    (number, shard): (ShardId, &ShardHandle),
+    commit: &Commit,
+) -> Offset {
+    if matches!(
+        shard.held_by(&commit.name, commit.generation),
+        Err(NamesError::Refused(NameRefusal::Unknown))
+    ) {
+        lost_below(broker, stream, (number, shard))
+    } else {
+        Offset::ZERO
+    }
+}
+
+/// Gives shard 0 a name back that it may have lost, before a subscription of `generation` uses it.
+pub(crate) async fn restore(
+    broker: &Broker,
+    stream: &Stream,
+    first: &ShardHandle,
+    name: &SubscriptionName,
+    generation: Generation,
+) -> Result<(), Refused> {
+    let start = lost_below(broker, stream, (ShardId(0), first));
+    // Generations are offsets of shard 0, so this one was not given by a lost log.
+    if generation.0 >= start.0 {
+        return Ok(());
+    }
+    let claim = match first.with_names(|names, _| names.claim(name)) {
+        Some(held) if held.generation >= generation => None,
+        // Only the last takeover was lost, or a superseded subscription has come back first.
+        Some(held) => Some(held),
+        None => former_claim(&gather(broker, stream, name).await?, start),
+    };
+    let Some(mut claim) = claim else { return Ok(()) };
+    claim.generation = claim.generation.max(generation);
+    match first
+        .claim_name(name, Some(claim), Offset::ZERO, broker.clock.now())
+        .await
+    {
+        Ok(_) | Err(NamesError::Refused(NameRefusal::Superseded)) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The claim that a name had before shard 0 began anew at `start`; `None` if the name is known to be new.
+fn former_claim(traces: &[Trace], start: Offset) -> Option<Claim> {
+    let claims = traces.iter().filter_map(|trace| match *trace {
+        Trace::Held { created, generation } => Some(Claim {
+            created: Generation(created),
+            generation: Generation(generation),
+        }),
+        Trace::Absent | Trace::Unknown => None,
+    });
+    let Some(newest) = claims.max_by_key(|claim| claim.generation) else {
+        return (!traces.contains(&Trace::Absent)).then_some(UNTRACED);
+    };
+    // What shard 0 has given since, and knows no more, was deleted.
+    (newest.generation.0 < start.0).then_some(newest)
+}
+
+/// Asks every shard, wherever it is.
+async fn gather(broker: &Broker, stream: &Stream, name: &SubscriptionName) -> Result<Vec<Trace>, Refused> {
+    let incarnation = stream.incarnation().to_string();
+    let mut all = traces(broker, (stream.name().as_str(), &incarnation), name.as_str());
+    if let Some(cluster) = &broker.cluster {
+        let question = Request::Traces {
+            stream: stream.name().to_string(),
+            incarnation,
+            name: name.to_string(),
+        };
+        let answers = cluster
+            .peers
+            .ask_all::<BTreeMap<usize, Trace>>(&question, PATIENTLY)
+            .await;
+        all.extend(answers.into_iter().flatten().flatten());
+    }
+    if let Some(missing) = (0..stream.shard_count() as usize).find(|shard| !all.contains_key(shard)) {
+        let message = format!(
+            "shard 0 of stream {} may have lost names with a volume or by damage, and needs shard {missing} to get them back; try again when that is served",
+            stream.name()
+        );
+        return Err(Refused::new(ErrorCode::NotLeader, message));
+    }
+    Ok(all.into_values().collect())
+}
+
+/// What this broker's shards know of a name, by their numbers. It answers [`Request::Traces`].
+pub(crate) fn traces(
+    broker: &Broker,
+    (stream, incarnation): (&str, &str),
+    name: &str,
+) -> BTreeMap<usize, Trace> {
+    let stream = broker
+        .catalogue
+        .streams()
+        .get(stream)
+        .filter(|stream| stream.incarnation().to_string() == incarnation);
+    let Some((stream, name)) = stream.zip(SubscriptionName::new(name).ok()) else {
+        return BTreeMap::new();
+    };
+    let trace = |number: usize, shard: &ShardHandle| {
+        let is_whole = lost_below(broker, &stream, (ShardId(number as u32), shard)) == Offset::ZERO;
+        shard.with_names(|names, _| match names.claim(&name) {
+            Some(claim) => Trace::Held {
+                created: claim.created.0,
+                generation: claim.generation.0,
+            },
+            None if is_whole => Trace::Absent,
+            None => Trace::Unknown,
+        })
+    };
+    let recovered = stream
+        .shards()
+        .into_iter()
+        .filter(|(_, shard)| !matches!(shard.status().state, ShardState::Opening | ShardState::Unreadable));
+    // A copy that has stepped down meanwhile has shown no names.
+    recovered
+        .filter_map(|(number, shard)| Some((number, trace(number, &shard))).filter(|_| !shard.has_ended()))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Trace::*, *};
+
+    #[test]
+    fn a_name_is_taken_for_new_only_if_a_shard_can_tell() {
+        let held = |created, generation| Held { created, generation };
+        let created = |traces: &[Trace]| former_claim(traces, Offset(100)).map(|claim| claim.created.0);
+        assert_eq!(created(&[Unknown, held(2, 3), held(5, 9), Absent]), Some(5));
+        assert_eq!(created(&[Unknown, Absent]), None);
+        assert_eq!(created(&[Unknown, held(5, 101)]), None);
+        assert_eq!(created(&[Unknown, Unknown]), Some(1));
+    }
+}

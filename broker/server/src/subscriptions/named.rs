@@ -1,0 +1,254 @@
+//! What a named subscription asks of the broker beyond records: to hold its name, and to commit.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use felix_core::{Claim, NameRefusal};
+use felix_wire::{
+    Commit, ErrorCode, Frame, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName,
+};
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use super::{
+    log_cursor::LogCursor,
+    name_recovery::{self, forgotten_below},
+};
+use crate::{
+    app::broker::Broker,
+    auth::{policy::Action, session::Session},
+    clients::{
+        door::{find_place, find_shard, find_stream, settle_doubt},
+        forward::Relays,
+        leader::{ELECTION_TIME, Serving},
+        refusal::{Refused, confirmed},
+    },
+    peers::protocol::Request,
+    shards::{
+        shard::{NamesError, ShardHandle},
+        streams::Stream,
+    },
+};
+
+/// The name of a subscription on one shard; see [`SubscribeNamed`](felix_wire::SubscribeNamed).
+pub(crate) struct Named {
+    pub(crate) name: SubscriptionName,
+    pub(crate) generation: Generation,
+    pub(crate) committed: Option<Offset>,
+}
+
+impl Named {
+    /// Takes the name in a shard, and returns the subscription's cursor once no crash can take that back.
+    pub(crate) async fn begin(
+        &mut self,
+        broker: &Broker,
+        stream: &Stream,
+        shard: &Arc<ShardHandle>,
+        request: &Subscribe,
+    ) -> Result<LogCursor, Refused> {
+        let granted = self.granted(broker, stream, request).await?;
+        let name = &self.name;
+        let log = shard.disk_log().ok_or(NamesError::NotDurable)?;
+        if granted.is_none() {
+            name_recovery::restore(broker, stream, shard, name, self.generation).await?;
+        }
+        let held = shard.with_names(|names, _| names.claim(name));
+        // A position may lie behind a control batch that is not safe yet.
+        let position = |claim| shard.with_names(|names, tail| Some(names.position(name, claim)?.min(tail)));
+        // This shard does not know where an older name began: it was away at that time, or has lost the position. So nothing is skipped.
+        let is_old = granted.is_some_and(|claim| claim.created != claim.generation);
+        let oldest = is_old.then_some(Offset::ZERO);
+        let mut request = request.clone();
+        if self.committed.is_none()
+            && let Some(position) = granted.or(held).and_then(position).or(oldest)
+        {
+            request.start = Start::Offset(position);
+        }
+        // A request that is refused here has not ended the name's holder.
+        let cursor = LogCursor::begin(broker, shard, log, &request).await?;
+        let start = cursor.next().min(self.committed.unwrap_or(Offset(u64::MAX)));
+        // One that comes back writes nothing, so it can go on reading a log that has failed.
+        let claim = match granted {
+            Some(claim) if self.committed.is_some() && held == granted => claim,
+            Some(_) | None => shard.claim_name(name, granted, start, broker.clock.now()).await?,
+        };
+        self.generation = claim.generation;
+        if self.committed.is_some() {
+            shard.commit(name, claim.generation, start)?;
+            return Ok(cursor);
+        }
+        // The former holder may have committed meanwhile.
+        request.start = Start::Offset(position(claim).ok_or(NameRefusal::Unknown)?);
+        LogCursor::begin(broker, shard, log, &request).await
+    }
+
+    /// The claim that shard 0 has given to this subscription; `None` if it asks for one.
+    async fn granted(
+        &self,
+        broker: &Broker,
+        stream: &Stream,
+        request: &Subscribe,
+    ) -> Result<Option<Claim>, Refused> {
+        if ![Incarnation(0), stream.incarnation()].contains(&request.incarnation) {
+            return Err(NameRefusal::Unknown.into());
+        }
+        if self.generation != Generation::NEW {
+            return self.claim(broker, stream, request).await.map(Some);
+        }
+        if request.shard != ShardId(0) || self.committed.is_some() {
+            let message = "generation 0 is only for the first opening of shard 0; send the generation that shard 0 gave";
+            return Err(Refused::new(ErrorCode::ProtocolViolation, message));
+        }
+        Ok(None)
+    }
+
+    /// Asks shard 0, wherever it is, whether this generation holds the name.
+    async fn claim(&self, broker: &Broker, stream: &Stream, request: &Subscribe) -> Result<Claim, Refused> {
+        let generation = self.generation;
+        let is_elsewhere = find_place(stream, ShardId(0))?.shard.is_none();
+        let Some(cluster) = broker.cluster.as_ref().filter(|_| is_elsewhere) else {
+            return claim_in_first_shard(broker, stream, &self.name, generation).await;
+        };
+        // One that holds the name here can go on while shard 0 is away. A newer one will take this shard too.
+        if let Ok(claim) = find_shard(stream, request.shard)?.held_by(&self.name, generation) {
+            return Ok(claim);
+        }
+        let question = Request::Claim {
+            stream: stream.name().to_string(),
+            incarnation: stream.incarnation().to_string(),
+            name: self.name.to_string(),
+            generation: generation.0,
+        };
+        let (owner, answer) = loop {
+            let mut owner = Serving::find(broker, stream, ShardId(0), Instant::now() + ELECTION_TIME).await?;
+            if owner.broker == cluster.key {
+                return claim_in_first_shard(broker, stream, &self.name, generation).await;
+            }
+            tokio::select! {
+                answer = cluster.peers.ask(owner.broker, &question) => break (owner.broker, answer),
+                () = owner.deposed() => {}
+            }
+        };
+        let created =
+            answer.ok_or_else(|| cluster.away(owner, &format!("shard 0 of stream {}", stream.name())))??;
+        Ok(Claim {
+            created: Generation(created),
+            generation,
+        })
+    }
+}
+
+async fn claim_in_first_shard(
+    broker: &Broker,
+    stream: &Stream,
+    name: &SubscriptionName,
+    generation: Generation,
+) -> Result<Claim, Refused> {
+    let first = find_shard(stream, ShardId(0))?;
+    first.recovered().await.map_err(|_| NamesError::Failed)?;
+    name_recovery::restore(broker, stream, &first, name, generation).await?;
+    confirmed(&first, first.held_by(name, generation)).await
+}
+
+/// Answers [`Request::Claim`].
+pub(crate) async fn creator_for_peer(
+    broker: &Broker,
+    (stream, incarnation): (&str, &str),
+    name: &str,
+    generation: u64,
+) -> Result<u64, Refused> {
+    let stream = broker
+        .catalogue
+        .streams()
+        .get(stream)
+        .filter(|stream| stream.incarnation().to_string() == incarnation);
+    let (stream, name) = stream
+        .zip(SubscriptionName::new(name).ok())
+        .ok_or(NameRefusal::Unknown)?;
+    Ok(
+        claim_in_first_shard(broker, &stream, &name, Generation(generation))
+            .await?
+            .created
+            .0,
+    )
+}
+
+/// Ends when a subscription has lost its name, so never if it has none.
+pub(crate) async fn lost(named: Option<&Named>, shard: Arc<ShardHandle>) -> Refused {
+    let Some(named) = named else {
+        return std::future::pending().await;
+    };
+    Box::pin(shard.name_lost(&named.name, named.generation))
+        .await
+        .into()
+}
+
+/// Moves the positions of a name, and passes on those of other brokers. This never waits for a disk, since other requests of the
+/// connection stand behind it.
+pub(crate) async fn commit(
+    broker: &Broker,
+    who: &Session,
+    relays: Option<&Relays>,
+    commit: &Commit,
+) -> Result<(), Refused> {
+    settle_doubt(broker, who, (&commit.stream, Action::Subscribe), |stream| {
+        stream.incarnation() == commit.incarnation
+    })
+    .await?;
+    let stream = find_stream(broker, who, &commit.stream, Action::Subscribe)?;
+    if stream.incarnation() != commit.incarnation {
+        return Err(NameRefusal::Unknown.into());
+    }
+    if let Some(first) = find_place(&stream, ShardId(0))?.shard {
+        first.check_log()?;
+        if commit.generation.0 >= forgotten_below(broker, &stream, (ShardId(0), &first), commit).0 {
+            confirmed(&first, first.held_by(&commit.name, commit.generation)).await?;
+        }
+    }
+    let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
+    let deadline = Instant::now() + ELECTION_TIME;
+    for &(shard, offset) in &commit.positions {
+        if let Some(relays) = relays {
+            let owner = Serving::find(broker, &stream, shard, deadline).await?;
+            if owner.broker != relays.cluster.key {
+                elsewhere
+                    .entry((owner.broker, owner.is_elected()))
+                    .or_default()
+                    .push((shard, offset));
+                continue;
+            }
+        }
+        let (number, shard) = (shard, find_shard(&stream, shard)?);
+        shard.check_log()?;
+        // A position in a lost log changes nothing: the name goes on with a gap.
+        if offset >= forgotten_below(broker, &stream, (number, &shard), commit) {
+            confirmed(&shard, shard.commit(&commit.name, commit.generation, offset)).await?;
+        }
+    }
+    let Some(relays) = relays else { return Ok(()) };
+    let parts = elsewhere.into_iter().map(|(owner, positions)| async move {
+        let what = format!("shard {} of stream {}", positions[0].0, commit.stream);
+        relays
+            .ask(
+                owner,
+                &what,
+                &Frame::Commit(Commit {
+                    positions,
+                    ..commit.clone()
+                }),
+            )
+            .await
+    });
+    join_all(parts).await.into_iter().collect()
+}
+
+impl From<NamesError> for Refused {
+    fn from(error: NamesError) -> Self {
+        Self::new(error.code(), error.to_string())
+    }
+}
+
+impl From<NameRefusal> for Refused {
+    fn from(refusal: NameRefusal) -> Self {
+        NamesError::from(refusal).into()
+    }
+}
