@@ -1,11 +1,5 @@
 //! The files in the repository are the ones that crdgen would write now.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a test stops where something is not as it must be"
-)]
-
 use std::path::Path;
 
 #[test]

@@ -1,12 +1,6 @@
 //! Manifests and stored objects of released versions stay valid, mean what they did, and are read whole. What was made for a
 //! version is kept in `tests/released`.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a test stops where something is not as it must be"
-)]
-
 use std::{fs, path::Path};
 
 use felix_crds::{FelixBenchmark, FelixCluster, FelixStream, check, check_update};

@@ -1,11 +1,5 @@
 //! Every field is described and bounded, and the schema holds nothing that the API server warns about.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a test stops where something is not as it must be"
-)]
-
 use serde_json::Value;
 
 /// Calls `check` with the path and schema of every field of every kind.

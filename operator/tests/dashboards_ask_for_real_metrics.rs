@@ -1,9 +1,4 @@
 //! The dashboards and alerts of the chart: well formed, and each query asks for metrics that something of ours exposes.
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a test says what is wrong by failing"
-)]
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 

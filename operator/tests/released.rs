@@ -1,7 +1,5 @@
 //! Command lines, variables, metrics and installed objects of released versions are there today.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
 use std::{fs, path::PathBuf};
 
 use clap::{CommandFactory, Parser};

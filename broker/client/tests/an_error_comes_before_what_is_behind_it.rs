@@ -1,10 +1,7 @@
 //! What a broker sends behind something damaged is not yielded, whichever way a subscription is read.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{Broker, STREAM};
 use felix_client::{Delivery, Record, Start, SubscribeError};
-use support::{Broker, STREAM};
 
 #[tokio::test]
 async fn nothing_is_yielded_behind_a_damaged_batch() {

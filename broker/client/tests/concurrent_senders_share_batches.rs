@@ -1,12 +1,9 @@
 //! Batches form by themselves: one sender alone sends at once, many together fill batches, without a timer.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::Record;
-use support::{Broker, STREAM};
 use tokio::time::timeout;
 
 #[tokio::test]

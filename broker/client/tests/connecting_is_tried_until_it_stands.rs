@@ -1,14 +1,11 @@
 //! Refusals and silence are tried again; wrong certificates and wrong names are not. Errors say which.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{
     Client, ConnectError, ErrorCode, ErrorKind, MetadataError, PublishError, Record, SubscribeError,
 };
-use support::{Broker, STREAM};
 
 /// How long something may take that would otherwise never come.
 const PATIENCE: Duration = Duration::from_secs(30);

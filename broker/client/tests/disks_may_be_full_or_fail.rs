@@ -1,12 +1,9 @@
 //! The disk of a broker is full, or its log has failed: the client goes on by itself when that ends, and otherwise names the cause.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{Delivery, ErrorCode, Record, SubscribeError};
-use support::{Broker, STREAM};
 
 async fn within<T>(awaited: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(30), awaited)

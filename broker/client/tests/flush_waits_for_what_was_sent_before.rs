@@ -1,15 +1,12 @@
 //! `flush` returns once all that was sent before it is answered, though others send without a pause. It says `Ok` only where nothing
 //! has failed in silence.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::pin::pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{ErrorKind, PublishError, Publisher, Record};
-use support::{Broker, STREAM};
 
 /// How long something may take that would otherwise never come.
 const PATIENCE: Duration = Duration::from_secs(30);

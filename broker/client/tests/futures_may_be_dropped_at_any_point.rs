@@ -1,17 +1,14 @@
 //! Dropped futures lose nothing that was sent before, wedge nothing, and leave no hole. Those that are kept and not polled hold up
 //! nobody.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{Client, Delivery, PublishError, Record, Start};
 use quinn::TransportConfig;
-use support::{Broker, STREAM};
 
 /// How long something may take that would otherwise never come.
 const PATIENCE: Duration = Duration::from_secs(30);

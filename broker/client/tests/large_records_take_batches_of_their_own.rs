@@ -1,11 +1,8 @@
 //! Records that do not fit into one batch together go into several, in their order; one that no batch takes is refused by
 //! itself.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{Broker, MAX_BATCH_BYTES, MAX_RECORD_BYTES, STREAM};
 use felix_client::{PublishError, PushBatchError, Record};
-use support::{Broker, MAX_BATCH_BYTES, MAX_RECORD_BYTES, STREAM};
 
 /// What a batch takes beside the values in it: its header, and of each record the time, the value's length.
 const HEADER_BYTES: usize = 140;

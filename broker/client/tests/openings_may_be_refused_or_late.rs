@@ -1,13 +1,10 @@
 //! A broker opens no publishers and subscriptions, or takes its time: records, and whoever opens one, get an answer all the same,
 //! within the delivery time-out.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{Client, ConnectError, ErrorCode, ErrorKind, PublishError, Record, SubscribeError};
-use support::{Broker, STREAM};
 
 /// How long something may take that would otherwise never come.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -1,12 +1,9 @@
 //! The way to a broker on this machine carries smaller packets than the loopback interface usually does, as in a network namespace or
 //! behind a Service: clients connect and everything arrives.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{Broker, STREAM};
 use felix_client::{Client, Delivery, Record, Start};
 use felix_lossy_proxy::{Faults, Path};
-use support::{Broker, STREAM};
 
 /// Headers of IPv4 and UDP.
 const HEADERS: usize = 28;

@@ -1,12 +1,9 @@
 //! A program saves where its subscription stands, ends, and goes on there: nothing is missed, and what is gone is told.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::collections::BTreeSet;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{Client, Delivery, GapReason, Position, Record, Start, Subscription};
-use support::{Broker, STREAM};
 
 /// In batches, of which a program may have read a part.
 async fn publish(client: &Client, values: std::ops::Range<u8>) {

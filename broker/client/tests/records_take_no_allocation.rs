@@ -1,11 +1,8 @@
 //! Sending and reading records allocates per batch at most, not per record.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{Broker, STREAM};
 use allocation_counter::measure;
 use felix_client::{BatchDelivery, Delivery, Header, Record};
-use support::{Broker, STREAM};
 
 const RECORDS: u64 = 1000;
 

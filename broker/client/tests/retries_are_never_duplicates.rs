@@ -1,12 +1,9 @@
 //! Connections break at every point of publishing: every record is stored once, in order, and acknowledged.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::time::{Duration, Instant};
 
+use crate::support::{Broker, STREAM};
 use felix_client::{ErrorCode, ErrorKind, PublishError, Record};
-use support::{Broker, STREAM};
 
 #[tokio::test]
 async fn lost_acknowledgements_are_had_again_without_storing_twice() {

@@ -1,13 +1,10 @@
 //! A runtime ends, as where `main` returns, and nobody has closed the client: the broker is told at once, and handles that are used
 //! in other runtimes go on.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{Builder, Client, Publisher, Record, Subscription};
-use support::{Broker, STREAM};
 use tokio::runtime::{self, Runtime};
 
 /// How long something may take that would otherwise never come. The broker takes as long to notice a client that left in silence.

@@ -1,20 +1,12 @@
 //! In a cluster, publishers and subscriptions move to the owners of their shards, and stay where they are if they cannot.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "in a test, what must not happen fails it"
-)]
-
-mod support;
-
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{Client, Delivery, ErrorKind, GapReason, Publisher, Record, Start, Subscription};
 use felix_lossy_proxy::{Faults, Path};
 use felix_wire::shard_of_key;
-use support::{Broker, STREAM};
 
 async fn open(client: &Client) -> (Publisher, Subscription) {
     let publisher = client.publisher(STREAM).batch_records(1).open().await.unwrap();

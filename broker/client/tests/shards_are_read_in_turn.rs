@@ -1,10 +1,7 @@
 //! A shard that always has something to read does not keep a subscription from reading the others.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{Broker, STREAM};
 use felix_client::{BatchDelivery, Client, Delivery, Record, Start, Subscription};
-use support::{Broker, STREAM};
 
 /// Which shards get a batch, of two records.
 const BATCHES: [u32; 6] = [0, 0, 0, 0, 1, 1];

@@ -1,15 +1,12 @@
 //! A stream is deleted and made anew: publishers and subscriptions go on. Where it has another number of shards, they end with an
 //! error that says so: going on they would mix up keys, or leave records unread without a word.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{
     Delivery, ErrorCode, ErrorKind, GapReason, PublishError, Publisher, Record, SubscribeError,
 };
-use support::{Broker, STREAM};
 
 /// How long something may take that would otherwise never come.
 const PATIENCE: Duration = Duration::from_secs(30);

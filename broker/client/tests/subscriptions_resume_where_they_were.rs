@@ -1,12 +1,9 @@
 //! A subscription survives lost connections and restarts, and says what it was not given.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{Broker, STREAM};
 use felix_client::{
     Client, Delivery, ErrorCode, ErrorKind, GapReason, Lost, Record, Start, SubscribeError, Subscription,
 };
-use support::{Broker, STREAM};
 
 async fn publish(client: &Client, values: std::ops::Range<u8>) {
     let publisher = client.publisher(STREAM).open().await.unwrap();

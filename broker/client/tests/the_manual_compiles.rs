@@ -1,16 +1,13 @@
 //! The programs on the manual's page Clients are compiled here, and are the same there and here. The one that saves its position is
 //! killed many times while it does so, and misses nothing.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::error::Error;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{Client, Delivery, ErrorKind, Position, Received, Record, Start, Subscription};
-use support::{Broker, STREAM};
 
 const PAGE: &str = include_str!("../../../docs/src/clients.md");
 const HERE: &str = include_str!("the_manual_compiles.rs");
@@ -153,7 +150,12 @@ async fn a_consumer_that_is_killed_misses_nothing() {
     for kill in 0..KILLS {
         let saved = position();
         let mut program = Command::new(std::env::current_exe().unwrap())
-            .args(["--ignored", "--exact", "consumer", "--nocapture"])
+            .args([
+                "--ignored",
+                "--exact",
+                "the_manual_compiles::consumer",
+                "--nocapture",
+            ])
             .current_dir(folder.path())
             .env(ADDRESS, broker.address.to_string())
             .stdout(Stdio::piped())

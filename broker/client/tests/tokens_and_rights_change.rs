@@ -1,15 +1,12 @@
 //! The client presents a token, renews it, and says truly what became of its records when a right is taken away.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{Builder, ConnectError, Delivery, ErrorCode, ErrorKind, PublishError, Publisher, Record};
-use support::{Broker, STREAM};
 use tokio::sync::watch;
 
 const PATIENCE: Duration = Duration::from_secs(60);

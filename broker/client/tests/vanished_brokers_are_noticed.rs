@@ -1,13 +1,10 @@
 //! A broker vanishes with its machine or its network: nobody says goodbye, and the client notices all the same.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::time::{Duration, Instant};
 
+use crate::support::{Broker, STREAM};
 use felix_client::{Client, Record};
 use felix_lossy_proxy::{Faults, Path};
-use support::{Broker, STREAM};
 
 /// What a client promises that publishes.
 const NOTICED: Duration = Duration::from_secs(9);

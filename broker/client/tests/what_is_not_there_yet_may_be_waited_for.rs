@@ -1,13 +1,10 @@
 //! A program starts before the file of the certificate authority, before the broker and before the stream, as where one manifest
 //! creates all: it waits for them if it says so.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{Broker, STREAM};
 use felix_client::{Client, ErrorCode, ErrorKind, MetadataError, Record, Start};
-use support::{Broker, STREAM};
 
 /// How long something may take that would otherwise never come.
 const PATIENCE: Duration = Duration::from_secs(60);

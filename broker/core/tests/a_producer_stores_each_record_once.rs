@@ -1,14 +1,11 @@
 //! The rules of producer sequences, one by one.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{batch, origin, shard};
 use felix_core::{Effect, Publish, PublisherId, Shard, answer_at_once};
 use felix_wire::{
     Ack, AckEntry, ErrorCode, IncomingBatch, MAX_UNACKED_BATCHES, Nanos, Offset, Origin, ProducerEpoch,
     ProducerId, Reached, Refusal, Sequence,
 };
-use support::{batch, origin, shard};
 
 fn publish(shard: &mut Shard, origin: Origin, records: u32) -> AckEntry {
     publish_batch(shard, batch(origin, records, 10))

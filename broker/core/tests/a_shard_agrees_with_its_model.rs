@@ -1,15 +1,13 @@
 //! A shard against a model that is too simple to be wrong: it keeps the whole history, works out every policy at each step,
 //! and knows no bounds to be clever about. Publishers retry, skip and fence each other; the log answers at once, late, in
 //! pieces, fails and is cut; subscriptions come, read a little, and leave.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::{
     collections::{BTreeMap, VecDeque},
     ops::Range,
 };
 
+use crate::support::{LIFE, batch, cost, origin, shard};
 use felix_core::{Attach, CursorId, Delivery, Effect, Publish, PublisherId, Room, Shard, answer_at_once};
 use felix_wire::{
     Ack, AckEntry, Batch, ErrorCode, Gap, GapReason, Incarnation, IncomingBatch, Lost, Nanos, Offset, Origin,
@@ -17,7 +15,6 @@ use felix_wire::{
 };
 use proptest::prelude::*;
 use proptest::sample::Index;
-use support::{LIFE, batch, cost, origin, shard};
 
 /// The ring's budget at first, and the smallest and largest one that it is changed to.
 const RING: u64 = 5_000;

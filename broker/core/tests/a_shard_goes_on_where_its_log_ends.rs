@@ -1,11 +1,8 @@
 //! A shard that begins with what its log has kept is the one that it was: it knows its producers, its readers and its terms.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{batch, config, origin, shard_with_publishers};
 use felix_core::{Delivery, Effect, Publish, PublisherId, Shard, ShardConfig, Source, answer_at_once};
 use felix_wire::{Batch, ErrorCode, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Term};
-use support::{batch, config, origin, shard_with_publishers};
 
 /// Publishes three records, and gives the batch that is to be written, if there is one, and the answer.
 fn publish(shard: &mut Shard, origin: Origin, now: u64) -> (Option<Batch>, Result<u64, ErrorCode>) {

@@ -1,11 +1,8 @@
 //! The three policies, in the plain case: a subscription that does not read while much is published.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{LIFE, batch, cost, origin, shard_with_publishers};
 use felix_core::{Attach, CursorId, Delivery, Effect, Publish, PublisherId, Room, Shard, answer_at_once};
 use felix_wire::{Gap, GapReason, Incarnation, Lost, Nanos, Offset, ProducerId, SlowPolicy, Start};
-use support::{LIFE, batch, cost, origin, shard_with_publishers};
 
 /// Batches in the window and in the ring.
 const WINDOW: u64 = 4;

@@ -1,13 +1,10 @@
 //! A log that answers late, fails, or is cut: what publishers are told and readers see.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{batch, config, cost, origin, shard_with_publishers};
 use felix_core::{Attach, Effect, Publish, PublisherId, Room, Shard, ShardConfig};
 use felix_wire::{
     Ack, AckEntry, ErrorCode, Incarnation, Nanos, Offset, Origin, Reached, SlowPolicy, Start, Term,
 };
-use support::{batch, config, cost, origin, shard_with_publishers};
 
 fn publish(shard: &mut Shard, publisher: u64, origin: Origin) -> Vec<Effect> {
     let mut effects = Vec::new();

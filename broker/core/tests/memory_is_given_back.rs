@@ -1,12 +1,9 @@
 //! What a shard no longer holds takes no memory either: budgets count what it holds.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{batch, origin, shard_with_publishers};
 use allocation_counter::measure;
 use felix_core::{Attach, CursorId, Publish, PublisherId, Shard, answer_at_once};
 use felix_wire::{Incarnation, Nanos, SlowPolicy, Start};
-use support::{batch, origin, shard_with_publishers};
 
 const BATCHES: u64 = 1000;
 /// What queues may keep that are empty.

@@ -1,14 +1,11 @@
 //! Names and their positions go through the log: no crash skips a record or lowers a generation, and idle shards write nothing.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::collections::BTreeMap;
 
+use crate::support::{batch, origin, shard};
 use felix_core::{Claim, Effect, MAX_NAMES, NameRefusal, PublisherId, Shard};
 use felix_wire::{Batch, Generation, IncomingBatch, Nanos, Offset, SubscriptionName, Term};
 use proptest::{collection::vec, prelude::*};
-use support::{batch, origin, shard};
 
 const NOW: Nanos = Nanos(1);
 

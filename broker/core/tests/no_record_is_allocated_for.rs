@@ -1,13 +1,10 @@
 //! Once a shard's buffers have grown, a batch costs at most the one allocation that makes its bytes shared, whatever the
 //! number of its records.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{batch, origin, shard_with_publishers};
 use allocation_counter::measure;
 use felix_core::{Attach, Publish, PublisherId, answer_at_once};
 use felix_wire::{Incarnation, Nanos, SlowPolicy, Start};
-use support::{batch, origin, shard_with_publishers};
 
 const BATCHES: u64 = 1000;
 

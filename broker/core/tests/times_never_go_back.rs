@@ -1,11 +1,8 @@
 //! A broker's wall clock may be corrected; the times of a shard's records do not go back with it.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod support;
-
+use crate::support::{batch, origin, shard_with_publishers};
 use felix_core::{Effect, Publish, PublisherId};
 use felix_wire::Nanos;
-use support::{batch, origin, shard_with_publishers};
 
 #[test]
 fn a_clock_that_is_put_back_holds_the_times_until_it_has_caught_up() {

@@ -1,14 +1,10 @@
 //! Routers on the way give clients other addresses while records flow: nothing is lost, order is kept, nobody connects anew.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
-mod support;
-
-use felix_broker::EmbeddedBroker;
-use felix_lossy_proxy::{Faults, Path};
-use support::{
+use crate::support::{
     STREAM, broker_with_lanes, by_lane, client_of, client_through, next_number, publish, publish_with, within,
 };
+use felix_broker::EmbeddedBroker;
+use felix_lossy_proxy::{Faults, Path};
 
 const RECORD_BYTES: usize = 1000;
 /// Records from one change of addresses to the next. They fit into a subscription's window, so the publisher cannot overrun the reader.

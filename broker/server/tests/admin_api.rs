@@ -1,13 +1,9 @@
 //! The admin API: who may ask, what is answered, and how owners and versions keep changes apart.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
-mod support;
-
+use crate::support::http::Api;
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, embedded};
 use hyper::Method;
 use serde_json::{Value, json};
-use support::http::Api;
 
 async fn broker_and_api() -> (EmbeddedBroker, Api) {
     let broker = embedded(EmbeddedConfig::default()).await.unwrap();

@@ -1,12 +1,8 @@
 //! A broker that is given what it cannot use says which setting it is and ends with a failure.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
-mod support;
-
 use std::{ffi::OsStr, net::UdpSocket, path::Path};
 
-use support::process::{command, run_to_end, start, start_with};
+use crate::support::process::{command, run_to_end, start, start_with};
 use tokio::process::Command;
 
 fn with(arguments: &[&str]) -> Command {

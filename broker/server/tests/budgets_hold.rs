@@ -8,19 +8,9 @@
     reason = "a failed expectation is how a test fails"
 )]
 
-mod support;
-
 use std::time::Duration;
 
-use bytes::BytesMut;
-use felix_broker::{
-    EmbeddedBroker, OverloadPolicy, StreamSpec,
-    settings::{Bytes, Millis, Settings},
-};
-use felix_client::{Client, Delivery, ErrorCode, Lost, PublishError, Record, SlowPolicy, SubscribeError};
-use felix_wire::{Frame, FrameHead, FrameKind, Start};
-use quinn::{Connection, RecvStream, SendStream};
-use support::{
+use crate::support::{
     PATIENCE, STREAM, broker_of, broker_with, client_of, metric, next, next_number, number_of, numbered,
     publish, until_metric,
     wire::{
@@ -29,6 +19,14 @@ use support::{
     },
     within,
 };
+use bytes::BytesMut;
+use felix_broker::{
+    EmbeddedBroker, OverloadPolicy, StreamSpec,
+    settings::{Bytes, Millis, Settings},
+};
+use felix_client::{Client, Delivery, ErrorCode, Lost, PublishError, Record, SlowPolicy, SubscribeError};
+use felix_wire::{Frame, FrameHead, FrameKind, Start};
+use quinn::{Connection, RecvStream, SendStream};
 
 const RECORD: usize = 32 << 10;
 /// A record that fills most of what one batch may have under [`small`], and so many of them fill the rings' share.

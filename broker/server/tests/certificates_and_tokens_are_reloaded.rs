@@ -1,16 +1,12 @@
 //! A certificate or token that changes on disk is used without a restart, while connections go on; a broken one is not.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
-mod support;
-
 use std::{fs, path::Path};
 
+use crate::support::{PATIENCE, STREAM, http::Api, metric, next_number, publish, within};
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, StreamSpec, embedded};
 use felix_client::Client;
 use hyper::Method;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-use support::{PATIENCE, STREAM, http::Api, metric, next_number, publish, within};
 
 type Ca = CertifiedIssuer<'static, KeyPair>;
 

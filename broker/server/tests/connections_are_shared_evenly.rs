@@ -1,27 +1,19 @@
 //! Streams of one connection that have much to send each get about as much of it.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a failed expectation is how a test fails"
-)]
-
-mod support;
-
 use std::sync::{
     Arc,
     atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
 
-use felix_broker::{EmbeddedBroker, settings::Bytes};
-use felix_client::Record;
-use felix_wire::{Frame, Start};
-use quinn::{Connection, RecvStream, SendStream};
-use support::{
+use crate::support::{
     STREAM, broker_of, client_of, publish,
     wire::{encoded, greeted, greeted_by, narrow, publisher_of, read_frame, subscribe},
     within,
 };
+use felix_broker::{EmbeddedBroker, settings::Bytes};
+use felix_client::Record;
+use felix_wire::{Frame, Start};
+use quinn::{Connection, RecvStream, SendStream};
 use tokio::task::JoinSet;
 
 const RECORD: usize = 32 << 10;

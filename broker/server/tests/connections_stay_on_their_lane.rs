@@ -1,18 +1,12 @@
 //! A connection lands on the lane that it asks for and stays there; limits and the end hold over all lanes together.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a failed expectation is how a test fails"
-)]
-
-mod support;
-
 use std::net::UdpSocket;
 
+use crate::support::{
+    STREAM, broker_with_lanes, by_lane, client_of, process::start_with, raw::RawClient, within,
+};
 use felix_client::{Client, ErrorCode};
 use quinn::ConnectionError;
-use support::{STREAM, broker_with_lanes, by_lane, client_of, process::start_with, raw::RawClient, within};
 
 const LANES: u8 = 4;
 

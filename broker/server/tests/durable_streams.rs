@@ -1,9 +1,6 @@
 //! Durable streams of a whole broker on a real disk: restarts, reading the past, retention, damage and deletion.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-#[path = "durable_streams/files.rs"]
 mod files;
-mod support;
 
 use std::{
     fs,
@@ -12,15 +9,15 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use felix_client::{Client, Delivery, Record, Start, SubscribeError, Subscription};
-use felix_wire::{ErrorCode, GapReason, Nanos, Reached, SlowPolicy};
-use hyper::Method;
-use serde_json::{Value, json};
-use support::{
+use crate::support::{
     STREAM, metric, next, next_number, numbered,
     process::{self, Process},
     publish, within,
 };
+use felix_client::{Client, Delivery, Record, Start, SubscribeError, Subscription};
+use felix_wire::{ErrorCode, GapReason, Nanos, Reached, SlowPolicy};
+use hyper::Method;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// A broker with a durable stream whose ring holds next to nothing.

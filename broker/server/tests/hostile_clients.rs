@@ -1,13 +1,12 @@
 //! Clients that break the protocol are refused by code, cost what is bounded, and do not disturb the good ones.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a failed expectation is how a test fails"
-)]
-
-mod support;
-
+use crate::support::{
+    PATIENCE, STREAM, broker_of, broker_with, client_of, metric, next_number, publish,
+    wire::{
+        batch, connect, encoded, greeted, greeted_by, hello, narrow, open_publish, read_frame, subscribe,
+    },
+    within,
+};
 use bytes::{Bytes, BytesMut};
 use felix_broker::settings::Millis;
 use felix_client::{Client, ErrorCode};
@@ -15,13 +14,6 @@ use felix_wire::{
     AuthMethod, Frame, FrameHead, FrameKind, Hello, Incarnation, ShardId, Start, StreamName, Subscribe,
 };
 use quinn::{Connection, ConnectionError};
-use support::{
-    PATIENCE, STREAM, broker_of, broker_with, client_of, metric, next_number, publish,
-    wire::{
-        batch, connect, encoded, greeted, greeted_by, hello, narrow, open_publish, read_frame, subscribe,
-    },
-    within,
-};
 
 async fn closed_with(connection: &Connection, code: ErrorCode) {
     let error = within(connection.closed()).await;

@@ -1,14 +1,6 @@
 //! Each limit at its edge: what fits is taken, what is one more is refused by its code and counted, and there is room again
 //! when something leaves.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a failed expectation is how a test fails"
-)]
-
-mod support;
-
 use std::{
     future::{Future, poll_fn},
     pin::pin,
@@ -17,6 +9,14 @@ use std::{
     time::Duration,
 };
 
+use crate::support::{
+    STREAM, broker_of, broker_with, broker_with_lanes, by_lane, client_of, metric, publish, until_metric,
+    wire::{
+        self, Target, answers, batch, batch_with_headers, encoded, greeted, publisher, publisher_again,
+        publisher_of, read_frame, subscribe,
+    },
+    within,
+};
 use felix_broker::{
     EmbeddedBroker, StreamSpec,
     settings::{Bytes, Settings},
@@ -25,14 +25,6 @@ use felix_client::{ErrorCode, PublishError, Record};
 use felix_wire::{FRAME_HEAD_LEN, Frame, MAX_HEADER_NAME_BYTES, MAX_RECORD_HEADERS, MAX_STREAM_NAME_BYTES};
 use futures::{StreamExt, stream};
 use quinn::{ConnectionError, Endpoint, ReadExactError, TransportConfig};
-use support::{
-    STREAM, broker_of, broker_with, broker_with_lanes, by_lane, client_of, metric, publish, until_metric,
-    wire::{
-        self, Target, answers, batch, batch_with_headers, encoded, greeted, publisher, publisher_again,
-        publisher_of, read_frame, subscribe,
-    },
-    within,
-};
 use tokio::net::UdpSocket;
 
 /// The smallest budget: 132 connections, 320 streams beyond two of each connection, 64 handshakes.

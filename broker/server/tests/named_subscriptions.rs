@@ -1,19 +1,16 @@
 //! Named subscriptions of a whole broker: going on, taking over, restarts, retention, the admin API, and what is refused.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::{fmt::Debug, fs, time::Duration};
 
-use felix_broker::{StreamClass, StreamSpec};
-use felix_client::{Client, Delivery, ErrorCode, GapReason, SlowPolicy, Start, SubscribeError, Subscription};
-use hyper::Method;
-use serde_json::{Value, json};
-use support::{
+use crate::support::{
     STREAM, broker_with, client_of, metric, next, next_number,
     process::{self, Process},
     publish, within,
 };
+use felix_broker::{StreamClass, StreamSpec};
+use felix_client::{Client, Delivery, ErrorCode, GapReason, SlowPolicy, Start, SubscribeError, Subscription};
+use hyper::Method;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 async fn call(broker: &Process, method: Method, path: &str) -> (u16, Value) {

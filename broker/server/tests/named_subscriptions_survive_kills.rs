@@ -1,16 +1,13 @@
 //! A consumer with a named subscription and its broker are killed in turn, under load. Each record is handled at least once, in order.
 //!
 //! `FELIX_KILLS` sets the number of kills.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::{collections::HashMap, path::Path, process::Stdio};
 
+use crate::support::{STREAM, number_of, numbered, process, within};
 use felix_client::{Client, Delivery, Publisher, Record};
 use hyper::Method;
 use serde_json::json;
-use support::{STREAM, number_of, numbered, process, within};
 use tokio::{
     io::{AsyncBufReadExt, BufReader, Lines},
     process::{Child, ChildStdout, Command},
@@ -56,7 +53,11 @@ struct Consumer {
 impl Consumer {
     async fn start(data_dir: &Path, address: &str) -> Self {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--nocapture", "--test-threads=1"])
+            .args([
+                "--nocapture",
+                "--test-threads=1",
+                module_path!().trim_start_matches("broker::"),
+            ])
             .current_dir(data_dir)
             .env(ADDRESS, address)
             .stdout(Stdio::piped())

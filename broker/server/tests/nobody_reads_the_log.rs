@@ -1,9 +1,5 @@
 //! A broker whose log cannot be written starts, serves, takes new certificates and stops in order.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
-mod support;
-
 use std::{
     fs::{self, File},
     io::{ErrorKind, PipeReader, Write},
@@ -11,13 +7,13 @@ use std::{
     process::Stdio,
 };
 
-use rcgen::{CertificateParams, KeyPair};
-use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
-use support::{
+use crate::support::{
     metric,
     process::{Process, command, start, start_unheard},
     within,
 };
+use rcgen::{CertificateParams, KeyPair};
+use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 
 /// A device without room.
 fn full_device() -> Stdio {

@@ -1,17 +1,13 @@
 //! A loopback address may be that of a tunnel or a proxy whose path carries less than the loopback interface: the broker is
 //! reached and delivers all the same.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
-mod support;
-
-use felix_lossy_proxy::{Faults, Path};
-use felix_wire::Frame;
-use support::{
+use crate::support::{
     broker_with, client_of, publish,
     wire::{Behind, encoded, greeted, read_frame, subscribe},
     within,
 };
+use felix_lossy_proxy::{Faults, Path};
+use felix_wire::Frame;
 
 /// Enough for many datagrams of any size.
 const RECORD_BYTES: usize = 200_000;

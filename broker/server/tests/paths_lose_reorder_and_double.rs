@@ -1,22 +1,18 @@
 //! Between clients and broker lies a path that loses datagrams, lets others overtake them, or doubles them: what is published is
 //! delivered once, in order and unchanged all the same, and every publish is acknowledged.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
-mod support;
-
 use std::time::Duration;
 
+use crate::support::{
+    PATIENCE, STREAM, broker_with_lanes, client_through, next, numbered, until_metric,
+    wire::{encoded, greeted, read_frame, subscribe},
+    within,
+};
 use felix_broker::{EmbeddedBroker, settings::Millis};
 use felix_client::{Client, Delivery, Record};
 use felix_lossy_proxy::{Counts, Faults, Path};
 use felix_wire::Frame;
 use quinn::RecvStream;
-use support::{
-    PATIENCE, STREAM, broker_with_lanes, client_through, next, numbered, until_metric,
-    wire::{encoded, greeted, read_frame, subscribe},
-    within,
-};
 use tokio::task::JoinSet;
 
 /// How often the fault comes, in percent.

@@ -1,15 +1,11 @@
 //! What is published is delivered: in order, byte for byte, to every subscription, from the start that it asked for.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
-mod support;
-
-use felix_client::{Delivery, ErrorCode, GapReason, MetadataError, PublishError, Reached, Record, Start};
-use support::{
+use crate::support::{
     STREAM, broker_with, client_of, metric, next, next_number, publish, until_metric,
     wire::{answers, batch, greeted, publisher},
     within,
 };
+use felix_client::{Delivery, ErrorCode, GapReason, MetadataError, PublishError, Reached, Record, Start};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_keep_order_bytes_key_and_headers() {

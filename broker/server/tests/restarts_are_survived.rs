@@ -1,16 +1,8 @@
 //! A broker that is killed or told to stop comes back as itself, and its clients find out at once.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
-mod support;
-
 use std::{fs, net::SocketAddr, path::Path};
 
-use felix_client::{Delivery, ErrorKind, GapReason, Record};
-use hyper::Method;
-use quinn::ConnectionError;
-use serde_json::json;
-use support::{
+use crate::support::{
     STREAM,
     http::Api,
     next, next_number, number_of, numbered,
@@ -19,6 +11,10 @@ use support::{
     raw::RawClient,
     within,
 };
+use felix_client::{Delivery, ErrorKind, GapReason, Record};
+use hyper::Method;
+use quinn::ConnectionError;
+use serde_json::json;
 
 fn api(process: &Process, directory: &Path) -> Api {
     let token = fs::read_to_string(directory.join("admin/token")).unwrap();

@@ -1,16 +1,13 @@
 //! A subscription that does not read loses what its policy says, is told so, and the counter says the same; or, where the
 //! stream permits it, makes publishers wait, until it is ended and told that.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a failed expectation is how a test fails"
-)]
-
-mod support;
-
 use std::time::Duration;
 
+use crate::support::{
+    PATIENCE, STREAM, broker_of, broker_with, client_of, metric, next_number, numbered, publish, read_until,
+    wire::{encoded, greeted, greeted_by, narrow, read_frame, subscribe},
+    within,
+};
 use felix_broker::{
     StreamSpec,
     settings::{Bytes, Millis},
@@ -18,11 +15,6 @@ use felix_broker::{
 use felix_client::{ErrorCode, GapReason, Lost, Record, SlowPolicy, Start, SubscribeError};
 use felix_wire::{Credit, Frame};
 use quinn::{ReadError, ReadToEndError};
-use support::{
-    PATIENCE, STREAM, broker_of, broker_with, client_of, metric, next_number, numbered, publish, read_until,
-    wire::{encoded, greeted, greeted_by, narrow, read_frame, subscribe},
-    within,
-};
 
 const WINDOW: u64 = 256 << 10;
 const RECORD: usize = 4 << 10;

@@ -1,17 +1,14 @@
 //! Every version opens the log in `tests/released/log-1`, whole. It has two segments with five records of producer 7, a name that
 //! has committed the first record, and a state file. The last record is only in the journal, as after a power loss.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::{fs, path::Path, process::Command};
 
-use felix_client::Start;
-use support::{
+use crate::support::{
     STREAM, next_number, numbered, process,
     wire::{answers, batch, greeted, publisher_again},
     within,
 };
+use felix_client::Start;
 use tempfile::TempDir;
 
 fn copy() -> TempDir {

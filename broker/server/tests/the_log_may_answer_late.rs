@@ -1,25 +1,17 @@
 //! A log that answers late, in pieces or with a failure: every batch gets its own answer, in the order of the batches, and no
 //! publisher's stream ends before that.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a failed expectation is how a test fails"
-)]
-
-mod support;
-
 use std::time::Duration;
 
-use felix_broker::{EmbeddedBroker, EmbeddedConfig, LateLog, StreamSpec, embedded, settings::Bytes};
-use felix_client::ErrorCode;
-use felix_wire::Frame;
-use quinn::RecvStream;
-use support::{
+use crate::support::{
     STREAM, client_of, metric, next_number, publish, until_metric,
     wire::{answers, batch, greeted, publisher, publisher_of, read_frame},
     within,
 };
+use felix_broker::{EmbeddedBroker, EmbeddedConfig, LateLog, StreamSpec, embedded, settings::Bytes};
+use felix_client::ErrorCode;
+use felix_wire::Frame;
+use quinn::RecvStream;
 use tokio::time::timeout;
 
 /// Time enough for an answer that should not come. It is waited for in vain where all is well.

@@ -1,21 +1,18 @@
 //! Subscriptions of a durable stream's past that nobody reads stay within the memory budget, and other clients go on.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{
+    PATIENCE, STREAM, broker_of, client_of, metric, next_number, publish, until_metric,
+    wire::{encoded, greeted_by, narrow, read_frame, subscribe},
+    within,
+};
 use felix_broker::{
     EmbeddedBroker, StreamClass,
     settings::{Bytes, Millis},
 };
 use felix_client::Start;
 use felix_wire::Frame;
-use support::{
-    PATIENCE, STREAM, broker_of, client_of, metric, next_number, publish, until_metric,
-    wire::{encoded, greeted_by, narrow, read_frame, subscribe},
-    within,
-};
 
 const RECORD: usize = 400 << 10;
 const PAST: u64 = 8;

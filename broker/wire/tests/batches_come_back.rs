@@ -1,5 +1,4 @@
 //! What is put into a batch comes out of it, before and after its stamp; what was damaged is noticed.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::ops::RangeInclusive;
 

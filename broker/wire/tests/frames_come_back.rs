@@ -1,5 +1,4 @@
 //! Every frame decodes to what was encoded; hostile bytes are refused without a panic; unknown optional frames are skipped.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{

@@ -1,5 +1,4 @@
 //! Writing and reading records allocates nothing, however many there are.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use allocation_counter::measure;
 use bytes::BytesMut;

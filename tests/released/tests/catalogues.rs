@@ -1,7 +1,5 @@
 //! A catalogue of format 3 keeps its broker closed, and its keys and rules hold as they did.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
 use std::path::Path;
 
 use felix_access::{Mode, Right, testing::TestKey};

@@ -1,19 +1,11 @@
 //! A data directory that a broker of a released version left behind when it was killed is opened, whole.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a failed expectation is how a test fails"
-)]
-
-mod support;
-
 use std::{fs, path::Path};
 
+use crate::support::{admin, copy, text_of, within};
 use felix_broker::{EmbeddedConfig, EmbeddedError, StartError, embedded};
 use felix_client::Client;
 use serde_json::{Value, json};
-use support::{admin, copy, text_of, within};
 use tokio::net::UdpSocket;
 
 /// Where the client was that was connected when the broker was killed. The broker tells it, so the test must be there.

@@ -1,20 +1,12 @@
 //! What programs ask a broker by HTTP is answered as it was: the admin API, the probes, the metrics.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a failed expectation is how a test fails"
-)]
-
-mod support;
-
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::support::{admin, get, within};
 use felix_broker::{EmbeddedConfig, FullStreamSpec, StreamClass, StreamSpec, embedded, reference};
 use felix_client::{Client, Record};
 use felix_released::{VARYING_FIELDS, lost, texts};
 use serde_json::Value;
-use support::{admin, get, within};
 
 /// The broker shows this metric only once it has fetched the keys of an identity provider.
 const NEEDS_A_PROVIDER: &str = "felix_issuer_keys_age_seconds";

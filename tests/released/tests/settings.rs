@@ -1,7 +1,5 @@
 //! Settings that were written for a released version are taken, and mean what they did.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
 use std::{ffi::OsString, fs, path::Path};
 
 use felix_broker::settings;

@@ -1,14 +1,6 @@
 //! A broker that does what a test tells it: it speaks the protocol truly, keeps everything, and refuses, forgets, stays
 //! silent or drops connections on command. The real broker would do so rarely and never when asked.
 
-#![allow(dead_code, reason = "each test uses its own part of it")]
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::wildcard_enum_match_arm,
-    reason = "in a test, what must not happen fails it"
-)]
-
 mod cluster;
 
 use std::collections::HashMap;

@@ -1,5 +1,4 @@
 //! Batches and shards for tests.
-#![allow(dead_code, reason = "each test file uses its own part")]
 
 use bytes::BytesMut;
 use felix_core::{BATCH_OVERHEAD, Limits, Shard, ShardConfig};

@@ -2,10 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::{
-    setup::*,
-    support::{publish, wire},
-};
+use super::setup::*;
+use crate::support::{publish, wire};
 
 #[tokio::test]
 async fn the_document_is_shown_as_it_was_put_and_the_same_again_writes_nothing() {

@@ -5,10 +5,8 @@ use std::time::UNIX_EPOCH;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use crate::{
-    setup::*,
-    support::process::{self, Process},
-};
+use super::setup::*;
+use crate::support::process::{self, Process};
 
 async fn next_line(broker: &mut Process) -> Value {
     loop {

@@ -7,10 +7,8 @@ use felix_client::Record;
 use felix_wire::ErrorCode;
 use serde_json::json;
 
-use crate::{
-    setup::*,
-    support::{STREAM, next_number, numbered, wire, within},
-};
+use super::setup::*;
+use crate::support::{STREAM, next_number, numbered, wire, within};
 
 /// Records that go through with each type.
 const RECORDS: u64 = 2000;

@@ -15,7 +15,7 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-use crate::setup::{HOUR, NOW, document, hello, until, with};
+use super::setup::{HOUR, NOW, document, hello, until, with};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Behaviour {

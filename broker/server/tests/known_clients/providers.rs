@@ -5,11 +5,11 @@ use felix_broker::EmbeddedBroker;
 use felix_wire::ErrorCode;
 use serde_json::json;
 
-use crate::{
+use super::{
     provider::{Behaviour, Provider},
     setup::*,
-    support::{metric, wire},
 };
+use crate::support::{metric, wire};
 
 const NEW_KEY: TestKey = TestKey("company-2");
 const RETRY: Option<ErrorCode> = Some(ErrorCode::TokenNotYetValid);

@@ -6,10 +6,8 @@ use felix_wire::{
 use quinn::{ReadError, RecvStream};
 use serde_json::json;
 
-use crate::{
-    setup::*,
-    support::{STREAM, metric, publish, wire, within},
-};
+use super::setup::*;
+use crate::support::{STREAM, metric, publish, wire, within};
 
 const FORBIDDEN: Option<ErrorCode> = Some(ErrorCode::Forbidden);
 

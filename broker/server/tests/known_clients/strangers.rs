@@ -4,10 +4,8 @@ use quinn::Endpoint;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::{
-    setup::*,
-    support::{metric, publish, wire},
-};
+use super::setup::*;
+use crate::support::{metric, publish, wire};
 
 const PLACES: u32 = 32;
 

@@ -5,7 +5,7 @@ use felix_wire::ErrorCode::{TokenNotYetValid, Unauthenticated};
 use ring::hmac;
 use serde_json::{Value, json};
 
-use crate::{provider::Provider, setup::*};
+use super::{provider::Provider, setup::*};
 
 fn changed(claim: &str, value: impl Into<Value>) -> String {
     KEY.sign(&with(claims(CHECKOUT), claim, value))

@@ -11,10 +11,8 @@ use std::{
 use felix_load::{Load, Pace, Times};
 use serde_json::json;
 
-use crate::{
-    site::{Site, Syncs, until},
-    support::STREAM,
-};
+use super::site::{Site, Syncs, until};
+use crate::support::STREAM;
 
 fn is_long() -> bool {
     env::var_os("LONG").is_some()

@@ -9,10 +9,8 @@ use std::{
 use quinn::{ConnectionError, Endpoint, crypto::rustls::QuicClientConfig};
 use serde_json::json;
 
-use crate::{
-    site::{CLIENT_PORT, PEER_NAME, PEER_PORT, Site, until},
-    support::{STREAM, process, within},
-};
+use super::site::{CLIENT_PORT, PEER_NAME, PEER_PORT, Site, until};
+use crate::support::{STREAM, process, within};
 
 async fn with_a_founder() -> Site {
     let mut site = Site::new();

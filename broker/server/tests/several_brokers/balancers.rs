@@ -7,11 +7,11 @@ use felix_lossy_proxy::{Faults, Path};
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::{
+use super::{
     records::{Stored, publisher, receive_all, send},
     site::{CLIENT_PORT, Site, until},
-    support::{STREAM, within},
 };
+use crate::support::{STREAM, within};
 
 /// A subscription that is not read, by a load balancer that leads to its leader.
 struct Lagging {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::site::{Site, Syncs};
+use super::site::{Site, Syncs};
 
 #[tokio::test]
 async fn the_load_notices_slow_syncs_and_lost_records() {

@@ -9,12 +9,12 @@ use rustix::process::Signal;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::{
+use super::{
     growing::{check_idle_cost, is_optimised},
     records::{from_the_start, publisher, receive_all, send},
     site::{Site, until},
-    support::{STREAM, next, wire, within},
 };
+use crate::support::{STREAM, next, wire, within};
 
 fn folders(site: &Site, broker: u8) -> Vec<PathBuf> {
     let entries = fs::read_dir(site.volume(broker).join("logs")).unwrap();

@@ -7,11 +7,11 @@ use hyper::Method;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::{
+use super::{
     records::{named, publisher, receive_all, send},
     site::{Site, Syncs, until},
-    support::{STREAM, within},
 };
+use crate::support::{STREAM, within};
 
 fn log_folders(site: &Site, broker: u8) -> Vec<PathBuf> {
     let entries = fs::read_dir(site.volume(broker).join("logs"))

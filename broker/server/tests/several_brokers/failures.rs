@@ -7,10 +7,12 @@ use hyper::Method;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::{
-    known,
+use super::{
     records::{from_the_start, publisher, receive, receive_all, send, shards_of},
     site::{Site, until},
+};
+use crate::{
+    known_clients::setup as known,
     support::{STREAM, wire, within},
 };
 

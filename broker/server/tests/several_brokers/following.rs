@@ -6,11 +6,11 @@ use felix_wire::{ErrorCode, FEATURE_LEADERS, Frame, MetadataRequest, StreamName}
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::{
+use super::{
     records::{publisher, receive_all, send},
     site::Site,
-    support::{STREAM, wire, within},
 };
+use crate::support::{STREAM, wire, within};
 
 /// Makes a stream, and returns the leader of shard 0 and another broker.
 async fn with_stream(site: &Site, shards: u32) -> (u8, u8) {

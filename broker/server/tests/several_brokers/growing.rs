@@ -6,11 +6,11 @@ use hyper::Method;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::{
+use super::{
     records::{Stored, from_the_start, publisher, receive, receive_all, send},
     site::{Site, until},
-    support::STREAM,
 };
+use crate::support::STREAM;
 
 #[tokio::test]
 async fn one_broker_grows_to_three_under_load() {

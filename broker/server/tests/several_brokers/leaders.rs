@@ -6,11 +6,11 @@ use hyper::Method;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::{
+use super::{
     records::{from_the_start, publisher, receive_all, send, shards_of},
     site::{Site, until},
-    support::{STREAM, next_number, numbered, wire, within},
 };
+use crate::support::{STREAM, next_number, numbered, wire, within};
 
 impl Site {
     /// Waits until each of three brokers leads so many shards.

@@ -5,11 +5,11 @@ use std::fs;
 use hyper::Method;
 use serde_json::json;
 
-use crate::{
+use super::{
     records::{from_the_start, named, publisher, receive, receive_all, send},
     site::{Site, copy_volume, until},
-    support::STREAM,
 };
+use crate::support::STREAM;
 
 #[tokio::test]
 async fn a_restored_volume_is_refused_and_a_wiped_one_takes_its_place() {

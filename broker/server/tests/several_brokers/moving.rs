@@ -3,11 +3,11 @@
 use felix_client::{Client, Delivery, SlowPolicy, Start, Subscription};
 use serde_json::json;
 
-use crate::{
+use super::{
     records::{Stored, publisher, receive_all, send},
     site::{Site, until},
-    support::{STREAM, next, number_of, within},
 };
+use crate::support::{STREAM, next, number_of, within};
 
 /// Lets a subscription that has read everything move, until a broker passes nothing on.
 async fn until_moved(site: &Site, broker: u8, subscription: &mut Subscription) {

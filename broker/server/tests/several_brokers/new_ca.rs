@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use crate::{
+use super::{
     bad_peers::knock_at,
     site::{PEER_NAME, PEER_PORT, Site, until},
 };

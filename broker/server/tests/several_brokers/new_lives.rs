@@ -6,11 +6,11 @@ use felix_client::{Delivery, GapReason, Lost, Start};
 use hyper::Method;
 use serde_json::json;
 
-use crate::{
+use super::{
     records::{Stored, from_the_start, named, publisher, receive, receive_all, send, shards_of},
     site::{Site, until},
-    support::{STREAM, next, within},
 };
+use crate::support::{STREAM, next, within};
 
 const SECOND_LIFE: u64 = 1_000_000_000_000_000;
 

@@ -5,10 +5,12 @@ use felix_wire::{ErrorCode, Frame};
 use hyper::Method;
 use serde_json::{Value, json};
 
-use crate::{
-    known::{self, BOTH, CHECKOUT, KEY, rule},
+use super::{
     records::{from_the_start, publisher, receive_all, send, shards_of},
     site::{Site, until},
+};
+use crate::{
+    known_clients::setup::{self as known, BOTH, CHECKOUT, KEY, rule},
     support::{STREAM, wire, within},
 };
 

@@ -9,11 +9,11 @@ use felix_client::{Delivery, Subscription};
 use felix_released::{VARYING_FIELDS, copies, lost};
 use serde_json::Value;
 
-use crate::{
+use super::{
     records::{from_the_start, named},
     site::{Site, copy_volume, until},
-    support::next,
 };
+use crate::support::next;
 
 /// The catalogue in the volumes has addresses in 127.77.2.0/24.
 const NETWORK: [u8; 2] = [77, 2];

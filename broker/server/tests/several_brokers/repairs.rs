@@ -4,11 +4,11 @@ use std::{fs, os::unix::fs::FileExt, path::PathBuf};
 
 use serde_json::json;
 
-use crate::{
+use super::{
     records::{Stored, from_the_start, publisher, receive, receive_all, send},
     site::{Site, until},
-    support::STREAM,
 };
+use crate::support::STREAM;
 
 /// Each record has a batch of its own, which is too large for the journal.
 const RECORD_BYTES: usize = 70_000;

@@ -5,11 +5,11 @@ use std::{collections::BTreeSet, ffi::OsStr, path::Path};
 use felix_client::Client;
 use serde_json::json;
 
-use crate::{
+use super::{
     records::{Stored, from_the_start, named, publisher, receive, receive_all, send},
     site::{Site, copy_volume},
-    support::{process, within},
 };
+use crate::support::{process, within};
 
 const CLASSES: [&str; 2] = ["durable", "quorum"];
 

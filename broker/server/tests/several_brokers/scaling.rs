@@ -3,10 +3,8 @@
 use hyper::Method;
 use serde_json::{Value, json};
 
-use crate::{
-    site::{Site, until},
-    support::STREAM,
-};
+use super::site::{Site, until};
+use crate::support::STREAM;
 
 const SHARDS: u64 = 5;
 

@@ -4,11 +4,11 @@
 
 use std::path::Path;
 
-use crate::{
+use super::{
     records::from_the_start,
     site::{Site, copy_volume},
-    support::{STREAM, next_number, numbered, wire, within},
 };
+use crate::support::{STREAM, next_number, numbered, wire, within};
 
 #[tokio::test]
 async fn the_first_format_opens() {

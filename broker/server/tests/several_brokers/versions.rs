@@ -10,11 +10,11 @@ use felix_load::Load;
 use hyper::Method;
 use serde_json::json;
 
-use crate::{
+use super::{
     records::{Stored, from_the_start, named, publisher, receive, receive_all, send, shards_of},
     site::{Site, until},
-    support::{STREAM, next_number, within},
 };
+use crate::support::{STREAM, next_number, within};
 
 /// The commit of 0.2.0. `dev/unit` names it too, and builds its broker before the tests run.
 const RELEASED: &str = "bc39284";

@@ -5,11 +5,11 @@ use std::{fs, path::Path};
 use hyper::Method;
 use serde_json::json;
 
-use crate::{
+use super::{
     records::{Stored, from_the_start, publisher, receive_all, send, shards_of},
     site::{Site, copy_volume, until},
-    support::{STREAM, next_number},
 };
+use crate::support::{STREAM, next_number};
 
 const MARKS: &str = "cluster/marks";
 /// A stream whose one shard is on the only voter.

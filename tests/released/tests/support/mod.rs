@@ -1,11 +1,5 @@
 //! What the tests share: the kept copies, and requests to a broker's HTTP ports as any program sends them.
 
-#![allow(
-    dead_code,
-    clippy::unwrap_used,
-    reason = "each test uses a part, and fails by panicking"
-)]
-
 use std::{
     fs,
     net::SocketAddr,

@@ -1,7 +1,5 @@
 //! The file store on a real directory: what was swapped is there after a new opening, and bad files are refused by kind.
 
-#![allow(clippy::unwrap_used, reason = "a failed expectation is how a test fails")]
-
 use std::{fs, sync::Arc};
 
 use felix_catalogue::{Catalogue, FileStore, OpenError, PutStream, Store, StreamSpec, SwapError};

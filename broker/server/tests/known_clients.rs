@@ -1,8 +1,4 @@
 //! Tokens, rights and identity providers with a whole broker, whose clock the tests move.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-#[path = "../support/mod.rs"]
-mod support;
 
 mod admin_api;
 mod audit_log;
@@ -10,6 +6,6 @@ mod changes_of_type;
 mod provider;
 mod providers;
 mod rights;
-mod setup;
+pub(crate) mod setup;
 mod strangers;
 mod tokens;

@@ -1,11 +1,4 @@
 //! Clusters of broker processes on loopback.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-#[path = "../known_clients/setup.rs"]
-#[allow(dead_code, reason = "only its tokens and its client are used")]
-mod known;
-#[path = "../support/mod.rs"]
-mod support;
 
 mod bad_disks;
 mod bad_peers;

@@ -1,0 +1,28 @@
+//! The tests of whole brokers that need no root.
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod addresses_change_in_mid_stream;
+mod admin_api;
+mod bad_settings_are_refused;
+mod budgets_hold;
+mod certificates_and_tokens_are_reloaded;
+mod connections_are_shared_evenly;
+mod connections_stay_on_their_lane;
+mod durable_streams;
+mod hostile_clients;
+mod known_clients;
+mod limits_hold;
+mod named_subscriptions;
+mod named_subscriptions_survive_kills;
+mod nobody_reads_the_log;
+mod paths_carry_small_datagrams;
+mod paths_lose_reorder_and_double;
+mod records_go_through;
+mod reference_pages_agree;
+mod restarts_are_survived;
+mod several_brokers;
+mod slow_subscriptions;
+mod stored_logs_open;
+mod support;
+mod the_log_may_answer_late;
+mod unread_durable_subscriptions;

@@ -1,0 +1,9 @@
+//! The tests of the wire protocol.
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod batches_come_back;
+mod frames_come_back;
+mod no_record_is_allocated_for;
+mod the_bytes_do_not_change;
+mod the_fuzz_corpus_is_read;
+mod the_page_lists_every_error;

@@ -1,0 +1,8 @@
+//! The tests of the resource definitions.
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod defaults;
+mod generated_files;
+mod released;
+mod rules;
+mod schema_is_bounded;
