@@ -1,0 +1,168 @@
+//! Authentication and access rules, and the list of connected clients.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The response of `GET` and `PUT /api/v1/authentication`. The broker puts in its own type for the spec.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AuthenticationResponse<Spec = Authentication> {
+    /// The version of the catalogue that the spec was read from.
+    #[serde(default)]
+    pub catalogue_version: u64,
+    /// The configuration in force.
+    pub spec: Spec,
+}
+
+/// The body of `PUT /api/v1/authentication`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PutAuthentication {
+    /// If set, the request fails with `VersionConflict` unless the catalogue is at this version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub catalogue_version: Option<u64>,
+    /// The whole configuration.
+    pub spec: Authentication,
+    /// Rules by stream name, which take effect atomically with the spec.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub streams: BTreeMap<String, Vec<Rule>>,
+}
+
+/// Whether clients need tokens, and whose tokens are accepted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Authentication {
+    /// Whether clients need tokens.
+    #[serde(rename = "type")]
+    pub mode: Mode,
+    /// Rules for all streams.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub access: Vec<Rule>,
+    /// The issuer of service account tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kubernetes: Option<Kubernetes>,
+    /// Identity providers, whose keys the broker fetches.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub issuers: Vec<Issuer>,
+}
+
+/// Whether clients need tokens.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Mode {
+    /// Everybody may do everything. The broker keeps no keys or rules.
+    #[default]
+    None,
+    /// The broker checks tokens and rights, but rejects nobody.
+    Audit,
+    /// A client needs a token, and a rule for what it does.
+    Token,
+    /// A mode of a later version. A broker rejects it in a request.
+    #[serde(other)]
+    Unknown,
+}
+
+/// The issuer of Kubernetes service account tokens.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Kubernetes {
+    /// The claim `iss` of its tokens.
+    pub issuer: String,
+    /// What the claim `aud` has to contain.
+    pub audience: String,
+    /// Its public keys, as JSON Web Keys.
+    pub keys: Vec<Value>,
+}
+
+/// An identity provider with OpenID Connect discovery.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Issuer {
+    /// What rules call it.
+    pub name: String,
+    /// Its issuer URL.
+    pub url: String,
+    /// What the claim `aud` has to contain.
+    pub audience: String,
+    /// The claim that names the user; `sub` unless set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user_claim: Option<String>,
+    /// The claim that lists the user's groups; `groups` unless set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub groups_claim: Option<String>,
+    /// The CAs that are trusted for this provider, in place of the system's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_pem: Option<String>,
+}
+
+/// Grants rights to a service account, a user or a group. Exactly one of the three is set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Rule {
+    /// `NAMESPACE/NAME`, or `NAMESPACE/*` for all of a namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service_account: Option<String>,
+    /// `ISSUER:USER`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// `ISSUER:GROUP`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// What they may do.
+    pub may: Vec<Right>,
+}
+
+/// What a rule can grant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Right {
+    /// To write records.
+    Publish,
+    /// To read records, and to use named subscriptions.
+    Subscribe,
+    /// A right of a later version.
+    #[serde(untagged)]
+    Unknown(String),
+}
+
+/// The response of `GET /api/v1/clients`. Brokers also send it to each other.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClientList {
+    /// Number of connected clients.
+    pub total: usize,
+    /// Number of those that the mode `token` would reject.
+    pub would_be_refused: usize,
+    /// At most 100: first those that would be rejected, then those with the largest lag.
+    pub clients: Vec<ClientInfo>,
+}
+
+/// A connected client. It chooses some of these texts itself, so escape them before printing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClientInfo {
+    /// The name of the broker that it is connected to. `None` from a broker without peers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub broker: Option<String>,
+    /// The identity in its token.
+    pub who: Option<String>,
+    /// Its UDP address.
+    pub address: Option<SocketAddr>,
+    /// Its user agent.
+    pub agent: String,
+    /// Seconds since it connected.
+    pub connected_seconds: u64,
+    /// Up to 16 streams that it publishes to.
+    pub publishes: BTreeSet<String>,
+    /// Up to 16 streams that it subscribes to.
+    pub subscribes: BTreeSet<String>,
+    /// The sum of the lags of its subscriptions.
+    pub lag_records: u64,
+    /// Why the mode `token` would reject it.
+    pub would_be_refused: Option<String>,
+}

@@ -1,0 +1,68 @@
+//! What a broker reports about itself: identity, version, socket buffers and the health of its logs.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Mode;
+
+/// The response of `GET /api/v1/broker`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BrokerInfo {
+    /// The cluster that its data directory belongs to.
+    pub cluster_id: String,
+    /// Its identity, from its data directory.
+    pub broker_id: String,
+    /// Its version.
+    pub version: String,
+    /// Seconds since it started.
+    #[serde(default)]
+    pub uptime_seconds: u64,
+    /// The version of the catalogue that it has.
+    #[serde(default)]
+    pub catalogue_version: u64,
+    /// Whether clients need tokens. `None` from a broker that is too old to check tokens.
+    pub authentication: Option<Mode>,
+    /// The buffers of its UDP sockets.
+    #[serde(default)]
+    pub udp_buffers: UdpBuffers,
+    /// The health of its logs, as numbers of shards. `None` until it has a durable stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub storage: Option<Storage<u64>>,
+    /// The SHA-256 of each CA that it accepts from peers. `None` from a broker without peers, and from an older one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer_cas: Option<Vec<String>>,
+}
+
+/// The two buffers of a UDP socket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UdpBuffers {
+    /// `SO_RCVBUF`.
+    pub receive: UdpBuffer,
+    /// `SO_SNDBUF`.
+    pub send: UdpBuffer,
+}
+
+/// The size of one socket buffer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct UdpBuffer {
+    /// What the broker requested.
+    pub asked_bytes: u64,
+    /// What the kernel granted.
+    pub granted_bytes: u64,
+}
+
+/// The health of logs. `Shards` is a count for a broker, and a list of shard numbers for a stream.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Storage<Shards: Default> {
+    /// Whether records are rejected because the volume is full.
+    pub full: bool,
+    /// Shards where a write or a sync has failed.
+    pub failed_shards: Shards,
+    /// Shards whose logs could not be opened.
+    pub unreadable_shards: Shards,
+    /// Shards with damaged records.
+    pub damaged_shards: Shards,
+}

@@ -1,0 +1,40 @@
+//! The broker's admin API: its JSON types, its [`paths`] and its [`Client`]. `docs/src/admin-api.md` is the reference.
+//!
+//! The broker writes its responses with these types. The operator, `felix` and the benchmarks read them, from brokers that may be
+//! older or newer than they are. So:
+//!
+//! - Unknown fields are ignored, and each enum has a variant `Unknown`.
+//! - A missing field gets its default. Only fields whose default could lead to a wrong decision are required.
+//! - A request leaves out each field that an older broker would reject, unless the caller sets it.
+//!
+//! The broker is strict about requests, so it parses them with types of its own.
+
+mod access;
+mod broker;
+mod client;
+mod cluster;
+mod error;
+pub mod paths;
+mod routes;
+mod shard;
+mod stream;
+#[cfg(test)]
+mod tests;
+
+pub use hyper::Method;
+
+pub use self::{
+    access::{
+        Authentication, AuthenticationResponse, ClientInfo, ClientList, Issuer, Kubernetes, Mode,
+        PutAuthentication, Right, Rule,
+    },
+    broker::{BrokerInfo, Storage, UdpBuffer, UdpBuffers},
+    client::{Client, Config},
+    cluster::{ClusterStatus, MayStop, Member, MemberState},
+    error::{Error, ErrorBody, Setting},
+    shard::{OffsetRange, Placement, Shard, ShardList, ShardOffset, Subscription, SubscriptionList},
+    stream::{
+        CatalogueVersion, Overload, PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy, Stream,
+        StreamClass, StreamList, StreamResponse, StreamSpec,
+    },
+};

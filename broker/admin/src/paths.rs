@@ -1,0 +1,49 @@
+//! The paths of the routes, with names percent-encoded.
+//!
+//! With [`Client::get`](crate::Client::get) they give a response as plain JSON, including the fields of newer brokers.
+
+use std::fmt::Display;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// The broker that responds.
+pub const BROKER: &str = "/api/v1/broker";
+/// Its cluster.
+pub const CLUSTER: &str = "/api/v1/cluster";
+/// All streams.
+pub const STREAMS: &str = "/api/v1/streams";
+/// The connected clients.
+pub const CLIENTS: &str = "/api/v1/clients";
+/// The configuration of authentication.
+pub const AUTHENTICATION: &str = "/api/v1/authentication";
+
+/// Everything but the unreserved characters of RFC 3986.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+
+/// One stream.
+pub fn stream(name: &str) -> String {
+    format!("{STREAMS}/{}", encode(name))
+}
+
+/// The shards of a stream.
+pub fn shards(name: &str) -> String {
+    stream(name) + "/shards"
+}
+
+/// The named subscriptions of a stream.
+pub fn subscriptions(name: &str) -> String {
+    stream(name) + "/subscriptions"
+}
+
+/// One member of the cluster.
+pub(crate) fn member(id: &str) -> String {
+    format!("{CLUSTER}/brokers/{}", encode(id))
+}
+
+pub(crate) fn encode(text: &str) -> impl Display {
+    utf8_percent_encode(text, RESERVED)
+}

@@ -1,0 +1,140 @@
+//! One typed method of the client for each route that programs use. All of them fail with an [`Error`].
+//!
+//! The routes that recover from disasters have no method, because only a person should call them.
+
+use hyper::Method;
+use serde::{Serialize, de::IgnoredAny};
+
+use crate::{
+    AuthenticationResponse, BrokerInfo, CatalogueVersion, Client, ClientList, ClusterStatus, Error, MayStop,
+    PutAuthentication, PutStream, ShardList, StreamList, StreamResponse, SubscriptionList,
+    paths::{self, encode},
+};
+
+impl Client {
+    /// The broker's identity, version and health.
+    pub async fn broker(&self) -> Result<BrokerInfo, Error> {
+        self.get(paths::BROKER).await
+    }
+
+    /// All streams.
+    pub async fn streams(&self) -> Result<StreamList, Error> {
+        self.get(paths::STREAMS).await
+    }
+
+    /// One stream, or `None` if there is none of this name.
+    pub async fn stream(&self, name: &str) -> Result<Option<StreamResponse>, Error> {
+        match self.get(&paths::stream(name)).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// Creates a stream, changes it, or adopts one that was released.
+    pub async fn put_stream(
+        &self,
+        name: &str,
+        request: &PutStream<impl Serialize>,
+    ) -> Result<StreamResponse, Error> {
+        self.call_with(Method::PUT, &paths::stream(name), request).await
+    }
+
+    /// Deletes a stream with all its records. With a `version`, only if the catalogue is still at that version.
+    pub async fn delete_stream(
+        &self,
+        name: &str,
+        owner: &str,
+        version: Option<u64>,
+    ) -> Result<CatalogueVersion, Error> {
+        let path = paths::stream(name) + &owner_query(owner, version);
+        self.call(Method::DELETE, &path).await
+    }
+
+    /// Gives up the ownership of a stream. The stream stays, and the next `put_stream` adopts it.
+    pub async fn release_stream(
+        &self,
+        name: &str,
+        owner: &str,
+        version: Option<u64>,
+    ) -> Result<CatalogueVersion, Error> {
+        let path = paths::stream(name) + "/owner" + &owner_query(owner, version);
+        self.call(Method::DELETE, &path).await
+    }
+
+    /// The shards of a stream. A broker of 0.1.0 responds with 404.
+    pub async fn shards(&self, stream: &str) -> Result<ShardList, Error> {
+        self.get(&paths::shards(stream)).await
+    }
+
+    /// The named subscriptions of a stream. A broker of 0.1.0 responds with 404.
+    pub async fn subscriptions(&self, stream: &str) -> Result<SubscriptionList, Error> {
+        self.get(&paths::subscriptions(stream)).await
+    }
+
+    /// Deletes a named subscription with its committed offsets. The broker responds with 404 if there is none.
+    pub async fn delete_subscription(&self, stream: &str, name: &str) -> Result<(), Error> {
+        let path = format!("{}/{}", paths::subscriptions(stream), encode(name));
+        self.call_without_result(Method::DELETE, &path).await
+    }
+
+    /// The clients of all brokers. A broker of 0.1.0 responds with 404.
+    pub async fn clients(&self) -> Result<ClientList, Error> {
+        self.get(paths::CLIENTS).await
+    }
+
+    /// The configuration of authentication. A broker of 0.1.0 responds with 404.
+    pub async fn authentication(&self) -> Result<AuthenticationResponse, Error> {
+        self.get(paths::AUTHENTICATION).await
+    }
+
+    /// Replaces the configuration of authentication.
+    pub async fn put_authentication(
+        &self,
+        request: &PutAuthentication,
+    ) -> Result<AuthenticationResponse, Error> {
+        self.call_with(Method::PUT, paths::AUTHENTICATION, request).await
+    }
+
+    /// The cluster as this broker sees it. A broker without peers responds with 404.
+    pub async fn cluster(&self) -> Result<ClusterStatus, Error> {
+        self.get(paths::CLUSTER).await
+    }
+
+    /// Makes this broker the first member of its cluster, unless it is a member already.
+    pub async fn bootstrap_cluster(&self) -> Result<ClusterStatus, Error> {
+        self.call(Method::POST, &format!("{}/found", paths::CLUSTER))
+            .await
+    }
+
+    /// Whether this broker can stop now without costing a majority. An older broker responds with 404.
+    pub async fn may_stop(&self) -> Result<MayStop, Error> {
+        self.get(&format!("{}/may-stop", paths::CLUSTER)).await
+    }
+
+    /// Starts to move the shards of a member to the others, or cancels that.
+    pub async fn set_draining(&self, id: &str, draining: bool) -> Result<(), Error> {
+        let method = if draining { Method::PUT } else { Method::DELETE };
+        self.call_without_result(method, &(paths::member(id) + "/drain"))
+            .await
+    }
+
+    /// Removes a member that has no logs.
+    pub async fn remove_member(&self, id: &str) -> Result<(), Error> {
+        self.call_without_result(Method::DELETE, &paths::member(id)).await
+    }
+
+    /// Removes a member that is down, and gives up the logs on its volume. An older broker rejects that.
+    pub async fn remove_lost_member(&self, id: &str) -> Result<(), Error> {
+        let path = paths::member(id) + "?volumeLost=true";
+        self.call_without_result(Method::DELETE, &path).await
+    }
+
+    async fn call_without_result(&self, method: Method, path: &str) -> Result<(), Error> {
+        self.call(method, path).await.map(|IgnoredAny| ())
+    }
+}
+
+fn owner_query(owner: &str, version: Option<u64>) -> String {
+    let version = version.map(|version| format!("&catalogueVersion={version}"));
+    format!("?owner={}{}", encode(owner), version.unwrap_or_default())
+}

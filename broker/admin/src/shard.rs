@@ -1,0 +1,101 @@
+//! The shards of a stream, and its named subscriptions with their committed offsets.
+//!
+//! Brokers also send these types to each other, so that any broker can respond for the whole cluster.
+
+use serde::{Deserialize, Serialize};
+
+/// The response of `GET /api/v1/streams/{name}/shards`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShardList {
+    /// Ordered by number.
+    pub shards: Vec<Shard>,
+}
+
+/// One shard and the records that it keeps.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Shard {
+    /// Its number.
+    pub shard: usize,
+    /// `opening`, `open`, `full`, `failed` or `unreadable`; `waiting` if no broker reports it.
+    pub state: String,
+    /// Where it is. `None` from a broker without peers.
+    #[serde(flatten)]
+    pub placement: Option<Placement>,
+    /// Why it accepts no records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// The offset of its oldest record.
+    pub first_offset: u64,
+    /// The offset that its next record gets.
+    pub next_offset: u64,
+    /// The size of what it keeps.
+    pub bytes: u64,
+    /// When its oldest record was stored: RFC 3339, UTC.
+    pub oldest_record: Option<String>,
+    /// Offsets whose records are damaged.
+    pub damaged: Vec<OffsetRange>,
+}
+
+/// A range of offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OffsetRange {
+    /// The first offset.
+    pub from: u64,
+    /// The offset after the last one.
+    pub to: u64,
+}
+
+/// The leader and the replicas of a shard in a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Placement {
+    /// The id of the broker that leads it.
+    pub leader: Option<String>,
+    /// The name of that broker.
+    pub leader_name: Option<String>,
+    /// The id of the broker that should lead it. Only for quorum streams.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preferred_leader: Option<String>,
+    /// The ids of the brokers that have a replica.
+    #[serde(rename = "copies")]
+    pub replicas: Vec<String>,
+    /// Whether it is being moved to another broker.
+    #[serde(default)]
+    pub moving: bool,
+    /// Changes when the shard loses its records.
+    #[serde(default)]
+    pub incarnation: String,
+}
+
+/// The response of `GET /api/v1/streams/{name}/subscriptions`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SubscriptionList {
+    /// Ordered by name.
+    pub subscriptions: Vec<Subscription>,
+}
+
+/// A named subscription.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Subscription {
+    /// Its name.
+    pub name: String,
+    /// The sum of the lags in all shards, in records.
+    pub lag: u64,
+    /// Ordered by shard number.
+    pub shards: Vec<ShardOffset>,
+}
+
+/// How far a named subscription has come in one shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ShardOffset {
+    /// The number of the shard.
+    pub shard: usize,
+    /// The offset where the subscription resumes.
+    #[serde(rename = "position")]
+    pub committed_offset: u64,
+    /// Number of records from there to the end of the shard.
+    pub lag: u64,
+}

@@ -1,0 +1,186 @@
+//! Streams: their specs, the request that creates or changes one, and the responses that show them.
+//!
+//! The responses are generic over the spec. The broker puts in the catalogue's own type, and clients read a [`StreamSpec`].
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Rule, Storage};
+
+/// The response of `GET /api/v1/streams`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StreamList<Spec: Default = StreamSpec> {
+    /// The version of the catalogue that the list was read from.
+    #[serde(default)]
+    pub catalogue_version: u64,
+    /// All streams, ordered by name.
+    pub streams: Vec<Stream<Spec>>,
+}
+
+/// The response of `GET` and `PUT /api/v1/streams/{name}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StreamResponse<Spec: Default = StreamSpec> {
+    /// The version of the catalogue that the stream was read from.
+    pub catalogue_version: u64,
+    /// The stream.
+    pub stream: Stream<Spec>,
+}
+
+/// The response of `DELETE /api/v1/streams/{name}`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CatalogueVersion {
+    /// The version of the catalogue after the change.
+    pub catalogue_version: u64,
+}
+
+/// A stream as the brokers have it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Stream<Spec: Default = StreamSpec> {
+    /// The name that clients use.
+    pub name: String,
+    /// Tells this stream from earlier ones of the same name.
+    pub incarnation: String,
+    /// Who may change or delete it. `None` once it was released.
+    pub owner: Option<String>,
+    /// Its configuration.
+    pub spec: Spec,
+    /// RFC 3339, UTC.
+    pub created_at: String,
+    /// The health of its logs, as lists of shard numbers. `None` for a memory stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub storage: Option<Storage<Vec<usize>>>,
+    /// The shards that have no leader, or whose broker is down.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub waiting_shards: Vec<usize>,
+    /// How often one of its shards has continued without records that were lost with volumes. `None` if never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub losses: Option<u64>,
+}
+
+/// The body of `PUT /api/v1/streams/{name}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PutStream<Spec = StreamSpec> {
+    /// The caller's name. It becomes the owner of a new or released stream.
+    pub owner: String,
+    /// If set, the request fails with `VersionConflict` unless the catalogue is at this version.
+    pub catalogue_version: Option<u64>,
+    /// The whole spec. What it leaves out is reset to the default.
+    pub spec: Spec,
+}
+
+/// The configuration of a stream. In a request, `None` selects the broker's default.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct StreamSpec {
+    /// What an ack means. Cannot change.
+    pub class: StreamClass,
+    /// Number of shards. Cannot change.
+    pub shards: u32,
+    /// Bytes of recent batches that each shard keeps in memory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ring_bytes: Option<u64>,
+    /// What happens to publishers when the broker's memory budget is used up.
+    #[serde(skip_serializing_if = "is_default")]
+    pub overload: Overload,
+    /// The default for subscriptions that do not keep up.
+    pub slow_subscriber: SlowSubscriber,
+    /// What a durable or quorum stream keeps. Brokers of 0.1.0 reject the field, so it is sent only if it sets a limit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub retention: Retention,
+    /// Who may use the stream. Only a broker that checks tokens accepts the field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access: Option<Vec<Rule>>,
+}
+
+impl Default for StreamSpec {
+    fn default() -> Self {
+        Self {
+            class: StreamClass::default(),
+            shards: 1,
+            ring_bytes: None,
+            overload: Overload::default(),
+            slow_subscriber: SlowSubscriber::default(),
+            retention: Retention::default(),
+            access: None,
+        }
+    }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// What an ack means.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum StreamClass {
+    /// The record is in the broker's memory.
+    #[default]
+    Memory,
+    /// The record is synced to the broker's disk.
+    Durable,
+    /// The record is synced to the disks of two of the shard's three replicas.
+    Quorum,
+    /// A class of a later version.
+    #[serde(untagged)]
+    Unknown(String),
+}
+
+/// What happens to publishers when the broker's memory budget is used up.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Overload {
+    /// They are slowed down (backpressure).
+    #[default]
+    Pace,
+    /// Their batches are rejected.
+    Shed,
+    /// A policy of a later version.
+    #[serde(untagged)]
+    Unknown(String),
+}
+
+/// A stream's default for subscriptions that do not keep up.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct SlowSubscriber {
+    /// What happens once the lag exceeds the window.
+    pub policy: SlowSubscriberPolicy,
+    /// Maximum lag in bytes; at most the ring.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub window_bytes: Option<u64>,
+    /// Whether a subscription may use [`SlowSubscriberPolicy::Block`].
+    pub allow_block: bool,
+}
+
+/// What happens to a subscription that lags by more than its window.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SlowSubscriberPolicy {
+    /// Newer records are skipped.
+    #[default]
+    DropNew,
+    /// Older records are skipped.
+    DropOld,
+    /// Publishers wait for it.
+    Block,
+    /// A policy of a later version.
+    #[serde(untagged)]
+    Unknown(String),
+}
+
+/// What a durable or quorum stream keeps. Old records are removed when either limit is reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Retention {
+    /// Maximum age of records; 7 days unless set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub age_seconds: Option<u64>,
+    /// Maximum size of each shard; no limit unless set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
+}
