@@ -14,8 +14,8 @@ use std::{
 
 use felix_core::{Limits, Shard, ShardConfig};
 use felix_log::{
-    Access, End, Import, LogListener, Machine, Offer, Read, Reader, Recalled, Retention, ShardKey, ShardLog,
-    ShardState, Sizes, Volume, VolumeConfig, Worker,
+    Access, End, Import, LogListener, Machine, Read, Reader, RepairResponse, Replayed, Retention, ShardKey,
+    ShardLog, ShardState, Sizes, Volume, VolumeConfig, Worker,
 };
 use felix_replication::{Message, Placement, Replica, ReplicaConfig, ReplicaId, ReplicationBudget};
 use felix_wire::{Incarnation, Nanos, Offset, Reached, ShardId, Term};
@@ -108,8 +108,8 @@ fn replication(input: &[u8]) {
         assert_eq!(sent.len(), message.encoded_len());
         assert!(corrected(input, checksums::of_message).starts_with(&sent));
     }
-    if let Some(offer) = Offer::decode(corrected(input, checksums::of_batches).into()) {
-        assert_eq!(Offer::decode(offer.encode().into()), Some(offer));
+    if let Some(offer) = RepairResponse::decode(corrected(input, checksums::of_batches).into()) {
+        assert_eq!(RepairResponse::decode(offer.encode().into()), Some(offer));
     }
 }
 
@@ -217,13 +217,13 @@ impl Recovering {
 }
 
 impl LogListener for Recovering {
-    fn recall(&self, recalled: Recalled<'_>) {
+    fn replay(&self, recalled: Replayed<'_>) {
         let mut core = self.core.lock().unwrap();
         match (&self.replica, recalled) {
             (Some(replica), _) => replica.lock().unwrap().recall(recalled),
-            (None, Recalled::Summary(summary)) => core.recall_summary(summary),
-            (None, Recalled::Batch(batch)) => core.recall_batch(batch),
-            (None, Recalled::Hole) => core.recall_hole(),
+            (None, Replayed::Summary(summary)) => core.recall_summary(summary),
+            (None, Replayed::Batch(batch)) => core.recall_batch(batch),
+            (None, Replayed::Hole) => core.recall_hole(),
         }
     }
 
@@ -245,7 +245,7 @@ impl LogListener for Recovering {
 
     fn synced_to(&self, _: Offset) {}
     fn failed(&self) {}
-    fn room_changed(&self) {}
+    fn capacity_changed(&self) {}
     fn removed_below(&self, _: Offset) {}
 }
 

@@ -6,7 +6,7 @@ use raft::{
 };
 use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
 
-use crate::{Document, Log, Presence, message, voters::Step};
+use crate::{Availability, Document, Log, message, voters::Step};
 
 const HEARTBEAT_TICKS: usize = 2;
 /// A member stays true to a silent leader for so long, and stands for election before twice that time.
@@ -26,7 +26,7 @@ pub struct Output {
     pub file: Option<Vec<u8>>,
     /// Messages with their receivers. They may be lost, repeated or reordered.
     pub messages: Vec<(u64, Vec<u8>)>,
-    /// The tickets of [`Group::read`] for which the document is new enough now.
+    /// The tickets of [`RaftNode::read`] for which the document is new enough now.
     pub reads: Vec<u64>,
 }
 
@@ -37,16 +37,16 @@ pub enum Halt {
     #[error(
         "the data directory is an older copy: it lacks changes that this broker has confirmed; put the newest one back, or move this one aside, so that the broker joins as a new one"
     )]
-    Forgot,
+    LostEntries,
     /// It does not understand a change or a document.
     #[error(
         "the catalogue has a change that this version does not understand; run the version of the other brokers"
     )]
-    NotUnderstood,
+    UnknownFormat,
 }
 
 /// One member.
-pub struct Group<D: Document> {
+pub struct RaftNode<D: Document> {
     node: RawNode<Log<D>>,
     chance: Xoshiro256PlusPlus,
     election_ticks: usize,
@@ -58,7 +58,7 @@ pub struct Group<D: Document> {
     halt: Option<Halt>,
 }
 
-impl<D: Document> Group<D> {
+impl<D: Document> RaftNode<D> {
     /// Opens a member with what it has kept. Its time-outs follow from `seed`.
     ///
     /// # Panics
@@ -94,7 +94,7 @@ impl<D: Document> Group<D> {
 
     /// Makes this member the only voter, with this document. If it was a member before, the others will follow it and lose what
     /// only they knew. If two do this, the one with the higher `rank` prevails.
-    pub fn found(&mut self, document: D, rank: u16) {
+    pub fn bootstrap(&mut self, document: D, rank: u16) {
         let id = self.node.raft.id;
         *self = Self::open(id, self.log().founded(id, document, rank), self.chance.next_u64());
     }
@@ -134,7 +134,7 @@ impl<D: Document> Group<D> {
         let kind = message.msg_type;
         // A leader names only what this member has answered for. The library would panic.
         if kind == MessageType::MsgHeartbeat && message.commit > raft.raft_log.last_index() {
-            self.halt = Some(Halt::Forgot);
+            self.halt = Some(Halt::LostEntries);
         }
         // A request that was passed on once more would seem to come from this member.
         let is_astray = matches!(kind, MessageType::MsgPropose | MessageType::MsgReadIndex) && !self.leads();
@@ -230,9 +230,12 @@ impl<D: Document> Group<D> {
                 .is_some_and(|peer| peer.recent_active && peer.matched >= log.applied)
         };
         let wanted = document.members();
-        let has_to_go = self.is_retired || wanted.get(&raft.id).is_none_or(|own| *own == Presence::Leaving);
+        let has_to_go = self.is_retired
+            || wanted
+                .get(&raft.id)
+                .is_none_or(|own| *own == Availability::Leaving);
         let can_lead =
-            |id: &u64| *id != raft.id && wanted.get(id) == Some(&Presence::Present) && keeps_up(*id);
+            |id: &u64| *id != raft.id && wanted.get(id) == Some(&Availability::Available) && keeps_up(*id);
         if has_to_go && let Some(successor) = log.voters().iter().copied().filter(can_lead).min() {
             self.node.transfer_leader(successor);
             self.advance();
@@ -248,7 +251,7 @@ impl<D: Document> Group<D> {
             let mut ready = self.node.ready();
             let log = self.node.mut_store();
             if !ready.snapshot().is_empty() && !log.install(ready.snapshot()) {
-                self.halt = Some(Halt::NotUnderstood);
+                self.halt = Some(Halt::UnknownFormat);
                 return;
             }
             log.append(ready.entries());
@@ -288,7 +291,7 @@ impl<D: Document> Group<D> {
             entry.data.is_empty() || document.is_some_and(|document| document.apply(&entry.data))
         };
         if !is_understood {
-            self.halt = Some(Halt::NotUnderstood);
+            self.halt = Some(Halt::UnknownFormat);
         }
         self.node.mut_store().applied = entry.index;
     }

@@ -1,7 +1,7 @@
 //! Keeps one document the same on all brokers of a cluster, with the Raft of raft-rs. An entry is one change, and the document is the
 //! snapshot.
 //!
-//! Nothing here reads a clock, a file or a socket. The caller gives a [`Group`] ticks and messages, and carries out its [`Output`].
+//! Nothing here reads a clock, a file or a socket. The caller gives a [`RaftNode`] ticks and messages, and carries out its [`Output`].
 //! Raft relies on disks that forget nothing; a [`RollbackDetector`] finds those that did.
 
 mod codec;
@@ -14,9 +14,9 @@ mod witness;
 use std::collections::BTreeMap;
 
 pub use codec::FileError;
-pub use group::{Group, Halt, Output};
+pub use group::{Halt, Output, RaftNode};
 pub use log::Log;
-pub use witness::{Distrust, RollbackDetector, SyncCounter};
+pub use witness::{RollbackDetector, SyncCounter, UntrustedDisk};
 
 /// What a group keeps.
 pub trait Document: Clone {
@@ -30,14 +30,14 @@ pub trait Document: Clone {
     fn apply(&mut self, change: &[u8]) -> bool;
 
     /// The ids of those who shall have a copy, none of which is 0. The group follows this by itself.
-    fn members(&self) -> BTreeMap<u64, Presence>;
+    fn members(&self) -> BTreeMap<u64, Availability>;
 }
 
 /// Whether a member can be counted on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Presence {
+pub enum Availability {
     /// It may be given a vote.
-    Present,
+    Available,
     /// It has been silent for long, so another member gets its vote if there is one.
     Silent,
     /// It is about to leave, so it gives up the leadership and its vote.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState};
 
 use crate::{
-    Presence,
+    Availability,
     codec::{Reader, Writer},
 };
 
@@ -22,7 +22,7 @@ impl Step {
     pub(crate) fn next(
         leader: u64,
         now: &ConfState,
-        wanted: &BTreeMap<u64, Presence>,
+        wanted: &BTreeMap<u64, Availability>,
         keeps_up: impl Fn(u64) -> bool,
     ) -> Option<Self> {
         let others = || now.voters.iter().copied().filter(|id| *id != leader);
@@ -42,7 +42,7 @@ impl Step {
         }
         let staying = wanted
             .values()
-            .filter(|presence| **presence != Presence::Leaving)
+            .filter(|presence| **presence != Availability::Leaving)
             .count();
         let size = if staying >= 5 {
             5
@@ -51,9 +51,9 @@ impl Step {
         } else {
             1
         };
-        let spare = || learners().filter(|id| wanted[id] == Presence::Present && keeps_up(*id));
+        let spare = || learners().filter(|id| wanted[id] == Availability::Available && keeps_up(*id));
         let voters = now.voters.len();
-        let is_unfit = |id: &u64| wanted.get(id) != Some(&Presence::Present);
+        let is_unfit = |id: &u64| wanted.get(id) != Some(&Availability::Available);
         let leaves_a_majority = |id: &u64| {
             1 + others().filter(|other| other != id && keeps_up(*other)).count() > (voters - 1) / 2
         };
@@ -117,16 +117,21 @@ mod tests {
 
     /// The voters after all steps, if the members are numbered from 1 on and the first one leads.
     fn settle(voters: u64, members: u64, silent: &[u64]) -> Vec<u64> {
-        settle_with(voters, members, (silent, Presence::Silent), silent)
+        settle_with(voters, members, (silent, Availability::Silent), silent)
     }
 
     /// No step may leave the majority to those that are `down`.
-    fn settle_with(voters: u64, members: u64, (marked, mark): (&[u64], Presence), down: &[u64]) -> Vec<u64> {
+    fn settle_with(
+        voters: u64,
+        members: u64,
+        (marked, mark): (&[u64], Availability),
+        down: &[u64],
+    ) -> Vec<u64> {
         let presence = |id| {
             if marked.contains(&id) {
                 mark
             } else {
-                Presence::Present
+                Availability::Available
             }
         };
         let wanted = (1..=members).map(|id| (id, presence(id))).collect();
@@ -157,8 +162,9 @@ mod tests {
 
     #[test]
     fn leaving_members_give_up_their_votes_as_far_as_a_majority_is_left() {
-        let leave =
-            |voters, members, leaving, down| settle_with(voters, members, (leaving, Presence::Leaving), down);
+        let leave = |voters, members, leaving, down| {
+            settle_with(voters, members, (leaving, Availability::Leaving), down)
+        };
         assert_eq!(leave(5, 5, &[4, 5], &[]), [1, 2, 3]);
         assert_eq!(leave(5, 6, &[2], &[]), [1, 3, 4, 5, 6]);
         assert_eq!(leave(3, 4, &[2], &[]), [1, 3, 4]);

@@ -13,14 +13,14 @@ const MAGIC: &[u8; 8] = b"FELIXWIT";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncCounter {
     /// A random number that was drawn at its start.
-    pub run: u64,
+    pub boot_id: u64,
     /// A number that rises on its disk with each sync.
     pub syncs: u64,
 }
 
 /// Why a peer is not listened to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Distrust {
+pub enum UntrustedDisk {
     /// Its disk has gone back in time.
     #[error(
         "{} {found}, and a peer has seen it at {known}; put the newest one back, or move this one aside, so that the broker joins as a new one",
@@ -36,10 +36,10 @@ pub enum Distrust {
     #[error(
         "another broker with the same id is running; if this data directory is a copy, move it aside, so that the broker joins as a new one"
     )]
-    Twin,
+    Duplicate,
 }
 
-impl Distrust {
+impl UntrustedDisk {
     /// The words with which [`Self::Restored`] begins. Brokers of 0.2.0 know it by them, so they must not change.
     pub const RESTORED: &str = "the data directory is an older copy: it stands at sync";
 }
@@ -56,28 +56,36 @@ impl RollbackDetector {
     /// Judges a peer by the mark with which it has `started`. `living` is the run of that id to which a connection is open.
     ///
     /// # Errors
-    /// See [`Distrust`]; nothing is remembered then.
-    pub fn meet(&mut self, id: u64, started: SyncCounter, living: Option<u64>) -> Result<(), Distrust> {
+    /// See [`UntrustedDisk`]; nothing is remembered then.
+    pub fn check_handshake(
+        &mut self,
+        id: u64,
+        started: SyncCounter,
+        living: Option<u64>,
+    ) -> Result<(), UntrustedDisk> {
         let known = self.peers.entry(id).or_insert(started);
-        if known.run == started.run {
+        if known.boot_id == started.boot_id {
             return Ok(());
         }
         if started.syncs < known.syncs {
-            return Err(Distrust::Restored {
+            return Err(UntrustedDisk::Restored {
                 found: started.syncs,
                 known: known.syncs,
             });
         }
-        if living == Some(known.run) {
-            return Err(Distrust::Twin);
+        if living == Some(known.boot_id) {
+            return Err(UntrustedDisk::Duplicate);
         }
         *known = started;
         Ok(())
     }
 
     /// Notes the mark of a message. Returns false if another run of its sender was met since; the message does not count then.
-    pub fn hear(&mut self, id: u64, mark: SyncCounter) -> bool {
-        let known = self.peers.get_mut(&id).filter(|known| known.run == mark.run);
+    pub fn observe(&mut self, id: u64, mark: SyncCounter) -> bool {
+        let known = self
+            .peers
+            .get_mut(&id)
+            .filter(|known| known.boot_id == mark.boot_id);
         known
             .map(|known| known.syncs = known.syncs.max(mark.syncs))
             .is_some()
@@ -95,7 +103,7 @@ impl RollbackDetector {
         file.numbers(
             self.peers
                 .iter()
-                .flat_map(|(id, mark)| [*id, mark.run, mark.syncs]),
+                .flat_map(|(id, mark)| [*id, mark.boot_id, mark.syncs]),
         );
         file.into_file()
     }
@@ -114,7 +122,7 @@ impl RollbackDetector {
             Some((
                 fields.number()?,
                 SyncCounter {
-                    run: fields.number()?,
+                    boot_id: fields.number()?,
                     syncs: fields.number()?,
                 },
             ))
@@ -132,20 +140,23 @@ mod tests {
 
     #[test]
     fn a_restart_is_told_from_an_older_copy_and_from_a_twin() {
-        let mark = |run, syncs| SyncCounter { run, syncs };
+        let mark = |boot_id, syncs| SyncCounter { boot_id, syncs };
         let mut witness = RollbackDetector::default();
-        assert_eq!(witness.meet(7, mark(1, 10), None), Ok(()));
-        assert!(witness.hear(7, mark(1, 12)) && witness.hear(7, mark(1, 11)));
+        assert_eq!(witness.check_handshake(7, mark(1, 10), None), Ok(()));
+        assert!(witness.observe(7, mark(1, 12)) && witness.observe(7, mark(1, 11)));
         let mut witness = RollbackDetector::decode(&witness.encode()).unwrap();
-        assert_eq!(witness.meet(7, mark(1, 10), Some(1)), Ok(()));
+        assert_eq!(witness.check_handshake(7, mark(1, 10), Some(1)), Ok(()));
         assert_eq!(
-            witness.meet(7, mark(2, 11), None),
-            Err(Distrust::Restored { found: 11, known: 12 })
+            witness.check_handshake(7, mark(2, 11), None),
+            Err(UntrustedDisk::Restored { found: 11, known: 12 })
         );
-        assert_eq!(witness.meet(7, mark(2, 12), Some(1)), Err(Distrust::Twin));
-        assert!(!witness.hear(7, mark(2, 12)));
-        assert_eq!(witness.meet(7, mark(2, 12), None), Ok(()));
-        assert!(!witness.hear(7, mark(1, 13)));
+        assert_eq!(
+            witness.check_handshake(7, mark(2, 12), Some(1)),
+            Err(UntrustedDisk::Duplicate)
+        );
+        assert!(!witness.observe(7, mark(2, 12)));
+        assert_eq!(witness.check_handshake(7, mark(2, 12), None), Ok(()));
+        assert!(!witness.observe(7, mark(1, 13)));
     }
 
     #[test]

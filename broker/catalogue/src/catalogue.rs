@@ -3,11 +3,11 @@
 mod access;
 mod change;
 mod cluster;
-mod copies;
 mod moves;
 mod placement;
 mod planner;
 mod removal;
+mod replicas;
 mod shard;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,9 +19,9 @@ use crate::spec::{SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
 pub use change::Change;
 pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL};
-pub(crate) use copies::MAJORITY;
-pub use copies::{COPIES, ReplicaEntry, Replicas};
 pub use moves::Move;
+pub(crate) use replicas::MAJORITY;
+pub use replicas::{REPLICATION_FACTOR, ReplicaEntry, Replicas};
 pub use shard::{ShardEntry, ShardRef};
 
 /// Most streams that one catalogue holds: the document is rewritten as a whole on each change.
@@ -339,7 +339,7 @@ impl Catalogue {
 
     /// A broker's volume was restored from a backup so many times. That counts as a loss for each shard that it leads or should lead.
     /// `before` gives a shard's losses in the backup, so that a start which is repeated counts nothing twice.
-    pub fn note_restores(&mut self, broker: u64, restores: u32, before: impl Fn(&ShardRef) -> Option<u32>) {
+    pub fn record_restores(&mut self, broker: u64, restores: u32, before: impl Fn(&ShardRef) -> Option<u32>) {
         let mut has_changed = false;
         for (name, entry) in &mut self.streams {
             for number in 0..entry.shards.len() {
@@ -510,7 +510,7 @@ mod tests {
         let mut catalogue = Catalogue::new("c");
         let mut durable = put("orders", "a");
         durable.spec.class = StreamClass::Durable;
-        let life = BTreeSet::from([durable.incarnation.to_owned()]);
+        let incarnation_version = BTreeSet::from([durable.incarnation.to_owned()]);
         catalogue.put_stream(durable).unwrap();
         catalogue.restart_streams(|| "another".into());
         assert_eq!(
@@ -521,8 +521,11 @@ mod tests {
             }]
         );
         catalogue.delete_stream("orders", "a", None).unwrap();
-        assert_eq!((catalogue.deleted(0), catalogue.format), (&life, 2));
-        catalogue.forget_deleted(0, &life);
+        assert_eq!(
+            (catalogue.deleted(0), catalogue.format),
+            (&incarnation_version, 2)
+        );
+        catalogue.forget_deleted(0, &incarnation_version);
         let as_released = r#"{"format":1,"clusterId":"c","version":5,"streams":{}}"#;
         assert_eq!(serde_json::to_string(&catalogue).unwrap(), as_released);
     }
@@ -535,7 +538,7 @@ mod tests {
         catalogue.put_stream(durable).unwrap();
         catalogue.put_stream(put("prices", "a")).unwrap();
         for _ in 0..3 {
-            catalogue.note_restores(0, 2, |_| Some(0));
+            catalogue.record_restores(0, 2, |_| Some(0));
         }
         let losses = |name: &str| catalogue.streams()[name].shards[0].losses;
         assert_eq!(

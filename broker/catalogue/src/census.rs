@@ -7,7 +7,9 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{COPIES, Catalogue, ChangeError, Contact, Replicas, ShardRef, SpecError, catalogue::MAJORITY};
+use crate::{
+    Catalogue, ChangeError, Contact, REPLICATION_FACTOR, Replicas, ShardRef, SpecError, catalogue::MAJORITY,
+};
 
 /// What one copy of a quorum shard says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +30,8 @@ pub struct ReplicaStatus {
     /// The offset at which its log ends.
     pub next_offset: u64,
     /// Its group, if it leads and serves.
-    pub lead: Option<Lead>,
+    #[serde(rename = "lead")]
+    pub leader_status: Option<LeaderStatus>,
     /// The voters that it knows to be committed, if it is a member by its own log. Brokers of 0.2.0 do not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub voters: Option<Voters>,
@@ -47,7 +50,7 @@ pub struct Voters {
 
 /// A group as its leader sees it. The lists hold ids, and only changes of members that are committed count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lead {
+pub struct LeaderStatus {
     /// The voters.
     pub voters: Vec<u64>,
     /// During a joint change, the former voters.
@@ -57,19 +60,20 @@ pub struct Lead {
     /// The members that are alive, can write and have caught up, the leader included.
     pub caught_up: Vec<u64>,
     /// Whether the members are the wanted copies, and all of them have noted that.
-    pub is_settled: bool,
+    #[serde(rename = "is_settled")]
+    pub is_applied: bool,
     /// How many records the slowest member lacks.
     pub lag_records: u64,
 }
 
-impl Lead {
+impl LeaderStatus {
     /// Whether three voters have caught up.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_fully_replicated(&self) -> bool {
         self.voters
             .iter()
             .filter(|id| self.caught_up.contains(id))
             .count()
-            >= COPIES
+            >= REPLICATION_FACTOR
     }
 }
 
@@ -79,18 +83,23 @@ pub struct BrokerStatus {
     /// Whether it has begun to stop.
     pub is_stopping: bool,
     /// Its copies of quorum shards.
-    pub copies: Vec<(ShardRef, ReplicaStatus)>,
+    #[serde(rename = "copies")]
+    pub replicas: Vec<(ShardRef, ReplicaStatus)>,
 }
 
 impl BrokerStatus {
     /// The groups that it leads.
-    pub fn leads(&self) -> impl Iterator<Item = &Lead> {
-        self.copies.iter().filter_map(|(_, report)| report.lead.as_ref())
+    pub fn led_groups(&self) -> impl Iterator<Item = &LeaderStatus> {
+        self.replicas
+            .iter()
+            .filter_map(|(_, report)| report.leader_status.as_ref())
     }
 
     /// How many of them have all their copies.
-    pub fn whole_shards(&self) -> usize {
-        self.leads().filter(|lead| lead.is_whole()).count()
+    pub fn fully_replicated_shards(&self) -> usize {
+        self.led_groups()
+            .filter(|leader_status| leader_status.is_fully_replicated())
+            .count()
     }
 }
 
@@ -109,7 +118,7 @@ impl BrokerStatuses {
         let mut census = Self::default();
         for (broker, statement) in statements {
             census.running.extend((!statement.is_stopping).then_some(broker));
-            for (at, report) in statement.copies {
+            for (at, report) in statement.replicas {
                 census.reports.entry(at).or_default().push((broker, report));
             }
         }
@@ -118,7 +127,7 @@ impl BrokerStatuses {
 
     /// Says what would have no majority that has caught up if a broker stopped: the catalogue with its `voters`, or a quorum shard
     /// of which that broker has a working copy.
-    pub fn objection_to_stop(&self, catalogue: &Catalogue, voters: &[u64], broker: u64) -> Option<String> {
+    pub fn reason_not_to_stop(&self, catalogue: &Catalogue, voters: &[u64], broker: u64) -> Option<String> {
         let stays = |key: u64| key != broker && self.running.contains(&key);
         let objection = |what: &dyn Display, missing: Vec<u64>| {
             let others = catalogue
@@ -143,25 +152,26 @@ impl BrokerStatuses {
             .stored_shards()
             .filter(|(_, shard)| shard.is_held_by(broker))
         {
-            let Some(copies) = &shard.copies else { continue };
+            let Some(replicas) = &shard.replicas else { continue };
             if self
                 .reports(&at)
                 .any(|(key, own)| *key == broker && (own.has_failed || own.is_lost))
             {
                 continue;
             }
-            if self.leads(&at).next().is_none() {
+            if self.led_groups(&at).next().is_none() {
                 return Some(format!(
                     "{at} has no leader; wait for its election, and start the brokers that are down"
                 ));
             }
             // A deposed leader may not know it yet, so all who claim the shard have to agree.
-            for lead in self.leads(&at) {
-                let counts = |id| lead.caught_up.contains(&id) && copies.broker_of(id).is_some_and(stays);
-                if !can_decide(&lead.voters, &lead.outgoing, counts) {
+            for leader_status in self.led_groups(&at) {
+                let counts =
+                    |id| leader_status.caught_up.contains(&id) && replicas.broker_of(id).is_some_and(stays);
+                if !can_decide(&leader_status.voters, &leader_status.outgoing, counts) {
                     return objection(
                         &at,
-                        copies
+                        replicas
                             .all()
                             .filter(|copy| !counts(copy.id))
                             .map(|copy| copy.broker)
@@ -185,20 +195,20 @@ impl BrokerStatuses {
         let mut seeds = BTreeMap::new();
         for (at, shard) in catalogue
             .stored_shards()
-            .filter(|(at, _)| self.leads(at).next().is_none())
+            .filter(|(at, _)| self.led_groups(at).next().is_none())
         {
-            let Some(copies) = &shard.copies else { continue };
+            let Some(replicas) = &shard.replicas else { continue };
             let reports = || self.reports(&at).filter(|(key, _)| shard.is_held_by(*key));
             let is_sound = |id| reports().any(|(_, report)| report.id == id && !report.is_lost);
             let by_catalogue = || {
-                let voters = copies
+                let voters = replicas
                     .wanted
                     .iter()
-                    .filter(|copy| copies.has_voted(**copy) && is_sound(copy.id));
-                voters.count() >= MAJORITY || is_sound(copies.seed)
+                    .filter(|copy| replicas.has_voted(**copy) && is_sound(copy.id));
+                voters.count() >= MAJORITY || is_sound(replicas.seed)
             };
             if self
-                .are_majority(&at, copies, is_sound)
+                .are_majority(&at, replicas, is_sound)
                 .unwrap_or_else(by_catalogue)
             {
                 continue;
@@ -236,13 +246,13 @@ impl BrokerStatuses {
     pub(crate) fn are_majority(
         &self,
         at: &ShardRef,
-        copies: &Replicas,
+        replicas: &Replicas,
         counts: impl Fn(u64) -> bool,
     ) -> Option<bool> {
         let listed = || {
             self.reports(at)
                 .map(|(_, report)| report)
-                .filter(|report| copies.broker_of(report.id).is_some())
+                .filter(|report| replicas.broker_of(report.id).is_some())
         };
         let newest = listed()
             .filter(|report| !report.is_lost)
@@ -258,8 +268,9 @@ impl BrokerStatuses {
         self.reports.get(at).into_iter().flatten()
     }
 
-    fn leads(&self, at: &ShardRef) -> impl Iterator<Item = &Lead> {
-        self.reports(at).filter_map(|(_, report)| report.lead.as_ref())
+    fn led_groups(&self, at: &ShardRef) -> impl Iterator<Item = &LeaderStatus> {
+        self.reports(at)
+            .filter_map(|(_, report)| report.leader_status.as_ref())
     }
 }
 

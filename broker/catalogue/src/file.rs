@@ -67,7 +67,7 @@ pub enum OpenError {
     #[error(
         "{path} belongs to a broker with peers, which cannot run alone; set peer_ca, peer_cert and peer_key"
     )]
-    HandedOver {
+    Clustered {
         /// The file.
         path: PathBuf,
     },
@@ -101,7 +101,7 @@ impl FileStore {
     ///
     /// # Errors
     /// What the system says.
-    pub fn hand_over(directory: &Path) -> io::Result<()> {
+    pub fn mark_clustered(directory: &Path) -> io::Result<()> {
         write_temporary(directory, &serde_json::json!({ "format": CLUSTER_FORMAT }))?;
         put_in_place(directory)
     }
@@ -184,11 +184,11 @@ impl Shared {
         };
         if let Err(error) = synced {
             // After a lack the disk is sound, and the next change replaces whichever file it has.
-            let is_lack = matches!(
+            let is_resource_exhausted = matches!(
                 error.kind(),
                 io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::OutOfMemory
             );
-            *unknown = (!is_lack).then(|| error.to_string());
+            *unknown = (!is_resource_exhausted).then(|| error.to_string());
             return Err(SwapError::Unknown(error.to_string()));
         }
         if next.has_logs() {
@@ -212,7 +212,7 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<Catalogue, OpenError> {
     };
     let form: Form = serde_json::from_slice(bytes).map_err(damaged)?;
     if form.format == CLUSTER_FORMAT {
-        return Err(OpenError::HandedOver {
+        return Err(OpenError::Clustered {
             path: path.to_owned(),
         });
     }

@@ -13,10 +13,11 @@ mod spec;
 mod store;
 
 pub use catalogue::{
-    COPIES, Catalogue, Change, ChangeError, Contact, MAX_BROKERS, Member, Move, PutAuthentication,
-    PutOutcome, PutStream, REPLICATION_LEVEL, ReplicaEntry, Replicas, ShardEntry, ShardRef, StreamEntry,
+    Catalogue, Change, ChangeError, Contact, MAX_BROKERS, Member, Move, PutAuthentication, PutOutcome,
+    PutStream, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, Replicas, ShardEntry, ShardRef,
+    StreamEntry,
 };
-pub use census::{BrokerStatus, BrokerStatuses, Lead, ReplicaStatus, Voters};
+pub use census::{BrokerStatus, BrokerStatuses, LeaderStatus, ReplicaStatus, Voters};
 pub use file::{FileStore, OpenError};
 pub use release::Release;
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};

@@ -22,7 +22,7 @@ pub struct FileDamage {
     /// What has happened to it.
     pub fault: Fault,
     /// What that may have cost.
-    pub cost: Cost,
+    pub possible_loss: PossibleLoss,
 }
 
 /// What has happened to a file.
@@ -40,11 +40,11 @@ pub enum Fault {
 
 /// What damage to a shared file may have cost. Each includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Cost {
+pub enum PossibleLoss {
     /// Nothing.
     Nothing,
     /// The notes of any log, and with them the votes of every replica.
-    Notes,
+    HardStates,
     /// The newest records of any log.
     Records,
 }
@@ -58,10 +58,10 @@ impl fmt::Display for FileDamage {
             Fault::DamagedAt(position) => write!(f, "damaged at byte {position}"),
             Fault::Damaged => f.write_str("damaged"),
         }?;
-        f.write_str(match self.cost {
-            Cost::Nothing => "; nothing is lost, and a start makes the file again",
-            Cost::Notes => "; no record is lost, but a start has every replica on this volume rebuilt from its peers",
-            Cost::Records => {
+        f.write_str(match self.possible_loss {
+            PossibleLoss::Nothing => "; nothing is lost, and a start makes the file again",
+            PossibleLoss::HardStates => "; no record is lost, but a start has every replica on this volume rebuilt from its peers",
+            PossibleLoss::Records => {
                 "; the newest records of any shard may be lost, so a start gives every durable shard a gap, and has every replica on this volume rebuilt from its peers"
             }
         })
@@ -100,9 +100,9 @@ impl<'a> Audit<'a> {
         };
         for name in audit.marked_but_absent() {
             if name == notes::FILE {
-                audit.report(&name, Fault::Missing, Cost::Notes);
+                audit.report(&name, Fault::Missing, PossibleLoss::HardStates);
             } else if FILES.contains(&name.as_str()) || audit.trusts_markers {
-                audit.report(&name, Fault::Missing, Cost::Records);
+                audit.report(&name, Fault::Missing, PossibleLoss::Records);
             }
         }
         Ok(audit)
@@ -135,9 +135,9 @@ impl<'a> Audit<'a> {
         let contents = read(self.machine, &self.root.join(name), self.trusts_markers)?;
         if let Some(fault) = contents.fault {
             let cost = if contents.loses_entries {
-                Cost::Records
+                PossibleLoss::Records
             } else {
-                Cost::Nothing
+                PossibleLoss::Nothing
             };
             self.report(name, fault, cost);
         }
@@ -147,23 +147,23 @@ impl<'a> Audit<'a> {
     pub(crate) fn read_notes(&mut self) -> io::Result<Vec<Numbered>> {
         let notes = notes::read(self.machine, self.root)?;
         if notes.is_none() {
-            self.report(notes::FILE, Fault::Damaged, Cost::Notes);
+            self.report(notes::FILE, Fault::Damaged, PossibleLoss::HardStates);
         }
         Ok(notes.unwrap_or_default())
     }
 
     /// The cost of all damage that was found so far.
-    pub(crate) fn cost(&self) -> Cost {
-        let costs = self.damage.iter().map(|damage| damage.cost);
-        costs.max().unwrap_or(Cost::Nothing)
+    pub(crate) fn cost(&self) -> PossibleLoss {
+        let costs = self.damage.iter().map(|damage| damage.possible_loss);
+        costs.max().unwrap_or(PossibleLoss::Nothing)
     }
 
-    fn report(&mut self, name: &str, fault: Fault, cost: Cost) {
+    fn report(&mut self, name: &str, fault: Fault, cost: PossibleLoss) {
         let was_empty = self.has_stopped && FILES.contains(&name);
         self.damage.push(FileDamage {
             name: name.to_owned(),
             fault,
-            cost: if was_empty { Cost::Nothing } else { cost },
+            possible_loss: if was_empty { PossibleLoss::Nothing } else { cost },
         });
     }
 }

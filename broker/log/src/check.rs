@@ -103,9 +103,9 @@ fn check_log(
         Loaded::Damaged => (StateFile::default(), Some(Finding::DamagedStateFile)),
     };
     let mut findings = Vec::from_iter(finding);
-    let mut mark = state.end.offset.max(note.answered);
-    if note.copy > 0 {
-        folder.answered = Some(note.answered);
+    let mut mark = state.end.offset.max(note.synced_to);
+    if note.replica > 0 {
+        folder.synced_to = Some(note.synced_to);
     } else {
         mark = mark.max(in_journal.synced);
         findings.extend(folder.missing_last(&state).map(Finding::MissingLastSegment));

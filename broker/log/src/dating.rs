@@ -6,8 +6,8 @@ use std::{io, time::Duration};
 use crate::{
     disk::Disk,
     frame::Place,
-    life::start_of_life,
-    machine::{Access, is_lack},
+    life::start_of_offset_epoch,
+    machine::{Access, is_resource_exhausted},
     paths::ShardKey,
     retention::{Age, Moment},
     scanner::Scanner,
@@ -64,11 +64,17 @@ impl Dating<'_> {
                     return Ok(age);
                 }
                 before_leap =
-                    age.filter(|_| before.is_some_and(|next| next.base == start_of_life(next.base)));
+                    age.filter(|_| before.is_some_and(|next| next.base == start_of_offset_epoch(next.base)));
             }
             io::Result::Ok(before_leap)
         };
         // Retention must be able to remove a segment that cannot be read.
-        search().or_else(|error| if is_lack(&error) { Err(error) } else { Ok(None) })
+        search().or_else(|error| {
+            if is_resource_exhausted(&error) {
+                Err(error)
+            } else {
+                Ok(None)
+            }
+        })
     }
 }

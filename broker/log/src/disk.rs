@@ -25,7 +25,7 @@ use crate::{
 
 /// Batches were made safe with one sync.
 #[derive(Clone, Copy, Debug)]
-pub struct Commit {
+pub struct GroupCommit {
     /// The file that was synced.
     pub file: CommitFile,
     /// How many batches there were.
@@ -48,7 +48,7 @@ pub enum CommitFile {
 /// A lack strikes many logs at each tick, so it is logged once in this time.
 const LACK_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-pub(crate) type Observer = Box<dyn Fn(Commit) + Send + Sync>;
+pub(crate) type Observer = Box<dyn Fn(GroupCommit) + Send + Sync>;
 
 pub(crate) struct Disk {
     pub(crate) machine: Arc<dyn Machine>,
@@ -94,10 +94,10 @@ impl Disk {
             .inspect_err(|error| self.make_way(error))
     }
 
-    /// Logs an error that [`crate::is_lack`] holds for, and frees what the next try may need.
+    /// Logs an error that [`crate::is_resource_exhausted`] holds for, and frees what the next try may need.
     pub(crate) fn note_lack(&self, error: &io::Error) {
         self.make_way(error);
-        let (now, mut logged_at) = (self.machine.steady_time(), lock(&self.lack_logged_at));
+        let (now, mut logged_at) = (self.machine.monotonic_time(), lock(&self.lack_logged_at));
         if logged_at.is_none_or(|then| now >= then + LACK_LOG_INTERVAL) {
             *logged_at = Some(now);
             tracing::warn!(%error, "logs lack space, open files or memory, and try again each second");
@@ -143,14 +143,14 @@ impl Disk {
 
     /// Syncs a file to which `batches` were written.
     pub(crate) fn commit(&self, file: &dyn File, kind: CommitFile, batches: &[Framed]) -> io::Result<()> {
-        let began = self.machine.steady_time();
+        let began = self.machine.monotonic_time();
         file.sync()?;
         self.note_progress();
-        (self.observer)(Commit {
+        (self.observer)(GroupCommit {
             file: kind,
             batches: batches.len() as u64,
             bytes: batches.iter().map(|framed| framed.batch.len() as u64).sum(),
-            sync_time: self.machine.steady_time().saturating_sub(began),
+            sync_time: self.machine.monotonic_time().saturating_sub(began),
         });
         Ok(())
     }

@@ -59,7 +59,7 @@ impl Place {
 #[derive(Clone, Debug)]
 pub(crate) struct Framed {
     pub(crate) place: Place,
-    pub(crate) number: u64,
+    pub(crate) index: u64,
     pub(crate) batch: Batch,
 }
 
@@ -70,7 +70,7 @@ impl Framed {
     }
 
     pub(crate) fn frame(&self) -> [u8; FRAME_LEN] {
-        encode(KIND_BATCH, self.place, self.number, self.batch.bytes())
+        encode(KIND_BATCH, self.place, self.index, self.batch.bytes())
     }
 }
 
@@ -79,12 +79,12 @@ pub(crate) fn of_note(note: &[u8]) -> [u8; FRAME_LEN] {
     encode(KIND_NOTE, Place::default(), 0, note)
 }
 
-fn encode(kind: u32, place: Place, number: u64, body: &[u8]) -> [u8; FRAME_LEN] {
+fn encode(kind: u32, place: Place, index: u64, body: &[u8]) -> [u8; FRAME_LEN] {
     let mut frame = [0; FRAME_LEN];
     let mut out = &mut frame[..];
     out.put_u32_le(kind);
     out.put_u32_le(body.len() as u32);
-    out.put_u64_le(number);
+    out.put_u64_le(index);
     let checksum = frame_checksum(place, &frame, body);
     frame[CHECKSUM_AT..].copy_from_slice(&checksum.to_le_bytes());
     frame
@@ -97,7 +97,7 @@ pub(crate) fn decode(place: Place, bytes: &[u8]) -> io::Result<Option<(u64, usiz
         return Ok(None);
     };
     let mut fields = frame;
-    let (kind, length, number) = (
+    let (kind, length, index) = (
         fields.get_u32_le(),
         fields.get_u32_le() as usize,
         fields.get_u64_le(),
@@ -115,7 +115,7 @@ pub(crate) fn decode(place: Place, bytes: &[u8]) -> io::Result<Option<(u64, usiz
         return Err(io::Error::new(io::ErrorKind::Unsupported, message));
     }
     // No log gets this far, and counting on from such a number would overflow.
-    Ok((number <= u64::MAX / 2).then_some((number, length)))
+    Ok((index <= u64::MAX / 2).then_some((index, length)))
 }
 
 /// The place is covered so that a copy of a frame, in a record or after a misdirected write, is not taken for the frame itself.

@@ -21,7 +21,7 @@ use std::{
 use crate::{
     disk::{CommitFile, Disk},
     lock,
-    machine::is_lack,
+    machine::is_resource_exhausted,
     notes::Waiting,
     paths::ShardKey,
     shard_log::{ShardLog, Turn},
@@ -125,7 +125,7 @@ impl Journal {
             Some(mut usable) => match usable.commit(disk, turns, &notes) {
                 Ok(()) => *current = Some(usable),
                 // Nothing may follow entries that are perhaps lost, so the file is emptied first.
-                Err(error) if is_lack(&error) => {
+                Err(error) if is_resource_exhausted(&error) => {
                     lock(&self.full).push(usable.file.path);
                     has_become_full = true;
                 }
@@ -141,10 +141,10 @@ impl Journal {
 fn tell_of_notes(notes: &Waiting, failure: Option<&io::Error>) {
     for (note, log) in notes {
         match failure {
-            None => log.noted(note.serial),
+            None => log.hard_state_synced(note.serial),
             // Nothing waits for the note of a log without replicas.
             Some(_) if !log.is_replicated() => {}
-            Some(error) if is_lack(error) => log.stall(error, Some(*note)),
+            Some(error) if is_resource_exhausted(error) => log.stall(error, Some(*note)),
             Some(error) => log.fail(error),
         }
     }
@@ -193,7 +193,7 @@ impl Current {
                 turn.put_back(&batches[own]);
                 turn.fail(&error);
             }
-            if is_lack(&error) {
+            if is_resource_exhausted(&error) {
                 tell_of_notes(notes, Some(&error));
             } else {
                 let users = self.users.values().filter_map(Weak::upgrade);

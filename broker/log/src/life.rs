@@ -18,7 +18,7 @@ use crate::{
 const OFFSETS_OF_A_LIFE: u64 = 1_000_000_000_000_000;
 
 /// The first offset of the life that `offset` belongs to. It is 0 unless the log was lost before.
-pub const fn start_of_life(offset: Offset) -> Offset {
+pub const fn start_of_offset_epoch(offset: Offset) -> Offset {
     Offset(offset.0 - offset.0 % OFFSETS_OF_A_LIFE)
 }
 
@@ -29,7 +29,7 @@ pub const fn losses_before(offset: Offset) -> u32 {
 
 /// The gap for a reader at `from` whose next batch is at `first`, if a loss lies between the two.
 pub(crate) fn lost_between(from: Offset, first: Offset) -> Option<Gap> {
-    let start = start_of_life(first);
+    let start = start_of_offset_epoch(first);
     (from < start).then_some(Gap {
         from,
         to: Some(start),
@@ -54,7 +54,7 @@ impl Volume {
     }
 
     /// Lets a log that is not open go on behind so many lost lives, unless it has done so. Its records stay. Blocks.
-    pub fn begin_life(&self, key: ShardKey, losses: u32) -> io::Result<()> {
+    pub fn begin_offset_epoch(&self, key: ShardKey, losses: u32) -> io::Result<()> {
         let disk = self.disk();
         let start = OFFSETS_OF_A_LIFE.checked_mul(losses.into()).map(Offset);
         let start =

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use felix_wire::Nanos;
 use rustix::io::Errno;
 
-pub use real::ThisMachine;
+pub use real::RealMachine;
 pub(crate) use watched::Watched;
 
 /// A file system and clocks. A change of a name lasts once its folder is synced.
@@ -41,7 +41,7 @@ pub trait Machine: Debug + Send + Sync {
     /// The time of day, which may jump.
     fn wall_time(&self) -> Nanos;
     /// The time since some moment, which never jumps.
-    fn steady_time(&self) -> Duration;
+    fn monotonic_time(&self) -> Duration;
     /// A number that no client can guess.
     fn random(&self) -> u64;
 }
@@ -55,7 +55,7 @@ pub trait File: Debug + Send + Sync {
     /// Sets space aside for later writes. The length of the file stays.
     fn reserve(&self, position: u64, length: u64) -> io::Result<()>;
     /// Ends the file here, and gives back the space that was reserved behind.
-    fn cut(&self, length: u64) -> io::Result<()>;
+    fn truncate(&self, length: u64) -> io::Result<()>;
     /// Sets the time of the last change.
     fn set_modified(&self, time: Nanos) -> io::Result<()>;
     /// Waits until bytes and length are on the disk.
@@ -110,7 +110,7 @@ pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
 }
 
 /// Whether an operation has failed for lack of space, open files or memory, and may succeed later.
-pub fn is_lack(error: &io::Error) -> bool {
+pub fn is_resource_exhausted(error: &io::Error) -> bool {
     is_out_of_space(error) || is_out_of_files(error) || error.kind() == io::ErrorKind::OutOfMemory
 }
 

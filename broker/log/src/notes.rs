@@ -13,7 +13,7 @@ use bytes::{Buf, BufMut};
 use felix_wire::{Incarnation, Offset, ShardId, Term};
 
 use crate::{
-    audit::Cost,
+    audit::PossibleLoss,
     disk::Disk,
     frame::checksum,
     lock,
@@ -30,17 +30,17 @@ const MAGIC: &[u8] = b"FLXN\x01\0\0\0";
 /// This is enough for a million logs, so no more is read.
 const MAX_BYTES: u64 = 64 << 20;
 
-/// What a copy of a shard has promised to the other copies. A log without replicas uses only `answered`.
+/// What a copy of a shard has promised to the other copies. A log without replicas uses only `synced_to`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The copy that the log belongs to, or 0.
-    pub copy: u64,
+    pub replica: u64,
     /// The highest term that it has heard of.
     pub term: Term,
     /// The copy that it has voted for in this term, or 0.
     pub vote: u64,
     /// The log was safe up to here before the note was taken. Recovery takes what is missing below for damage.
-    pub answered: Offset,
+    pub synced_to: Offset,
     /// The number of a safe batch that is known to be committed.
     pub committed: u64,
 }
@@ -52,8 +52,8 @@ impl HardState {
     const END_LOST: u64 = u64::MAX;
 
     /// Whether the volume has lost notes, so that nobody knows which copy the log belongs to, or what that has promised.
-    pub const fn is_distrusted(&self) -> bool {
-        self.copy == 0 && self.committed == Self::LOST
+    pub const fn is_invalidated(&self) -> bool {
+        self.replica == 0 && self.committed == Self::LOST
     }
 
     /// Whether the log may have acknowledged more than its files show.
@@ -73,20 +73,20 @@ pub(crate) struct Numbered {
 
 impl Numbered {
     pub(crate) const fn is_of_replica(&self) -> bool {
-        self.note.copy > 0
+        self.note.replica > 0
     }
 
     pub(crate) fn encode(&self, out: &mut impl BufMut) {
         out.put_u128_le(self.shard.incarnation.0);
         out.put_u32_le(self.shard.shard.0);
         let HardState {
-            copy,
+            replica,
             term,
             vote,
-            answered,
+            synced_to,
             committed,
         } = self.note;
-        for field in [self.serial, copy, term.0, vote, answered.0, committed] {
+        for field in [self.serial, replica, term.0, vote, synced_to.0, committed] {
             out.put_u64_le(field);
         }
     }
@@ -101,10 +101,10 @@ impl Numbered {
             },
             serial: rest.get_u64_le(),
             note: HardState {
-                copy: rest.get_u64_le(),
+                replica: rest.get_u64_le(),
                 term: Term(rest.get_u64_le()),
                 vote: rest.get_u64_le(),
-                answered: Offset(rest.get_u64_le()),
+                synced_to: Offset(rest.get_u64_le()),
                 committed: rest.get_u64_le(),
             },
         };
@@ -207,15 +207,15 @@ impl Notes {
     }
 
     /// Replaces the notes of all logs, and of `shards`, with ones that tell of a loss. It is not known here which logs have replicas.
-    pub(crate) fn distrust(&self, shards: impl Iterator<Item = ShardKey>, cost: Cost) {
+    pub(crate) fn distrust(&self, shards: impl Iterator<Item = ShardKey>, cost: PossibleLoss) {
         let mut state = lock(&self.state);
         state.serial += 1;
         let known: Vec<ShardKey> = state.safe.keys().copied().collect();
         for shard in shards.chain(known) {
             let last = state.safe.get(&shard).map(|safe| safe.note).unwrap_or_default();
             let note = HardState {
-                copy: 0,
-                vote: if cost == Cost::Records {
+                replica: 0,
+                vote: if cost == PossibleLoss::Records {
                     HardState::END_LOST
                 } else {
                     last.vote

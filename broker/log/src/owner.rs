@@ -5,7 +5,7 @@ use felix_wire::{Batch, Nanos, Offset, Term};
 /// The shard that a log belongs to. It is called from the log's threads, and may use the log meanwhile.
 pub trait LogListener: Send + Sync {
     /// Recovery has found something that the shard has to know again. The oldest comes first.
-    fn recall(&self, recalled: Recalled<'_>);
+    fn replay(&self, replayed: Replayed<'_>);
     /// Recovery is done. The log takes batches from `end` on, and all before is safe.
     fn opened(&self, end: End);
     /// The log is safe up to `offset`.
@@ -13,7 +13,7 @@ pub trait LogListener: Send + Sync {
     /// The log could not be opened, or takes no more batches. Those that were not safe may or may not be stored.
     fn failed(&self);
     /// Whoever was told that room is coming may ask again.
-    fn room_changed(&self);
+    fn capacity_changed(&self);
     /// What the shard has learnt from all batches that are safe. A later recovery gives it back in place of those batches.
     fn summary(&self) -> Vec<u8>;
     /// Whether retention may remove the batches below `offset` now. If not, the log asks again a tick later, unless the disk is
@@ -30,12 +30,12 @@ pub trait LogListener: Send + Sync {
         true
     }
     /// The note with this serial number is safe. It stands for all earlier ones, which may still be reported later.
-    fn noted(&self, _serial: u64) {}
+    fn hard_state_synced(&self, _serial: u64) {}
 }
 
 /// A part of a shard's past.
 #[derive(Clone, Copy, Debug)]
-pub enum Recalled<'a> {
+pub enum Replayed<'a> {
     /// What [`LogListener::summary`] once gave. It stands for all batches before the next one.
     Summary(&'a [u8]),
     /// A batch that is kept.
@@ -50,7 +50,7 @@ pub struct End {
     /// The offset of the next record.
     pub offset: Offset,
     /// The number of the last batch. Batches are numbered from 1.
-    pub number: u64,
+    pub index: u64,
     /// The term of the last batch, or 0 if none is known.
     pub term: Term,
     /// The append time of the last batch, or 0 if none is known.
@@ -58,10 +58,10 @@ pub struct End {
 }
 
 impl End {
-    pub(crate) fn behind(batch: &Batch, number: u64) -> Self {
+    pub(crate) fn behind(batch: &Batch, index: u64) -> Self {
         Self {
             offset: batch.next_offset(),
-            number,
+            index,
             term: batch.stamp().term,
             time: batch.append_time(),
         }
@@ -69,7 +69,7 @@ impl End {
 
     /// Moves over missing batches. Each took an offset at least, so no number is used twice.
     pub(crate) const fn skip_to(&mut self, offset: Offset) {
-        self.number += self.offset.distance_to(offset);
+        self.index += self.offset.distance_to(offset);
         self.offset = offset;
     }
 }

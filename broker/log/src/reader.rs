@@ -10,7 +10,7 @@ use crate::{
     frame::{Framed, Place},
     life::lost_between,
     machine::{Access, if_found},
-    recovery::LEAP,
+    recovery::OFFSET_JUMP,
     scanner::Scanner,
     segments::{Segments, Stretch},
     shard_log::ShardLog,
@@ -37,7 +37,7 @@ pub struct Reader {
     /// Where the last read has ended.
     known: Option<(Offset, Place)>,
     /// The number and the offset of the batch behind the last read by number.
-    next_number: Option<(u64, Offset)>,
+    next_index: Option<(u64, Offset)>,
 }
 
 impl Reader {
@@ -46,7 +46,7 @@ impl Reader {
         Self {
             log,
             known: None,
-            next_number: None,
+            next_index: None,
         }
     }
 
@@ -84,8 +84,9 @@ impl Reader {
             return Ok(Read::Batches(Vec::new()));
         };
         // Most offsets of a leap never had a record. A reader may stand among the first of them.
-        let is_leap =
-            reason == GapReason::Damaged && from.distance_to(to) >= LEAP / 2 && !self.log.is_replicated();
+        let is_leap = reason == GapReason::Damaged
+            && from.distance_to(to) >= OFFSET_JUMP / 2
+            && !self.log.is_replicated();
         Ok(Read::Gap(Gap {
             from,
             to: Some(to),

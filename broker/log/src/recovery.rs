@@ -11,14 +11,14 @@ use crate::{
     disk::{Disk, write_in_place},
     frame::Place,
     machine::{Access, FileInfo, if_found},
-    owner::{LogListener, Recalled},
+    owner::{LogListener, Replayed},
     paths::ShardKey,
     retention::Age,
     scanner::Scanner,
     segments::{Segment, Segments},
     state_file::{Loaded, StateFile},
 };
-pub use leap::LEAP;
+pub use leap::OFFSET_JUMP;
 use leap::{add_segment, leap, replace_first_segment};
 use survey::{Folder, Survey};
 
@@ -44,7 +44,7 @@ pub(crate) fn recover(
                 "the folder {shard} is missing; put it back and restart the broker, or delete the stream"
             )));
         }
-        owner.recall(Recalled::Hole);
+        owner.replay(Replayed::Hole);
         return Ok(Recovered {
             segments: Segments::default(),
             is_saved: true,
@@ -56,8 +56,8 @@ pub(crate) fn recover(
         begin_anew(disk, shard, &mut folder, &mut state)?;
     }
     let note = disk.notes.of(shard);
-    folder.answered = owner.is_replicated().then_some(note.answered);
-    let mut survey = recall(&folder, &state, note.answered, owner, stops)?;
+    folder.synced_to = owner.is_replicated().then_some(note.synced_to);
+    let mut survey = replay(&folder, &state, note.synced_to, owner, stops)?;
     // A log that has never had a segment has lost nothing with the journal.
     let is_end_lost = survey.ends_in_damage()
         || folder.missing_last(&state).is_some()
@@ -67,7 +67,7 @@ pub(crate) fn recover(
     }
     if is_end_lost && !owner.is_replicated() {
         leap(disk, shard, &mut folder, &mut survey)?;
-        owner.recall(Recalled::Hole);
+        owner.replay(Replayed::Hole);
     } else if survey.ends_in_damage() {
         // The damaged bytes stay where they are, and the name of a new segment keeps their offsets from being used again.
         add_segment(disk, shard, &mut folder, survey.end.offset)?;
@@ -152,36 +152,36 @@ fn load_state(disk: &Disk, shard: ShardKey) -> io::Result<StateFile> {
 }
 
 /// Reads what the state file does not stand for, and gives both to the owner.
-fn recall(
+fn replay(
     folder: &Folder<'_>,
     state: &StateFile,
-    noted: Offset,
+    hard_state_synced: Offset,
     owner: &dyn LogListener,
     stops: impl Fn() -> bool,
 ) -> io::Result<Survey> {
-    owner.recall(Recalled::Summary(&state.summary));
+    owner.replay(Replayed::Summary(&state.summary));
     let mut recalled_to = state.end.offset;
     let start = if folder.reaches(state.place) {
         (state.end, state.place)
     } else {
         folder.start_for(recalled_to)
     };
-    let mut survey = folder.survey(start, state.end.offset.max(noted), |framed| {
+    let mut survey = folder.survey(start, state.end.offset.max(hard_state_synced), |framed| {
         if stops() {
             return Err(io::Error::other("the broker stops"));
         }
         let batch = &framed.batch;
         if batch.base_offset() > recalled_to {
-            owner.recall(Recalled::Hole);
+            owner.replay(Replayed::Hole);
         }
         if batch.base_offset() >= recalled_to {
-            owner.recall(Recalled::Batch(batch));
+            owner.replay(Replayed::Batch(batch));
             recalled_to = batch.next_offset();
         }
         Ok(())
     })?;
     if survey.end.offset > recalled_to {
-        owner.recall(Recalled::Hole);
+        owner.replay(Replayed::Hole);
     }
     if survey.end.offset == state.end.offset {
         // The state file knows the last batch even if that is gone.
@@ -206,13 +206,13 @@ fn make_tail_safe(disk: &Disk, shard: ShardKey, survey: &Survey) -> io::Result<(
         place = framed.behind();
         write_in_place(&*file, &[framed])?;
     }
-    file.cut(survey.place.position)?;
+    file.truncate(survey.place.position)?;
     file.sync()
 }
 
 /// Only wall time says how old segments are after a restart. Their batches are read when retention needs to know more.
 fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::Result<Vec<Segment>> {
-    let (wall_now, now) = (disk.machine.wall_time(), disk.machine.steady_time());
+    let (wall_now, now) = (disk.machine.wall_time(), disk.machine.monotonic_time());
     let Some((&(last, last_info), closed)) = found.split_last() else {
         return Ok(Vec::new());
     };

@@ -1,4 +1,4 @@
-//! Repairs a replicated log with the batches of another copy. A [`Hole`] says what it lacks, and a [`Donor`] reads that elsewhere.
+//! Repairs a replicated log with the batches of another copy. A [`Hole`] says what it lacks, and a [`RepairSource`] reads that elsewhere.
 //!
 //! Copies have the same committed batches under the same numbers, but not the same segments. So a batch goes back to the very place
 //! that it had, with a frame made for that place. A repair that a crash tears leaves no more damage than there was.
@@ -9,12 +9,12 @@ mod hole;
 use bytes::{Buf, BufMut, Bytes};
 use felix_wire::{Batch, Offset};
 
-pub use donor::Donor;
+pub use donor::RepairSource;
 pub use hole::Hole;
 
 /// What a copy has at an offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Offer {
+pub enum RepairResponse {
     /// Committed batches in a row, each with its number.
     Batches(Vec<(u64, Batch)>),
     /// It has nothing from there up to this offset.
@@ -23,7 +23,7 @@ pub enum Offer {
     Later,
 }
 
-impl Offer {
+impl RepairResponse {
     /// What no copy at all offers.
     pub const NOTHING: Self = Self::NothingBefore(Offset(u64::MAX));
 
@@ -48,8 +48,8 @@ impl Offer {
             }
             Self::Batches(batches) => {
                 out.put_u8(2);
-                for (number, batch) in batches {
-                    out.put_u64_le(*number);
+                for (index, batch) in batches {
+                    out.put_u64_le(*index);
                     out.put_u32_le(batch.len() as u32);
                     out.put_slice(batch.bytes());
                 }
@@ -66,14 +66,11 @@ impl Offer {
             2 => {
                 let mut batches = Vec::new();
                 while !bytes.is_empty() {
-                    let (number, length) = (
+                    let (index, length) = (
                         bytes.try_get_u64_le().ok()?,
                         bytes.try_get_u32_le().ok()? as usize,
                     );
-                    batches.push((
-                        number,
-                        Batch::check(bytes.split_to(length.min(bytes.len()))).ok()?,
-                    ));
+                    batches.push((index, Batch::check(bytes.split_to(length.min(bytes.len()))).ok()?));
                 }
                 Some(Self::Batches(batches))
             }
@@ -94,14 +91,17 @@ mod tests {
             .unwrap()
             .stamp(&Stamp::default());
         for (name, offer) in [
-            ("later", Offer::Later),
-            ("nothing-before", Offer::NothingBefore(Offset(2))),
-            ("batches", Offer::Batches(vec![(3, batch.clone()), (4, batch)])),
+            ("later", RepairResponse::Later),
+            ("nothing-before", RepairResponse::NothingBefore(Offset(2))),
+            (
+                "batches",
+                RepairResponse::Batches(vec![(3, batch.clone()), (4, batch)]),
+            ),
         ] {
             let path = format!("../../tests/released/0.2.0/peers/repair/{name}.bin");
             let released = std::fs::read(path).unwrap();
             assert_eq!(offer.encode(), released);
-            assert_eq!(Offer::decode(released.into()), Some(offer));
+            assert_eq!(RepairResponse::decode(released.into()), Some(offer));
         }
     }
 }

@@ -29,7 +29,7 @@ impl Moment {
     pub(crate) fn now(machine: &dyn Machine) -> Self {
         Self {
             wall: machine.wall_time(),
-            steady: machine.steady_time(),
+            steady: machine.monotonic_time(),
         }
     }
 

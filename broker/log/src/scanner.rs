@@ -46,7 +46,7 @@ impl Scanner {
     pub(crate) fn next(&mut self) -> io::Result<Option<Framed>> {
         while self.fill(CHECKED_LEN, CHECKED_LEN)? {
             let place = self.place;
-            let Some((number, length)) = frame::decode(place, &self.ahead)? else {
+            let Some((index, length)) = frame::decode(place, &self.ahead)? else {
                 self.search()?;
                 continue;
             };
@@ -58,7 +58,7 @@ impl Scanner {
             let batch = Batch::check(self.ahead.slice(FRAME_LEN..whole));
             self.advance(whole);
             if let Some(batch) = batch.ok().filter(|batch| ShardKey::of(batch) == self.shard) {
-                return Ok(Some(Framed { place, number, batch }));
+                return Ok(Some(Framed { place, index, batch }));
             }
         }
         Ok(None)

@@ -121,7 +121,7 @@ impl Segments {
             if self.hints.len() == MAX_HINTS {
                 self.hints.pop_front();
             }
-            self.hints.push_back((end.offset, place, end.number + 1));
+            self.hints.push_back((end.offset, place, end.index + 1));
         }
         self.bytes += place.position - last.bytes;
         last.bytes = place.position;
@@ -144,11 +144,8 @@ impl Segments {
     }
 
     /// The highest offset that is remembered of a batch with at most this number.
-    pub(crate) fn hint_for(&self, number: u64) -> Option<Offset> {
-        self.hints
-            .iter()
-            .rfind(|hint| hint.2 <= number)
-            .map(|hint| hint.0)
+    pub(crate) fn hint_for(&self, index: u64) -> Option<Offset> {
+        self.hints.iter().rfind(|hint| hint.2 <= index).map(|hint| hint.0)
     }
 
     /// The offsets of the oldest segment, if it is to be removed. The last segment stays: its name says where the log goes on.

@@ -22,10 +22,10 @@ use crate::{
     disk::Disk, frame::Framed, lock, notes::HardState, owner::LogListener, paths::ShardKey, queue::Queue,
     retention::Retention, segments::Segments, state_file::StateFile, volume::keeper::Job, writer::Writer,
 };
-pub use cut::Cut;
 use cut::Pending;
+pub use cut::Truncation;
+pub use inbox::{BatchKind, ReserveError};
 use inbox::{Chores, Inbox};
-pub use inbox::{Need, NoRoom};
 use stall::Stall;
 pub(crate) use turn::Turn;
 use unwritten::Unwritten;
@@ -128,7 +128,7 @@ pub struct Status {
     /// Why it has failed or is unreadable.
     pub failure: Option<String>,
     /// The operation that it tries again, because that has lacked space, open files or memory.
-    pub lack: Option<String>,
+    pub stall_reason: Option<String>,
     /// The offsets that are kept and safe.
     pub offsets: Range<Offset>,
     /// The length of its segments in bytes.
@@ -145,12 +145,12 @@ impl Status {
 }
 
 /// Room for one batch. The log is locked until this is used or dropped.
-pub struct Slot<'a> {
+pub struct AppendPermit<'a> {
     log: &'a Arc<ShardLog>,
     shared: MutexGuard<'a, Shared>,
 }
 
-impl Slot<'_> {
+impl AppendPermit<'_> {
     /// Appends the batch that the room was reserved for. It begins where the one before has ended.
     pub fn append(mut self, batch: Batch) {
         self.shared.inbox.push(batch);
@@ -196,26 +196,34 @@ impl ShardLog {
     }
 
     /// Gives room for a batch of `length` bytes, so that its write cannot fail for want of space.
-    pub fn reserve(self: &Arc<Self>, length: usize, need: Need) -> Result<Slot<'_>, NoRoom> {
+    pub fn reserve(
+        self: &Arc<Self>,
+        length: usize,
+        need: BatchKind,
+    ) -> Result<AppendPermit<'_>, ReserveError> {
         let mut shared = self.shared();
         match shared.state {
-            ShardState::Open if shared.is_sealed => return Err(NoRoom::Coming),
-            ShardState::Open if shared.stall.is_some() => return Err(NoRoom::Full),
+            ShardState::Open if shared.is_sealed => return Err(ReserveError::Pending),
+            ShardState::Open if shared.stall.is_some() => return Err(ReserveError::Full),
             ShardState::Open | ShardState::Full => {}
-            ShardState::Opening => return Err(NoRoom::Coming),
-            ShardState::Failed | ShardState::Unreadable => return Err(NoRoom::Failed),
+            ShardState::Opening => return Err(ReserveError::Pending),
+            ShardState::Failed | ShardState::Unreadable => return Err(ReserveError::Failed),
         }
         if let Err(no_room) = shared.inbox.ask_for_room(length, need) {
             self.ask_for_turn(shared);
             return Err(no_room);
         }
-        Ok(Slot { log: self, shared })
+        Ok(AppendPermit { log: self, shared })
     }
 
     /// Like [`Self::reserve`], for a batch that has its append time already. A copy that catches up gets the batches of many days
     /// at once, and retention could not remove the old ones if they shared a segment with new ones.
-    pub fn reserve_for(self: &Arc<Self>, batch: &Batch, need: Need) -> Result<Slot<'_>, NoRoom> {
-        let Slot { mut shared, .. } = self.reserve(batch.len(), need)?;
+    pub fn reserve_for(
+        self: &Arc<Self>,
+        batch: &Batch,
+        need: BatchKind,
+    ) -> Result<AppendPermit<'_>, ReserveError> {
+        let AppendPermit { mut shared, .. } = self.reserve(batch.len(), need)?;
         let span = |first: Nanos| Duration::from_nanos(batch.append_time().0.saturating_sub(first.0));
         if shared
             .inbox
@@ -225,13 +233,13 @@ impl ShardLog {
             shared.inbox.chores.close_segment = true;
             shared.inbox.chores.reserve = true;
             self.ask_for_turn(shared);
-            return Err(NoRoom::Coming);
+            return Err(ReserveError::Pending);
         }
-        Ok(Slot { log: self, shared })
+        Ok(AppendPermit { log: self, shared })
     }
 
-    /// Has a note of an open log made safe, before or after the batches that wait. Gives its serial number for [`LogListener::noted`].
-    pub fn take_note(self: &Arc<Self>, note: HardState) -> u64 {
+    /// Has a note of an open log made safe, before or after the batches that wait. Gives its serial number for [`LogListener::hard_state_synced`].
+    pub fn save_hard_state(self: &Arc<Self>, note: HardState) -> u64 {
         let (serial, is_first) = self.disk.notes.push(self, note);
         if is_first {
             self.queues.journal.push(None);
@@ -240,7 +248,7 @@ impl ShardLog {
     }
 
     /// The last note that was written. The one that a log is opened with is safe.
-    pub fn note(&self) -> HardState {
+    pub fn hard_state(&self) -> HardState {
         self.disk.notes.of(self.key)
     }
 
@@ -255,10 +263,10 @@ impl ShardLog {
     }
 
     /// For how long the log has been waiting for a thread to finish its commits, reservations and new segments.
-    pub fn turn_time(&self) -> Duration {
+    pub fn write_slot_time(&self) -> Duration {
         let asked_at = self.shared().turn_asked_at;
         asked_at.map_or(Duration::ZERO, |then| {
-            self.disk.machine.steady_time().saturating_sub(then)
+            self.disk.machine.monotonic_time().saturating_sub(then)
         })
     }
 
@@ -291,7 +299,7 @@ impl ShardLog {
         Status {
             state,
             failure: shared.failure.clone(),
-            lack: shared.stall.as_ref().map(|stall| stall.error.to_string()),
+            stall_reason: shared.stall.as_ref().map(|stall| stall.error.to_string()),
             offsets: shared.segments.first_offset()..shared.segments.end().offset,
             bytes: shared.segments.bytes(),
             damaged: shared.segments.damaged().to_vec(),
@@ -338,7 +346,7 @@ impl ShardLog {
         if shared.turn_asked_at.is_some() || !may_work || (bytes == 0 && !has_chores) {
             return;
         }
-        shared.turn_asked_at = Some(self.disk.machine.steady_time());
+        shared.turn_asked_at = Some(self.disk.machine.monotonic_time());
         drop(shared);
         if has_chores || bytes > self.disk.sizes.small_commit {
             self.queues.segments.push(Arc::clone(self));

@@ -68,7 +68,7 @@ impl StateFile {
         let mut out = head(shard);
         for field in [
             self.end.offset.0,
-            self.end.number,
+            self.end.index,
             self.end.term.0,
             self.end.time.0,
         ] {
@@ -91,17 +91,17 @@ impl StateFile {
             return None;
         }
         let rest = &mut covered.strip_prefix(&head(shard)[..])?;
-        let number = |rest: &mut &[u8]| rest.try_get_u64_le().ok();
+        let field = |rest: &mut &[u8]| rest.try_get_u64_le().ok();
         Some(Self {
             end: End {
-                offset: Offset(number(rest)?),
-                number: number(rest)?,
-                term: Term(number(rest)?),
-                time: Nanos(number(rest)?),
+                offset: Offset(field(rest)?),
+                index: field(rest)?,
+                term: Term(field(rest)?),
+                time: Nanos(field(rest)?),
             },
             place: Place::decode(rest)?,
             damaged: (0..rest.try_get_u32_le().ok()?)
-                .map(|_| Some(Offset(number(rest)?)..Offset(number(rest)?)))
+                .map(|_| Some(Offset(field(rest)?)..Offset(field(rest)?)))
                 .collect::<Option<_>>()?,
             summary: rest.to_vec(),
         })
@@ -123,14 +123,14 @@ mod tests {
 
     #[test]
     fn a_state_comes_back_only_whole_and_for_its_own_shard() {
-        let shard = |number| ShardKey {
+        let shard = |shard| ShardKey {
             incarnation: Incarnation(1),
-            shard: ShardId(number),
+            shard: ShardId(shard),
         };
         let state = StateFile {
             end: End {
                 offset: Offset(9),
-                number: 4,
+                index: 4,
                 term: Term(2),
                 time: Nanos(77),
             },

@@ -18,7 +18,7 @@ pub(crate) struct Writer {
     /// Where the next batch goes.
     place: Place,
     /// The number of the last batch.
-    number: u64,
+    index: u64,
     /// Space is reserved up to this position.
     reserved: u64,
     /// Whether a segment has to be begun before anything is written.
@@ -31,7 +31,7 @@ impl Writer {
         Self {
             shard,
             place,
-            number: segments.end().number,
+            index: segments.end().index,
             reserved: place.position,
             needs_segment: segments.last().is_none(),
         }
@@ -48,10 +48,10 @@ impl Writer {
     /// Gives batches their numbers and places.
     pub(crate) fn frame(&mut self, batches: Vec<Batch>) -> Vec<Framed> {
         let frame = |batch| {
-            self.number += 1;
+            self.index += 1;
             let framed = Framed {
                 place: self.place,
-                number: self.number,
+                index: self.index,
                 batch,
             };
             self.place = framed.behind();
@@ -62,7 +62,7 @@ impl Writer {
 
     /// Takes back the numbers and places from this batch on.
     pub(crate) const fn rewind(&mut self, first: &Framed) {
-        (self.place, self.number) = (first.place, first.number - 1);
+        (self.place, self.index) = (first.place, first.index - 1);
     }
 
     /// Writes batches without a sync. Gives the descriptor that a sync has to use to learn of their failure.
@@ -85,7 +85,7 @@ impl Writer {
     /// Closes the segment, all of which is safe, and begins one at `base`. Says whether the disk had space for that.
     pub(crate) fn begin_segment(&mut self, disk: &Disk, base: Offset) -> io::Result<bool> {
         if !self.needs_segment {
-            self.file(disk)?.cut(self.place.position)?;
+            self.file(disk)?.truncate(self.place.position)?;
             disk.close_last_segment(self.shard);
             self.needs_segment = true;
         }

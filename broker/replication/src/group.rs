@@ -73,7 +73,7 @@ impl Group {
         } = local.writes.last_note;
         // A crash may keep a batch and tear the note of its term. Nothing was answered in that term then.
         let term = noted_term.max(outline.end().term);
-        let (commit, limits) = (outline.settled.number, local.commons.limits);
+        let (commit, limits) = (outline.settled.index, local.commons.limits);
         let state = eraftpb::HardState {
             term: term.0,
             vote: if term == noted_term { vote } else { INVALID_ID },
@@ -153,7 +153,7 @@ impl Group {
         let head = &message.head;
         // A leader names only what this copy has answered for. The library would panic.
         self.is_lost |=
-            head.msg_type == MessageType::MsgHeartbeat && head.commit > self.outline().end().number;
+            head.msg_type == MessageType::MsgHeartbeat && head.commit > self.outline().end().index;
         self.has_diverged |= self.is_contradicted_by(&message);
         if self.is_lost || self.has_diverged || !self.hear_follower(&mut message, out) {
             return;

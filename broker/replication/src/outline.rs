@@ -50,7 +50,7 @@ impl Outline {
 
     /// The end behind the last settled batch or a later one.
     pub(crate) fn behind(&self, number: u64) -> Option<End> {
-        if number == self.settled.number {
+        if number == self.settled.index {
             return Some(self.settled);
         }
         self.line(number).map(|(end, _)| *end)
@@ -58,7 +58,7 @@ impl Outline {
 
     fn line(&self, number: u64) -> Option<&(End, Fact)> {
         self.lines
-            .get(number.checked_sub(self.settled.number + 1)? as usize)
+            .get(number.checked_sub(self.settled.index + 1)? as usize)
     }
 
     /// The members that a batch will put in force when it is settled.
@@ -87,7 +87,7 @@ impl Outline {
         let stamp = batch.stamp();
         let end = End {
             offset: batch.next_offset(),
-            number: self.end().number + 1,
+            index: self.end().index + 1,
             term: stamp.term,
             time: stamp.append_time,
         };
@@ -101,7 +101,7 @@ impl Outline {
         // changes behind its own log could be elected by voters that are long gone.
         if Members::in_batch(batch).is_some()
             && let Some(earlier) =
-                (self.settled.number..=self.end().number).rfind(|number| self.change_at(*number).is_some())
+                (self.settled.index..=self.end().index).rfind(|number| self.change_at(*number).is_some())
         {
             self.settle(earlier);
         }
@@ -112,18 +112,18 @@ impl Outline {
     /// Settles the batches up to a number, and gives each change of members among them.
     pub(crate) fn settle(&mut self, last: u64) -> Vec<(Members, Members)> {
         let mut changes = Vec::new();
-        while self.settled.number < last {
-            let change = self.change_at(self.settled.number + 1);
+        while self.settled.index < last {
+            let change = self.change_at(self.settled.index + 1);
             let Some((end, fact)) = self.lines.pop_front() else {
                 break;
             };
-            if end.number > self.known_to {
+            if end.index > self.known_to {
                 self.tables.learn(&fact);
-                self.known_to = end.number;
+                self.known_to = end.index;
             }
             if let Some(new) = change {
                 changes.push((std::mem::replace(&mut self.members, new.clone()), new));
-                self.members_at = end.number;
+                self.members_at = end.index;
             }
             self.settled = end;
         }
@@ -133,11 +133,11 @@ impl Outline {
     /// Takes all for settled, and goes on from `end` whatever is missing before it.
     pub(crate) fn leap_to(&mut self, end: End) {
         self.settle(u64::MAX);
-        (self.settled, self.known_to) = (end, end.number);
+        (self.settled, self.known_to) = (end, end.index);
     }
 
     pub(crate) fn cut(&mut self, last: u64) {
-        self.lines.truncate((last - self.settled.number) as usize);
+        self.lines.truncate((last - self.settled.index) as usize);
     }
 
     /// Gives back the memory of a burst.
@@ -148,7 +148,7 @@ impl Outline {
     /// The summary for a state file, as it will be when the batches below `offset` are settled.
     pub(crate) fn summary(&self, offset: Offset) -> Vec<u8> {
         let mut then = self.clone();
-        then.settle(self.settled.number + self.lines.partition_point(|(end, _)| end.offset <= offset) as u64);
+        then.settle(self.settled.index + self.lines.partition_point(|(end, _)| end.offset <= offset) as u64);
         then.encode()
     }
 
@@ -171,7 +171,7 @@ impl Outline {
             mut out,
             End {
                 offset,
-                number,
+                index: number,
                 term,
                 time,
             },
@@ -208,7 +208,7 @@ impl Outline {
         Some(Self {
             settled: End {
                 offset: Offset(field()?),
-                number: field()?,
+                index: field()?,
                 term: Term(field()?),
                 time: Nanos(field()?),
             },

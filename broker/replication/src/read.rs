@@ -47,9 +47,9 @@ impl LogRead {
 
     /// Reads the batches of one message. Blocks.
     pub fn run(mut self) -> FinishedRead {
-        let found = match self.reader.read_numbered(self.number, self.bytes) {
+        let found = match self.reader.read_from_index(self.number, self.bytes) {
             Ok(Ok(batches)) if !batches.is_empty() => Found::Batches(batches),
-            Ok(Err(end)) if end.number >= self.number => {
+            Ok(Err(end)) if end.index >= self.number => {
                 let is_beyond_repair = self
                     .log
                     .lost_until(Offset(end.offset.0.saturating_sub(1)))

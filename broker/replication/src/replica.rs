@@ -268,8 +268,8 @@ impl fmt::Debug for Replica {
             "{:?} of {}, settled to {} of {}: {:?}",
             local.placement.id,
             local.key,
-            outline.settled.number,
-            outline.end().number,
+            outline.settled.index,
+            outline.end().index,
             self.status()
         )
     }

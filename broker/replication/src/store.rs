@@ -34,7 +34,7 @@ impl Store {
     }
 
     pub(crate) fn first_recent(&self) -> u64 {
-        self.outline.end().number + 1 - self.recent.len() as u64
+        self.outline.end().index + 1 - self.recent.len() as u64
     }
 
     pub(crate) fn batch(&self, number: u64) -> Option<&Batch> {
@@ -142,7 +142,7 @@ impl Storage for Store {
     }
 
     fn last_index(&self) -> raft::Result<u64> {
-        Ok(self.outline.end().number)
+        Ok(self.outline.end().index)
     }
 
     /// The library never asks. Only a read of the log shows that batches are gone, and the group sends the snapshot itself.

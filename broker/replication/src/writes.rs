@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use felix_log::{Cut, HardState, Need, NoRoom, ShardLog, ShardState};
+use felix_log::{BatchKind, HardState, ReserveError, ShardLog, ShardState, Truncation};
 use felix_wire::{Batch, Offset};
 
 use crate::{ReplicationBudget, status::Fitness};
@@ -22,7 +22,7 @@ pub(crate) enum Write {
     /// It may reach the disk before or after its neighbours.
     HardState(HardState),
     /// It begins after all earlier writes are safe, and ends before any later one begins.
-    Cut(Cut),
+    Truncation(Truncation),
     /// Later writes begin after all earlier ones are safe.
     Barrier,
 }
@@ -91,7 +91,10 @@ impl Writes {
     /// Whether the log may have batches that the outline has given up.
     pub(crate) fn cuts(&self) -> bool {
         matches!(self.under_way.front(), Some(Sign::Opened(_)))
-            || self.waiting.iter().any(|write| matches!(write, Write::Cut(_)))
+            || self
+                .waiting
+                .iter()
+                .any(|write| matches!(write, Write::Truncation(_)))
     }
 
     pub(crate) fn push(&mut self, write: Write) {
@@ -117,7 +120,7 @@ impl Writes {
     /// The log was recovered. Says whether it ends where it should.
     pub(crate) fn opened(&mut self, end: Offset) -> bool {
         if self.safe == 0 {
-            self.safe_note = self.log.note();
+            self.safe_note = self.log.hard_state();
             self.last_note = self.safe_note;
         }
         (self.synced, self.safe) = (end, self.safe + 1);
@@ -141,13 +144,13 @@ impl Writes {
             match write {
                 Write::Append(batch) => {
                     let need = if batch.is_control() {
-                        Need::Control
+                        BatchKind::Control
                     } else {
-                        Need::Records
+                        BatchKind::Records
                     };
                     let room = match self.log.reserve_for(batch, need) {
                         // Its publisher can no longer be refused, and all later answers wait for it.
-                        Err(NoRoom::Full) => self.log.reserve_for(batch, Need::Taken),
+                        Err(ReserveError::Full) => self.log.reserve_for(batch, BatchKind::Replicated),
                         room => room,
                     };
                     let Ok(slot) = room else {
@@ -158,14 +161,14 @@ impl Writes {
                 }
                 Write::HardState(note) => self
                     .under_way
-                    .push_back(Sign::Noted(self.log.take_note(*note), *note)),
-                Write::Cut(_) | Write::Barrier if !self.under_way.is_empty() => return,
+                    .push_back(Sign::Noted(self.log.save_hard_state(*note), *note)),
+                Write::Truncation(_) | Write::Barrier if !self.under_way.is_empty() => return,
                 Write::Barrier => self.safe += 1,
-                Write::Cut(cut) => {
-                    self.log.cut(cut.clone());
+                Write::Truncation(cut) => {
+                    self.log.truncate(cut.clone());
                     self.under_way.push_back(Sign::Opened(match cut {
-                        Cut::From(offset) => Some(*offset),
-                        Cut::All(..) | Cut::Skip(..) => None,
+                        Truncation::From(offset) => Some(*offset),
+                        Truncation::All(..) | Truncation::Skip(..) => None,
                     }));
                 }
             }
@@ -206,7 +209,7 @@ impl Writes {
             // Only a sync can show that it works again.
             self.push(Write::HardState(self.last_note));
         }
-        let is_held_up = self.waited >= HANG_TICKS || self.log.turn_time() >= HANG_TIME;
+        let is_held_up = self.waited >= HANG_TICKS || self.log.write_slot_time() >= HANG_TIME;
         volume_hangs
             || self.committing.1 >= HANG_TICKS
             || (is_held_up && self.log.longest_operation() >= HANG_TIME)

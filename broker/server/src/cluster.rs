@@ -114,7 +114,7 @@ impl Cluster {
     ) -> Result<Self, StartError> {
         let key = protocol::key_of(&contact.id);
         let started = SyncCounter {
-            run: rand::random_range(1..=u64::MAX),
+            boot_id: rand::random_range(1..=u64::MAX),
             syncs: kept.log.syncs() + kept.witness.own_syncs,
         };
         let peers = Arc::new(Peers::new(kept.witness.clone(), started.syncs));
@@ -126,7 +126,13 @@ impl Cluster {
             prepared_at_start: kept.prepared,
             had_marks_at_start: kept.has_marks,
             is_trusted: AtomicBool::new(false),
-            keeper: Keeper::start((key, started.run), kept, disk.clone(), Arc::clone(&peers), logs)?,
+            keeper: Keeper::start(
+                (key, started.boot_id),
+                kept,
+                disk.clone(),
+                Arc::clone(&peers),
+                logs,
+            )?,
             key,
             contact,
             peers,
@@ -196,7 +202,7 @@ impl Cluster {
             refusal.standing
         } else if self.has_begun.load(Relaxed) {
             Standing::Serving
-        } else if self.catalogue().founding() == 0 {
+        } else if self.catalogue().bootstrap_id() == 0 {
             Standing::Waiting
         } else {
             Standing::Starting
@@ -245,7 +251,7 @@ impl Cluster {
         if !self.join.is_empty() {
             time::sleep_until(self.started_at + LOOK_AROUND).await;
         }
-        if self.catalogue().founding() != 0 {
+        if self.catalogue().bootstrap_id() != 0 {
             return Ok(());
         }
         if let Some(name) = self.peers.holder_of_a_catalogue() {
@@ -280,9 +286,9 @@ impl Cluster {
         let catalogue = self.catalogue();
         Greeting {
             contact: self.contact.clone(),
-            run: self.started.run,
+            run: self.started.boot_id,
             syncs_at_start: self.started.syncs,
-            founding: catalogue.founding(),
+            founding: catalogue.bootstrap_id(),
             has_catalogue: catalogue.version() > 1,
             level: self.level,
         }

@@ -1,11 +1,11 @@
 //! A leader that retires has a successor before any time has passed.
 
-use felix_catalogue_raft::{Group, Log, Presence};
+use felix_catalogue_raft::{Availability, Log, RaftNode};
 
 use crate::ledger::Ledger;
 
 /// Each member has its place in the list, counted from 1, as its id.
-fn exchange(groups: &mut [Group<Ledger>; 3]) {
+fn exchange(groups: &mut [RaftNode<Ledger>; 3]) {
     for from in (1..=3).cycle().take(60) {
         for (to, bytes) in groups[from - 1].take_output().unwrap().messages {
             groups[to as usize - 1].receive(from as u64, &bytes);
@@ -15,17 +15,17 @@ fn exchange(groups: &mut [Group<Ledger>; 3]) {
 
 #[test]
 fn a_retired_leader_hands_over_at_once() {
-    let mut groups = [1, 2, 3].map(|id| Group::open(id, Log::empty(), id));
-    groups[0].found(
-        Ledger::default().next(0, [1, 2, 3].map(|id| (id, Presence::Present)).into()),
+    let mut groups = [1, 2, 3].map(|id| RaftNode::open(id, Log::empty(), id));
+    groups[0].bootstrap(
+        Ledger::default().next(0, [1, 2, 3].map(|id| (id, Availability::Available)).into()),
         0,
     );
     for _ in 0..10 {
         groups[0].tick();
         exchange(&mut groups);
     }
-    assert_eq!(groups.each_ref().map(Group::leader), [Some(1); 3]);
+    assert_eq!(groups.each_ref().map(RaftNode::leader), [Some(1); 3]);
     groups[0].retire();
     exchange(&mut groups);
-    assert_eq!(groups.each_ref().map(Group::leader), [Some(2); 3]);
+    assert_eq!(groups.each_ref().map(RaftNode::leader), [Some(2); 3]);
 }

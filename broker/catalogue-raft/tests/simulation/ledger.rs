@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use felix_catalogue_raft::{Document, Presence};
+use felix_catalogue_raft::{Availability, Document};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ledger {
     pub(crate) version: u64,
     hash: u64,
-    pub(crate) members: BTreeMap<u64, Presence>,
+    pub(crate) members: BTreeMap<u64, Availability>,
 }
 
 impl Ledger {
     /// The next version. Its bytes are also the change that leads to it.
-    pub(crate) fn next(&self, salt: u64, members: BTreeMap<u64, Presence>) -> Self {
+    pub(crate) fn next(&self, salt: u64, members: BTreeMap<u64, Availability>) -> Self {
         Self {
             version: self.version + 1,
             hash: self.hash.rotate_left(7) ^ salt,
@@ -40,7 +40,11 @@ impl Document for Ledger {
         let member = |number: u64| {
             (
                 number / 3,
-                [Presence::Present, Presence::Silent, Presence::Leaving][number as usize % 3],
+                [
+                    Availability::Available,
+                    Availability::Silent,
+                    Availability::Leaving,
+                ][number as usize % 3],
             )
         };
         Some(Self {
@@ -58,7 +62,7 @@ impl Document for Ledger {
         true
     }
 
-    fn members(&self) -> BTreeMap<u64, Presence> {
+    fn members(&self) -> BTreeMap<u64, Availability> {
         self.members.clone()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use felix_catalogue_raft::{Document, Group, Log, Presence, RollbackDetector, SyncCounter};
+use felix_catalogue_raft::{Availability, Document, Log, RaftNode, RollbackDetector, SyncCounter};
 use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use crate::ledger::Ledger;
@@ -26,8 +26,8 @@ pub(crate) enum Break {
 #[derive(Default)]
 struct Broker {
     /// `None` while it is down.
-    group: Option<Group<Ledger>>,
-    run: u64,
+    group: Option<RaftNode<Ledger>>,
+    boot_id: u64,
     file: Option<Vec<u8>>,
     backup: Option<Vec<u8>>,
 }
@@ -67,7 +67,10 @@ impl World {
         (0..3 + seed % 4).for_each(|_| world.add_broker());
         world.start(1);
         world.drive(1, |group| {
-            group.found(Ledger::default().next(0, [(1, Presence::Present)].into()), 0)
+            group.bootstrap(
+                Ledger::default().next(0, [(1, Availability::Available)].into()),
+                0,
+            )
         });
         for _ in 0..STORMS {
             world.is_stormy = true;
@@ -108,7 +111,7 @@ impl World {
     fn round(&mut self) {
         for id in Vec::from_iter(self.brokers.keys().copied()) {
             self.disturb(id);
-            self.drive(id, Group::tick);
+            self.drive(id, RaftNode::tick);
             if self.one_in(8) {
                 self.propose(id);
             }
@@ -188,13 +191,13 @@ impl World {
             .file
             .as_ref()
             .map_or_else(Log::empty, |file| Log::decode(file).unwrap());
-        let run = self.chance.next_u64();
+        let boot_id = self.chance.next_u64();
         let is_trusted = self
             .witness
-            .meet(
+            .check_handshake(
                 id,
                 SyncCounter {
-                    run,
+                    boot_id,
                     syncs: log.syncs(),
                 },
                 None,
@@ -205,7 +208,7 @@ impl World {
             return false;
         }
         let broker = self.broker(id);
-        (broker.run, broker.group) = (run, Some(Group::open(id, log, run)));
+        (broker.boot_id, broker.group) = (boot_id, Some(RaftNode::open(id, log, boot_id)));
         true
     }
 
@@ -222,9 +225,9 @@ impl World {
         let mut members = self.all_present();
         for known in ledger.members.keys() {
             if self.mishap(12) || (self.is_stormy && !members.contains_key(known)) {
-                members.insert(*known, Presence::Silent);
+                members.insert(*known, Availability::Silent);
             } else if self.mishap(12) {
-                members.insert(*known, Presence::Leaving);
+                members.insert(*known, Availability::Leaving);
             }
         }
         let change = ledger.next(self.chance.next_u64(), members).encode();
@@ -247,10 +250,10 @@ impl World {
     }
 
     /// Gives a broker an input and carries out what follows, unless the power fails during the write.
-    fn drive(&mut self, id: u64, input: impl FnOnce(&mut Group<Ledger>)) {
+    fn drive(&mut self, id: u64, input: impl FnOnce(&mut RaftNode<Ledger>)) {
         let Some(Broker {
             group: Some(group),
-            run,
+            boot_id,
             ..
         }) = self.brokers.get_mut(&id)
         else {
@@ -259,7 +262,7 @@ impl World {
         input(group);
         let output = group.take_output().unwrap();
         let mark = SyncCounter {
-            run: *run,
+            boot_id: *boot_id,
             syncs: group.log().syncs(),
         };
         let messages = output.messages.into_iter().map(|(to, bytes)| (id, to, bytes));
@@ -280,7 +283,7 @@ impl World {
             self.broker(id).file = Some(file);
         }
         if messages.len() > 0 {
-            self.witness.hear(id, mark);
+            self.witness.observe(id, mark);
         }
         self.under_way.extend(messages);
         self.show(id, &output.reads);
@@ -309,8 +312,11 @@ impl World {
         );
     }
 
-    fn all_present(&self) -> BTreeMap<u64, Presence> {
-        self.brokers.keys().map(|id| (*id, Presence::Present)).collect()
+    fn all_present(&self) -> BTreeMap<u64, Availability> {
+        self.brokers
+            .keys()
+            .map(|id| (*id, Availability::Available))
+            .collect()
     }
 
     fn newest(&self) -> u64 {

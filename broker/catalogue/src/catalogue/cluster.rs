@@ -52,7 +52,8 @@ pub struct Member {
     /// Who and where it is.
     pub contact: Contact,
     /// The random number of the process that may serve its shards; 0 before its first start.
-    pub run: u64,
+    #[serde(rename = "run")]
+    pub boot_id: u64,
     /// Whether it has been silent for so long that its memory shards went to others.
     pub silent: bool,
     /// The incarnations of deleted streams whose logs it has yet to remove.
@@ -67,7 +68,7 @@ pub struct Member {
 
 impl Catalogue {
     /// The random number that was drawn when the cluster was founded; 0 for a broker without peers.
-    pub fn founding(&self) -> u64 {
+    pub fn bootstrap_id(&self) -> u64 {
         self.cluster.as_ref().map_or(0, |cluster| cluster.founding)
     }
 
@@ -105,7 +106,7 @@ impl Catalogue {
     }
 
     /// Turns the catalogue of a broker without peers into that of a cluster, in which this broker has all shards.
-    pub fn found(&mut self, founding: u64, broker: u64, contact: Contact) {
+    pub fn bootstrap(&mut self, founding: u64, broker: u64, contact: Contact) {
         let founder = Member {
             contact,
             deleted: std::mem::take(&mut self.deleted),
@@ -130,9 +131,9 @@ impl Catalogue {
         for (_, shard) in self.shards_mut().filter(|(class, _)| class.has_logs()) {
             // The move may have been finished, so the folder of its target stays.
             shard.moving = None;
-            match &mut shard.copies {
+            match &mut shard.replicas {
                 // The group may have followed a change that is lost, and has to be steered back.
-                Some(copies) => copies.changed = version,
+                Some(replicas) => replicas.changed = version,
                 None => shard.term = shard.term.saturating_add(TERM_LEAP),
             }
         }
@@ -141,7 +142,7 @@ impl Catalogue {
             .iter_mut()
             .flat_map(|cluster| cluster.members.values_mut())
         {
-            member.run = 0;
+            member.boot_id = 0;
         }
     }
 
@@ -149,7 +150,7 @@ impl Catalogue {
     ///
     /// # Errors
     /// It is older than the cluster.
-    pub fn check_joiner(&self, level: u32) -> Result<(), SpecError> {
+    pub fn check_can_join(&self, level: u32) -> Result<(), SpecError> {
         let message = "the broker is older than the cluster; run the version of the other brokers".to_owned();
         (level >= self.level()).then_some(()).ok_or(SpecError {
             field: "join",
@@ -193,15 +194,15 @@ impl Catalogue {
     }
 
     /// Notes that a broker runs. If it is a new process, its memory shards begin a new life and its durable ones a new term.
-    pub fn note_running(&mut self, broker: u64, run: u64, contact: &Contact) {
+    pub fn record_running(&mut self, broker: u64, boot_id: u64, contact: &Contact) {
         let Some(member) = self
             .member_mut(broker)
-            .filter(|member| member.run != run || member.silent)
+            .filter(|member| member.boot_id != boot_id || member.silent)
         else {
             return;
         };
-        let has_restarted = member.run != run;
-        (member.run, member.silent, member.contact) = (run, false, contact.clone());
+        let has_restarted = member.boot_id != boot_id;
+        (member.boot_id, member.silent, member.contact) = (boot_id, false, contact.clone());
         self.cancel_moves_of(broker);
         self.version += 1;
         let version = self.version;
@@ -211,25 +212,25 @@ impl Catalogue {
         {
             match class {
                 StreamClass::Durable => shard.term += 1,
-                StreamClass::Memory => shard.life = version,
+                StreamClass::Memory => shard.incarnation_version = version,
                 StreamClass::Quorum => {}
             }
         }
     }
 
     /// Notes that these runs of these brokers have fallen silent. Their memory shards begin a new life on other brokers.
-    pub fn note_silent(&mut self, runs: &[(u64, u64)]) {
-        let mut is_news = false;
-        for (broker, run) in runs {
+    pub fn record_silent(&mut self, runs: &[(u64, u64)]) {
+        let mut is_new_status = false;
+        for (broker, boot_id) in runs {
             if let Some(member) = self
                 .member_mut(*broker)
-                .filter(|member| member.run == *run && !member.silent)
+                .filter(|member| member.boot_id == *boot_id && !member.silent)
             {
-                (member.silent, is_news) = (true, true);
+                (member.silent, is_new_status) = (true, true);
                 self.cancel_moves_of(*broker);
             }
         }
-        if is_news {
+        if is_new_status {
             self.version += 1;
             self.place_shards();
         }

@@ -28,7 +28,7 @@ impl Catalogue {
     /// Begins to move a durable shard, or a wanted copy of a quorum shard.
     pub(super) fn begin_move(&mut self, at: &ShardRef, from: u64, to: u64) {
         self.change_shard(at, |shard, version| {
-            if shard.copies.is_none() {
+            if shard.replicas.is_none() {
                 shard.moving = Some(Move {
                     to,
                     since: version,
@@ -43,7 +43,7 @@ impl Catalogue {
                     },
                     version,
                 )?;
-                shard.copies.as_mut()?.leaving.push(former);
+                shard.replicas.as_mut()?.leaving.push(former);
             }
             Some(())
         });
@@ -53,14 +53,14 @@ impl Catalogue {
     pub(super) fn turn_back(&mut self, at: &ShardRef, target: u64, takers: &[u64]) {
         self.change_shard(at, |shard, version| {
             let staying = *shard
-                .copies
+                .replicas
                 .as_ref()?
                 .leaving
                 .iter()
                 .find(|copy| takers.contains(&copy.broker))?;
             // The new copy may vote already, so it goes on until the group has settled.
             let new = shard.replace_copy(target, staying, version)?;
-            shard.copies.as_mut()?.leaving.push(new);
+            shard.replicas.as_mut()?.leaving.push(new);
             Some(())
         });
     }

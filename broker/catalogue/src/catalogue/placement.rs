@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{COPIES, Catalogue, Member, REPLICATION_LEVEL, Replicas, ShardEntry};
+use super::{Catalogue, Member, REPLICATION_FACTOR, REPLICATION_LEVEL, Replicas, ShardEntry};
 use crate::{SpecError, StreamClass};
 
 /// How many of something each broker has.
@@ -18,11 +18,11 @@ impl Tally {
     }
 
     /// Counts copies where they will be when all moves are over.
-    pub(super) fn copies<'a>(shards: impl IntoIterator<Item = &'a ShardEntry>) -> Self {
+    pub(super) fn replicas<'a>(shards: impl IntoIterator<Item = &'a ShardEntry>) -> Self {
         let mut tally = Self::default();
         for shard in shards {
-            match &shard.copies {
-                Some(copies) => copies.wanted.iter().for_each(|copy| tally.add(copy.broker, 1)),
+            match &shard.replicas {
+                Some(replicas) => replicas.wanted.iter().for_each(|copy| tally.add(copy.broker, 1)),
                 None => tally.add(shard.moving.map_or(shard.broker, |moving| moving.to), 1),
             }
         }
@@ -41,7 +41,7 @@ impl Tally {
 impl Member {
     /// Whether it runs and stays.
     pub(super) const fn takes_shards(&self) -> bool {
-        !self.silent && !self.draining && self.run != 0
+        !self.silent && !self.draining && self.boot_id != 0
     }
 }
 
@@ -64,13 +64,13 @@ impl Catalogue {
         let Some(cluster) = &self.cluster else { return };
         let mut of_all = Tally::leaders(self.streams.values().flat_map(|entry| &entry.shards));
         for class in [StreamClass::Durable, StreamClass::Memory] {
-            let mut of_class = Tally::copies(self.shards_of(class));
+            let mut of_class = Tally::replicas(self.shards_of(class));
             for entry in self
                 .streams
                 .values_mut()
                 .filter(|entry| entry.spec.class == class)
             {
-                let mut of_stream = Tally::copies(&entry.shards);
+                let mut of_stream = Tally::replicas(&entry.shards);
                 for shard in &mut entry.shards {
                     let former = cluster.members.get(&shard.broker);
                     if former.is_some_and(|member| !member.silent || class.has_logs()) {
@@ -80,7 +80,7 @@ impl Catalogue {
                     let best = cluster.members.iter().min_by_key(|(key, member)| {
                         (
                             member.silent,
-                            member.run == 0,
+                            member.boot_id == 0,
                             away.contains(key),
                             member.draining,
                             tallies.each_ref().map(|tally| tally.of(**key)),
@@ -89,7 +89,7 @@ impl Catalogue {
                     let Some((&broker, _)) = best else { return };
                     tallies.into_iter().for_each(|tally| tally.add(broker, 1));
                     if shard.broker != 0 {
-                        shard.life = self.version;
+                        shard.incarnation_version = self.version;
                     }
                     (shard.broker, shard.placed) = (broker, self.version);
                 }
@@ -110,10 +110,11 @@ impl Catalogue {
             Tally::leaders(self.shards_of(StreamClass::Quorum)),
         );
         for shard in shards {
-            let mut chosen: [u64; COPIES] = std::array::from_fn(|_| brokers.next().unwrap_or_default());
+            let mut chosen: [u64; REPLICATION_FACTOR] =
+                std::array::from_fn(|_| brokers.next().unwrap_or_default());
             chosen.sort_by_key(|key| (of_stream.of(*key), of_class.of(*key)));
             (shard.broker, shard.placed) = (chosen[0], version);
-            shard.copies = Some(Replicas::founded(chosen, version));
+            shard.replicas = Some(Replicas::founded(chosen, version));
             of_stream.add(shard.broker, 1);
             of_class.add(shard.broker, 1);
         }
@@ -133,22 +134,22 @@ impl Catalogue {
             .iter()
             .filter(|(_, member)| !member.draining)
             .collect();
-        if staying.len() < COPIES {
+        if staying.len() < REPLICATION_FACTOR {
             let count = staying.len().max(1);
             return refuse(format!(
-                "is quorum, which needs {COPIES} brokers, and the cluster has {count}; add brokers, or use the class durable"
+                "is quorum, which needs {REPLICATION_FACTOR} brokers, and the cluster has {count}; add brokers, or use the class durable"
             ));
         }
         if self.level() < REPLICATION_LEVEL {
             return refuse("is quorum, which not all brokers are known to support; upgrade the older ones, and start those that are down".to_owned());
         }
-        let copies = Tally::copies(self.shards_of(StreamClass::Quorum));
+        let replicas = Tally::replicas(self.shards_of(StreamClass::Quorum));
         let runs = |key: &u64, member: &Member| member.takes_shards() && !away.contains(key);
-        staying.sort_by_key(|(key, member)| (!runs(key, member), member.silent, copies.of(**key)));
+        staying.sort_by_key(|(key, member)| (!runs(key, member), member.silent, replicas.of(**key)));
         let running = staying.partition_point(|(key, member)| runs(key, member));
         Ok(staying
             .iter()
-            .take(running.max(COPIES))
+            .take(running.max(REPLICATION_FACTOR))
             .map(|(key, _)| **key)
             .collect())
     }

@@ -26,12 +26,12 @@ struct Brokers<'a> {
 impl Catalogue {
     /// Takes the next step. `up` are the brokers that have been serving for a while.
     pub fn plan_moves(&mut self, up: &BTreeSet<u64>) {
-        self.plan_moves_sparing(up, &BTreeSet::new());
+        self.plan_moves_avoiding(up, &BTreeSet::new());
     }
 
     /// Like [`Self::plan_moves`]. The `full` brokers give back their new copies of quorum shards, and get others only if a drain
     /// has no other target.
-    pub fn plan_moves_sparing(&mut self, up: &BTreeSet<u64>, full: &BTreeSet<u64>) {
+    pub fn plan_moves_avoiding(&mut self, up: &BTreeSet<u64>, full: &BTreeSet<u64>) {
         if self.level() < REPLICATION_LEVEL {
             return;
         }
@@ -86,7 +86,7 @@ impl Catalogue {
             .collect();
         let moving = self.stored_shards().filter(|(_, shard)| shard.is_moving());
         let moving: Vec<_> = moving.map(|(at, shard)| (at, shard.clone())).collect();
-        let mut tally = Tally::copies(self.shards_of(StreamClass::Quorum));
+        let mut tally = Tally::replicas(self.shards_of(StreamClass::Quorum));
         let with_space = brokers.takers.iter().filter(|key| !brokers.full.contains(key));
         let with_space: Vec<u64> = with_space.copied().collect();
         for (at, shard) in moving {
@@ -95,16 +95,16 @@ impl Catalogue {
             {
                 self.cancel_move(&at, moving.since);
             }
-            let Some(copies) = shard.copies.filter(|copies| copies.seed == 0) else {
+            let Some(replicas) = shard.replicas.filter(|replicas| replicas.seed == 0) else {
                 continue;
             };
             let is_astray = |copy: &&ReplicaEntry| {
-                !copies.has_voted(**copy)
+                !replicas.has_voted(**copy)
                     && (silent.contains(&copy.broker)
                         || brokers.draining.contains(&copy.broker)
                         || brokers.full.contains(&copy.broker))
             };
-            for copy in copies.wanted.iter().filter(is_astray) {
+            for copy in replicas.wanted.iter().filter(is_astray) {
                 match self.choose_taker(&at, &with_space, &mut tally) {
                     Some(to) => self.begin_move(&at, copy.broker, to),
                     None => self.turn_back(&at, copy.broker, &brokers.takers),
@@ -126,7 +126,7 @@ impl Catalogue {
 
     /// A shard, the broker that gives its copy, and the one that takes it.
     fn next_move(&self, class: StreamClass, brokers: &Brokers<'_>) -> Option<(ShardRef, u64, u64)> {
-        let tally = Tally::copies(self.shards_of(class));
+        let tally = Tally::replicas(self.shards_of(class));
         let mut takers = brokers.takers.clone();
         let is_full = |key: &u64| class == StreamClass::Quorum && brokers.full.contains(key);
         takers.sort_by_key(|key| (is_full(key), tally.of(*key)));
@@ -149,7 +149,7 @@ impl Catalogue {
     fn shard_to_move(&self, class: StreamClass, from: u64, to: u64, up: &BTreeSet<u64>) -> Option<ShardRef> {
         let can_move = |shard: &ShardEntry| {
             // The other two copies of a quorum shard can do without the one that leaves.
-            let is_there = |key| up.contains(&key) || (key == from && shard.copies.is_some());
+            let is_there = |key| up.contains(&key) || (key == from && shard.replicas.is_some());
             !shard.is_moving() && shard.is_held_by(from) && shard.holders().all(is_there)
         };
         let streams = self.streams.iter().filter(|(_, entry)| entry.spec.class == class);
@@ -160,7 +160,7 @@ impl Catalogue {
             Some((name, entry, number))
         });
         let (name, entry, number) = candidates.min_by_key(|(_, entry, _)| {
-            let tally = Tally::copies(&entry.shards);
+            let tally = Tally::replicas(&entry.shards);
             Reverse(tally.of(from) - tally.of(to))
         })?;
         Some(ShardRef::new(name, entry, number))

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    COPIES, Catalogue, ChangeError, Member, REPLICATION_LEVEL, ReplicaEntry, ShardEntry, ShardRef,
-    copies::MAJORITY, placement::Tally,
+    Catalogue, ChangeError, Member, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, ShardEntry,
+    ShardRef, placement::Tally, replicas::MAJORITY,
 };
 use crate::{BrokerStatuses, SpecError, StreamClass};
 
@@ -34,10 +34,10 @@ impl Catalogue {
             .iter()
             .filter(|(key, other)| **key != broker && other.takes_shards())
             .count();
-        if draining && staying < COPIES {
+        if draining && staying < REPLICATION_FACTOR {
             let name = &member.contact.name;
             return Err(refusal(format!(
-                "without broker {name} the cluster would have {staying} running brokers, and the catalogue and quorum streams need {COPIES}; add a broker, or start those that are down"
+                "without broker {name} the cluster would have {staying} running brokers, and the catalogue and quorum streams need {REPLICATION_FACTOR}; add a broker, or start those that are down"
             )));
         }
         if let Some(member) = self.member_mut(broker) {
@@ -97,17 +97,17 @@ impl Catalogue {
         self.check_silent(broker)?;
         let is_up = |key| self.members().get(&key).is_some_and(|member| !member.silent);
         let needs_it = |(at, shard): &(ShardRef, &ShardEntry)| {
-            let copies = shard.copies.as_ref().filter(|_| shard.is_held_by(broker));
-            copies.is_some_and(|copies| {
+            let replicas = shard.replicas.as_ref().filter(|_| shard.is_held_by(broker));
+            replicas.is_some_and(|replicas| {
                 let by_catalogue = || {
-                    let voters = copies
+                    let voters = replicas
                         .all()
-                        .filter(|copy| copies.has_voted(*copy) && is_up(copy.broker));
+                        .filter(|copy| replicas.has_voted(*copy) && is_up(copy.broker));
                     voters.count() >= MAJORITY
                 };
-                let is_there = |id| copies.broker_of(id).is_some_and(is_up);
+                let is_there = |id| replicas.broker_of(id).is_some_and(is_up);
                 !census
-                    .are_majority(at, copies, is_there)
+                    .are_majority(at, replicas, is_there)
                     .unwrap_or_else(by_catalogue)
             })
         };
@@ -151,13 +151,13 @@ impl Catalogue {
             .filter(|(_, member)| member.takes_shards())
             .map(|(key, _)| *key)
             .collect();
-        let [mut copies, mut durable] =
-            [StreamClass::Quorum, StreamClass::Durable].map(|class| Tally::copies(self.shards_of(class)));
+        let [mut replicas, mut durable] =
+            [StreamClass::Quorum, StreamClass::Durable].map(|class| Tally::replicas(self.shards_of(class)));
         let held = self.stored_shards().filter(|(_, shard)| shard.is_held_by(lost));
         for (at, shard) in held.map(|(at, shard)| (at, shard.clone())).collect::<Vec<_>>() {
             self.check_level()?;
-            let replaced = if shard.copies.is_some() {
-                self.replace_copy_on(&at, lost, &takers, &mut copies)
+            let replaced = if shard.replicas.is_some() {
+                self.replace_copy_on(&at, lost, &takers, &mut replicas)
             } else {
                 self.begin_anew(&at, &takers, &mut durable)
             };
@@ -168,15 +168,19 @@ impl Catalogue {
     }
 
     fn replace_copy_on(&mut self, at: &ShardRef, lost: u64, takers: &[u64], tally: &mut Tally) -> Option<()> {
-        let copies = self.shard(at)?.copies.as_ref()?;
-        if copies.leaving.iter().any(|copy| copy.broker == lost) {
+        let replicas = self.shard(at)?.replicas.as_ref()?;
+        if replicas.leaving.iter().any(|copy| copy.broker == lost) {
             return self.change_shard(at, |shard, _| {
-                shard.copies.as_mut()?.leaving.retain(|copy| copy.broker != lost);
+                shard
+                    .replicas
+                    .as_mut()?
+                    .leaving
+                    .retain(|copy| copy.broker != lost);
                 Some(())
             });
         }
         // A copy that was about to leave has the records already.
-        let staying = copies
+        let staying = replicas
             .leaving
             .iter()
             .copied()
@@ -204,20 +208,20 @@ impl Catalogue {
 
     /// All copies get new ids, so that nothing of the former group counts any more.
     fn reseed(&mut self, at: &ShardRef, seed: Option<u64>) {
-        self.version += COPIES as u64;
+        self.version += REPLICATION_FACTOR as u64;
         self.change_shard(at, |shard, version| {
-            let copies = shard.copies.as_mut()?;
+            let replicas = shard.replicas.as_mut()?;
             shard.broker = seed
-                .filter(|seed| copies.on(*seed).is_some())
+                .filter(|seed| replicas.on(*seed).is_some())
                 .unwrap_or(shard.broker);
-            if copies.wanted.iter().all(|copy| copy.broker != shard.broker) {
-                copies.wanted[0].broker = shard.broker;
+            if replicas.wanted.iter().all(|copy| copy.broker != shard.broker) {
+                replicas.wanted[0].broker = shard.broker;
             }
-            copies.leaving.clear();
-            for (back, copy) in (0..).zip(&mut copies.wanted) {
+            replicas.leaving.clear();
+            for (back, copy) in (0..).zip(&mut replicas.wanted) {
                 copy.id = version - back;
             }
-            (copies.seed, copies.changed) = (copies.on(shard.broker)?.id, version);
+            (replicas.seed, replicas.changed) = (replicas.on(shard.broker)?.id, version);
             shard.losses += 1;
             Some(())
         });

@@ -17,14 +17,14 @@ pub struct ShardEntry {
     #[serde(default, skip_serializing_if = "is_default")]
     pub placed: u64,
     /// The version with which its present life began; 0 for the first. Its incarnation is that of the stream XOR this number.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub life: u64,
+    #[serde(rename = "life", default, skip_serializing_if = "is_default")]
+    pub incarnation_version: u64,
     /// How often it has gone on without records that were lost with volumes. Its offsets leap each time.
     #[serde(default, skip_serializing_if = "is_default")]
     pub losses: u32,
     /// The copies of a quorum shard.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub copies: Option<Replicas>,
+    #[serde(rename = "copies", default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<Replicas>,
     /// Where a durable shard is going.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Move>,
@@ -35,25 +35,29 @@ impl ShardEntry {
         term: 1,
         broker: 0,
         placed: 0,
-        life: 0,
+        incarnation_version: 0,
         losses: 0,
-        copies: None,
+        replicas: None,
         moving: None,
     };
 
     /// If a broker has a copy, the version of the catalogue that has asked for its folder.
     pub fn placed_on(&self, broker: u64) -> Option<u64> {
-        match &self.copies {
-            Some(copies) => copies.on(broker).map(|copy| copy.id.max(self.placed)),
+        match &self.replicas {
+            Some(replicas) => replicas.on(broker).map(|copy| copy.id.max(self.placed)),
             None => (self.broker == broker).then_some(self.placed),
         }
     }
 
     /// The brokers that have a copy or are getting one.
     pub fn holders(&self) -> impl Iterator<Item = u64> {
-        let only = self.copies.is_none().then_some(self.broker);
-        let copies = self.copies.iter().flat_map(Replicas::all).map(|copy| copy.broker);
-        copies.chain(only).chain(self.moving.map(|moving| moving.to))
+        let only = self.replicas.is_none().then_some(self.broker);
+        let replicas = self
+            .replicas
+            .iter()
+            .flat_map(Replicas::all)
+            .map(|copy| copy.broker);
+        replicas.chain(only).chain(self.moving.map(|moving| moving.to))
     }
 
     /// Whether a broker is one of the [`Self::holders`].
@@ -63,7 +67,11 @@ impl ShardEntry {
 
     /// Whether a copy is being moved or replaced.
     pub fn is_moving(&self) -> bool {
-        self.moving.is_some() || self.copies.as_ref().is_some_and(|copies| !copies.is_settled())
+        self.moving.is_some()
+            || self
+                .replicas
+                .as_ref()
+                .is_some_and(|replicas| !replicas.is_applied())
     }
 }
 

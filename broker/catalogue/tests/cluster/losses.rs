@@ -33,21 +33,21 @@ fn a_new_broker_takes_the_place_of_a_lost_one_and_nothing_else_moves() {
 #[test]
 fn a_copy_stays_if_the_target_of_its_move_is_lost() {
     let (mut world, at) = World::with_one_shard();
-    let before = world.copies(&at).wanted;
+    let before = world.replicas(&at).wanted;
     world.start(4);
     world.0.set_draining(3, true).unwrap();
     world.plan();
     world.silence(4);
     world.give_up(4).unwrap();
-    assert_eq!(world.copies(&at).wanted, before);
+    assert_eq!(world.replicas(&at).wanted, before);
 }
 
 #[test]
 fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
     let (mut world, at) = World::with_one_shard();
-    let census = |copies: &[(u64, u64, u64)]| {
-        BrokerStatuses::new(copies.iter().map(|&(broker, id, last_term)| {
-            let copies = vec![(
+    let census = |replicas: &[(u64, u64, u64)]| {
+        BrokerStatuses::new(replicas.iter().map(|&(broker, id, last_term)| {
+            let replicas = vec![(
                 at.clone(),
                 ReplicaStatus {
                     id,
@@ -60,7 +60,7 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
             (
                 broker,
                 BrokerStatus {
-                    copies,
+                    replicas,
                     ..BrokerStatus::default()
                 },
             )
@@ -74,7 +74,7 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
             .unwrap()
             .is_empty()
     );
-    world.0.note_report(
+    world.0.record_replica_status(
         &at,
         &ReplicaStatus {
             id: 2,
@@ -89,11 +89,11 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
         .seeds(&world.0, &[1])
         .unwrap();
     world.0.recover_shards(&[1], &seeds).unwrap();
-    let copies = world.copies(&at);
-    assert_eq!(copies.broker_of(copies.seed), Some(2));
-    assert!(copies.all().all(|copy| copy.id > newest));
+    let replicas = world.replicas(&at);
+    assert_eq!(replicas.broker_of(replicas.seed), Some(2));
+    assert!(replicas.all().all(|copy| copy.id > newest));
     assert!(
-        census(&[(2, copies.seed, 90)])
+        census(&[(2, replicas.seed, 90)])
             .seeds(&world.0, &[1])
             .unwrap()
             .is_empty()
@@ -102,19 +102,19 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
 
 /// What the brokers that are up say of their copies, given the voters that each of them knows.
 fn census_of(world: &World, at: &ShardRef, knows: impl Fn(u64) -> Voters) -> BrokerStatuses {
-    let copies = world.copies(at);
+    let replicas = world.replicas(at);
     BrokerStatuses::new(world.up().into_iter().map(|broker| {
-        let report = copies.on(broker).map(|copy| ReplicaStatus {
+        let report = replicas.on(broker).map(|copy| ReplicaStatus {
             id: copy.id,
             next_offset: knows(broker).since,
             voters: Some(knows(broker)),
             ..ReplicaStatus::default()
         });
-        let copies = report.map(|report| (at.clone(), report)).into_iter().collect();
+        let replicas = report.map(|report| (at.clone(), report)).into_iter().collect();
         (
             broker,
             BrokerStatus {
-                copies,
+                replicas,
                 ..BrokerStatus::default()
             },
         )
@@ -132,8 +132,8 @@ fn two_lost_volumes_are_judged_by_the_voters_at_each_step_of_a_move() {
             world.0.set_draining(3, true).unwrap();
             world.plan();
             world.0.set_draining(3, false).unwrap();
-            let copies = world.copies(&at);
-            let ids = |brokers: &[u64]| brokers.iter().map(|key| copies.on(*key).unwrap().id).collect();
+            let replicas = world.replicas(&at);
+            let ids = |brokers: &[u64]| brokers.iter().map(|key| replicas.on(*key).unwrap().id).collect();
             let knows = |broker| {
                 // The copy that leaves hears nothing of the last step.
                 let step = if broker == 3 { step.min(1) } else { step };
@@ -169,11 +169,11 @@ fn a_recovered_shard_that_loses_its_majority_before_it_has_settled_is_recovered_
         .0
         .recover_shards(&[], &[(at.clone(), Some(1))].into())
         .unwrap();
-    let copies = world.copies(&at);
+    let replicas = world.replicas(&at);
     (2..=3).for_each(|broker| world.silence(broker));
     for (current, has_stopped) in [
-        (vec![copies.seed], false),
-        (copies.all().map(|copy| copy.id).collect(), true),
+        (vec![replicas.seed], false),
+        (replicas.all().map(|copy| copy.id).collect(), true),
     ] {
         let census = census_of(&world, &at, |_| Voters {
             current: current.clone(),

@@ -8,7 +8,7 @@ use felix_catalogue::{
 };
 use proptest::{collection::vec, prelude::*, sample::select};
 
-use crate::world::{World, assert_refused, settled};
+use crate::world::{World, applied_status, assert_refused};
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
@@ -60,10 +60,10 @@ fn happen(world: &mut World, event: Event) {
         Event::LoseCopies(key) => {
             for (at, shard) in world.shards() {
                 let id = shard
-                    .copies
-                    .and_then(|copies| copies.on(key))
+                    .replicas
+                    .and_then(|replicas| replicas.on(key))
                     .map_or(0, |copy| copy.id);
-                world.0.note_report(
+                world.0.record_replica_status(
                     &at,
                     &ReplicaStatus {
                         id,
@@ -101,16 +101,16 @@ fn check(before: &Catalogue, after: &Catalogue) {
                 .holders()
                 .all(|key| shard.is_held_by(key) || after.has_removed(key) || is_dropped(key))
         );
-        if let (Some(former), Some(copies)) = (&former.copies, &shard.copies) {
-            assert!(copies.wanted.iter().any(|copy| copy.broker == shard.broker));
+        if let (Some(former), Some(replicas)) = (&former.replicas, &shard.replicas) {
+            assert!(replicas.wanted.iter().any(|copy| copy.broker == shard.broker));
             assert!(
-                copies
+                replicas
                     .all()
                     .all(|copy| former.on(copy.broker) == Some(copy) || copy.id > before.version()),
                 "an id comes again"
             );
             assert!(
-                copies.is_settled()
+                replicas.is_applied()
                     || former
                         .all()
                         .all(|copy| shard.is_held_by(copy.broker) || after.has_removed(copy.broker))
@@ -188,10 +188,10 @@ fn a_move_goes_elsewhere_if_its_target_dies_and_a_late_report_settles_nothing() 
     world.start(5);
     world.0.set_draining(3, true).unwrap();
     world.plan();
-    let late = settled(&world.copies(&at));
+    let late = applied_status(&world.replicas(&at));
     world.silence(4);
     world.plan();
-    world.0.note_report(&at, &late);
+    world.0.record_replica_status(&at, &late);
     assert!(!world.0.is_emptied(3));
     world.come_to_rest();
     assert_eq!(Vec::from_iter(world.0.shard(&at).unwrap().holders()), [1, 2, 5]);
@@ -225,8 +225,8 @@ fn nothing_new_is_written_while_a_broker_is_older() {
     for field in ["level", "copies", "moving", "losses", "dropped", "draining"] {
         assert!(!document.contains(field), "{field}");
     }
-    world.0.check_joiner(1).unwrap();
-    assert!(World::new(3).0.check_joiner(1).is_err());
+    world.0.check_can_join(1).unwrap();
+    assert!(World::new(3).0.check_can_join(1).is_err());
     assert_refused(
         World::new(2).put(Quorum, 1),
         "needs 3 brokers, and the cluster has 2",
@@ -271,7 +271,7 @@ fn a_full_target_gives_its_new_copies_back_and_gets_no_others() {
     world.plan();
     assert_eq!(world.0.moving_shards(), 3);
     for _ in 0..3 {
-        world.0.plan_moves_sparing(&world.up(), &[4].into());
+        world.0.plan_moves_avoiding(&world.up(), &[4].into());
         world.finish();
         world.remove_folders();
         assert_eq!(world.held(Quorum), [4, 4, 4, 0]);
@@ -287,8 +287,8 @@ fn a_drain_waits_for_a_full_target_only_if_it_has_no_other() {
         (4..=brokers).for_each(|broker| world.start(broker));
         world.0.set_draining(3, true).unwrap();
         for _ in 0..2 {
-            world.0.plan_moves_sparing(&world.up(), &[4].into());
-            assert_eq!(world.copies(&at).wanted.map(|copy| copy.broker), [1, 2, target]);
+            world.0.plan_moves_avoiding(&world.up(), &[4].into());
+            assert_eq!(world.replicas(&at).wanted.map(|copy| copy.broker), [1, 2, target]);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Which brokers may stop.
 
-use felix_catalogue::{BrokerStatus, BrokerStatuses, Lead, ReplicaStatus};
+use felix_catalogue::{BrokerStatus, BrokerStatuses, LeaderStatus, ReplicaStatus};
 
 use crate::world::World;
 
@@ -12,23 +12,23 @@ fn may_stop(group: Option<[&[u64]; 3]>, catalogue_voters: &[u64], stopping: u64)
     world.start(5);
     world.0.set_draining(3, true).unwrap();
     world.plan();
-    let lead = group.map(|lists| {
+    let leader_status = group.map(|lists| {
         let [voters, outgoing, caught_up] = lists.map(|keys| {
             keys.iter()
-                .map(|key| world.copies(&at).on(*key).unwrap().id)
+                .map(|key| world.replicas(&at).on(*key).unwrap().id)
                 .collect()
         });
-        Lead {
+        LeaderStatus {
             voters,
             outgoing,
             caught_up,
-            ..Lead::default()
+            ..LeaderStatus::default()
         }
     });
-    let mut copies = vec![(
+    let mut replicas = vec![(
         at,
         ReplicaStatus {
-            lead,
+            leader_status,
             ..ReplicaStatus::default()
         },
     )];
@@ -37,14 +37,14 @@ fn may_stop(group: Option<[&[u64]; 3]>, catalogue_voters: &[u64], stopping: u64)
             key,
             BrokerStatus {
                 is_stopping: key == stopping,
-                copies: std::mem::take(&mut copies),
+                replicas: std::mem::take(&mut replicas),
             },
         )
     }));
     (1..=5)
         .filter(|key| {
             census
-                .objection_to_stop(&world.0, catalogue_voters, *key)
+                .reason_not_to_stop(&world.0, catalogue_voters, *key)
                 .is_none()
         })
         .collect()
@@ -78,7 +78,7 @@ fn a_broker_that_stops_counts_neither_for_shards_nor_for_the_catalogue() {
 fn a_failed_copy_does_not_hold_up_the_restart_that_cures_it() {
     let (world, at) = World::with_one_shard();
     let census = BrokerStatuses::new((1..=3).map(|key| {
-        let copies = vec![(
+        let replicas = vec![(
             at.clone(),
             ReplicaStatus {
                 has_failed: key < 3,
@@ -88,13 +88,13 @@ fn a_failed_copy_does_not_hold_up_the_restart_that_cures_it() {
         (
             key,
             BrokerStatus {
-                copies,
+                replicas,
                 ..BrokerStatus::default()
             },
         )
     }));
     assert_eq!(
-        [1, 2, 3].map(|key| census.objection_to_stop(&world.0, OLD, key).is_none()),
+        [1, 2, 3].map(|key| census.reason_not_to_stop(&world.0, OLD, key).is_none()),
         [true, true, false]
     );
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use felix_catalogue::{
-    BrokerStatuses, Catalogue, ChangeError, Contact, Lead, PutStream, ReplicaStatus, Replicas, ShardEntry,
-    ShardRef, StreamClass, StreamSpec,
+    BrokerStatuses, Catalogue, ChangeError, Contact, LeaderStatus, PutStream, ReplicaStatus, Replicas,
+    ShardEntry, ShardRef, StreamClass, StreamSpec,
 };
 
 pub(crate) struct World(pub(crate) Catalogue);
@@ -18,16 +18,16 @@ fn contact(broker: u64) -> Contact {
 }
 
 /// What the leader says when its group has arrived.
-pub(crate) fn settled(copies: &Replicas) -> ReplicaStatus {
-    let voters = copies.wanted.map(|copy| copy.id).to_vec();
+pub(crate) fn applied_status(replicas: &Replicas) -> ReplicaStatus {
+    let voters = replicas.wanted.map(|copy| copy.id).to_vec();
     ReplicaStatus {
         id: voters[0],
-        changed: copies.changed,
-        lead: Some(Lead {
+        changed: replicas.changed,
+        leader_status: Some(LeaderStatus {
             caught_up: voters.clone(),
             voters,
-            is_settled: true,
-            ..Lead::default()
+            is_applied: true,
+            ..LeaderStatus::default()
         }),
         ..ReplicaStatus::default()
     }
@@ -36,7 +36,7 @@ pub(crate) fn settled(copies: &Replicas) -> ReplicaStatus {
 impl World {
     pub(crate) fn of_level_one(brokers: u64) -> Self {
         let mut world = Self(Catalogue::new("c"));
-        world.0.found(7, 1, contact(1));
+        world.0.bootstrap(7, 1, contact(1));
         (1..=brokers).for_each(|broker| world.start(broker));
         world
     }
@@ -57,12 +57,12 @@ impl World {
 
     pub(crate) fn start(&mut self, broker: u64) {
         if self.0.admit(broker, &contact(broker)).is_ok() {
-            self.0.note_running(broker, 1, &contact(broker));
+            self.0.record_running(broker, 1, &contact(broker));
         }
     }
 
     pub(crate) fn silence(&mut self, broker: u64) {
-        self.0.note_silent(&[(broker, 1)]);
+        self.0.record_silent(&[(broker, 1)]);
     }
 
     /// Gives a volume up while no copy says anything.
@@ -108,8 +108,8 @@ impl World {
             .collect()
     }
 
-    pub(crate) fn copies(&self, at: &ShardRef) -> Replicas {
-        self.0.shard(at).unwrap().copies.clone().unwrap()
+    pub(crate) fn replicas(&self, at: &ShardRef) -> Replicas {
+        self.0.shard(at).unwrap().replicas.clone().unwrap()
     }
 
     pub(crate) fn up(&self) -> BTreeSet<u64> {
@@ -137,11 +137,11 @@ impl World {
                 self.0.seal_move(&at, moving.since);
                 assert!(self.0.finish_move(&at, moving.since, shard.term));
             }
-            if let Some(copies) = shard
-                .copies
-                .filter(|copies| copies.wanted.iter().all(|copy| up.contains(&copy.broker)))
+            if let Some(replicas) = shard
+                .replicas
+                .filter(|replicas| replicas.wanted.iter().all(|copy| up.contains(&copy.broker)))
             {
-                self.0.note_report(&at, &settled(&copies));
+                self.0.record_replica_status(&at, &applied_status(&replicas));
             }
         }
     }

@@ -139,8 +139,8 @@ fn decode_entry(file: &Bytes, mut rest: &[u8]) -> io::Result<Option<Framed>> {
     let Some(place) = Place::decode(&mut rest) else {
         return Ok(None);
     };
-    Ok(frame::decode(place, rest)?.and_then(|(number, length)| {
+    Ok(frame::decode(place, rest)?.and_then(|(index, length)| {
         let batch = Batch::check(file.slice_ref(rest.get(FRAME_LEN..FRAME_LEN + length)?)).ok()?;
-        Some(Framed { place, number, batch })
+        Some(Framed { place, index, batch })
     }))
 }

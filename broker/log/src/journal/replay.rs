@@ -14,10 +14,10 @@ use super::{
     read::read,
 };
 use crate::{
-    audit::{Audit, Cost},
+    audit::{Audit, PossibleLoss},
     disk::{Disk, write_in_place},
     frame::Framed,
-    machine::{Access, File, copy_of, if_found, is_lack, is_out_of_space},
+    machine::{Access, File, copy_of, if_found, is_out_of_space, is_resource_exhausted},
     markers,
     notes::{self, Numbered},
     paths::ShardKey,
@@ -42,7 +42,7 @@ pub(crate) fn empty_all(disk: &Disk, failures: &mut Failures) -> io::Result<Vec<
         for shard in audit.shards() {
             match if_found(disk.unmark_first(shard)) {
                 Ok(_) => {}
-                Err(error) if is_lack(&error) => return Err(error),
+                Err(error) if is_resource_exhausted(&error) => return Err(error),
                 Err(error) => drop(failures.insert(shard, error)),
             }
         }
@@ -62,7 +62,7 @@ pub(crate) fn empty_all(disk: &Disk, failures: &mut Failures) -> io::Result<Vec<
         tracing::error!(folder = %disk.root.display(), "{damage}");
     }
     // The notes remember a loss before its evidence is removed.
-    if audit.cost() == Cost::Nothing {
+    if audit.cost() == PossibleLoss::Nothing {
         save_notes(disk, &notes)?;
     } else {
         disk.notes.learn(notes);
@@ -134,7 +134,7 @@ fn replay(disk: &Disk, entries: &[Framed], failures: &mut Failures) -> io::Resul
                 continue;
             };
             let error = no_failure.insert(error);
-            if is_lack(error) {
+            if is_resource_exhausted(error) {
                 // The entries stay where they are until the next try.
                 return Err(copy_of(error));
             }

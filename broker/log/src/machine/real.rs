@@ -17,9 +17,9 @@ use super::{Access, File, FileInfo, Machine, Space};
 
 /// The machine that the process runs on.
 #[derive(Clone, Copy, Debug)]
-pub struct ThisMachine;
+pub struct RealMachine;
 
-impl Machine for ThisMachine {
+impl Machine for RealMachine {
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
         let file = fs::OpenOptions::new()
             .read(true)
@@ -86,7 +86,7 @@ impl Machine for ThisMachine {
         since_1970(SystemTime::now())
     }
 
-    fn steady_time(&self) -> Duration {
+    fn monotonic_time(&self) -> Duration {
         static FIRST_CALL: LazyLock<Instant> = LazyLock::new(Instant::now);
         FIRST_CALL.elapsed()
     }
@@ -140,7 +140,7 @@ impl File for fs::File {
         Ok(())
     }
 
-    fn cut(&self, length: u64) -> io::Result<()> {
+    fn truncate(&self, length: u64) -> io::Result<()> {
         self.set_len(length)
     }
 

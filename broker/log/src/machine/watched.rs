@@ -38,11 +38,13 @@ impl Watched {
     /// For how long the oldest operation that is under way has run.
     pub(crate) fn longest_operation(&self) -> Duration {
         let oldest = lock(&self.running).began.values().next().copied();
-        oldest.map_or(Duration::ZERO, |began| self.steady_time().saturating_sub(began))
+        oldest.map_or(Duration::ZERO, |began| {
+            self.monotonic_time().saturating_sub(began)
+        })
     }
 
     fn run<T>(&self, verb: &str, path: &Path, operation: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let now = self.steady_time();
+        let now = self.monotonic_time();
         let mut running = lock(&self.running);
         running.last_number += 1;
         let number = running.last_number;
@@ -108,8 +110,8 @@ impl Machine for Watched {
         self.machine.wall_time()
     }
 
-    fn steady_time(&self) -> Duration {
-        self.machine.steady_time()
+    fn monotonic_time(&self) -> Duration {
+        self.machine.monotonic_time()
     }
 
     fn random(&self) -> u64 {
@@ -143,8 +145,8 @@ impl File for WatchedFile {
         self.run("reserve space in", |file| file.reserve(position, length))
     }
 
-    fn cut(&self, length: u64) -> io::Result<()> {
-        self.run("truncate", |file| file.cut(length))
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.run("truncate", |file| file.truncate(length))
     }
 
     fn set_modified(&self, time: Nanos) -> io::Result<()> {

@@ -16,13 +16,13 @@ use crate::{
 impl Reader {
     /// Like [`Self::read`], from the batch with this number on. If the log has no good batch of that number, it gives the end before
     /// the next good one, or else its own end. Damage before that is noted.
-    pub fn read_numbered(&mut self, number: u64, bytes: usize) -> io::Result<Result<Vec<Batch>, End>> {
-        let known = self.next_number.take().filter(|(next, _)| *next == number);
+    pub fn read_from_index(&mut self, index: u64, bytes: usize) -> io::Result<Result<Vec<Batch>, End>> {
+        let known = self.next_index.take().filter(|(next, _)| *next == index);
         let from = match known {
             Some((_, offset)) => offset,
             None => {
-                let (good_to, before) = self.find_number(number)?;
-                if before.number + 1 != number {
+                let (good_to, before) = self.find_index(index)?;
+                if before.index + 1 != index {
                     self.read(good_to, 0)?;
                     return Ok(Err(before));
                 }
@@ -33,35 +33,35 @@ impl Reader {
             // The next call searches.
             return Ok(Ok(Vec::new()));
         };
-        self.next_number = batches
+        self.next_index = batches
             .last()
-            .map(|last| (number + batches.len() as u64, last.next_offset()));
+            .map(|last| (index + batches.len() as u64, last.next_offset()));
         Ok(Ok(batches))
     }
 
-    /// Gives the offset behind the good batches before `number`, and the end before the next good one.
-    fn find_number(&mut self, number: u64) -> io::Result<(Offset, End)> {
+    /// Gives the offset behind the good batches before `index`, and the end before the next good one.
+    fn find_index(&mut self, index: u64) -> io::Result<(Offset, End)> {
         let (end, bases, hint, in_memory) = self.log.contents(|segments, unwritten| {
             let in_memory = unwritten
                 .iter()
-                .find(|framed| framed.number >= number)
+                .find(|framed| framed.index >= index)
                 .map(end_before);
             (
                 segments.end(),
                 segments.bases(),
-                segments.hint_for(number),
+                segments.hint_for(index),
                 in_memory,
             )
         });
         let end = in_memory.unwrap_or(end);
-        if end.number < number {
+        if end.index < index {
             return Ok((end.offset, end));
         }
         let (mut from, mut candidates) = (self.log.segments(Segments::first_offset), &bases[..]);
         while let Some(&middle) = candidates.get(candidates.len() / 2) {
             if self
                 .scan(middle, |_| true)?
-                .is_some_and(|first| first.number <= number)
+                .is_some_and(|first| first.index <= index)
             {
                 (from, candidates) = (middle, &candidates[candidates.len() / 2 + 1..]);
             } else {
@@ -75,10 +75,10 @@ impl Reader {
             .chain(bases.into_iter().filter(|base| *base > from))
         {
             let found = self.scan(start, |framed| {
-                if framed.number < number {
+                if framed.index < index {
                     good_to = framed.batch.next_offset();
                 }
-                framed.number >= number
+                framed.index >= index
             })?;
             if let Some(found) = found {
                 self.known = Some((found.batch.base_offset(), found.place));
@@ -118,7 +118,7 @@ fn end_before(framed: &Framed) -> End {
     let stamp = framed.batch.stamp();
     End {
         offset: stamp.base_offset,
-        number: framed.number - 1,
+        index: framed.index - 1,
         term: stamp.previous_term,
         time: stamp.append_time,
     }

@@ -9,7 +9,7 @@ use crate::{disk::Disk, machine::Access, paths::ShardKey};
 
 /// A log whose end is lost skips so many offsets. That is more than the journal or a segment can hold, and than a shard takes
 /// between two notes.
-pub const LEAP: u64 = 1 << 32;
+pub const OFFSET_JUMP: u64 = 1 << 32;
 
 /// Puts an empty segment in the place of a missing first one, so that its records count as damaged and not as removed. Gives
 /// their offsets, if a later segment ends them.
@@ -37,7 +37,7 @@ pub(super) fn leap(
     survey: &mut Survey,
 ) -> io::Result<()> {
     let end = survey.end.offset;
-    let behind = end.0.checked_add(LEAP).map(Offset);
+    let behind = end.0.checked_add(OFFSET_JUMP).map(Offset);
     let behind =
         behind.ok_or_else(|| io::Error::other("the shard has no offsets left; create its stream anew"))?;
     // This comes first, because the other segments hide that the end was lost.

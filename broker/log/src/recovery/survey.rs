@@ -10,7 +10,7 @@ use felix_wire::Offset;
 
 use crate::{
     frame::{Framed, Place},
-    life::start_of_life,
+    life::start_of_offset_epoch,
     machine::{Access, FileInfo, Machine},
     markers,
     owner::End,
@@ -29,7 +29,7 @@ pub(crate) struct Folder<'a> {
     /// The first segment, according to its marker.
     pub(crate) marked_first: Option<Offset>,
     /// The mark of a replicated log, in place of those in its batches: they may be older than this copy.
-    pub(crate) answered: Option<Offset>,
+    pub(crate) synced_to: Option<Offset>,
 }
 
 /// What a survey has found so far.
@@ -57,7 +57,7 @@ impl<'a> Folder<'a> {
             shard,
             segments,
             marked_first: markers::first_offset(&names),
-            answered: None,
+            synced_to: None,
         })
     }
 
@@ -104,8 +104,8 @@ impl<'a> Folder<'a> {
             end,
             place,
             damaged: Vec::new(),
-            mark: mark.max(self.answered.unwrap_or_default()),
-            trusts_batches: self.answered.is_none(),
+            mark: mark.max(self.synced_to.unwrap_or_default()),
+            trusts_batches: self.synced_to.is_none(),
             unsure: VecDeque::new(),
         };
         let mut segments = self
@@ -164,7 +164,7 @@ impl Survey {
             }
             self.lose_until(base);
         }
-        self.end = End::behind(&framed.batch, framed.number);
+        self.end = End::behind(&framed.batch, framed.index);
         self.place = framed.behind();
         if self.end.offset > self.mark {
             self.unsure.push_back((self.end.offset, framed.place));
@@ -182,7 +182,7 @@ impl Survey {
     pub(super) fn lose_until(&mut self, offset: Offset) {
         if offset > self.end.offset {
             // The offsets before a new life were skipped on purpose.
-            if offset != start_of_life(offset) {
+            if offset != start_of_offset_epoch(offset) {
                 self.damaged.push(self.end.offset..offset);
             }
             self.end.skip_to(offset);

@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use felix_wire::Offset;
 
-use super::Offer;
+use super::RepairResponse;
 use crate::{
     frame::{Framed, Place},
     machine::{Access, if_found},
@@ -16,42 +16,42 @@ use crate::{
 
 /// Answers the questions of one repair.
 #[derive(Debug)]
-pub struct Donor {
+pub struct RepairSource {
     log: Arc<ShardLog>,
     /// Where the last offer has ended.
     known: Option<(Offset, Place)>,
 }
 
-impl Donor {
+impl RepairSource {
     /// One that reads this log.
     pub const fn new(log: Arc<ShardLog>) -> Self {
         Self { log, known: None }
     }
 
     /// The batches from `from` on that end at `committed` or before: up to one more than fit into `bytes`. Blocks.
-    pub fn offer(&mut self, from: Offset, committed: Offset, bytes: usize) -> io::Result<Offer> {
+    pub fn read(&mut self, from: Offset, committed: Offset, bytes: usize) -> io::Result<RepairResponse> {
         // A log that is being opened, or has failed, may have more than it shows.
         let was_open = self.log.check_open().is_ok();
         let offer = self.look(from, committed, bytes)?;
         Ok(if was_open && self.log.check_open().is_ok() {
             offer
         } else {
-            offer.or(Offer::Later)
+            offer.or(RepairResponse::Later)
         })
     }
 
-    fn look(&mut self, from: Offset, committed: Offset, bytes: usize) -> io::Result<Offer> {
+    fn look(&mut self, from: Offset, committed: Offset, bytes: usize) -> io::Result<RepairResponse> {
         let log = &self.log;
         let (first, end) = log.segments(|segments| (segments.first_offset(), segments.end().offset));
         if from < first {
-            return Ok(Offer::NothingBefore(first));
+            return Ok(RepairResponse::NothingBefore(first));
         } else if from >= end {
-            return Ok(Offer::NOTHING);
+            return Ok(RepairResponse::NOTHING);
         }
         let (stretch, unwritten) =
             log.contents(|segments, unwritten| (segments.find(from, self.known), unwritten.to_vec()));
         let Some(stretch) = stretch.filter(|_| from < committed) else {
-            return Ok(Offer::Later);
+            return Ok(RepairResponse::Later);
         };
         let file = if_found(log.disk.open_segment(log.key, stretch.from.segment, Access::Read))?;
         let written = before_unwritten(stretch, &unwritten).end_position;
@@ -67,15 +67,15 @@ impl Donor {
             } else if base == next {
                 (next, taken) = (framed.batch.next_offset(), taken + framed.batch.len());
                 self.known = Some((next, framed.behind()));
-                batches.push((framed.number, framed.batch));
+                batches.push((framed.index, framed.batch));
             }
         }
         if !batches.is_empty() {
-            return Ok(Offer::Batches(batches));
+            return Ok(RepairResponse::Batches(batches));
         }
         if from >= log.segments(Segments::first_offset) {
             log.note_damage(from..next_good)?;
         }
-        Ok(Offer::NothingBefore(next_good))
+        Ok(RepairResponse::NothingBefore(next_good))
     }
 }

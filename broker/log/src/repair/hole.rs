@@ -4,7 +4,7 @@ use std::{io, ops::Range, sync::Arc};
 
 use felix_wire::{Batch, Offset, Term};
 
-use super::Offer;
+use super::RepairResponse;
 use crate::{
     disk::write_in_place,
     frame::{FRAME_LEN, Framed, Place},
@@ -103,24 +103,24 @@ impl Hole {
 
     /// Takes what all other copies together offer for [`Self::wanted`], and says how many batches that has repaired. After an
     /// error the hole has to be found again.
-    pub fn take(&mut self, offer: Offer) -> io::Result<u64> {
+    pub fn take(&mut self, offer: RepairResponse) -> io::Result<u64> {
         let (log, wanted) = (Arc::clone(&self.log), self.wanted());
         let _files = log.hold_files()?;
         if !log.segments(|segments| self.is_in(segments)) {
             return Err(io::Error::other("the damaged segment has been removed"));
         }
         match offer {
-            Offer::Later => Err(io::Error::other(
+            RepairResponse::Later => Err(io::Error::other(
                 "a copy that may have the records cannot give them now; bring its broker back",
             )),
-            Offer::NothingBefore(offset) if offset > wanted.start => {
+            RepairResponse::NothingBefore(offset) if offset > wanted.start => {
                 let lost = self.offsets.start..offset.min(wanted.end);
                 tracing::error!(shard = %log.key, from = lost.start.0, to = lost.end.0, "no copy has the damaged records");
                 (self.offsets.start, self.before, self.measured) = (lost.end, None, Some((lost.end, 0)));
                 log.change_damage(|segments| segments.give_up(lost));
                 Ok(0)
             }
-            Offer::Batches(mut batches)
+            RepairResponse::Batches(mut batches)
                 if batches
                     .first()
                     .is_some_and(|(_, first)| first.base_offset() == wanted.start) =>
@@ -132,7 +132,7 @@ impl Hole {
                 self.measure(&batches);
                 Ok(0)
             }
-            Offer::Batches(_) | Offer::NothingBefore(_) => Err(misfit()),
+            RepairResponse::Batches(_) | RepairResponse::NothingBefore(_) => Err(misfit()),
         }
     }
 
@@ -153,10 +153,10 @@ impl Hole {
 
     fn fill(&mut self, batches: Vec<(u64, Batch)>) -> io::Result<u64> {
         let (from, mut row) = (self.offsets.start, Vec::new());
-        for (number, batch) in batches {
+        for (index, batch) in batches {
             let framed = Framed {
                 place: self.place,
-                number,
+                index,
                 batch,
             };
             if !self.fits(&framed) {
@@ -216,11 +216,11 @@ impl Hole {
 }
 
 fn seam_before(framed: &Framed) -> Seam {
-    (framed.number, framed.batch.stamp().previous_term)
+    (framed.index, framed.batch.stamp().previous_term)
 }
 
 fn seam_behind(framed: &Framed) -> Seam {
-    (framed.number.wrapping_add(1), framed.batch.stamp().term)
+    (framed.index.wrapping_add(1), framed.batch.stamp().term)
 }
 
 fn misfit() -> io::Error {

@@ -13,7 +13,7 @@ use crate::{
 
 /// What is taken off a log.
 #[derive(Clone, Debug)]
-pub enum Cut {
+pub enum Truncation {
     /// The batches from this offset on.
     From(Offset),
     /// All batches. The log then has this end, and recalls this summary for what lies before it.
@@ -25,20 +25,20 @@ pub enum Cut {
 /// A cut that the files do not show yet.
 #[derive(Clone, Debug)]
 pub(super) enum Pending {
-    Asked(Cut),
-    /// The batch of [`Cut::From`] was found here. A second try might not find it any more.
+    Asked(Truncation),
+    /// The batch of [`Truncation::From`] was found here. A second try might not find it any more.
     At(Place),
 }
 
 impl ShardLog {
     /// Has the log cut and recovered again. All that it has taken must be safe, and its note must not reach beyond the new end.
     /// Nobody uses it until [`LogListener::opened`](crate::Owner::opened), and its old readers are of no use any more.
-    pub fn cut(self: &Arc<Self>, cut: Cut) {
-        self.queues.jobs.push(Job::Cut(Arc::clone(self), cut));
+    pub fn truncate(self: &Arc<Self>, cut: Truncation) {
+        self.queues.jobs.push(Job::Truncation(Arc::clone(self), cut));
     }
 
     /// The journal must hold nothing of this log, or it would write the old batches over the new ones.
-    pub(crate) fn begin_cut(self: &Arc<Self>, cut: Cut) {
+    pub(crate) fn begin_cut(self: &Arc<Self>, cut: Truncation) {
         let _alone = lock(&self.upkeep);
         let mut turn = self.turn();
         if turn.writer.take().is_none() {
@@ -61,20 +61,20 @@ impl ShardLog {
             return Ok(());
         };
         match pending {
-            Pending::Asked(Cut::From(offset)) => {
+            Pending::Asked(Truncation::From(offset)) => {
                 let place = self.place_of(offset)?;
                 self.shared().cut = Some(Pending::At(place));
                 self.cut_files(place)?;
             }
             Pending::At(place) => self.cut_files(place)?,
-            Pending::Asked(Cut::Skip(end, summary)) => StateFile {
+            Pending::Asked(Truncation::Skip(end, summary)) => StateFile {
                 end,
                 place: Place::start_of(end.offset),
                 damaged: self.status().damaged,
                 summary,
             }
             .save(&self.disk, self.key)?,
-            Pending::Asked(Cut::All(end, summary)) => self.disown_files(end, summary)?,
+            Pending::Asked(Truncation::All(end, summary)) => self.disown_files(end, summary)?,
         }
         self.shared().cut = None;
         Ok(())
@@ -128,7 +128,7 @@ impl ShardLog {
             self.disk.sync_folder(self.key)?;
         }
         let file = self.disk.open_segment(self.key, place.segment, Access::Write)?;
-        file.cut(place.position)?;
+        file.truncate(place.position)?;
         file.sync()
     }
 }

@@ -20,11 +20,11 @@ impl ShardLog {
     /// its own notes.
     pub(super) fn note_end(self: &Arc<Self>) {
         let note = HardState {
-            answered: self.segments(|segments| segments.end().offset),
+            synced_to: self.segments(|segments| segments.end().offset),
             ..HardState::default()
         };
-        if self.owner.upgrade().is_some_and(|owner| !owner.is_replicated()) && self.note() != note {
-            self.take_note(note);
+        if self.owner.upgrade().is_some_and(|owner| !owner.is_replicated()) && self.hard_state() != note {
+            self.save_hard_state(note);
         }
     }
 

@@ -9,20 +9,20 @@ use crate::{
 
 /// What room is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need {
+pub enum BatchKind {
     /// A batch of a publisher.
     Records,
     /// A batch of the broker's own, which may use the margin of free space.
     Control,
     /// A batch of a publisher that a leader has taken already. It may use half of the margin.
-    Taken,
+    Replicated,
 }
 
 /// Why a log does not take a batch now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoRoom {
-    /// Room is being made. Ask again after [`LogListener::room_changed`](crate::Owner::room_changed).
-    Coming,
+pub enum ReserveError {
+    /// Room is being made. Ask again after [`LogListener::capacity_changed`](crate::Owner::room_changed).
+    Pending,
     /// The disk is full, or the log has stalled for another lack. It tries again at each tick.
     Full,
     /// The log takes no more batches.
@@ -67,17 +67,17 @@ pub(super) struct Inbox {
 
 impl Inbox {
     /// Looks for room for a batch of `length` bytes, and asks for some if there is none.
-    pub(super) fn ask_for_room(&mut self, length: usize, need: Need) -> Result<(), NoRoom> {
+    pub(super) fn ask_for_room(&mut self, length: usize, need: BatchKind) -> Result<(), ReserveError> {
         let (bytes, request) = ((FRAME_LEN + length) as u64, &mut self.requests[need as usize]);
         if request.is_refused {
-            return Err(NoRoom::Full);
+            return Err(ReserveError::Full);
         }
         if bytes <= self.room {
             return Ok(());
         }
         request.bytes = request.bytes.max(bytes);
         self.chores.reserve = true;
-        Err(NoRoom::Coming)
+        Err(ReserveError::Pending)
     }
 
     pub(super) fn push(&mut self, batch: Batch) {
@@ -115,12 +115,12 @@ impl Inbox {
             .splice(..0, taken.iter().map(|framed| framed.batch.clone()));
     }
 
-    pub(super) const fn requested(&self, need: Need) -> u64 {
+    pub(super) const fn requested(&self, need: BatchKind) -> u64 {
         self.requests[need as usize].bytes
     }
 
     /// Notes whether room was found. A request that was refused is kept, to be tried again.
-    pub(super) fn answer(&mut self, need: Need, is_granted: bool) {
+    pub(super) fn answer(&mut self, need: BatchKind, is_granted: bool) {
         let request = &mut self.requests[need as usize];
         *request = if is_granted {
             Request::default()
@@ -132,7 +132,7 @@ impl Inbox {
         };
     }
 
-    pub(super) const fn is_refused(&self, need: Need) -> bool {
+    pub(super) const fn is_refused(&self, need: BatchKind) -> bool {
         self.requests[need as usize].is_refused
     }
 

@@ -16,7 +16,7 @@ impl ShardLog {
     /// Takes batches again.
     pub fn unseal(&self) {
         self.shared().is_sealed = false;
-        self.tell(|owner| owner.room_changed());
+        self.tell(|owner| owner.capacity_changed());
     }
 
     /// Whether the log is between [`Self::seal`] and [`Self::unseal`].

@@ -5,7 +5,7 @@
 
 use std::{io, sync::Arc};
 
-use super::{Need, ShardLog, ShardState, Shared};
+use super::{BatchKind, ShardLog, ShardState, Shared};
 use crate::{
     machine::{copy_of, is_out_of_space},
     notes::Numbered,
@@ -33,7 +33,7 @@ impl Shared {
 
     /// Whether the disk has no room even for a control batch.
     pub(super) fn lacks_all_space(&self) -> bool {
-        self.inbox.is_refused(Need::Control)
+        self.inbox.is_refused(BatchKind::Control)
             || self
                 .stall
                 .as_ref()
@@ -56,7 +56,7 @@ impl ShardLog {
             note: note.into_iter().chain(former).max_by_key(|note| note.serial),
         });
         drop(shared);
-        self.tell(|owner| owner.room_changed());
+        self.tell(|owner| owner.capacity_changed());
     }
 
     /// Whether the log is open and waits for [`Self::retry`].
@@ -80,7 +80,7 @@ impl ShardLog {
     }
 
     /// The note with this serial number is safe.
-    pub(crate) fn noted(self: &Arc<Self>, serial: u64) {
+    pub(crate) fn hard_state_synced(self: &Arc<Self>, serial: u64) {
         let mut shared = self.shared();
         let stall = shared.stall.as_mut();
         if stall.is_some_and(|stall| stall.note.take_if(|note| note.serial <= serial).is_some()) {
@@ -90,7 +90,7 @@ impl ShardLog {
         } else {
             drop(shared);
         }
-        self.tell(|owner| owner.noted(serial));
+        self.tell(|owner| owner.hard_state_synced(serial));
     }
 
     /// Follows each turn that has succeeded.
@@ -98,7 +98,7 @@ impl ShardLog {
         let is_over = |stall: &mut Stall| !stall.waits && stall.note.is_none();
         if self.shared().stall.take_if(is_over).is_some() {
             tracing::info!(shard = %self.key, "the log takes records again");
-            self.tell(|owner| owner.room_changed());
+            self.tell(|owner| owner.capacity_changed());
         }
     }
 }

@@ -5,12 +5,12 @@ use std::{
     sync::{Arc, MutexGuard},
 };
 
-use super::{Need, ShardLog, ShardState};
+use super::{BatchKind, ShardLog, ShardState};
 use crate::{
     disk::CommitFile,
     frame::Framed,
     lock,
-    machine::is_lack,
+    machine::is_resource_exhausted,
     owner::End,
     retention::{Age, Moment},
     state_file::StateFile,
@@ -34,7 +34,7 @@ impl ShardLog {
 
     /// Like [`Turn::fail`], from outside of a turn.
     pub(crate) fn fail(self: &Arc<Self>, error: &io::Error) {
-        if is_lack(error) {
+        if is_resource_exhausted(error) {
             return self.stall(error, None);
         }
         // First, so that a busy log gets no further turns while this waits for one.
@@ -164,7 +164,7 @@ impl Turn<'_> {
             return;
         };
         let (end, now) = (
-            End::behind(&last.batch, last.number),
+            End::behind(&last.batch, last.index),
             Moment::now(&*self.log.disk.machine),
         );
         let is_replicated = self.log.is_replicated();
@@ -192,7 +192,7 @@ impl Turn<'_> {
 
     fn answer_requests(&mut self) -> io::Result<()> {
         let was_full = self.log.shared().inbox.is_full();
-        for need in [Need::Records, Need::Control, Need::Taken] {
+        for need in [BatchKind::Records, BatchKind::Control, BatchKind::Replicated] {
             let bytes = self.log.shared().inbox.requested(need);
             if bytes > 0 {
                 let is_granted = self.make_room(bytes, need)?;
@@ -210,12 +210,12 @@ impl Turn<'_> {
             (true, false) => tracing::info!(shard = %self.log.key, "the disk has space again"),
             (false, false) | (true, true) => {}
         }
-        self.log.tell(|owner| owner.room_changed());
+        self.log.tell(|owner| owner.capacity_changed());
         Ok(())
     }
 
     /// Makes room for `bytes`, in a new segment if they do not fit this one. Says whether the disk had the space.
-    fn make_room(&mut self, bytes: u64, need: Need) -> io::Result<bool> {
+    fn make_room(&mut self, bytes: u64, need: BatchKind) -> io::Result<bool> {
         let mut room = self.log.shared().inbox.room;
         if room >= bytes {
             return Ok(true);
@@ -236,7 +236,7 @@ impl Turn<'_> {
             (2 * self.log.shared().inbox.step).clamp(sizes.smallest_reservation, sizes.largest_reservation);
         let bytes = step.min(self.segment_bytes().saturating_sub(self.writer()?.reserved()));
         if bytes > 0 && !self.writer()?.needs_segment() {
-            let is_reserved = self.reserve(bytes, Need::Records)?;
+            let is_reserved = self.reserve(bytes, BatchKind::Records)?;
             let inbox = &mut self.log.shared().inbox;
             inbox.step = if is_reserved { step } else { 0 };
             inbox.low_room = inbox.step / 2;
@@ -244,16 +244,18 @@ impl Turn<'_> {
         Ok(())
     }
 
-    fn reserve(&mut self, bytes: u64, need: Need) -> io::Result<bool> {
+    fn reserve(&mut self, bytes: u64, need: BatchKind) -> io::Result<bool> {
         let log = self.log;
         let is_learner = log.shared().is_learner;
         let is_allowed = match need {
-            Need::Records | Need::Taken if is_learner => {
+            BatchKind::Records | BatchKind::Replicated if is_learner => {
                 log.disk.has_space_for(bytes + log.disk.sizes.margin)?
             }
-            Need::Records => log.disk.has_space_for(bytes)?,
-            Need::Taken => log.disk.machine.space(&log.disk.root)?.free >= bytes + log.disk.sizes.margin / 2,
-            Need::Control => true,
+            BatchKind::Records => log.disk.has_space_for(bytes)?,
+            BatchKind::Replicated => {
+                log.disk.machine.space(&log.disk.root)?.free >= bytes + log.disk.sizes.margin / 2
+            }
+            BatchKind::Control => true,
         };
         let is_reserved = is_allowed && self.writer()?.reserve(&log.disk, bytes)?;
         if is_reserved {
@@ -279,7 +281,7 @@ impl Turn<'_> {
             return Ok(false);
         }
         let is_first = log.segments(|segments| segments.last().is_none());
-        let now = log.disk.machine.steady_time();
+        let now = log.disk.machine.monotonic_time();
         log.shared().segments.begin_segment(now);
         if base.0 > 0 {
             self.prepare_state_file();
@@ -313,7 +315,7 @@ impl Turn<'_> {
 
     /// Stalls the log after a lack. Any other error ends all writing, because the disk cannot be trusted.
     pub(crate) fn fail(&mut self, error: &io::Error) {
-        if is_lack(error) {
+        if is_resource_exhausted(error) {
             return self.log.stall(error, None);
         }
         self.log.note_failure(error);

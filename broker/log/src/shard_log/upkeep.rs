@@ -8,7 +8,7 @@ use super::{ShardLog, ShardState};
 use crate::{
     dating::Dating,
     lock,
-    machine::{if_found, is_lack},
+    machine::{if_found, is_resource_exhausted},
     recovery::{Recovered, recover},
     retention::Moment,
     segments::Segments,
@@ -18,7 +18,7 @@ use crate::{
 impl ShardLog {
     /// Asks for what has become due with time. Says for how many whole ticks the log has been quiet without being saved.
     pub(crate) fn tick(self: &Arc<Self>) -> u32 {
-        let now = self.disk.machine.steady_time();
+        let now = self.disk.machine.monotonic_time();
         let mut shared = self.shared();
         if shared.state != ShardState::Open {
             if shared.state == ShardState::Opening && shared.stall.is_some() {
@@ -74,7 +74,9 @@ impl ShardLog {
         match done {
             Ok(()) => {}
             // Commits do not depend on this work, and the next tick asks for it again.
-            Err(error) if is_lack(&error) && state != ShardState::Opening => self.disk.note_lack(&error),
+            Err(error) if is_resource_exhausted(&error) && state != ShardState::Opening => {
+                self.disk.note_lack(&error)
+            }
             Err(error) => self.fail(&error),
         }
     }
@@ -103,7 +105,7 @@ impl ShardLog {
         shared.unsaved_for = (!is_saved).then_some(0);
         drop(shared);
         self.note_end();
-        owner.room_changed();
+        owner.capacity_changed();
         Ok(())
     }
 
@@ -126,7 +128,7 @@ impl ShardLog {
             });
             if let Err(error) = closed {
                 tracing::error!(shard = %self.key, %error, "the log failed while it was closed");
-                self.shared().failure = (!is_lack(&error)).then(|| error.to_string());
+                self.shared().failure = (!is_resource_exhausted(&error)).then(|| error.to_string());
             }
         }
         turn.end_writing();
@@ -153,7 +155,7 @@ impl ShardLog {
             return Ok(());
         }
         match state.save(&self.disk, self.key) {
-            Err(error) if is_lack(&error) => {
+            Err(error) if is_resource_exhausted(&error) => {
                 self.disk.note_lack(&error);
                 self.shared().unsaved_for.get_or_insert(0);
                 Ok(())
@@ -163,7 +165,7 @@ impl ShardLog {
     }
 
     fn find_expired(&self) -> io::Result<Option<Range<Offset>>> {
-        let (now, retention) = (self.disk.machine.steady_time(), self.shared().retention);
+        let (now, retention) = (self.disk.machine.monotonic_time(), self.shared().retention);
         let (undated, opened) =
             self.segments(|segments| (segments.undated(&retention, now), segments.opened));
         if let Some((oldest, next)) = undated {

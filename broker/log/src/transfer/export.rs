@@ -100,7 +100,7 @@ impl Export {
         let behind = place.plus(bytes.len());
         let content = if let Some(later) = later.filter(|_| behind.position == end) {
             (self.next, self.has_begun) = (Place::start_of(later.base), false);
-            Content::LastPart(segment.age.at(self.log.disk.machine.steady_time()))
+            Content::LastPart(segment.age.at(self.log.disk.machine.monotonic_time()))
         } else if behind == self.next && self.has_begun {
             return Ok(None);
         } else {

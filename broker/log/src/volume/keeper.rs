@@ -14,9 +14,9 @@ use crate::{
         file::JournalFile,
         replay::{self, FILES, Failures},
     },
-    machine::{if_found, is_lack},
+    machine::{if_found, is_resource_exhausted},
     paths::ShardKey,
-    shard_log::{Cut, ShardLog},
+    shard_log::{ShardLog, Truncation},
 };
 
 /// Most state files that one tick has written. Each takes two syncs, which thousands of slow shards must not take from commits.
@@ -27,7 +27,7 @@ pub(crate) enum Job {
     Open(Arc<ShardLog>),
     EmptyJournal,
     Tick,
-    Cut(Arc<ShardLog>, Cut),
+    Truncation(Arc<ShardLog>, Truncation),
     RemoveShard(ShardKey, Box<dyn FnOnce(io::Result<()>) + Send>),
     Remove(Incarnation, Box<dyn FnOnce(io::Result<()>) + Send>),
 }
@@ -41,7 +41,7 @@ pub(super) struct Keeper {
     /// What it has lacked for that, if the next tick tries again.
     start_lack: Option<io::Error>,
     /// The cuts that wait for the journal to be emptied. A log has one at most.
-    cuts: Vec<(Arc<ShardLog>, Cut)>,
+    cuts: Vec<(Arc<ShardLog>, Truncation)>,
     /// The shards of which the journal still holds entries of the former process.
     unreplayed: Failures,
     /// The journal files that there has been no space for.
@@ -70,7 +70,7 @@ impl Keeper {
             Job::Start => self.start(),
             Job::Open(log) => self.open(log),
             Job::EmptyJournal => drop(self.empty_journal()),
-            Job::Cut(log, cut) => self.cut(log, cut),
+            Job::Truncation(log, cut) => self.cut(log, cut),
             Job::RemoveShard(key, done) => done(self.remove_shard(key)),
             Job::Tick => self.tick(),
             Job::Remove(incarnation, done) => done(self.remove(incarnation)),
@@ -87,7 +87,7 @@ impl Keeper {
                 }
                 self.create_journal();
             }
-            Err(error) if is_lack(&error) => {
+            Err(error) if is_resource_exhausted(&error) => {
                 self.disk.note_lack(&error);
                 self.start_lack = Some(error);
             }
@@ -106,7 +106,7 @@ impl Keeper {
         {
             match JournalFile::create(disk, disk.root.join(name)) {
                 Ok(file) => self.journal.add_empty(disk, file),
-                Err(error) if is_lack(&error) => return,
+                Err(error) if is_resource_exhausted(&error) => return,
                 Err(error) => {
                     tracing::error!(name, %error, "a journal file cannot be made, so small commits are slower")
                 }
@@ -139,7 +139,7 @@ impl Keeper {
             let mut lack = None;
             match replay::empty(&self.disk, path.clone(), &mut failures) {
                 Ok(file) => self.journal.add_empty(&self.disk, file),
-                Err(error) if is_lack(&error) => lack = Some(error),
+                Err(error) if is_resource_exhausted(&error) => lack = Some(error),
                 Err(error) => {
                     self.has_left_file = true;
                     tracing::error!(%error, "a journal file cannot be emptied, and is left for the next start")
@@ -192,7 +192,7 @@ impl Keeper {
         machine.sync_folder(root)?;
         match self.take_out_of_journal(key, true) {
             // A broker with a failed log can still be drained. A copy that returns gets no segment before the next start.
-            Err(error) if !is_lack(&error) && self.disk.notes.of(key).copy > 0 => {
+            Err(error) if !is_resource_exhausted(&error) && self.disk.notes.of(key).replica > 0 => {
                 self.unreplayed.insert(key, error);
                 return Ok(());
             }

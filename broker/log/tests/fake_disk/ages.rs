@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use felix_log::{End, LogListener, Machine, Need, Recalled, Retention};
+use felix_log::{BatchKind, End, LogListener, Machine, Replayed, Retention};
 use felix_wire::{Nanos, Offset};
 
 use crate::{
@@ -113,11 +113,11 @@ fn a_long_log_is_not_read_whole_to_find_its_age() {
 struct Follower;
 
 impl LogListener for Follower {
-    fn recall(&self, _: Recalled<'_>) {}
+    fn replay(&self, _: Replayed<'_>) {}
     fn opened(&self, _: End) {}
     fn synced_to(&self, _: Offset) {}
     fn failed(&self) {}
-    fn room_changed(&self) {}
+    fn capacity_changed(&self) {}
     fn removed_below(&self, _: Offset) {}
 
     fn summary(&self) -> Vec<u8> {
@@ -149,7 +149,7 @@ fn records_that_a_follower_gets_late_and_together_keep_their_ages() {
     follower.volume().open(&log);
     for entry in &shard.clients().model.entries {
         let append = || {
-            let slot = log.reserve_for(&entry.batch, Need::Records);
+            let slot = log.reserve_for(&entry.batch, BatchKind::Records);
             slot.map(|slot| slot.append(entry.batch.clone()))
         };
         assert!((0..5).any(|_| append().inspect_err(|_| follower.settle()).is_ok()));

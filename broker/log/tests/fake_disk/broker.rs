@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use felix_log::{Need, Retention, ShardKey, Sizes, Volume, VolumeConfig, Worker};
+use felix_log::{BatchKind, Retention, ShardKey, Sizes, Volume, VolumeConfig, Worker};
 use felix_wire::{Incarnation, ShardId};
 
 use crate::{
@@ -164,7 +164,7 @@ impl Broker {
         assert!((0..MAX_STEPS).any(|_| !step()), "the threads never come to rest");
         for shard in &self.shards {
             assert!(
-                !shard.keeps_somebody_waiting() || shard.log.status().lack.is_some(),
+                !shard.keeps_somebody_waiting() || shard.log.status().stall_reason.is_some(),
                 "a publisher of {} waits for ever",
                 shard.key
             );
@@ -176,7 +176,7 @@ impl Broker {
         // Each batch may have to wait for room once.
         (0..20).any(|_| {
             for shard in self.shards.iter().filter(|shard| shard.is_served()) {
-                (0..PRODUCERS).for_each(|producer| shard.send(producer, Need::Records, false));
+                (0..PRODUCERS).for_each(|producer| shard.send(producer, BatchKind::Records, false));
             }
             self.settle();
             self.shards.iter().all(|shard| shard.clients().have_all_acks())

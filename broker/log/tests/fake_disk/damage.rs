@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use felix_log::{Cost, Finding, Import, LEAP, ShardState, check, check_shared_files};
+use felix_log::{Finding, Import, OFFSET_JUMP, PossibleLoss, ShardState, check, check_shared_files};
 use felix_wire::{HEADER_LEN, Offset};
 use memchr::memmem;
 
@@ -137,7 +137,7 @@ fn the_entries_behind_a_zeroed_head_are_kept() {
     broker.end(POWER_LOSS);
     let damaged = damaged_after(&mut broker, "logs/journal-0", &Harm::Zeros(0..4096));
     assert!(
-        matches!(damaged[0][..], [(0, 15), (30, end)] if end == 30 + LEAP),
+        matches!(damaged[0][..], [(0, 15), (30, end)] if end == 30 + OFFSET_JUMP),
         "{damaged:?}"
     );
 }
@@ -163,11 +163,11 @@ fn a_hole_in_the_journal_is_told_to_a_shard_that_has_no_entry_behind_it() {
     assert!(publish(&broker, 0..1, SMALL) && (0..10).all(|_| publish(&broker, 1..2, SMALL)));
     broker.end(POWER_LOSS);
     let damaged = damaged_after(&mut broker, "logs/journal-0", &Harm::Zeros(1024..1536));
-    assert_eq!(damaged[0], [(0, LEAP)]);
+    assert_eq!(damaged[0], [(0, OFFSET_JUMP)]);
     assert!(publish(&broker, 0..2, SMALL));
     broker.restart(POWER_LOSS);
     assert!(
-        broker.shards[0].log.status().offsets.end.0 < 2 * LEAP,
+        broker.shards[0].log.status().offsets.end.0 < 2 * OFFSET_JUMP,
         "one loss takes one leap"
     );
 }
@@ -230,7 +230,7 @@ fn a_busy_log_that_is_cut_short_skips_the_offsets_that_it_may_have_used() {
     broker.end(POWER_LOSS);
     assert_eq!(
         damaged_after(&mut broker, &path, &Harm::CutAt(3000)),
-        [[(1, 2 + LEAP)]]
+        [[(1, 2 + OFFSET_JUMP)]]
     );
 }
 
@@ -248,7 +248,7 @@ fn entries_that_were_set_aside_are_missed_too() {
         .unwrap();
     assert_eq!(
         damaged_after(&mut broker, &format!("{ROOT}/{kept}"), &Harm::Missing),
-        [[(0, LEAP)]]
+        [[(0, OFFSET_JUMP)]]
     );
 }
 
@@ -259,7 +259,7 @@ fn damage_that_a_running_broker_finds_in_the_journal_is_left_for_the_next_start(
     Harm::Zeros(1024..1536).apply(&mut broker.machine.state().files, "logs/journal-0");
     broker.end(Ending::Stop);
     let damage = check_shared_files(&broker.machine, ROOT.as_ref()).unwrap();
-    assert_eq!(damage[0].cost, Cost::Records);
+    assert_eq!(damage[0].possible_loss, PossibleLoss::Records);
 }
 
 #[test]

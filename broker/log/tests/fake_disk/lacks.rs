@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use felix_log::{Need, ShardState, Sizes, Worker};
+use felix_log::{BatchKind, ShardState, Sizes, Worker};
 
 use crate::{
     broker::{Broker, Ending},
@@ -31,9 +31,9 @@ fn work(broker: &mut Broker) {
             let served = broker.shards.iter().filter(|shard| shard.is_served());
             for shard in served {
                 shard.produce(0, vec![length]);
-                shard.send(0, Need::Records, false);
+                shard.send(0, BatchKind::Records, false);
                 broker.settle();
-                shard.send(0, Need::Records, false);
+                shard.send(0, BatchKind::Records, false);
             }
             broker.settle();
             broker.machine.state().files.evict();
@@ -71,7 +71,7 @@ fn the_logs_go_on_after_a_lack_at_any_call() {
             assert!(broker.flush() && publish(&broker, 0..2, SMALL));
             for shard in &broker.shards {
                 let status = shard.log.status();
-                assert_eq!((status.state, status.lack), (ShardState::Open, None));
+                assert_eq!((status.state, status.stall_reason), (ShardState::Open, None));
             }
             broker.machine.state().files.evict();
             read_all(&broker);
@@ -99,7 +99,7 @@ fn a_stalled_log_refuses_records_and_names_the_file() {
     let status = broker.shards[0].log.status();
     assert_eq!((status.state, status.failure), (ShardState::Full, None));
     let segment = format!("cannot sync logs/{}/{:020}.log", broker.shards[0].key, 0);
-    assert!(status.lack.unwrap().starts_with(&segment));
+    assert!(status.stall_reason.unwrap().starts_with(&segment));
 }
 
 #[test]
@@ -122,9 +122,12 @@ fn an_operation_is_timed_but_not_the_wait_for_it() {
     let broker = broker(1, SIZES);
     let (log, machine) = (broker.shards[0].log.clone(), broker.machine.clone());
     broker.shards[0].produce(0, vec![SMALL]);
-    broker.shards[0].send(0, Need::Records, false);
+    broker.shards[0].send(0, BatchKind::Records, false);
     machine.state().pass(HOUR);
-    assert_eq!((log.turn_time(), log.longest_operation()), (HOUR, Duration::ZERO));
+    assert_eq!(
+        (log.write_slot_time(), log.longest_operation()),
+        (HOUR, Duration::ZERO)
+    );
     let seen = Arc::new(Mutex::new(Vec::new()));
     let (times, timed) = (seen.clone(), log.clone());
     broker.machine.state().meanwhile = Some(Arc::new(move || {
@@ -134,5 +137,8 @@ fn an_operation_is_timed_but_not_the_wait_for_it() {
     assert!(broker.volume().step(Worker::Segments));
     broker.machine.state().meanwhile = None;
     assert_eq!(seen.lock().unwrap()[..2], [2 * HOUR; 2]);
-    assert_eq!((log.turn_time(), log.longest_operation()), Default::default());
+    assert_eq!(
+        (log.write_slot_time(), log.longest_operation()),
+        Default::default()
+    );
 }

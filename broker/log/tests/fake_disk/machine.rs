@@ -93,7 +93,7 @@ pub(crate) struct State {
     pub(crate) capacity: u64,
     wall_time: Nanos,
     pub(crate) clock_has_jumped: bool,
-    pub(crate) steady_time: Duration,
+    pub(crate) monotonic_time: Duration,
     pub(crate) syncs: u64,
     pub(crate) read_bytes: usize,
     pub(crate) most_open_files: usize,
@@ -112,7 +112,7 @@ impl State {
     }
 
     pub(crate) fn pass(&mut self, time: Duration) {
-        self.steady_time += time;
+        self.monotonic_time += time;
         self.wall_time.0 += time.as_nanos() as u64;
     }
 
@@ -197,7 +197,7 @@ impl FakeMachine {
             capacity: VOLUME,
             wall_time: Nanos(1 << 60),
             clock_has_jumped: false,
-            steady_time: Duration::ZERO,
+            monotonic_time: Duration::ZERO,
             syncs: 0,
             read_bytes: 0,
             most_open_files: 0,
@@ -328,8 +328,8 @@ impl Machine for FakeMachine {
         self.state().wall_time
     }
 
-    fn steady_time(&self) -> Duration {
-        self.state().steady_time
+    fn monotonic_time(&self) -> Duration {
+        self.state().monotonic_time
     }
 
     fn random(&self) -> u64 {
@@ -378,7 +378,7 @@ impl File for FakeFile {
             .allocate(self.inode, position + length)
     }
 
-    fn cut(&self, length: u64) -> io::Result<()> {
+    fn truncate(&self, length: u64) -> io::Result<()> {
         self.machine.begin("cut", &self.path)?.cut(self.inode, length);
         Ok(())
     }

@@ -166,13 +166,13 @@ impl Model {
         assert_eq!(end.offset, self.end(), "the log ends where no batch does");
         self.promised = end.offset;
         let count = self.entries.len() as u64;
-        assert!(end.number >= count, "the number of a batch is used again");
+        assert!(end.index >= count, "the number of a batch is used again");
         if self.is_whole()
             && let Some(last) = self.entries.last()
         {
             let stamp = last.batch.stamp();
             assert_eq!(
-                (end.number, end.term, end.time),
+                (end.index, end.term, end.time),
                 (count, stamp.term, stamp.append_time)
             );
         }

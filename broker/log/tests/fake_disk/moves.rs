@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use felix_log::{Export, Import, Need, Retention, Sizes, Worker};
+use felix_log::{BatchKind, Export, Import, Retention, Sizes, Worker};
 
 use crate::{
     broker::{Broker, Ending},
@@ -49,7 +49,7 @@ fn switch(source: &mut Broker, target: &mut Broker) {
 
 fn moved(mut source: Broker) -> Broker {
     let mut target = empty_broker(1, SIZES);
-    target.machine.state().pass(source.machine.state().steady_time);
+    target.machine.state().pass(source.machine.state().monotonic_time);
     copy(&source, &target, || {}).unwrap();
     switch(&mut source, &mut target);
     target.restart(POWER_LOSS);
@@ -61,7 +61,7 @@ fn work(broker: &Broker, dice: &mut Dice) {
         let producer = dice.index(PRODUCERS);
         match dice.below(8) {
             0 => broker.shards[0].produce(producer, vec![dice.pick(&[SMALL, SMALL, LARGE])]),
-            1 | 2 => broker.shards[0].send(producer, Need::Records, dice.one_in(2)),
+            1 | 2 => broker.shards[0].send(producer, BatchKind::Records, dice.one_in(2)),
             3 => broker.tick_after(Duration::ZERO),
             _ => drop(broker.volume().step(dice.pick(&Worker::ALL))),
         }

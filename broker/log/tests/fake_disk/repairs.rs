@@ -2,7 +2,7 @@
 
 use std::{io, ops::Range};
 
-use felix_log::{Donor, Hole, Offer, Read, Reader, Sizes};
+use felix_log::{Hole, Read, Reader, RepairResponse, RepairSource, Sizes};
 use felix_wire::Offset;
 
 use crate::{
@@ -66,21 +66,21 @@ fn missing(copy: &Broker) -> Vec<u64> {
 fn repair([own, others @ ..]: &[Broker; 3], committed: [Offset; 2]) -> io::Result<u64> {
     let mut donors = others
         .each_ref()
-        .map(|other| Donor::new(other.shards[0].log.clone()));
+        .map(|other| RepairSource::new(other.shards[0].log.clone()));
     let mut repaired = 0;
     while let Some(mut hole) = Hole::find(&own.shards[0].log, Offset::ZERO, END)? {
         while !hole.wanted().is_empty() {
             let offers = donors.iter_mut().zip(committed).map(|(donor, committed)| {
-                Offer::decode(
+                RepairResponse::decode(
                     donor
-                        .offer(hole.wanted().start, committed, 1000)
+                        .read(hole.wanted().start, committed, 1000)
                         .unwrap()
                         .encode()
                         .into(),
                 )
                 .unwrap()
             });
-            let offer = offers.fold(Offer::NOTHING, Offer::or);
+            let offer = offers.fold(RepairResponse::NOTHING, RepairResponse::or);
             repaired += hole.take(offer)?;
         }
     }

@@ -9,7 +9,8 @@ use std::{
 };
 
 use felix_log::{
-    Finding, Need, Retention, ShardKey, ShardState, Sizes, Worker, check, check_shared_files, is_lack,
+    BatchKind, Finding, Retention, ShardKey, ShardState, Sizes, Worker, check, check_shared_files,
+    is_resource_exhausted,
 };
 use felix_wire::{Nanos, Offset};
 use memchr::memmem;
@@ -182,7 +183,7 @@ impl Run {
         for shard in &self.broker.shards {
             let status = shard.log.status();
             let has_reason = self.broker.machine.state().failures > 0;
-            let is_opening = status.state == ShardState::Opening && status.lack.is_none();
+            let is_opening = status.state == ShardState::Opening && status.stall_reason.is_none();
             assert!(
                 !is_opening && (status.failure.is_none() || has_reason),
                 "{status:?}"
@@ -566,13 +567,13 @@ fn act_as_client(shards: &[Arc<Served>], machine: &FakeMachine, dice: &mut Dice)
                 );
             }
             let need = if dice.one_in(10) {
-                Need::Control
+                BatchKind::Control
             } else {
-                Need::Records
+                BatchKind::Records
             };
             return shard.send(producer, need, dice.one_in(4));
         }
     };
-    let may_fail = read.as_ref().is_err_and(is_lack) || machine.state().failures > 0;
+    let may_fail = read.as_ref().is_err_and(is_resource_exhausted) || machine.state().failures > 0;
     assert!(read.is_ok() || may_fail, "{read:?}");
 }

@@ -9,8 +9,8 @@ use std::{
 use bytes::BytesMut;
 use felix_core::{Delivery, Effect, Limits, PublisherId, Shard, ShardConfig, Source};
 use felix_log::{
-    End, LogListener, Machine, Need, NoRoom, Read, Reader, Recalled, Retention, ShardKey, ShardLog,
-    ShardState, Volume,
+    BatchKind, End, LogListener, Machine, Read, Reader, Replayed, ReserveError, Retention, ShardKey,
+    ShardLog, ShardState, Volume,
 };
 use felix_wire::{
     AckEntry, BatchBuilder, ErrorCode, GapReason, IncomingBatch, Nanos, Offset, Origin, ProducerEpoch,
@@ -151,7 +151,7 @@ impl Served {
     }
 
     /// Sends what a producer has no ack for. With `again`, also what the shard has yet to answer.
-    pub(crate) fn send(&self, producer: usize, need: Need, again: bool) {
+    pub(crate) fn send(&self, producer: usize, need: BatchKind, again: bool) {
         let batches = self.clients().producers[producer].unacknowledged.clone();
         let (mut state, mut effects) = (self.state(), Vec::new());
         for (origin, values) in batches {
@@ -178,7 +178,7 @@ impl Served {
         state: &mut State,
         publisher: PublisherId,
         batch: IncomingBatch,
-        need: Need,
+        need: BatchKind,
         effects: &mut Vec<Effect>,
     ) -> bool {
         match self.log.reserve(batch.len(), need) {
@@ -192,22 +192,22 @@ impl Served {
                 {
                     self.clients()
                         .model
-                        .taken(batch.clone(), self.machine.steady_time());
+                        .taken(batch.clone(), self.machine.monotonic_time());
                     slot.append(batch);
                 }
                 return !matches!(published, felix_core::Publish::Wait(_));
             }
-            Err(NoRoom::Coming) => {
+            Err(ReserveError::Pending) => {
                 state.waits_for_room = true;
                 return false;
             }
-            Err(NoRoom::Full) => {
+            Err(ReserveError::Full) => {
                 let unread = (batch.header().origin, batch.header().offsets());
                 state
                     .core
                     .refuse_unread(publisher, unread, ErrorCode::StorageFull.into(), effects);
             }
-            Err(NoRoom::Failed) => state.core.refuse(publisher, ErrorCode::LogFailed.into(), effects),
+            Err(ReserveError::Failed) => state.core.refuse(publisher, ErrorCode::LogFailed.into(), effects),
         }
         true
     }
@@ -326,12 +326,12 @@ impl Served {
 }
 
 impl LogListener for Served {
-    fn recall(&self, recalled: Recalled<'_>) {
+    fn replay(&self, replayed: Replayed<'_>) {
         let core = &mut self.state().core;
-        match recalled {
-            Recalled::Summary(summary) => core.recall_summary(summary),
-            Recalled::Batch(batch) => core.recall_batch(batch),
-            Recalled::Hole => core.recall_hole(),
+        match replayed {
+            Replayed::Summary(summary) => core.recall_summary(summary),
+            Replayed::Batch(batch) => core.recall_batch(batch),
+            Replayed::Hole => core.recall_hole(),
         }
     }
 
@@ -354,10 +354,10 @@ impl LogListener for Served {
 
     fn failed(&self) {
         self.hear_log(Shard::sync_failed);
-        self.room_changed();
+        self.capacity_changed();
     }
 
-    fn room_changed(&self) {
+    fn capacity_changed(&self) {
         self.state().waits_for_room = false;
     }
 
@@ -372,7 +372,7 @@ impl LogListener for Served {
     fn removed_below(&self, offset: Offset) {
         self.clients()
             .model
-            .removed_below(offset, self.machine.steady_time());
+            .removed_below(offset, self.machine.monotonic_time());
         self.state().core.remove_below(offset);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use felix_core::leader_batch;
-use felix_log::{Cut, HardState};
+use felix_log::{HardState, Truncation};
 use felix_wire::Batch;
 use raft::{
     INVALID_ID,
@@ -124,10 +124,10 @@ impl Group {
             &offered[offered.len() - entries.len()..]
         };
         let writes = &mut local.writes;
-        if first.index <= self.outline().end().number {
+        if first.index <= self.outline().end().index {
             self.node.mut_store().cut(first.index - 1);
             self.note(writes);
-            writes.push(Write::Cut(Cut::From(batches[0].base_offset())));
+            writes.push(Write::Truncation(Truncation::From(batches[0].base_offset())));
             // A batch that is cut may come again, and its first write must not be taken for the second. The answers that are
             // dropped were for former leaders.
             self.rounds.list.clear();
@@ -167,15 +167,15 @@ impl Group {
     pub(super) fn note(&mut self, writes: &mut Writes) {
         let (raft, last) = (&self.node.raft, writes.last_note);
         let note = HardState {
-            copy: raft.id,
+            replica: raft.id,
             term: self.term(),
             vote: raft.vote,
             // If this covered batches that share its sync, a power loss could keep it and tear them, in all copies at once.
-            answered: self
+            synced_to: self
                 .outline()
                 .behind(raft.raft_log.persisted)
-                .map_or(last.answered, |end| end.offset),
-            committed: self.outline().settled.number,
+                .map_or(last.synced_to, |end| end.offset),
+            committed: self.outline().settled.index,
         };
         if note != last {
             writes.push(Write::HardState(note));
@@ -187,7 +187,7 @@ impl Group {
     }
 
     fn release_batches(&mut self) {
-        let (settled, persisted) = (self.outline().settled.number, self.node.raft.raft_log.persisted);
+        let (settled, persisted) = (self.outline().settled.index, self.node.raft.raft_log.persisted);
         if let Some(needed) = self.first_needed() {
             let store = self.node.mut_store();
             store.release(settled.min(needed - 1), 0);
@@ -196,7 +196,7 @@ impl Group {
         } else {
             let store = self.node.mut_store();
             store.release(persisted, 0);
-            self.share.count(store.bytes_to(store.outline.end().number), 0);
+            self.share.count(store.bytes_to(store.outline.end().index), 0);
         }
     }
 }

@@ -120,7 +120,7 @@ impl Group {
             .prs()
             .get(id.0)
             .is_some_and(|progress| progress.ins.count() > 0);
-        let settled = self.outline().settled.number;
+        let settled = self.outline().settled.index;
         let Some(catch_up) = self.catch_up(id).filter(|_| read.term == term) else {
             return;
         };
@@ -139,7 +139,7 @@ impl Group {
                 self.node.mut_store().fetched = None;
             }
             // Nobody repairs what is not committed, and nothing is committed without it.
-            Found::Damaged(end) | Found::Lost(end) if end.number > settled => self.is_lost = true,
+            Found::Damaged(end) | Found::Lost(end) if end.index > settled => self.is_lost = true,
             Found::Removed(base) => self.send_snapshot(id, base, false, out),
             Found::Lost(base) if !is_sending => self.send_snapshot(id, base, true, out),
             Found::Nothing | Found::Damaged(_) | Found::Lost(_) => catch_up.retry_at = ticks + RETRY_TICKS,
@@ -154,7 +154,7 @@ impl Group {
         out.messages.push(message);
         if let Some(progress) = self.node.raft.mut_prs().get_mut(to.0) {
             progress.become_probe();
-            progress.next_idx = base.number + 1;
+            progress.next_idx = base.index + 1;
             progress.pause();
         }
     }
@@ -164,8 +164,8 @@ impl Group {
         let log = &self.node.raft.raft_log;
         self.lead.is_none()
             && term == self.term().0
-            && base.number > log.committed
-            && !log.match_term(base.number, base.term.0)
+            && base.index > log.committed
+            && !log.match_term(base.index, base.term.0)
     }
 
     /// Whether retention should wait, because a follower would have to begin anew.

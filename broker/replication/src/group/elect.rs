@@ -142,7 +142,7 @@ impl Group {
             && self.election.leaderless > CHOOSY_TICKS;
         (local.fitness == Fitness::Fit || is_last_resort)
             && self.node.raft.promotable()
-            && self.outline().known_to <= self.outline().end().number
+            && self.outline().known_to <= self.outline().end().index
     }
 
     fn stand(&mut self, local: &Local) {
@@ -218,7 +218,7 @@ impl Group {
 
     fn is_better_than(&self, rival: &Message, local: &Local) -> bool {
         let (end, placement) = (self.outline().end(), &local.placement);
-        (end.term.0, end.number, placement.rank(self.id()))
+        (end.term.0, end.index, placement.rank(self.id()))
             > (
                 rival.head.log_term,
                 rival.head.index,

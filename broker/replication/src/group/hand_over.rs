@@ -95,7 +95,7 @@ impl Group {
 
     /// Ends a hand-over that is ready, and says so. The whole log is committed then.
     pub(crate) fn finish_hand_over(&mut self, local: &Local, out: &mut Output) -> bool {
-        let last = self.outline().end().number;
+        let last = self.outline().end().index;
         let Some(lead) = self
             .lead
             .as_ref()

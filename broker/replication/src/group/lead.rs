@@ -45,7 +45,7 @@ impl Group {
                 .collect();
             self.lead = Some(Lead {
                 followers,
-                marks: [outline.end().number; 2],
+                marks: [outline.end().index; 2],
                 ..Lead::default()
             });
         }
@@ -105,7 +105,7 @@ impl Group {
         let is_taken = self.node.raft.append_entry(&mut [entry(0, &batch)]);
         assert!(is_taken, "the library has no limit for what is not committed");
         if Members::in_batch(&batch).is_some() {
-            self.node.raft.pending_conf_index = self.outline().end().number + 1;
+            self.node.raft.pending_conf_index = self.outline().end().index + 1;
         }
         self.node.raft.bcast_append();
         self.take_ready(&[batch], local, out);
@@ -116,7 +116,7 @@ impl Group {
         let (outline, term) = (self.outline(), self.term());
         let aim = Aim {
             first_in_memory: self.node.store().first_recent(),
-            last: outline.end().number,
+            last: outline.end().index,
             committed: self.node.raft.raft_log.committed,
             noted: outline.members_at,
             serves: self.may_serve().is_some(),
@@ -149,7 +149,7 @@ impl Group {
     pub(crate) fn leads_idly(&self, local: &Local) -> bool {
         self.lead.as_ref().is_some_and(|lead| {
             lead.followers.values().all(|follower| follower.is_idle)
-                && lead.marks[0] >= self.outline().end().number
+                && lead.marks[0] >= self.outline().end().index
                 && lead.hand_over.is_over(self.ticks)
                 && local.fitness == Fitness::Fit
                 && self.is_settled(local)
@@ -190,7 +190,7 @@ impl Group {
         // The library would search terms that the outline no longer has. What the follower has committed surely matches.
         if head.msg_type == MessageType::MsgAppendResponse
             && head.reject
-            && (head.reject_hint < settled.number || head.log_term < settled.term.0)
+            && (head.reject_hint < settled.index || head.log_term < settled.term.0)
         {
             (head.reject_hint, head.log_term) = (head.commit.max(self.matched(sender)), 0);
         }

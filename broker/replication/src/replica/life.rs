@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use felix_log::{Cut, End, HardState};
+use felix_log::{End, HardState, Truncation};
 use felix_wire::{IncomingBatch, Offset, Term};
 
 use super::{Replica, Stage};
@@ -60,20 +60,21 @@ impl Replica {
             self.local.placement.id,
             self.outline().end(),
         );
-        let is_whole = !self.has_hole && end.offset >= note.answered && end.number >= note.committed;
-        if note.copy == id.0 && is_whole {
+        let is_whole = !self.has_hole && end.offset >= note.synced_to && end.index >= note.committed;
+        if note.replica == id.0 && is_whole {
             let mut outline = mem::take(self.outline_mut());
             outline.settle(note.committed);
             self.stage = Stage::Member(Box::new(Group::open(outline, &self.local, self.seed)));
-        } else if note.is_distrusted() {
+        } else if note.is_invalidated() {
             self.give_up(out);
-        } else if note.copy < id.0 && self.local.placement.forced == Some(id) {
+        } else if note.replica < id.0 && self.local.placement.forced == Some(id) {
             self.found_anew();
-        } else if note.copy == 0 && is_whole && end.number == 0 {
-            self.local
-                .writes
-                .push(Write::HardState(HardState { copy: id.0, ..note }));
-        } else if [0, id.0].contains(&note.copy) {
+        } else if note.replica == 0 && is_whole && end.index == 0 {
+            self.local.writes.push(Write::HardState(HardState {
+                replica: id.0,
+                ..note
+            }));
+        } else if [0, id.0].contains(&note.replica) {
             self.give_up(out);
         } else {
             self.leave(Role::Waiting);
@@ -84,7 +85,7 @@ impl Replica {
         self.leave(Role::Lost);
         let writes = &mut self.local.writes;
         writes.push(Write::HardState(HardState {
-            copy: self.local.placement.id.0,
+            replica: self.local.placement.id.0,
             committed: LOST,
             ..writes.last_note
         }));
@@ -95,17 +96,17 @@ impl Replica {
     pub(super) fn replace_former_copy(&mut self) {
         let (former, copy) = (self.local.writes.last_note, self.local.placement.id.0);
         // Otherwise the catalogue is older than the files.
-        if former.copy < copy {
+        if former.replica < copy {
             self.begin_log(
                 HardState {
                     committed: LOST,
                     ..former
                 },
                 Offset::ZERO,
-                Cut::All(End::default(), Vec::new()),
+                Truncation::All(End::default(), Vec::new()),
             );
             self.local.writes.push(Write::HardState(HardState {
-                copy,
+                replica: copy,
                 ..HardState::default()
             }));
         }
@@ -119,8 +120,12 @@ impl Replica {
         {
             let own = self.outline();
             let keeps_all =
-                message.head.reject && own.end().number <= own.settled.number.max(message.head.commit);
-            let cut = if keeps_all { Cut::Skip } else { Cut::All };
+                message.head.reject && own.end().index <= own.settled.index.max(message.head.commit);
+            let cut = if keeps_all {
+                Truncation::Skip
+            } else {
+                Truncation::All
+            };
             self.begin_log(
                 self.local.writes.last_note,
                 outline.settled.offset,
@@ -129,15 +134,15 @@ impl Replica {
         }
     }
 
-    fn begin_log(&mut self, note: HardState, base: Offset, cut: Cut) {
+    fn begin_log(&mut self, note: HardState, base: Offset, cut: Truncation) {
         self.leave(Role::Opening);
         let writes = &mut self.local.writes;
         writes.drop_waiting();
         writes.push(Write::HardState(HardState {
-            answered: note.answered.min(base),
+            synced_to: note.synced_to.min(base),
             ..note
         }));
-        writes.push(Write::Cut(cut));
+        writes.push(Write::Truncation(cut));
     }
 
     /// Takes the whole log for committed, and makes this copy the only voter. After a crash before the note, it is done once more.
@@ -150,7 +155,7 @@ impl Replica {
         outline.leap_to(end);
         (outline.synced_by_all, self.has_hole) = (Offset::ZERO, false);
         // With these numbers, recovery can count on behind a hole.
-        let losses = (end.number..)
+        let losses = (end.index..)
             .take(LOSS_BATCHES)
             .filter_map(|before| IncomingBatch::loss(local.now, &before.to_le_bytes()));
         for batch in losses.chain([Members::of([local.placement.id].into()).to_batch(local.now)]) {
@@ -161,11 +166,11 @@ impl Replica {
         let end = outline.end();
         local.writes.push(Write::Barrier);
         local.writes.push(Write::HardState(HardState {
-            copy: local.placement.id.0,
+            replica: local.placement.id.0,
             term,
             vote: 0,
-            answered: end.offset,
-            committed: end.number,
+            synced_to: end.offset,
+            committed: end.index,
         }));
     }
 }

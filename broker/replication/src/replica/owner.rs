@@ -2,7 +2,7 @@
 
 use bytes::Buf;
 use felix_core::Effect;
-use felix_log::{End, Recalled};
+use felix_log::{End, Replayed};
 use felix_wire::Offset;
 
 use super::{Replica, Stage, life::LOST};
@@ -10,26 +10,26 @@ use crate::{Output, Role, outline::Outline, status::Fitness};
 
 impl Replica {
     /// Recovery has found a part of the shard's past.
-    pub fn recall(&mut self, recalled: Recalled<'_>) {
+    pub fn recall(&mut self, recalled: Replayed<'_>) {
         match recalled {
-            Recalled::Hole => self.has_hole = true,
-            Recalled::Summary(_) | Recalled::Batch(_) if !self.local.writes.recalls() => {}
-            Recalled::Summary(summary) => {
+            Replayed::Hole => self.has_hole = true,
+            Replayed::Summary(_) | Replayed::Batch(_) if !self.local.writes.recalls() => {}
+            Replayed::Summary(summary) => {
                 let outline = Outline::decode(summary, self.core.config().limits);
                 self.has_hole = outline.is_none();
                 *self.outline_mut() = outline.unwrap_or_default();
             }
-            Recalled::Batch(batch) => {
-                let note = self.local.writes.log.note();
+            Replayed::Batch(batch) => {
+                let note = self.local.writes.log.hard_state();
                 if self.has_hole
                     && batch.is_loss()
-                    && self.local.placement.forced.is_some_and(|id| id.0 == note.copy)
+                    && self.local.placement.forced.is_some_and(|id| id.0 == note.replica)
                     && let Some(Ok(mut record)) = batch.records().next()
                     && let Ok(number) = record.value.try_get_u64_le()
                 {
                     // This copy has founded the group anew here, whatever it lacked.
                     self.outline_mut().leap_to(End {
-                        number,
+                        index: number,
                         offset: batch.base_offset(),
                         ..End::default()
                     });
@@ -71,7 +71,7 @@ impl Replica {
     }
 
     /// The log has made room, or found none.
-    pub fn room_changed(&mut self, out: &mut Output) {
+    pub fn capacity_changed(&mut self, out: &mut Output) {
         if self.log_fitness != Fitness::Failed {
             self.log_fitness = self.local.writes.fitness();
         }
@@ -86,7 +86,7 @@ impl Replica {
 
     /// Whether a state file may be written that ends there.
     pub fn is_committed(&self, end: End) -> bool {
-        self.group().is_some() && !self.local.writes.cuts() && end.number <= self.outline().settled.number
+        self.group().is_some() && !self.local.writes.cuts() && end.index <= self.outline().settled.index
     }
 
     /// Whether retention may remove what is below `offset`. The log itself waits until its state file has names and members.

@@ -1,7 +1,7 @@
 //! The leader's core. Each term has its own, so nothing that was not committed outlives its leader in memory.
 
 use felix_core::{Effect, Publish, PublisherId, Shard, ShardConfig};
-use felix_log::{Need, NoRoom};
+use felix_log::{BatchKind, ReserveError};
 use felix_wire::{Batch, ErrorCode, IncomingBatch, Nanos, Term};
 
 use super::{Replica, Stage};
@@ -31,10 +31,10 @@ impl Replica {
         now: Nanos,
         out: &mut Output,
     ) -> Publish {
-        match self.ask_for_room(batch.len(), Need::Records) {
+        match self.ask_for_room(batch.len(), BatchKind::Records) {
             Ok(()) => {}
-            Err(NoRoom::Coming | NoRoom::Failed) => return Publish::Wait(batch),
-            Err(NoRoom::Full) => {
+            Err(ReserveError::Pending | ReserveError::Failed) => return Publish::Wait(batch),
+            Err(ReserveError::Full) => {
                 let unread = (batch.header().origin, batch.header().offsets());
                 self.core
                     .refuse_unread(publisher, unread, ErrorCode::StorageFull.into(), &mut out.effects);
@@ -60,10 +60,10 @@ impl Replica {
         batch: IncomingBatch,
         now: Nanos,
         out: &mut Output,
-    ) -> Result<(), NoRoom> {
-        self.ask_for_room(batch.len(), Need::Control)?;
+    ) -> Result<(), ReserveError> {
+        self.ask_for_room(batch.len(), BatchKind::Control)?;
         if !self.core.has_room_for_control() {
-            return Err(NoRoom::Coming);
+            return Err(ReserveError::Pending);
         }
         self.propose_control(batch, now, out);
         self.advance(out);
@@ -98,16 +98,16 @@ impl Replica {
         true
     }
 
-    fn ask_for_room(&self, bytes: usize, need: Need) -> Result<(), NoRoom> {
+    fn ask_for_room(&self, bytes: usize, need: BatchKind) -> Result<(), ReserveError> {
         let group = self
             .group()
             .filter(|group| self.serves.is_some() && !group.hands_over())
-            .ok_or(NoRoom::Coming)?;
+            .ok_or(ReserveError::Pending)?;
         match self.local.writes.log.reserve(bytes, need).map(drop) {
             // The copy is about to hear of it, and another one may take the batch.
-            Err(NoRoom::Full) if self.local.fitness.can_write() => Err(NoRoom::Coming),
-            Err(NoRoom::Failed) => Err(NoRoom::Coming),
-            Ok(()) if need == Need::Records && group.lacks_space() => Err(NoRoom::Full),
+            Err(ReserveError::Full) if self.local.fitness.can_write() => Err(ReserveError::Pending),
+            Err(ReserveError::Failed) => Err(ReserveError::Pending),
+            Ok(()) if need == BatchKind::Records && group.lacks_space() => Err(ReserveError::Full),
             answer => answer,
         }
     }
@@ -139,8 +139,7 @@ impl Replica {
     fn skip_to_floor(&mut self, out: &mut Output) {
         while self.leads().is_some()
             && self.outline().end().offset < self.floor
-            && let Some(loss) =
-                IncomingBatch::loss(self.local.now, &self.outline().end().number.to_le_bytes())
+            && let Some(loss) = IncomingBatch::loss(self.local.now, &self.outline().end().index.to_le_bytes())
         {
             self.propose_control(loss, self.local.now, out);
         }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use felix_core::ShardConfig;
-use felix_log::{Sizes, Volume, VolumeConfig, is_lack};
+use felix_log::{Sizes, Volume, VolumeConfig, is_resource_exhausted};
 use felix_replication::{Contact, Limits, ReplicaConfig, ReplicationBudget};
 use felix_wire::{Nanos, Reached, Term};
 
@@ -67,7 +67,7 @@ impl Process {
             if has_folder && self.removing.lock().unwrap().insert(number) {
                 let (folders, removing) = (folders.clone(), self.removing.clone());
                 self.volume.remove_shard(key, move |result| {
-                    if result.as_ref().is_err_and(is_lack) {
+                    if result.as_ref().is_err_and(is_resource_exhausted) {
                         removing.lock().unwrap().remove(&number);
                     }
                     folders

@@ -3,7 +3,7 @@
 use std::{mem, sync::Arc, time::Duration};
 
 use felix_core::Effect;
-use felix_log::{Donor, Hole, Machine, Offer, Sizes, Worker};
+use felix_log::{Hole, Machine, RepairResponse, RepairSource, Sizes, Worker};
 use felix_replication::{Cause, Event, Limits, Message, Role};
 use felix_wire::Offset;
 
@@ -266,8 +266,8 @@ impl Cluster {
         while !hole.wanted().is_empty() {
             let offer = |other: &usize| {
                 let donor = self.copy(*other, shard)?;
-                Donor::new(donor.log.clone())
-                    .offer(hole.wanted().start, settled(&donor), 1000)
+                RepairSource::new(donor.log.clone())
+                    .read(hole.wanted().start, settled(&donor), 1000)
                     .ok()
             };
             let others = self.shards[shard]
@@ -275,8 +275,8 @@ impl Cluster {
                 .values()
                 .filter(|other| **other != broker);
             let offers = others
-                .map(|other| offer(other).unwrap_or(Offer::Later))
-                .fold(Offer::NOTHING, Offer::or);
+                .map(|other| offer(other).unwrap_or(RepairResponse::Later))
+                .fold(RepairResponse::NOTHING, RepairResponse::or);
             let Ok(repaired) = hole.take(offers) else { return };
             self.counts.repaired_batches += repaired;
         }

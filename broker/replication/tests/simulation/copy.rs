@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use felix_log::{End, LogListener, Read, Reader, Recalled, ShardLog, ShardState, Volume};
+use felix_log::{End, LogListener, Read, Reader, Replayed, ShardLog, ShardState, Volume};
 use felix_replication::{Contact, Output, Placement, Replica, ReplicaConfig, ReplicaId, Role};
 use felix_wire::{GapReason, Nanos, Offset};
 
@@ -116,7 +116,7 @@ impl Copy {
 }
 
 impl LogListener for Copy {
-    fn recall(&self, recalled: Recalled<'_>) {
+    fn replay(&self, recalled: Replayed<'_>) {
         self.state().replica.recall(recalled);
     }
 
@@ -131,7 +131,7 @@ impl LogListener for Copy {
             } += 1;
         }
         (state.reader, state.read_to) = (Reader::new(self.log.clone()), Offset::ZERO);
-        state.is_distrusted = self.log.note().is_distrusted();
+        state.is_distrusted = self.log.hard_state().is_invalidated();
         state.replica.opened(end, &mut state.out);
     }
 
@@ -143,8 +143,8 @@ impl LogListener for Copy {
         self.drive(Replica::failed);
     }
 
-    fn room_changed(&self) {
-        self.drive(Replica::room_changed);
+    fn capacity_changed(&self) {
+        self.drive(Replica::capacity_changed);
     }
 
     fn summary(&self) -> Vec<u8> {
@@ -167,7 +167,7 @@ impl LogListener for Copy {
         self.state().replica.is_committed(end)
     }
 
-    fn noted(&self, serial: u64) {
+    fn hard_state_synced(&self, serial: u64) {
         self.drive(|replica, out| replica.noted(serial, out));
     }
 }

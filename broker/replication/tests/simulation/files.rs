@@ -19,7 +19,7 @@ pub(crate) fn harm_file(cluster: &mut Cluster, broker: usize, _: usize) {
     let mut logs = process.copies.values().map(|copy| &copy.log);
     let is_all_noted = logs.all(|log| {
         let status = log.status();
-        status.state == ShardState::Open && status.offsets.end <= log.note().answered
+        status.state == ShardState::Open && status.offsets.end <= log.hard_state().synced_to
     });
     let has_failed = machine.state().failures > 0;
     if has_failed || cluster.shards.iter().any(|shard| shard.harmed.is_some()) {

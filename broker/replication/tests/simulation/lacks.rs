@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use felix_log::{Need, Worker};
+use felix_log::{BatchKind, Worker};
 use felix_wire::Nanos;
 
 use crate::{
@@ -72,7 +72,7 @@ fn a_leader_notices_within_seconds_that_its_reservation_hangs() {
             leader.state().replica.status().can_write
         }
     };
-    assert!(leader.log.reserve(100_000, Need::Records).is_err());
+    assert!(leader.log.reserve(100_000, BatchKind::Records).is_err());
     assert!(can_write_after(60), "a long queue is taken for a hang");
     let was_noticed = Arc::new(AtomicBool::new(false));
     let noticed = was_noticed.clone();

@@ -329,12 +329,12 @@ fn damage(cluster: &mut Cluster, broker: usize, number: usize) {
     let copy = cluster.copy(broker, number).filter(|copy| {
         shard
             .copy_on(broker)
-            .is_some_and(|id| id.0 == copy.log.note().copy)
+            .is_some_and(|id| id.0 == copy.log.hard_state().replica)
     });
     let Some(copy) = copy.filter(|_| cluster.shards.iter().all(|shard| shard.harmed.is_none())) else {
         return;
     };
-    let covered = shard.shown.range(..copy.log.note().answered);
+    let covered = shard.shown.range(..copy.log.hard_state().synced_to);
     if let Some((_, batch)) = covered.rev().nth(cluster.dice.pick(&[0, 0, 1, 9])) {
         let batch = batch.clone();
         damage_batch(cluster, broker, &batch);

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use felix_catalogue::{Catalogue, FileStore, OpenError, StreamClass};
-use felix_log::{Finding, ShardKey, ThisMachine, check_shared_files};
+use felix_log::{Finding, RealMachine, ShardKey, check_shared_files};
 use felix_wire::ShardId;
 
 use crate::{
@@ -41,7 +41,7 @@ pub fn check(data_dir: &Path, out: &mut impl Write) -> anyhow::Result<bool> {
     let mut files = damage::find_all(data_dir);
     files.extend(Restores::read(data_dir, None).err());
     let mut files: Vec<String> = files.iter().map(ToString::to_string).collect();
-    let shared = check_shared_files(&ThisMachine, &data_dir.join(LOGS)).context("reading the journal")?;
+    let shared = check_shared_files(&RealMachine, &data_dir.join(LOGS)).context("reading the journal")?;
     files.extend(shared.iter().map(|damage| format!("{LOGS}/{damage}")));
     let placement = match read_placement(data_dir) {
         Ok(None) if files.is_empty() => {
@@ -99,7 +99,7 @@ fn own_shards<'a>(data_dir: &Path, placement: &'a Placement) -> io::Result<Vec<S
 /// Gives the number of logs that are damaged or unreadable.
 fn check_logs(data_dir: &Path, shards: &[Shard<'_>], out: &mut impl Write) -> anyhow::Result<usize> {
     let root = data_dir.join(LOGS);
-    let results = felix_log::check(&ThisMachine, &root, shards.iter().map(|(.., key)| *key))
+    let results = felix_log::check(&RealMachine, &root, shards.iter().map(|(.., key)| *key))
         .context("reading the journal")?;
     let mut damaged = 0;
     for ((name, class, key), result) in shards.iter().zip(results) {
@@ -145,8 +145,8 @@ fn check_logs(data_dir: &Path, shards: &[Shard<'_>], out: &mut impl Write) -> an
 
 fn read_placement(data_dir: &Path) -> anyhow::Result<Option<Placement>> {
     match FileStore::read(data_dir) {
-        Err(OpenError::HandedOver { .. }) if !damage::is_member(data_dir) => bail!("{NO_GROUP}"),
-        Ok(None) | Err(OpenError::HandedOver { .. } | OpenError::Damaged { .. })
+        Err(OpenError::Clustered { .. }) if !damage::is_member(data_dir) => bail!("{NO_GROUP}"),
+        Ok(None) | Err(OpenError::Clustered { .. } | OpenError::Damaged { .. })
             if damage::is_member(data_dir) =>
         {
             let identity =

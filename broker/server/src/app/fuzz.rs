@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a target fails by panicking")]
 
 use felix_catalogue::Catalogue;
-use felix_catalogue_raft::{Document, Group, Log, RollbackDetector};
+use felix_catalogue_raft::{Document, Log, RaftNode, RollbackDetector};
 
 use super::peer_messages::MESSAGES;
 use crate::{
@@ -47,7 +47,7 @@ fn frames(input: &[u8]) {
     }
     // raft-rs trusts its peers, and panics if they break the rules of Raft. This heartbeat halts the member, which then parses
     // messages but keeps them from raft-rs.
-    let mut member = Group::<Replica>::open(1, Log::empty(), 0);
+    let mut member = RaftNode::<Replica>::open(1, Log::empty(), 0);
     member.receive(
         2,
         include_bytes!("../../../../tests/released/0.2.0/peers/catalogue-raft/MsgHeartbeat.bin"),

@@ -199,7 +199,7 @@ impl Host {
             let is_empty = catalogue.version() == 1;
             let is_other_empty = founding == 0 && !other.has_catalogue;
             ensure!(
-                is_empty || is_other_empty || founding == catalogue.founding(),
+                is_empty || is_other_empty || founding == catalogue.bootstrap_id(),
                 "the catalogues are not the same"
             );
             ensure!(!catalogue.has_removed(key), "the broker was removed");
@@ -207,7 +207,7 @@ impl Host {
                 cluster.peers.hear(
                     key,
                     SyncCounter {
-                        run: other.run,
+                        boot_id: other.run,
                         syncs
                     }
                 ),
@@ -233,7 +233,7 @@ impl Host {
         ensure!(self.cluster.peers.hear(
             key,
             SyncCounter {
-                run: other.run,
+                boot_id: other.run,
                 syncs
             }
         ));
@@ -276,7 +276,7 @@ impl Host {
                     .broker
                     .catalogue
                     .change(|next| {
-                        next.check_joiner(other.level)?;
+                        next.check_can_join(other.level)?;
                         next.admit(key, &other.contact)
                     })
                     .await;
@@ -299,7 +299,13 @@ impl Host {
                     .ok_or_else(not_serving)?;
                 return Ok(json!(self.cluster.statement(&self.broker)));
             }
-            Request::WholeShards => return Ok(self.cluster.statement(&self.broker).whole_shards().into()),
+            Request::WholeShards => {
+                return Ok(self
+                    .cluster
+                    .statement(&self.broker)
+                    .fully_replicated_shards()
+                    .into());
+            }
             Request::Traces {
                 stream,
                 incarnation,

@@ -92,7 +92,7 @@ impl Cluster {
         let opening = BulkOpening {
             from: self.key,
             to: peer,
-            run: self.started.run,
+            run: self.started.boot_id,
             syncs: self.peers.own_syncs(),
             transfer,
         };
@@ -120,7 +120,7 @@ impl Cluster {
             "this broker does not serve the transfer"
         );
         ensure!(
-            !self.catalogue().has_removed(from) && self.peers.hear(from, SyncCounter { run, syncs }),
+            !self.catalogue().has_removed(from) && self.peers.hear(from, SyncCounter { boot_id: run, syncs }),
             "the sender is not known"
         );
         connection.set_receive_window(STREAM_WINDOW.into());

@@ -160,7 +160,7 @@ async fn greet(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<(Greeti
     // What was said of a broker before it founded the cluster no longer holds.
     if let Err(rebuff) = &answer
         && rebuff.is_final
-        && own.founding == cluster.catalogue().founding()
+        && own.founding == cluster.catalogue().bootstrap_id()
     {
         cluster.refuse(rebuff);
     }
@@ -193,7 +193,7 @@ async fn carry(cluster: &Cluster, other: &Greeting, connection: Connection, mut 
         let mut next = Some(Vec::new());
         while let Some(message) = next {
             let pulse = Pulse {
-                founding: cluster.catalogue().founding(),
+                founding: cluster.catalogue().bootstrap_id(),
                 syncs: cluster.peers.own_syncs(),
                 message,
             };

@@ -99,8 +99,8 @@ impl Disk {
             }
             // The end of catalogue.json is the moment of the takeover, so the group's first file may be the remains of a crash.
             (Ok(Some(alone)), _) => Ok((Some(alone), None)),
-            (Err(OpenError::HandedOver { .. }), None) => refuse(NO_GROUP),
-            (Ok(None) | Err(OpenError::HandedOver { .. }), log) => Ok((None, log)),
+            (Err(OpenError::Clustered { .. }), None) => refuse(NO_GROUP),
+            (Ok(None) | Err(OpenError::Clustered { .. }), log) => Ok((None, log)),
             // After the takeover that file holds nothing, and the first write of this process replaces it.
             (Err(OpenError::Damaged { .. }), Some(log)) if log.syncs() > 1 => Ok((None, Some(log))),
             (Err(error), _) => Err(error.into()),
@@ -133,7 +133,7 @@ impl Disk {
     ) -> Result<Vec<DataDirError>, StartError> {
         let (folder, mut found) = (self.data_dir.join(CLUSTER), Vec::new());
         let mut report = |path: PathBuf, remedy| found.push(damaged(&path, "missing or damaged", remedy));
-        if !matches!(FileStore::read(&self.data_dir), Err(OpenError::HandedOver { .. })) {
+        if !matches!(FileStore::read(&self.data_dir), Err(OpenError::Clustered { .. })) {
             report(self.data_dir.join(CATALOGUE), "the next start makes it again");
         }
         if self.read_marks()?.is_none() && catalogue.members().len() > 1 {
@@ -152,7 +152,7 @@ impl Disk {
     pub(super) fn write_group(&self, file: &[u8], is_first: bool) -> io::Result<()> {
         self.write(GROUP, file)?;
         if is_first {
-            with_reserve(&self.data_dir, || FileStore::hand_over(&self.data_dir))?;
+            with_reserve(&self.data_dir, || FileStore::mark_clustered(&self.data_dir))?;
         }
         // The next file may hold the document and a change of the same size.
         refill_reserve(&self.data_dir, 2 * file.len());

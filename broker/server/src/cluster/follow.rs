@@ -26,7 +26,7 @@ pub(crate) async fn run(cluster: &Cluster, broker: &Broker) {
         let is_noted = catalogue
             .members()
             .get(&cluster.key)
-            .is_some_and(|own| own.run == cluster.started.run);
+            .is_some_and(|own| own.boot_id == cluster.started.boot_id);
         let mut has_failed = false;
         if is_noted || cluster.has_begun.load(Relaxed) {
             while let Err(error) = streams

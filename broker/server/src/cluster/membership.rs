@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use felix_catalogue::Store as _;
-use felix_catalogue_raft::Distrust;
+use felix_catalogue_raft::UntrustedDisk;
 use felix_wire::ErrorCode;
 use tokio::time;
 
@@ -39,13 +39,13 @@ pub(super) async fn keep_own_entry(cluster: &Cluster, broker: &Broker) {
             .borrow_and_update()
             .members()
             .get(&cluster.key)
-            .map(|own| (own.run, own.silent));
+            .map(|own| (own.boot_id, own.silent));
         match own {
-            Some((run, false)) if run == cluster.started.run => {}
-            Some((run, _)) if has_served && ![0, cluster.started.run].contains(&run) => {
-                return cluster.refuse(&Distrust::Twin.into());
+            Some((run, false)) if run == cluster.started.boot_id => {}
+            Some((run, _)) if has_served && ![0, cluster.started.boot_id].contains(&run) => {
+                return cluster.refuse(&UntrustedDisk::Duplicate.into());
             }
-            Some(_) => note_running(cluster, broker, has_served).await,
+            Some(_) => record_running(cluster, broker, has_served).await,
             None if cluster.catalogue().has_removed(cluster.key) => {
                 return cluster.refuse(&crate::peers::rejection::Rebuff::removed());
             }
@@ -88,8 +88,8 @@ async fn enter(cluster: &Cluster) {
     }
 }
 
-async fn note_running(cluster: &Cluster, broker: &Broker, has_served: bool) {
-    let (key, run) = (cluster.key, cluster.started.run);
+async fn record_running(cluster: &Cluster, broker: &Broker, has_served: bool) {
+    let (key, run) = (cluster.key, cluster.started.boot_id);
     // The only voter needs nobody's consent. Its peers still get the time to tell it that its disk is an old one.
     if cluster.started.syncs > 0 && cluster.keeper.status.borrow().voters == [key] {
         while !cluster.join.is_empty()
@@ -103,16 +103,16 @@ async fn note_running(cluster: &Cluster, broker: &Broker, has_served: bool) {
     let storage = broker.catalogue.streams().storage();
     let noted = broker.catalogue.change(|next| {
         // In the same change as the start, before which no log is opened.
-        if next.members().get(&key).is_some_and(|own| own.run != run) {
+        if next.members().get(&key).is_some_and(|own| own.boot_id != run) {
             storage.count_restore(next, key);
         }
         if !has_served
             || next
                 .members()
                 .get(&key)
-                .is_some_and(|own| [0, run].contains(&own.run))
+                .is_some_and(|own| [0, run].contains(&own.boot_id))
         {
-            next.note_running(key, run, &cluster.contact);
+            next.record_running(key, run, &cluster.contact);
         }
         Ok(())
     });
@@ -153,12 +153,12 @@ pub(super) async fn watch_others(cluster: &Cluster, broker: &Broker) {
                     peer = member.contact.name,
                     "a peer is silent; its memory shards begin a new life elsewhere"
                 );
-                silent.push((*key, member.run));
+                silent.push((*key, member.boot_id));
             }
         }
         if !silent.is_empty() {
             let noted = broker.catalogue.change(|next| {
-                next.note_silent(&silent);
+                next.record_silent(&silent);
                 Ok(())
             });
             // The next round tries again.

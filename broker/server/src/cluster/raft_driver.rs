@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use felix_catalogue::{Catalogue, Contact, SwapError};
-use felix_catalogue_raft::{Group, Halt, RollbackDetector};
+use felix_catalogue_raft::{Halt, RaftNode, RollbackDetector};
 use tokio::{
     sync::{oneshot, watch},
     time,
@@ -91,7 +91,7 @@ impl Keeper {
             key,
             run,
             is_let_in: false,
-            group: Group::open(key, kept.log, rand::random()),
+            group: RaftNode::open(key, kept.log, rand::random()),
             newest: watch::Sender::new(kept.catalogue),
             status: watch::Sender::new(status),
             reads: watch::Sender::default(),
@@ -193,7 +193,7 @@ struct Thread {
     run: u64,
     /// Whether the catalogue has listed this process as running.
     is_let_in: bool,
-    group: Group<Replica>,
+    group: RaftNode<Replica>,
     newest: watch::Sender<Arc<Catalogue>>,
     status: watch::Sender<Status>,
     reads: watch::Sender<Reads>,
@@ -253,12 +253,12 @@ impl Thread {
             Input::Found(contact, caller) => {
                 if self.group.log().document().is_none() {
                     let mut catalogue = Catalogue::clone(&self.newest.borrow());
-                    catalogue.found(rand::random_range(1..=u64::MAX), self.key, contact);
+                    catalogue.bootstrap(rand::random_range(1..=u64::MAX), self.key, contact);
                     tracing::info!(
                         streams = catalogue.streams().len(),
                         "this broker founds the cluster"
                     );
-                    self.group.found(Replica(Arc::new(catalogue)), 0);
+                    self.group.bootstrap(Replica(Arc::new(catalogue)), 0);
                 }
                 return Some(caller);
             }
@@ -270,7 +270,7 @@ impl Thread {
                 );
                 let rank = rand::random();
                 Arc::make_mut(&mut replica.0).recover(rank);
-                self.group.found(replica, rank);
+                self.group.bootstrap(replica, rank);
                 return Some(caller);
             }
         }
@@ -370,7 +370,7 @@ impl Thread {
         }
         if let Some(Replica(catalogue)) = log.document() {
             let own = catalogue.members().get(&self.key);
-            self.is_let_in |= own.is_some_and(|own| own.run == self.run);
+            self.is_let_in |= own.is_some_and(|own| own.boot_id == self.run);
             self.newest.send_if_modified(|newest| {
                 std::mem::replace(newest, Arc::clone(catalogue)).version() != catalogue.version()
             });

@@ -58,7 +58,7 @@ async fn plan(cluster: &Cluster, broker: &Broker, full: watch::Receiver<BTreeSet
         let inputs = Some((catalogue.version(), serving, up.clone(), full.clone()));
         let step = |next: &mut Catalogue| {
             cluster.raise_level(next, &[]);
-            next.plan_moves_sparing(&up, &full);
+            next.plan_moves_avoiding(&up, &full);
         };
         if cluster.keeper.status.borrow().leader == Some(cluster.key)
             && planned_for != inputs
@@ -107,11 +107,11 @@ async fn tell_of_copies(cluster: &Cluster, broker: &Broker) {
             (IDLE_ROUND, LocalReplicas::awake)
         };
         let mut reports = broker.catalogue.streams().copy_reports(copies);
-        reports.retain(|(at, report)| catalogue.is_news(at, report));
+        reports.retain(|(at, report)| catalogue.is_new_status(at, report));
         let note = |next: &mut Catalogue| {
             reports
                 .iter()
-                .for_each(|(at, report)| next.note_report(at, report))
+                .for_each(|(at, report)| next.record_replica_status(at, report))
         };
         if !reports.is_empty() {
             // The next round tries again.
@@ -176,7 +176,7 @@ impl Cluster {
             .iter()
             .filter(|(key, _)| **key != self.key && !removed.contains(key))
             .try_fold(self.level, |lowest, (key, member)| {
-                let link = self.peers.link(*key).filter(|link| link.run == member.run)?;
+                let link = self.peers.link(*key).filter(|link| link.run == member.boot_id)?;
                 Some(lowest.min(link.level))
             });
         if let Some(level) = lowest {

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::Context;
-use felix_log::{Donor, Hole, Offer, ShardKey};
+use felix_log::{Hole, RepairResponse, RepairSource, ShardKey};
 use felix_quic::{RecvStream, SendStream};
 use felix_wire::{Offset, ShardId};
 use tokio::time::{self, Instant};
@@ -96,20 +96,20 @@ impl Repair<'_> {
         Ok(())
     }
 
-    async fn ask_all(&mut self, from: Offset) -> Offer {
-        let (mut peers, mut offer) = (self.copy.other_brokers(), Offer::NOTHING);
+    async fn ask_all(&mut self, from: Offset) -> RepairResponse {
+        let (mut peers, mut offer) = (self.copy.other_brokers(), RepairResponse::NOTHING);
         peers.sort_by_cached_key(|peer| !self.cluster.traffic.is_alive(*peer));
         for peer in peers {
             let answer = time::timeout(PATIENCE, self.ask(peer, from)).await;
-            offer = offer.or(answer.ok().flatten().unwrap_or(Offer::Later));
-            if matches!(offer, Offer::Batches(_)) {
+            offer = offer.or(answer.ok().flatten().unwrap_or(RepairResponse::Later));
+            if matches!(offer, RepairResponse::Batches(_)) {
                 break;
             }
         }
         offer
     }
 
-    async fn ask(&mut self, peer: u64, from: Offset) -> Option<Offer> {
+    async fn ask(&mut self, peer: u64, from: Offset) -> Option<RepairResponse> {
         let ShardKey { incarnation, shard } = self.copy.key;
         let transfer = Transfer::Repair {
             incarnation: incarnation.to_string(),
@@ -124,11 +124,11 @@ impl Repair<'_> {
             .await
             .ok()?;
         self.donors.insert(peer, Some((send, recv)));
-        Offer::decode(answer.into())
+        RepairResponse::decode(answer.into())
     }
 }
 
-/// Answers each offset that another broker sends with an [`Offer`], until that broker leaves.
+/// Answers each offset that another broker sends with an [`RepairResponse`], until that broker leaves.
 pub(super) async fn donate(
     broker: &Broker,
     incarnation: &str,
@@ -145,12 +145,12 @@ pub(super) async fn donate(
         .copies()
         .and_then(|copies| copies.get(key))
         .context("this broker has no copy of the shard")?;
-    let mut donor = Donor::new(Arc::clone(&copy.log));
+    let mut donor = RepairSource::new(Arc::clone(&copy.log));
     while let Ok(Ok(from)) = time::timeout(PATIENCE, protocol::read(&mut recv, MAX_REQUEST_BYTES)).await {
         let committed = copy.settled();
         let offer;
         (donor, offer) = on_disk(donor, move |donor| {
-            Ok(donor.offer(Offset(from), committed, PIECE_BYTES)?.encode())
+            Ok(donor.read(Offset(from), committed, PIECE_BYTES)?.encode())
         })
         .await?;
         let bytes = offer.len() as u64;

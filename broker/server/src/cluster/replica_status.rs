@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     /// Says why this broker should not be stopped now, if there is a reason.
-    pub(crate) async fn objection_to_stop(&self, broker: &Broker) -> Option<String> {
+    pub(crate) async fn reason_not_to_stop(&self, broker: &Broker) -> Option<String> {
         if self.standing() != Standing::Serving {
             return None;
         }
@@ -41,7 +41,7 @@ impl Cluster {
         }
         let catalogue = self.catalogue();
         let census = self.census(broker, &catalogue).await;
-        census.objection_to_stop(&catalogue, &self.voters(), self.key)
+        census.reason_not_to_stop(&catalogue, &self.voters(), self.key)
     }
 
     /// Gives up the `lost` brokers, and has the quorum shards without a majority go on from the best copy that is left. Returns how
@@ -79,13 +79,13 @@ impl Cluster {
     /// How many quorum shards have all their copies, as far as their leaders answer.
     pub(crate) async fn count_whole_shards(&self, broker: &Broker) -> usize {
         let others = self.peers.ask_all::<usize>(&Request::WholeShards, BRIEFLY).await;
-        self.statement(broker).whole_shards() + others.into_iter().flatten().sum::<usize>()
+        self.statement(broker).fully_replicated_shards() + others.into_iter().flatten().sum::<usize>()
     }
 
     pub(crate) fn statement(&self, broker: &Broker) -> BrokerStatus {
         BrokerStatus {
             is_stopping: self.is_stopping.load(Relaxed),
-            copies: broker.catalogue.streams().copy_reports(LocalReplicas::all),
+            replicas: broker.catalogue.streams().copy_reports(LocalReplicas::all),
         }
     }
 

@@ -133,7 +133,7 @@ impl Cluster {
         self.catalogue()
             .members()
             .get(&broker)
-            .is_some_and(|member| !member.silent && self.run_of(broker) == Some(member.run))
+            .is_some_and(|member| !member.silent && self.run_of(broker) == Some(member.boot_id))
     }
 
     /// The members whose heartbeats have stopped.
@@ -165,7 +165,7 @@ impl Cluster {
     pub(crate) fn leaders_of(&self, entry: &StreamEntry) -> impl Iterator<Item = Option<u64>> {
         let incarnation = entry.incarnation.parse().ok();
         (0..).zip(&entry.shards).map(move |(number, shard)| {
-            if shard.copies.is_none() {
+            if shard.replicas.is_none() {
                 return Some(shard.broker);
             }
             let key = ShardKey {
@@ -179,7 +179,7 @@ impl Cluster {
     /// The process that is reached under a key. It serves once the catalogue names it.
     fn run_of(&self, broker: u64) -> Option<u64> {
         if broker == self.key {
-            Some(self.started.run)
+            Some(self.started.boot_id)
         } else {
             self.peers.link(broker).map(|link| link.run)
         }
@@ -231,12 +231,15 @@ impl ClusterFigures {
                 .iter()
                 .find(|member| member.id == report.broker_id)
                 .map_or(0, |member| member.shards),
-            copies: own.copies.len(),
-            leaders: own.leads().count(),
-            short_of_copies: own.leads().filter(|lead| !lead.is_whole()).count(),
+            copies: own.replicas.len(),
+            leaders: own.led_groups().count(),
+            short_of_copies: own
+                .led_groups()
+                .filter(|lead| !lead.is_fully_replicated())
+                .count(),
             without_leader: report.shards_without_leader,
             moving: report.shards_moving,
-            lag_records: own.leads().map(|lead| lead.lag_records).max().unwrap_or(0),
+            lag_records: own.led_groups().map(|lead| lead.lag_records).max().unwrap_or(0),
             shards_waiting: report
                 .brokers
                 .iter()

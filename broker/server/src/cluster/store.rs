@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use felix_catalogue::{Catalogue, CatchUpFuture, Member, Store, SwapError, SwapFuture};
-use felix_catalogue_raft::{Document, Presence};
+use felix_catalogue_raft::{Availability, Document};
 use tokio::{sync::watch, time};
 
 use super::Cluster;
@@ -32,14 +32,14 @@ impl Document for Replica {
             .is_ok()
     }
 
-    fn members(&self) -> BTreeMap<u64, Presence> {
+    fn members(&self) -> BTreeMap<u64, Availability> {
         let presence = |member: &Member| {
             if member.draining {
-                Presence::Leaving
+                Availability::Leaving
             } else if member.silent {
-                Presence::Silent
+                Availability::Silent
             } else {
-                Presence::Present
+                Availability::Available
             }
         };
         self.0

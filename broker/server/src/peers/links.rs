@@ -102,10 +102,10 @@ impl Peers {
             None => None,
         };
         let mut state = self.lock();
-        state.witness.meet(
+        state.witness.check_handshake(
             key,
             SyncCounter {
-                run: other.run,
+                boot_id: other.run,
                 syncs: other.syncs_at_start,
             },
             living,
@@ -124,9 +124,9 @@ impl Peers {
     /// Notes a sign of life. Returns false if another process has taken the sender's place.
     pub(crate) fn hear(&self, key: u64, mark: SyncCounter) -> bool {
         let mut state = self.lock();
-        let counts = state.witness.hear(key, mark);
+        let counts = state.witness.observe(key, mark);
         if counts {
-            state.end_silence(key, mark.run);
+            state.end_silence(key, mark.boot_id);
         }
         counts
     }
@@ -142,7 +142,7 @@ impl Peers {
         } = &mut *self.lock();
         noted.retain(|key, _| catalogue.members().contains_key(key));
         for (key, member) in catalogue.members() {
-            if noted.insert(*key, member.run) != Some(member.run) {
+            if noted.insert(*key, member.boot_id) != Some(member.boot_id) {
                 silences.insert(*key, 0);
             }
         }

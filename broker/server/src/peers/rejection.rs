@@ -2,7 +2,7 @@
 //!
 //! Brokers of 0.2.0 know no code and compare three texts instead. These texts must not change while such a broker can be a peer.
 
-use felix_catalogue_raft::Distrust;
+use felix_catalogue_raft::UntrustedDisk;
 use serde::{Deserialize, Serialize};
 
 const ITSELF: &str = "this is the broker itself, and join has led to no other";
@@ -66,17 +66,17 @@ impl Rebuff {
         self.code.unwrap_or_else(|| match self.reason.as_str() {
             ITSELF => RebuffCode::Itself,
             REMOVED => RebuffCode::Removed,
-            reason if reason.starts_with(Distrust::RESTORED) => RebuffCode::Restored,
+            reason if reason.starts_with(UntrustedDisk::RESTORED) => RebuffCode::Restored,
             _ => RebuffCode::Other,
         })
     }
 }
 
-impl From<Distrust> for Rebuff {
-    fn from(distrust: Distrust) -> Self {
+impl From<UntrustedDisk> for Rebuff {
+    fn from(distrust: UntrustedDisk) -> Self {
         let code = match distrust {
-            Distrust::Restored { .. } => RebuffCode::Restored,
-            Distrust::Twin => RebuffCode::Other,
+            UntrustedDisk::Restored { .. } => RebuffCode::Restored,
+            UntrustedDisk::Duplicate => RebuffCode::Other,
         };
         Self::new(code, &distrust.to_string(), true)
     }
@@ -98,8 +98,8 @@ mod tests {
         let today = [
             Rebuff::itself(),
             Rebuff::removed(),
-            Distrust::Restored { found: 3, known: 9 }.into(),
-            Distrust::Twin.into(),
+            UntrustedDisk::Restored { found: 3, known: 9 }.into(),
+            UntrustedDisk::Duplicate.into(),
         ];
         let sent = released("0.2.0", "LinkAnswer");
         let rebuffs = Vec::from_iter(sent.iter().filter_map(|answer| answer.get("Err")));

@@ -12,7 +12,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use felix_catalogue::{Catalogue, ShardEntry, StreamEntry};
-use felix_log::{Machine, ShardKey, Sizes, Space, ThisMachine, Volume, VolumeConfig};
+use felix_log::{Machine, RealMachine, ShardKey, Sizes, Space, Volume, VolumeConfig};
 use felix_wire::{Incarnation, ShardId};
 use tokio::{
     sync::{oneshot, watch},
@@ -63,7 +63,7 @@ impl Storage {
 
     /// The space of the file system, or zeros if it does not say.
     pub(crate) fn space(&self) -> Space {
-        ThisMachine.space(&self.data_dir).unwrap_or_default()
+        RealMachine.space(&self.data_dir).unwrap_or_default()
     }
 
     /// Whether logs can reserve no more space.
@@ -116,14 +116,14 @@ impl Storage {
         let (this, incarnation) = (Arc::clone(self), parse(&entry.incarnation)?);
         let own = (0..).zip(&entry.shards).filter(|(_, shard)| is_new(shard));
         // The copies of a quorum shard skip offsets together, with a batch.
-        let losses = |shard: &ShardEntry| if shard.copies.is_none() { shard.losses } else { 0 };
+        let losses = |shard: &ShardEntry| if shard.replicas.is_none() { shard.losses } else { 0 };
         let shards: Vec<(u32, u32)> = own.map(|(number, shard)| (number, losses(shard))).collect();
         spawn_blocking(move || {
             let volume = this.open()?;
             volume.create(incarnation, shards.iter().map(|(number, _)| *number))?;
             let mut lost = shards.into_iter().filter(|(_, losses)| *losses > 0);
             lost.try_for_each(|(number, losses)| {
-                volume.begin_life(
+                volume.begin_offset_epoch(
                     ShardKey {
                         incarnation,
                         shard: ShardId(number),
@@ -169,10 +169,10 @@ impl Storage {
             return Ok(volume);
         }
         damage::logs(&self.data_dir).map_err(io::Error::other)?;
-        let sizes = Sizes::new(ThisMachine.space(&self.data_dir)?.size, self.journal_memory);
+        let sizes = Sizes::new(RealMachine.space(&self.data_dir)?.size, self.journal_memory);
         let metrics = Arc::clone(&self.metrics);
         let volume = Volume::new(VolumeConfig {
-            machine: Arc::new(ThisMachine),
+            machine: Arc::new(RealMachine),
             root: self.data_dir.join(LOGS),
             sizes,
             observer: Box::new(move |commit| metrics.observe_commit(commit)),

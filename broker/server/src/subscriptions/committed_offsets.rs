@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
-use felix_log::{ShardState, start_of_life};
+use felix_log::{ShardState, start_of_offset_epoch};
 use felix_wire::{Nanos, SubscriptionName};
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,7 @@ pub(crate) fn list(stream: &Stream) -> Vec<NameReport> {
                     ..NameReport::default()
                 });
                 // The offsets that a new life has skipped are no records.
-                let lag = lag.saturating_sub(start_of_life(tail).0.saturating_sub(position.0));
+                let lag = lag.saturating_sub(start_of_offset_epoch(tail).0.saturating_sub(position.0));
                 report.lag += lag;
                 report.shards.push(ShardPosition {
                     shard,

@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use felix_core::{Delivery, LogStart, Source};
-use felix_log::{Read, Reader, ShardLog, is_lack};
+use felix_log::{Read, Reader, ShardLog, is_resource_exhausted};
 use felix_wire::{ErrorCode, Gap, GapReason, Lost, Offset, Subscribe};
 
 use crate::{
@@ -117,7 +117,7 @@ impl LogCursor {
 
 fn unreadable(error: io::Error) -> Refused {
     tracing::error!(%error, "a log cannot be read for a subscription");
-    let code = if is_lack(&error) {
+    let code = if is_resource_exhausted(&error) {
         ErrorCode::Overloaded
     } else {
         ErrorCode::LogFailed

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use felix_core::{Claim, NameRefusal};
-use felix_log::{ShardState, start_of_life};
+use felix_log::{ShardState, start_of_offset_epoch};
 use felix_replication::behind_lost_copies;
 use felix_wire::{Commit, ErrorCode, Generation, Offset, ShardId, SubscriptionName};
 use serde::{Deserialize, Serialize};
@@ -45,13 +45,13 @@ fn lost_below(broker: &Broker, stream: &Stream, (number, shard): (ShardId, &Shar
         .get(stream.name().as_str())
         .and_then(|entry| entry.shards.get(number.0 as usize));
     match entry {
-        Some(entry) if entry.copies.is_none() => {
+        Some(entry) if entry.replicas.is_none() => {
             let damaged_to = shard
                 .status()
                 .damaged
                 .last()
                 .map_or(Offset::ZERO, |range| range.end);
-            start_of_life(shard.tail()).max(damaged_to)
+            start_of_offset_epoch(shard.tail()).max(damaged_to)
         }
         Some(entry) if entry.losses > 0 => behind_lost_copies(shard.tail()),
         Some(_) | None => Offset::ZERO,

@@ -12,10 +12,10 @@ fn contact(broker: u64) -> Contact {
 
 fn cluster(brokers: u64) -> Catalogue {
     let mut catalogue = Catalogue::new("c");
-    catalogue.found(7, 1, contact(1));
+    catalogue.bootstrap(7, 1, contact(1));
     for broker in 1..=brokers {
         catalogue.admit(broker, &contact(broker)).unwrap();
-        catalogue.note_running(broker, 1, &contact(broker));
+        catalogue.record_running(broker, 1, &contact(broker));
     }
     catalogue
 }
@@ -50,7 +50,7 @@ fn shards(catalogue: &Catalogue, name: &str) -> Vec<(u64, u32, u64)> {
     catalogue.streams[name]
         .shards
         .iter()
-        .map(|shard| (shard.broker, shard.term, shard.life))
+        .map(|shard| (shard.broker, shard.term, shard.incarnation_version))
         .collect()
 }
 
@@ -59,7 +59,7 @@ fn shards_go_to_different_running_brokers_and_first_to_the_emptiest() {
     let mut catalogue = cluster(1);
     catalogue.admit(2, &contact(2)).unwrap();
     put(&mut catalogue, "old", StreamClass::Memory, 4);
-    catalogue.note_running(2, 1, &contact(2));
+    catalogue.record_running(2, 1, &contact(2));
     put(&mut catalogue, "new", StreamClass::Memory, 3);
     assert_eq!(shards(&catalogue, "old"), [(1, 1, 0); 4]);
     assert_eq!(shards(&catalogue, "new"), [(2, 1, 0), (1, 1, 0), (2, 1, 0)]);
@@ -68,22 +68,28 @@ fn shards_go_to_different_running_brokers_and_first_to_the_emptiest() {
 #[test]
 fn a_start_counts_once_and_only_for_the_shards_of_its_broker() {
     let mut catalogue = with_both_classes();
-    let life = catalogue.version + 1;
-    catalogue.note_running(2, 2, &contact(2));
-    catalogue.note_running(2, 2, &contact(2));
-    catalogue.note_silent(&[(2, 1)]);
+    let incarnation_version = catalogue.version + 1;
+    catalogue.record_running(2, 2, &contact(2));
+    catalogue.record_running(2, 2, &contact(2));
+    catalogue.record_silent(&[(2, 1)]);
     assert_eq!(shards(&catalogue, "durable"), [(1, 1, 0), (2, 2, 0), (3, 1, 0)]);
-    assert_eq!(shards(&catalogue, "memory"), [(1, 1, 0), (2, 1, life), (3, 1, 0)]);
+    assert_eq!(
+        shards(&catalogue, "memory"),
+        [(1, 1, 0), (2, 1, incarnation_version), (3, 1, 0)]
+    );
 }
 
 #[test]
 fn silence_moves_only_memory_shards_and_they_stay_there() {
     let mut catalogue = with_both_classes();
-    catalogue.note_silent(&[(2, 1)]);
-    let life = catalogue.version;
-    catalogue.note_running(2, 1, &contact(2));
+    catalogue.record_silent(&[(2, 1)]);
+    let incarnation_version = catalogue.version;
+    catalogue.record_running(2, 1, &contact(2));
     assert_eq!(shards(&catalogue, "durable"), [(1, 1, 0), (2, 1, 0), (3, 1, 0)]);
-    assert_eq!(shards(&catalogue, "memory"), [(1, 1, 0), (1, 1, life), (3, 1, 0)]);
+    assert_eq!(
+        shards(&catalogue, "memory"),
+        [(1, 1, 0), (1, 1, incarnation_version), (3, 1, 0)]
+    );
 }
 
 #[test]
@@ -98,7 +104,7 @@ fn each_broker_forgets_a_deleted_stream_for_itself() {
 fn a_tenth_broker_and_a_removed_one_are_refused() {
     let mut catalogue = cluster(9);
     assert!(catalogue.admit(10, &contact(10)).is_err());
-    catalogue.note_silent(&[(9, 1)]);
+    catalogue.record_silent(&[(9, 1)]);
     catalogue.remove_broker(9, false).unwrap();
     assert!(catalogue.admit(9, &contact(9)).is_err());
     catalogue.admit(10, &contact(10)).unwrap();
@@ -109,7 +115,7 @@ fn of_two_changes_to_one_version_only_the_first_counts() {
     let before = with_both_classes();
     let (mut copy, mut first, mut second) = (before.clone(), before.clone(), before.clone());
     first.delete_stream("durable", "o", None).unwrap();
-    first.note_silent(&[(3, 1)]);
+    first.record_silent(&[(3, 1)]);
     put(&mut second, "other", StreamClass::Memory, 1);
     copy.apply(before.change_to(first.clone(), 11));
     copy.apply(before.change_to(second, 12));

@@ -4,14 +4,14 @@ use std::{io, mem, sync::Arc};
 
 use super::Keeper;
 use crate::{
-    machine::{copy_of, is_lack},
-    shard_log::{Cut, ShardLog},
+    machine::{copy_of, is_resource_exhausted},
+    shard_log::{ShardLog, Truncation},
 };
 
 impl Keeper {
     pub(super) fn retry(&mut self) {
         if self.start_lack.take().is_some() {
-            self.unreplayed.retain(|_, error| !is_lack(error));
+            self.unreplayed.retain(|_, error| !is_resource_exhausted(error));
             self.start();
             for log in self.logs.clone().into_values() {
                 self.open(log);
@@ -28,7 +28,7 @@ impl Keeper {
         for log in stalled.cloned().collect::<Vec<_>>() {
             match self.take_out_of_journal(log.key, false) {
                 Ok(()) => log.retry(),
-                Err(error) if is_lack(&error) => return Err(error),
+                Err(error) if is_resource_exhausted(&error) => return Err(error),
                 Err(error) => log.fail(&error),
             }
         }
@@ -38,10 +38,10 @@ impl Keeper {
         Ok(())
     }
 
-    pub(super) fn cut(&mut self, log: Arc<ShardLog>, cut: Cut) {
+    pub(super) fn cut(&mut self, log: Arc<ShardLog>, cut: Truncation) {
         match self.take_out_of_journal(log.key, false) {
             Ok(()) => log.begin_cut(cut),
-            Err(error) if is_lack(&error) => self.cuts.push((log, cut)),
+            Err(error) if is_resource_exhausted(&error) => self.cuts.push((log, cut)),
             Err(error) => log.fail(&error),
         }
     }

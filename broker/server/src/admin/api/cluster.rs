@@ -69,7 +69,7 @@ pub(super) async fn trust_volume(api: State<Api>) -> Result<Json<Value>, ApiErro
 }
 
 pub(super) async fn may_stop(api: State<Api>) -> Result<Json<Value>, ApiError> {
-    let reason = api.cluster()?.objection_to_stop(&api.broker).await;
+    let reason = api.cluster()?.reason_not_to_stop(&api.broker).await;
     Ok(Json(json!({"mayStop": reason.is_none(), "reason": reason})))
 }
 

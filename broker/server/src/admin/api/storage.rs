@@ -148,10 +148,10 @@ impl PlaceView {
             .map(|(shard, leader)| Self {
                 leader: leader.and_then(id),
                 leader_name: leader.and_then(contact).map(|contact| contact.name.clone()),
-                preferred_leader: shard.copies.as_ref().and_then(|_| id(shard.broker)),
+                preferred_leader: shard.replicas.as_ref().and_then(|_| id(shard.broker)),
                 copies: shard.holders().filter_map(id).collect(),
                 moving: shard.is_moving(),
-                incarnation: stream.incarnation_of(shard.life).to_string(),
+                incarnation: stream.incarnation_of(shard.incarnation_version).to_string(),
             });
         Some(places.collect())
     }
@@ -197,7 +197,7 @@ impl ShardsView {
                 shard: number,
                 state: status.state.name().to_owned(),
                 place: None,
-                failure: status.failure.or(status.lack),
+                failure: status.failure.or(status.stall_reason),
                 first_offset: status.offsets.start.0,
                 next_offset: status.offsets.end.0,
                 bytes: status.bytes,

@@ -1,6 +1,6 @@
 //! What the broker counts about the logs of durable streams.
 
-use felix_log::{Commit, CommitFile, Read};
+use felix_log::{CommitFile, GroupCommit, Read};
 use felix_wire::GapReason;
 use prometheus_client::metrics::counter::Counter;
 
@@ -24,7 +24,7 @@ pub(crate) struct Commits {
 }
 
 impl LogMetrics {
-    pub(crate) fn observe_commit(&self, commit: Commit) {
+    pub(crate) fn observe_commit(&self, commit: GroupCommit) {
         self.sync_time
             .observe(u64::try_from(commit.sync_time.as_nanos()).unwrap_or(u64::MAX));
         let commits = match commit.file {

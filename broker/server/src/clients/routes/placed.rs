@@ -48,7 +48,7 @@ impl PlaceNews {
             };
             let moved: Vec<_> = (0..)
                 .zip(&entry.shards)
-                .filter(|(_, shard)| shard.life > 0 && shard.placed > *told)
+                .filter(|(_, shard)| shard.incarnation_version > 0 && shard.placed > *told)
                 .collect();
             for (key, member) in catalogue.members() {
                 let shards: Vec<_> = moved

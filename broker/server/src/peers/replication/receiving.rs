@@ -117,10 +117,13 @@ impl Inlet {
     }
 
     fn hear(&self, syncs: u64) -> anyhow::Result<()> {
-        let counts = self
-            .traffic
-            .peers
-            .hear(self.peer, SyncCounter { run: self.run, syncs });
+        let counts = self.traffic.peers.hear(
+            self.peer,
+            SyncCounter {
+                boot_id: self.run,
+                syncs,
+            },
+        );
         ensure!(counts, "another process has this id now");
         Ok(())
     }

@@ -14,7 +14,7 @@ pub(super) struct Roster {
 impl Roster {
     /// `None` unless it is a quorum shard with a copy on this broker.
     pub(super) fn of(catalogue: &Catalogue, shard: &ShardEntry, broker: u64) -> Option<Self> {
-        let copies = shard.copies.as_ref()?;
+        let copies = shard.replicas.as_ref()?;
         Some(Self {
             own: ReplicaId(copies.on(broker)?.id),
             preferred: ReplicaId(copies.on(shard.broker).unwrap_or(copies.wanted[0]).id),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use felix_core::{AttachError, Delivery, Effect, LogStart, Publish, PublisherId, Shard, Source};
-use felix_log::{End, LogListener, Need, NoRoom, Recalled, ShardLog, ShardState, Status};
+use felix_log::{BatchKind, End, LogListener, Replayed, ReserveError, ShardLog, ShardState, Status};
 use felix_wire::{Batch, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, Start};
 
 use super::{Core, Ended, ShardHandle, State};
@@ -20,7 +20,7 @@ pub(super) fn publish(
     if let Core::OfCopy(member) = core {
         return member.drive(|replica, out| replica.publish(publisher, batch, now, out));
     }
-    match log.reserve(batch.len(), Need::Records) {
+    match log.reserve(batch.len(), BatchKind::Records) {
         Ok(slot) => {
             let published = core.publish(publisher, batch, now, effects);
             let write = effects
@@ -31,14 +31,14 @@ pub(super) fn publish(
             }
             published
         }
-        Err(NoRoom::Coming) => Publish::Wait(batch),
-        Err(NoRoom::Full) => {
+        Err(ReserveError::Pending) => Publish::Wait(batch),
+        Err(ReserveError::Full) => {
             let unread = (batch.header().origin, batch.header().offsets());
             core.refuse_unread(publisher, unread, ErrorCode::StorageFull.into(), effects);
             // If the answer is an ack, it is for an earlier try.
             Publish::Known
         }
-        Err(NoRoom::Failed) => {
+        Err(ReserveError::Failed) => {
             core.refuse(publisher, ErrorCode::LogFailed.into(), effects);
             Publish::Taken
         }
@@ -60,7 +60,7 @@ impl ShardHandle {
         if let Some(log) = self.disk_log() {
             let mut status = log.status();
             // Its clients wait, but people have to hear of it.
-            if status.state == ShardState::Opening && status.lack.is_some() {
+            if status.state == ShardState::Opening && status.stall_reason.is_some() {
                 status.state = ShardState::Unreadable;
             }
             if let core @ Core::OfCopy(_) = &self.lock().core {
@@ -73,7 +73,7 @@ impl ShardHandle {
         Status {
             state: ShardState::Open,
             failure: None,
-            lack: None,
+            stall_reason: None,
             offsets: core
                 .oldest_in_ring()
                 .map_or_else(|| core.tail(), |oldest| oldest.base_offset())..core.tail(),
@@ -157,12 +157,12 @@ impl ShardHandle {
 }
 
 impl LogListener for ShardHandle {
-    fn recall(&self, recalled: Recalled<'_>) {
+    fn replay(&self, recalled: Replayed<'_>) {
         let core = &mut self.lock().core;
         match recalled {
-            Recalled::Summary(summary) => core.recall_summary(summary),
-            Recalled::Batch(batch) => core.recall_batch(batch),
-            Recalled::Hole => core.recall_hole(),
+            Replayed::Summary(summary) => core.recall_summary(summary),
+            Replayed::Batch(batch) => core.recall_batch(batch),
+            Replayed::Hole => core.recall_hole(),
         }
     }
 
@@ -182,7 +182,7 @@ impl LogListener for ShardHandle {
         self.publishers.notify_waiters();
     }
 
-    fn room_changed(&self) {
+    fn capacity_changed(&self) {
         self.publishers.notify_waiters();
     }
 
@@ -204,7 +204,7 @@ mod tests {
     use std::{pin::pin, sync::Weak, time::Duration};
 
     use felix_core::Room;
-    use felix_log::{Retention, ShardKey, Sizes, ThisMachine, Volume, VolumeConfig, Worker};
+    use felix_log::{RealMachine, Retention, ShardKey, Sizes, Volume, VolumeConfig, Worker};
 
     use super::*;
     use crate::shards::{
@@ -216,7 +216,7 @@ mod tests {
     fn a_disk_that_is_behind_holds_up_durable_streams_before_memory_is_full() {
         let directory = tempfile::tempdir().unwrap();
         let volume = Volume::new(VolumeConfig {
-            machine: Arc::new(ThisMachine),
+            machine: Arc::new(RealMachine),
             root: directory.path().join("logs"),
             sizes: Sizes::new(1 << 20, 0),
             observer: Box::new(drop),

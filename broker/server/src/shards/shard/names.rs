@@ -3,7 +3,7 @@
 use std::sync::MutexGuard;
 
 use felix_core::{Claim, NAME_BYTES, NameRefusal, NamedSubscriptions, Shard};
-use felix_log::{Need, NoRoom, ShardState};
+use felix_log::{BatchKind, ReserveError, ShardState};
 use felix_wire::{ErrorCode, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
 use super::{Core, Ended, ShardHandle, State};
@@ -193,7 +193,7 @@ impl ShardHandle {
         }
         let appended = match &mut state.core {
             Core::Own(core) => log
-                .reserve(batch.len(), Need::Control)
+                .reserve(batch.len(), BatchKind::Control)
                 .map(|slot| slot.append(core.append_control(batch, now))),
             Core::OfCopy(member) => member.drive(|replica, out| replica.append_control(batch, now, out)),
         };
@@ -202,9 +202,9 @@ impl ShardHandle {
         self.act(state, None);
         match appended {
             Ok(()) => Ok(true),
-            Err(NoRoom::Coming) => Ok(false),
-            Err(NoRoom::Full) => Err(NamesError::Full),
-            Err(NoRoom::Failed) => Err(NamesError::Failed),
+            Err(ReserveError::Pending) => Ok(false),
+            Err(ReserveError::Full) => Err(NamesError::Full),
+            Err(ReserveError::Failed) => Err(NamesError::Failed),
         }
     }
 

@@ -25,7 +25,7 @@ impl Storage {
             for (at, shard) in catalogue.stored_shards() {
                 let key = key_of(&at)?;
                 // The catalogue at a start may lack its last change.
-                let end = this.open()?.known_end(key)?.filter(|_| shard.copies.is_none());
+                let end = this.open()?.known_end(key)?.filter(|_| shard.replicas.is_none());
                 let losses = shard.losses.max(end.map_or(0, losses_before));
                 restores.losses.insert(key.to_string(), losses);
             }
@@ -37,7 +37,7 @@ impl Storage {
     /// Has the catalogue count the pending restores as losses of a broker's shards.
     pub(crate) fn count_restore(&self, next: &mut Catalogue, broker: u64) {
         let restores = self.restores.load();
-        next.note_restores(broker, restores.pending(), |at| {
+        next.record_restores(broker, restores.pending(), |at| {
             restores.losses.get(&key_of(at).ok()?.to_string()).copied()
         });
     }
@@ -73,10 +73,10 @@ impl Storage {
             let Some(end) = volume.known_end(key)? else {
                 continue;
             };
-            if shard.copies.is_some() {
+            if shard.replicas.is_some() {
                 floors.insert(key.to_string(), floor_after_restores(end, before.pending()).0);
             } else {
-                volume.begin_life(key, shard.losses)?;
+                volume.begin_offset_epoch(key, shard.losses)?;
             }
             shards += 1;
         }

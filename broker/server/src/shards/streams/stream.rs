@@ -220,7 +220,7 @@ impl Stream {
         let mut places = self.places.write().unwrap_or_else(fatal::poisoned);
         let mut abandoned = 0;
         for ((number, wanted), place) in (0..).zip(&entry.shards).zip(places.iter_mut()) {
-            if (place.broker, place.life) != (wanted.broker, wanted.life) {
+            if (place.broker, place.life) != (wanted.broker, wanted.incarnation_version) {
                 if let Some(moved) = place.shard.as_ref().filter(|shard| shard.disk_log().is_some()) {
                     moved.step_down();
                 } else if let Some(shard) = &place.shard {
@@ -233,13 +233,13 @@ impl Stream {
                 }
                 *place = Place {
                     broker: wanted.broker,
-                    life: wanted.life,
+                    life: wanted.incarnation_version,
                     ..Place::default()
                 };
             }
             if let (None, Some(logs)) = (&place.shard, logs(wanted)) {
                 let config = ShardConfig {
-                    incarnation: self.incarnation_of(wanted.life),
+                    incarnation: self.incarnation_of(wanted.incarnation_version),
                     shard: ShardId(number),
                     term: Term(u64::from(wanted.term)),
                     reached: logs.reached(),

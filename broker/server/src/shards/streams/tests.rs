@@ -50,7 +50,7 @@ fn streams_without_a_series_of_their_own_are_counted_together() {
 fn a_broker_that_was_cut_off_counts_what_it_took_meanwhile() {
     let streams = LiveStreams::new(1, MemoryAccount::new(1 << 20), Storage::unused());
     let (mut catalogue, contact) = (Catalogue::new("cluster"), Contact::default());
-    catalogue.found(7, 1, contact.clone());
+    catalogue.bootstrap(7, 1, contact.clone());
     let spec = StreamSpec {
         shards: 2,
         ..StreamSpec::default()
@@ -74,7 +74,7 @@ fn a_broker_that_was_cut_off_counts_what_it_took_meanwhile() {
     streams.note_cut_off();
     publish(&shards[1].1);
     catalogue.admit(2, &contact).unwrap();
-    catalogue.note_silent(&[(1, 0)]);
+    catalogue.record_silent(&[(1, 0)]);
     assert_eq!(streams.follow_prepared(&catalogue, 0), 1);
     assert!(shards.iter().all(|(_, shard)| shard.has_ended()));
     assert!(streams.get("prices").unwrap().shards().is_empty());

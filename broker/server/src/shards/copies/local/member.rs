@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use felix_catalogue::{Lead, ReplicaStatus, Voters};
+use felix_catalogue::{LeaderStatus, ReplicaStatus, Voters};
 use felix_core::ShardConfig;
 use felix_log::ShardKey;
 use felix_replication::{Event, Message, Output, Replica, ReplicaId, Role};
@@ -120,7 +120,7 @@ impl Member {
                     current: ids(&status.members.voters),
                     outgoing: ids(&status.members.outgoing),
                 }),
-            lead: self.replica.serves().map(|_| Lead {
+            leader_status: self.replica.serves().map(|_| LeaderStatus {
                 voters: ids(&status.members.voters),
                 outgoing: ids(&status.members.outgoing),
                 learners: ids(&status.members.learners),
@@ -130,7 +130,7 @@ impl Member {
                     .filter(|copy| copy.has_caught_up)
                     .map(|copy| copy.id.0)
                     .collect(),
-                is_settled: status.is_settled,
+                is_applied: status.is_settled,
                 lag_records: status.copies.iter().map(|copy| copy.lag).max().unwrap_or(0),
             }),
         })

@@ -1,13 +1,13 @@
 //! What a copy hears from its log.
 
-use felix_log::{End, LogListener, Recalled};
+use felix_log::{End, LogListener, Replayed};
 use felix_replication::Replica;
 use felix_wire::Offset;
 
 use super::LocalReplica;
 
 impl LogListener for LocalReplica {
-    fn recall(&self, recalled: Recalled<'_>) {
+    fn replay(&self, recalled: Replayed<'_>) {
         self.drive(|replica, _| replica.recall(recalled));
     }
 
@@ -19,7 +19,7 @@ impl LogListener for LocalReplica {
         self.drive(|replica, out| replica.synced_to(offset, out));
     }
 
-    fn noted(&self, serial: u64) {
+    fn hard_state_synced(&self, serial: u64) {
         self.drive(|replica, out| replica.noted(serial, out));
     }
 
@@ -27,8 +27,8 @@ impl LogListener for LocalReplica {
         self.drive(Replica::failed);
     }
 
-    fn room_changed(&self) {
-        self.drive(Replica::room_changed);
+    fn capacity_changed(&self) {
+        self.drive(Replica::capacity_changed);
     }
 
     fn summary(&self) -> Vec<u8> {

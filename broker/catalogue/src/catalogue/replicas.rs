@@ -6,9 +6,9 @@ use super::{Catalogue, ShardEntry, ShardRef, is_default};
 use crate::ReplicaStatus;
 
 /// How many copies a quorum shard has.
-pub const COPIES: usize = 3;
+pub const REPLICATION_FACTOR: usize = 3;
 /// How many of them are a majority.
-pub(crate) const MAJORITY: usize = COPIES / 2 + 1;
+pub(crate) const MAJORITY: usize = REPLICATION_FACTOR / 2 + 1;
 
 /// One copy of a quorum shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,8 +22,8 @@ pub struct ReplicaEntry {
 
 impl ReplicaEntry {
     /// Whether it votes from the beginning. Any other copy waits for a leader to take it in.
-    pub const fn is_founder(self) -> bool {
-        self.id <= COPIES as u64
+    pub const fn is_initial_voter(self) -> bool {
+        self.id <= REPLICATION_FACTOR as u64
     }
 }
 
@@ -32,21 +32,22 @@ impl ReplicaEntry {
 #[serde(deny_unknown_fields)]
 pub struct Replicas {
     /// The copies that should vote.
-    pub wanted: [ReplicaEntry; COPIES],
+    pub wanted: [ReplicaEntry; REPLICATION_FACTOR],
     /// The copies that go on working until the group is known to do without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving: Vec<ReplicaEntry>,
     /// The version that has last changed `wanted`. A group with a higher id has seen a later catalogue.
     pub changed: u64,
     /// The latest value of `changed` that the group is known to have reached.
-    pub settled: u64,
+    #[serde(rename = "settled")]
+    pub applied: u64,
     /// The id of the copy that founds the group anew from its log, after the majority was lost; otherwise 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub seed: u64,
 }
 
 impl Replicas {
-    pub(super) fn founded(brokers: [u64; COPIES], version: u64) -> Self {
+    pub(super) fn founded(brokers: [u64; REPLICATION_FACTOR], version: u64) -> Self {
         Self {
             wanted: std::array::from_fn(|index| ReplicaEntry {
                 id: index as u64 + 1,
@@ -54,7 +55,7 @@ impl Replicas {
             }),
             leaving: Vec::new(),
             changed: version,
-            settled: version,
+            applied: version,
             seed: 0,
         }
     }
@@ -75,13 +76,13 @@ impl Replicas {
     }
 
     /// Whether the group is known to consist of the wanted copies.
-    pub const fn is_settled(&self) -> bool {
-        self.settled == self.changed
+    pub const fn is_applied(&self) -> bool {
+        self.applied == self.changed
     }
 
     /// Whether a copy voted when the group was last settled.
     pub(crate) const fn has_voted(&self, copy: ReplicaEntry) -> bool {
-        copy.id <= self.settled
+        copy.id <= self.applied
     }
 }
 
@@ -93,10 +94,10 @@ impl ShardEntry {
         new: ReplicaEntry,
         version: u64,
     ) -> Option<ReplicaEntry> {
-        let copies = self.copies.as_mut()?;
-        let former = std::mem::replace(copies.wanted.iter_mut().find(|copy| copy.broker == from)?, new);
-        copies.leaving.retain(|copy| copy.broker != new.broker);
-        copies.changed = version;
+        let replicas = self.replicas.as_mut()?;
+        let former = std::mem::replace(replicas.wanted.iter_mut().find(|copy| copy.broker == from)?, new);
+        replicas.leaving.retain(|copy| copy.broker != new.broker);
+        replicas.changed = version;
         if self.broker == from {
             self.broker = new.broker;
         }
@@ -105,33 +106,36 @@ impl ShardEntry {
 }
 
 impl Catalogue {
-    /// Whether [`Self::note_report`] would change anything.
-    pub fn is_news(&self, at: &ShardRef, report: &ReplicaStatus) -> bool {
-        let Some(copies) = self.shard(at).and_then(|shard| shard.copies.as_ref()) else {
+    /// Whether [`Self::record_replica_status`] would change anything.
+    pub fn is_new_status(&self, at: &ShardRef, report: &ReplicaStatus) -> bool {
+        let Some(replicas) = self.shard(at).and_then(|shard| shard.replicas.as_ref()) else {
             return false;
         };
         if report.is_lost {
-            return copies.wanted.iter().any(|copy| copy.id == report.id);
+            return replicas.wanted.iter().any(|copy| copy.id == report.id);
         }
-        !copies.is_settled()
-            && report.changed == copies.changed
-            && report.lead.as_ref().is_some_and(|lead| lead.is_settled)
+        !replicas.is_applied()
+            && report.changed == replicas.changed
+            && report
+                .leader_status
+                .as_ref()
+                .is_some_and(|leader_status| leader_status.is_applied)
     }
 
     /// Gives a new id to a wanted copy that has lost something, so that nobody counts on what it has answered. Strikes out the leaving
     /// copies if a leader says that its group consists of the wanted ones.
-    pub fn note_report(&mut self, at: &ShardRef, report: &ReplicaStatus) {
-        if !self.is_news(at, report) {
+    pub fn record_replica_status(&mut self, at: &ShardRef, report: &ReplicaStatus) {
+        if !self.is_new_status(at, report) {
             return;
         }
         self.change_shard(at, |shard, version| {
-            let copies = shard.copies.as_mut()?;
+            let replicas = shard.replicas.as_mut()?;
             if report.is_lost {
-                let broker = copies.broker_of(report.id)?;
+                let broker = replicas.broker_of(report.id)?;
                 shard.replace_copy(broker, ReplicaEntry { id: version, broker }, version)?;
             } else {
-                (copies.settled, copies.seed) = (copies.changed, 0);
-                copies.leaving.clear();
+                (replicas.applied, replicas.seed) = (replicas.changed, 0);
+                replicas.leaving.clear();
             }
             Some(())
         });
