@@ -20,7 +20,7 @@ pub struct Sizes {
     /// The length of each of the journal's two files. One at a time is read into memory, and batches of half that length
     /// may wait there for their segments.
     pub journal_file: u64,
-    /// Commits up to this size go through the journal; `docs/src/figures.md` has the measurement.
+    /// Commits up to this size go through the journal; `docs/src/measurements.md` has the measurement.
     pub small_commit: u64,
     /// So many segments stay open between commits. Each thread that reads or writes may have one more.
     pub open_segments: usize,
