@@ -1,4 +1,5 @@
 # Alerts for the Prometheus operator, and for any Prometheus as a rule file. Each says in `description` what to do.
+# `runbook_url` points at its section of the manual, under the address in the chart's value monitoring.prometheusRule.runbookUrl.
 # The label felix_cluster names the FelixCluster. For brokers it comes from the pod's name, and for an operator before 0.3.0 from
 # the label cluster.
 groups:
@@ -10,6 +11,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: docs/src/alerts.md#felixclusterdown
           summary: No broker of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} serves clients
           description: Its condition Ready says why and what to do.
       - alert: FelixClusterNotReady
@@ -18,6 +20,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixclusternotready
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} is not ready
           description: Its condition Ready says why and what to do.
       # These four ask the brokers, so they also come while the operator is away.
@@ -27,6 +30,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: docs/src/alerts.md#felixnomajority
           summary: The brokers of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} have no majority
           description: Streams and rules cannot change, and no broker becomes ready. Its condition BrokersConnected says what to do.
       - alert: FelixShardsWaiting
@@ -35,6 +39,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: docs/src/alerts.md#felixshardswaiting
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} shards whose broker is away
           description: Clients cannot use them. Its condition BrokersConnected names the pod; bring that back with its volume.
       - alert: FelixTooFewCopies
@@ -43,7 +48,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards with too few copies
+          runbook_url: docs/src/alerts.md#felixtoofewcopies
+          summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards with too few replicas
           description: One more failure stops them. Its conditions BrokersConnected and StorageWritable say which broker needs help.
       - alert: FelixShardsWithoutLeader
         expr: max by (namespace, felix_cluster) (label_replace(felix_quorum_shards_without_leader, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
@@ -51,6 +57,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: docs/src/alerts.md#felixshardswithoutleader
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards without a leader
           description: They have no majority, or one broker is cut off from it. The condition BrokersConnected says who is missing.
       - alert: FelixStreamsNotReady
@@ -59,6 +66,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixstreamsnotready
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} FelixStreams that are not ready
           description: The condition Ready of each says why and what to do.
       - alert: FelixRecordsDropped
@@ -66,6 +74,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixrecordsdropped
           summary: Subscribers of stream {{ $labels.stream }} in {{ $labels.namespace }} lose records under {{ $labels.policy }}
           description: >-
             They read more slowly than others publish, or vanished within the last 30 s without closing their connections. Let them read
@@ -77,6 +86,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixvolumenearlyfull
           summary: The volume of {{ $labels.pod }} in {{ $labels.namespace }} has only {{ $value | humanizePercentage }} free
           description: Raise storage.size of the FelixCluster, lower the retention of a FelixStream, or delete a stream with its records.
       # Retention frees a little now and then, which must not end the alert each time.
@@ -85,6 +95,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: docs/src/alerts.md#felixvolumefull
           summary: The volume of {{ $labels.pod }} in {{ $labels.namespace }} is full, and durable streams refuse records
           description: Raise storage.size of the FelixCluster, lower the retention of a FelixStream, or delete a stream with its records.
       - alert: FelixShardsStopped
@@ -92,6 +103,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: docs/src/alerts.md#felixshardsstopped
           summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has {{ $value }} {{ $labels.state }} shards, which take no records
           description: A write, sync or read has failed; kubectl logs shows the error. Repair the volume, then restart the broker.
       - alert: FelixLogsDamaged
@@ -99,6 +111,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixlogsdamaged
           summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has damaged records in {{ $value }} shards
           description: Subscribers get gaps in their place. The condition LogsIntact of the FelixStreams names the shards. Check the disk.
       - alert: FelixStreamsLost
@@ -106,6 +119,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: docs/src/alerts.md#felixstreamslost
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has lost records of {{ $value }} streams
           description: A volume was probably lost or replaced. The condition RecordsKept of each FelixStream says how to accept the loss.
       - alert: FelixClientsRefused
@@ -114,14 +128,16 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixclientsrefused
           summary: Brokers in {{ $labels.namespace }} refuse clients because of the limit {{ $labels.limit }}
-          description: Raise the memory limit of the FelixCluster, from which the limits follow, or look who opens so many.
+          description: Raise the memory limit of the FelixCluster, from which the limits follow, or find the client that opens so many.
       - alert: FelixCertificateExpires
         expr: felix_tls_certificate_expiry_seconds < 14 * 86400
         for: 1h
         labels:
           severity: critical
         annotations:
+          runbook_url: docs/src/alerts.md#felixcertificateexpires
           summary: The certificate of {{ $labels.pod }} in {{ $labels.namespace }} expires within 14 days
           description: The operator renews it long before. Is it running, and is the FelixCluster not paused?
       - alert: FelixIssuerKeysOld
@@ -129,6 +145,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixissuerkeysold
           summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has got no keys from issuer {{ $labels.issuer }} for an hour
           description: >-
             It refuses tokens with newer keys, and still accepts keys that were withdrawn. Its log says why. Check url and caConfigMap
@@ -139,6 +156,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixauthenticationnotapplied
           summary: The brokers of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} get no new keys or rules
           description: They refuse all new tokens once the API server changes its key. The condition AuthenticationApplied says what to do.
       - alert: FelixCaChanging
@@ -147,6 +165,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixcachanging
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has a new CA, and still trusts the old one
           description: Renew all copies of its CA bundle. The condition CaReplaced says until when, or which broker holds the change up.
       # The chart asks for the operator of its own release here. Who loads this file beside several operators adds labels of
@@ -157,6 +176,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixoperatorgone
           summary: No Felix operator works, or Prometheus does not scrape it
           description: Brokers go on, but nothing is repaired, certificates are not renewed, and the alerts about clusters are silent.
       - alert: FelixOperatorFails
@@ -165,6 +185,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixoperatorfails
           summary: The Felix operator keeps failing on a {{ $labels.kind }}
           description: The conditions of the resource and the operator's log say why.
       - alert: FelixNamespaceUnserved
@@ -173,5 +194,6 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: docs/src/alerts.md#felixnamespaceunserved
           summary: The Felix operator cannot read a namespace that it is to watch
           description: The namespace does not exist or the operator has no permissions there. Its log names it.

@@ -73,5 +73,6 @@ metadata:
     {{- end }}
 spec:
   {{- $operator := printf "felix_operator_leader{namespace=%q,service=\"%s-metrics\"}" .Release.Namespace (include "felix.operatorName" .) }}
-  {{- .Files.Get "alerts.yaml" | replace "felix_operator_leader" $operator | trim | nindent 2 }}
+  {{- $runbook := .Values.monitoring.prometheusRule.runbookUrl | default "docs/src/alerts.md" }}
+  {{- .Files.Get "alerts.yaml" | replace "felix_operator_leader" $operator | replace "docs/src/alerts.md" $runbook | trim | nindent 2 }}
 {{- end }}

@@ -1,0 +1,2 @@
+# expect: runbookUrl
+monitoring: {prometheusRule: {runbookUrl: docs.example.com/alerts.html}}
