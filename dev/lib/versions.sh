@@ -16,6 +16,10 @@ coredns_build=1.8.4
 helm_build=4.2.0
 prometheus_build=2.34.0
 
+# conda-forge's builds for dev/book.
+mdbook_build=0.5.2
+lychee_build=0.23.0
+
 kubernetes_minors() { awk 'NF { print $1 }' <<<"$kubernetes_versions"; }
 
 # kubernetes_minor: the one that KUBERNETES names (1.33, v1.33 and 1.33.4 are the same), or the default.
