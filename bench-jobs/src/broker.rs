@@ -7,20 +7,18 @@ use felix_broker::{
     EmbeddedBroker, EmbeddedConfig, FullStreamSpec, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec,
     StreamClass, embedded,
 };
-use felix_client::{Client, SlowPolicy};
+use felix_client::Client;
+use felix_latency::{Target, WINDOW_BYTES};
 use tempfile::TempDir;
 
 use crate::case::cluster::Cluster;
 use crate::case::processes::broker_program;
-use crate::cli::{Class, LatencyArgs, PolicyChoice};
+use crate::cli::{Class, LatencyArgs};
 use crate::disk;
 
 /// Bytes of recent batches that the embedded broker keeps: enough that subscribers are served from memory, small enough
 /// that most of a run is not in it.
 const RING_BYTES: u64 = 64 << 20;
-
-/// How far a subscriber of the embedded broker may lag before the publisher is paced, in bytes.
-pub(crate) const WINDOW_BYTES: u64 = 8 << 20;
 
 /// Bytes that a durable shard keeps, so that a long run does not fill the disk.
 pub(crate) const RETAINED_BYTES: u64 = 2 << 30;
@@ -42,7 +40,7 @@ pub(crate) struct Broker {
     /// Holds the data of brokers that were started here.
     _folder: Option<TempDir>,
     /// How results name it: `embedded`, [`OWN_CLUSTER`], or the address.
-    pub(crate) name: String,
+    name: String,
 }
 
 impl Broker {
@@ -114,18 +112,17 @@ impl Broker {
         })
     }
 
-    /// A new connection to it.
-    pub(crate) async fn connect(&self) -> anyhow::Result<Client> {
-        let mut builder = Client::builder(&self.address)
-            .ca_pem(&self.ca_pem)
-            .agent(concat!("felix-bench/", env!("CARGO_PKG_VERSION")));
+    /// How the latency matrix connects to it.
+    pub(crate) fn target(&self) -> Target {
+        let mut client = Client::builder(&self.address).ca_pem(&self.ca_pem);
         if let Some(name) = &self.server_name {
-            builder = builder.server_name(name);
+            client = client.server_name(name);
         }
         if let Some(path) = &self.token_file {
-            builder = builder.token_file(path);
+            client = client.token_file(path);
         }
-        Ok(builder.connect().await?)
+        let name = self.name.clone();
+        Target { name, client }
     }
 
     /// Where it listens, `host:port`.
@@ -184,13 +181,5 @@ pub(crate) fn stream_spec(class: Class) -> FullStreamSpec {
         },
         Class::Durable => on_disk(StreamClass::Durable, RETAINED_BYTES),
         Class::Quorum => on_disk(StreamClass::Quorum, RETAINED_BYTES_OF_A_COPY),
-    }
-}
-
-/// The policy that subscriptions ask for. Only a memory stream takes one.
-pub(crate) fn policy(choice: PolicyChoice, class: Class) -> Option<SlowPolicy> {
-    match choice {
-        PolicyChoice::Block => (class == Class::Memory).then_some(SlowPolicy::Block),
-        PolicyChoice::Stream => None,
     }
 }

@@ -27,14 +27,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use felix_latency::clock::now_ns;
+use felix_latency::cpu;
+use felix_latency::engine::meter::Window;
+use felix_latency::engine::pace::{Pace, Report, STALL};
 use felix_lossy_proxy::{Counts, Path};
 
 use crate::broker::folder_for;
 use crate::cli::{CaseArgs, Class};
-use crate::clock::now_ns;
-use crate::cpu;
-use crate::engine::meter::Window;
-use crate::engine::pace::{Pace, Report, STALL};
 use cluster::Cluster;
 use ends::{Access, Delivered, Publisher};
 use nats_cluster::NatsCluster;

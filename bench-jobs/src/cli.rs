@@ -9,18 +9,18 @@ mod table;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use serde::{Deserialize, Serialize};
+pub use felix_latency::{Class, PolicyChoice};
 
 use crate::{disk, loopback};
 pub use case::{CaseArgs, RoleArgs};
 pub use durable::{DurableArgs, Measurement, Source};
-pub use latency::{LatencyArgs, PolicyChoice};
+pub use latency::LatencyArgs;
 pub use quorum::{QuorumArgs, QuorumTarget};
 pub use table::{PairsArgs, TableArgs};
 
 /// Measures Felix: publish to delivery latency and sustained rates, every delivery verified.
 #[derive(Debug, Parser)]
-#[command(name = "felix-bench", version = crate::environment::LONG_VERSION)]
+#[command(name = "felix-bench", version = felix_latency::environment::LONG_VERSION)]
 pub struct Cli {
     /// What to do.
     #[command(subcommand)]
@@ -49,19 +49,6 @@ pub enum Command {
     Role(RoleArgs),
     /// Turn result lines into one self-contained HTML page.
     Report(ReportArgs),
-}
-
-/// What an acknowledgement of the measured stream means.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
-#[serde(rename_all = "camelCase")]
-pub enum Class {
-    /// The record is in the broker's memory.
-    #[default]
-    Memory,
-    /// The record is synced to the disk.
-    Durable,
-    /// The record is synced to the disks of two brokers out of three.
-    Quorum,
 }
 
 /// What `limits` can measure.

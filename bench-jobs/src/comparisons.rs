@@ -15,6 +15,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::{Context, bail};
+use felix_latency::environment::{Environment, LONG_VERSION, Tool};
 use felix_logging::{eprint, eprintln};
 use rand::{SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
@@ -23,7 +24,6 @@ use crate::case::plan::Target;
 use crate::case::processes::beside;
 use crate::cli::TableArgs;
 use crate::disk;
-use crate::environment::{Environment, LONG_VERSION, Tool};
 use crate::loopback;
 use crate::pairs;
 use cases::{Comparison, Figure, Selection, flag, in_rounds};

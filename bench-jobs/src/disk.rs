@@ -4,10 +4,9 @@ use std::fs::File;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use felix_latency::units::memory;
 use felix_logging::eprintln;
 use tempfile::TempDir;
-
-use crate::units::memory;
 
 /// Where data is written unless the user names a folder. Unlike `/tmp`, it is on a disk on nearly every system.
 pub(crate) const USUAL_FOLDER: &str = "/var/tmp";

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use felix_client::Publisher;
+use felix_latency::engine::felix;
+use felix_latency::engine::load::{Load, Span, Until};
+use felix_latency::engine::pace::{Pace, STALL};
 
 use crate::case::processes::broker_program;
 use crate::cli::{DurableArgs, Measurement};
 use crate::disk;
-use crate::engine::felix;
-use crate::engine::load::{Load, Span, Until};
-use crate::engine::pace::{Pace, STALL};
 
 /// What logs are filled with.
 const FILLING: Load = Load {

@@ -3,27 +3,21 @@
 mod broker;
 mod case;
 pub mod cli;
-mod clock;
 mod comparisons;
-mod cpu;
 mod disk;
 mod durable;
-mod engine;
-mod environment;
 mod latency;
 mod limits;
 mod loopback;
 mod pairs;
 mod quorum;
 mod report;
-mod units;
 
 use std::process::ExitCode;
 
 use tokio::signal::unix::{SignalKind, signal};
 
 use cli::Command;
-pub use units::memory as memory_size;
 
 /// Moves this process to the network that a command is to be measured on. To be called before anything else has started.
 ///

@@ -10,10 +10,10 @@ mod udp;
 
 use std::time::Duration;
 
+use felix_latency::cpu;
 use hdrhistogram::Histogram;
 
 use crate::cli::{LimitsArgs, Probe};
-use crate::cpu;
 
 /// Round trips that are not counted: handshake, allocations, the congestion ramp.
 const WARMUP_ROUNDS: u64 = 500;

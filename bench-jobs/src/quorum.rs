@@ -11,14 +11,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
+use felix_latency::clock::now_ns;
+use felix_latency::cpu;
+use felix_latency::engine::meter::latency_histogram;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::cli::{QuorumArgs, QuorumTarget};
-use crate::clock::now_ns;
-use crate::engine::meter::latency_histogram;
-use crate::{cpu, disk};
+use crate::disk;
 
 /// How long is published before the measurement, unless that is shorter.
 const WARMUP: Duration = Duration::from_millis(500);

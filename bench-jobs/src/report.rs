@@ -7,9 +7,9 @@ mod tables;
 use std::path::Path;
 
 use anyhow::{Context, bail};
+use felix_latency::outcome::{ResultLine, SCHEMA};
 
 use crate::cli::ReportArgs;
-use crate::latency::outcome::{ResultLine, SCHEMA};
 
 /// Largest results file that is read, in bytes: far above any run, and no surprise for the memory.
 const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -83,8 +83,8 @@ fn latest_session(lines: Vec<ResultLine>) -> Vec<ResultLine> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::environment::{Environment, Tool};
-    use crate::latency::outcome::{Detail, RowSummary, Workload};
+    use felix_latency::environment::{Environment, Tool};
+    use felix_latency::outcome::{Detail, RowSummary, Workload};
 
     pub(super) fn result(session: &str, batch: u64, passed: bool) -> ResultLine {
         ResultLine {

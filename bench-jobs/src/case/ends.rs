@@ -5,6 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use felix_latency::engine::arrivals::Arrivals;
+use felix_latency::engine::load::{Span, Until};
+use felix_latency::engine::meter::{Counted, Got, Meter, Shared, Window};
+use felix_latency::engine::pace::{Marks, Pace, Report, STALL};
+use felix_latency::engine::payload::Pattern;
+use felix_latency::engine::progress::Progress;
+use felix_latency::engine::subscribers::{Follow, Following, SETTLE};
+use felix_latency::engine::verify::Faults;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -12,14 +20,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::plan::{Case, Target};
 use super::{felix, nats, raw};
-use crate::engine::arrivals::Arrivals;
-use crate::engine::load::{Span, Until};
-use crate::engine::meter::{Counted, Got, Meter, Shared, Window};
-use crate::engine::pace::{Marks, Pace, Report, STALL};
-use crate::engine::payload::Pattern;
-use crate::engine::progress::Progress;
-use crate::engine::subscribers::{Follow, Following, SETTLE};
-use crate::engine::verify::Faults;
 
 /// Subscribers that connect at the same time: handshakes are work.
 const CONNECTING: usize = 16;
@@ -86,7 +86,7 @@ impl Publisher {
         };
         let published = match &mut self.end {
             End::Felix(publisher) => {
-                crate::engine::felix::publish(publisher, pattern, &load, span, pace).await
+                felix_latency::engine::felix::publish(publisher, pattern, &load, span, pace).await
             }
             End::Raw(publisher) => {
                 let sent = raw::publish(publisher, &load, span, pace).await;

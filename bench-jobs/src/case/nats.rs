@@ -19,6 +19,13 @@ use async_nats::jetstream::context::{ContextBuilder, PublishAckFuture};
 use async_nats::jetstream::stream::{Config, DiscardPolicy, StorageType};
 use async_nats::jetstream::{self, Context as JetStream};
 use bytes::{Bytes, BytesMut};
+use felix_latency::clock::now_ns;
+use felix_latency::engine::felix::UNANSWERED_BATCHES;
+use felix_latency::engine::load::Span;
+use felix_latency::engine::meter::Meter;
+use felix_latency::engine::pace::Pace;
+use felix_latency::engine::payload::Pattern;
+use felix_latency::engine::subscribers::{Follow, RECORDS_PER_CLOCK, counts};
 use futures::{FutureExt, Stream, StreamExt};
 use tokio::task::JoinSet;
 
@@ -27,13 +34,6 @@ use super::felix::STREAM;
 use super::plan::{Case, Target};
 use crate::broker::{RETAINED_BYTES, RETAINED_BYTES_OF_A_COPY, stream_spec};
 use crate::cli::Class;
-use crate::clock::now_ns;
-use crate::engine::felix::UNANSWERED_BATCHES;
-use crate::engine::load::Span;
-use crate::engine::meter::Meter;
-use crate::engine::pace::Pace;
-use crate::engine::payload::Pattern;
-use crate::engine::subscribers::{Follow, RECORDS_PER_CLOCK, counts};
 
 /// The subject that is measured.
 pub(crate) const SUBJECT: &str = "felix.bench";

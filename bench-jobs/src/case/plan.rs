@@ -1,12 +1,12 @@
 //! What one measurement is about, and the figures that follow from it. Pure.
 
 use clap::ValueEnum;
+use felix_latency::engine::load::Load;
+use felix_latency::engine::pace;
+use felix_latency::engine::payload::HEADER_BYTES;
 use serde::{Deserialize, Serialize};
 
 use crate::cli::Class;
-use crate::engine::load::Load;
-use crate::engine::pace;
-use crate::engine::payload::HEADER_BYTES;
 
 /// Bytes of values that the publisher may be ahead of the slowest subscriber. One figure for every target, large enough
 /// that none of them waits for it on loopback, small enough that nothing is dropped and a run ends soon.

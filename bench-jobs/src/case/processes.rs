@@ -5,11 +5,11 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use felix_latency::engine::pace::STALL;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use super::role::{Answer, Ask};
-use crate::engine::pace::STALL;
 
 /// Longest that a process takes to start, connect, or answer, beyond the time that is measured.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -2,15 +2,15 @@
 
 use anyhow::Context;
 use bytes::Bytes;
+use felix_latency::clock::now_ns;
+use felix_latency::engine::load::{Load, Span};
+use felix_latency::engine::meter::Meter;
+use felix_latency::engine::pace::Pace;
+use felix_latency::engine::subscribers::Follow;
 use felix_quic::{Connection, RecvStream, SendStream};
 
 use super::ends::Access;
 use super::plan::Case;
-use crate::clock::now_ns;
-use crate::engine::load::{Load, Span};
-use crate::engine::meter::Meter;
-use crate::engine::pace::Pace;
-use crate::engine::subscribers::Follow;
 use crate::limits::quic::{Dialer, skip};
 use crate::limits::relay;
 

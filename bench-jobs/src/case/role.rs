@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use felix_latency::engine::meter::Window;
+use felix_latency::engine::pace::{Pace, Report, STALL};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
 use tokio::net::UdpSocket;
@@ -12,8 +14,6 @@ use tokio::net::UdpSocket;
 use super::ends::{self, Access, Delivered, Publisher};
 use super::in_process;
 use super::plan::Case;
-use crate::engine::meter::Window;
-use crate::engine::pace::{Pace, Report, STALL};
 use crate::quorum::sink::node::Node;
 
 /// What a role is asked, one line each.

@@ -9,6 +9,7 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use felix_broker::FullStreamSpec;
 use felix_client::Builder;
+use felix_latency::cpu;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
@@ -25,7 +26,6 @@ use super::plan::{Case, Target};
 use super::processes::Server;
 use crate::broker::stream_spec;
 use crate::cli::Class;
-use crate::cpu;
 
 /// Longest answer of a broker that is read, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 20;

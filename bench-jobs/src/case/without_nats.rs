@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use felix_latency::engine::load::Span;
+use felix_latency::engine::meter::Meter;
+use felix_latency::engine::pace::Pace;
+use felix_latency::engine::payload::Pattern;
+use felix_latency::engine::subscribers::Follow;
+
 use super::ends::Access;
 use super::plan::Case;
-use crate::engine::load::Span;
-use crate::engine::meter::Meter;
-use crate::engine::pace::Pace;
-use crate::engine::payload::Pattern;
-use crate::engine::subscribers::Follow;
 
 /// Whether this program can measure NATS.
 pub(super) const AVAILABLE: bool = false;

@@ -4,20 +4,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
+use felix_latency::Options;
+use felix_latency::row::{self, Preset, Row, RowError};
 
-use super::Class;
+use super::{Class, PolicyChoice};
 use crate::disk;
-use crate::latency::row::{self, Preset, Row, RowError};
-
-/// What a subscriber asks the broker to do when it cannot keep up.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum PolicyChoice {
-    /// Pace the publisher (lossless); falls back to the stream's default where the stream forbids it.
-    Block,
-    /// Use what the stream says. Any drop still fails the run.
-    Stream,
-}
 
 /// Flags that say what rows look like, so that a flag which describes one row would do nothing beside them.
 const ROWS_OF_THEIR_OWN: [&str; 3] = ["all", "preset", "row"];
@@ -108,7 +100,7 @@ pub struct LatencyArgs {
     #[arg(long, value_name = "SECONDS")]
     pub deadline_seconds: Option<u64>,
     /// Fail a row in which nothing arrives for this many seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, value_name = "SECONDS", default_value_t = Options::STALL_SECONDS, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub stall_seconds: u64,
 }
 

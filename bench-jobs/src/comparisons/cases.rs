@@ -3,12 +3,12 @@
 use std::slice;
 
 use clap::ValueEnum;
+use felix_latency::units::{grouped, time};
 
 use super::durable::Row;
 use super::{cluster, durable, quorum};
 use crate::case::plan::Target;
 use crate::loopback::{ETHERNET_MTU, USUAL_MTU};
-use crate::units::{grouped, time};
 
 /// A figure of a run.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

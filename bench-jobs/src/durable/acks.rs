@@ -6,6 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use felix_broker::FullStreamSpec;
 use felix_client::{Publisher, Record};
+use felix_latency::clock::now_ns;
+use felix_latency::cpu;
+use felix_latency::engine::meter::latency_histogram;
 use felix_wire::{ShardId, shard_of_key};
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
@@ -16,9 +19,6 @@ use crate::case::cluster::Cluster;
 use crate::case::ends::Access;
 use crate::case::servers::BrokerProcess;
 use crate::cli::Class;
-use crate::clock::now_ns;
-use crate::cpu;
-use crate::engine::meter::latency_histogram;
 
 /// Most shards that a stream can have.
 const SHARDS_OF_A_STREAM: u16 = 64;

@@ -7,6 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use felix_broker::FullStreamSpec;
 use felix_client::{BatchDelivery, Client, Start};
+use felix_latency::cpu;
+use felix_latency::engine::pace::STALL;
+use felix_latency::engine::verify::Verifier;
 use serde_json::{Value, json};
 use tokio::runtime::{self, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -17,9 +20,7 @@ use crate::broker::stream_spec;
 use crate::case::felix::STREAM;
 use crate::case::servers::BrokerProcess;
 use crate::cli::{Class, Source};
-use crate::engine::pace::STALL;
-use crate::engine::verify::Verifier;
-use crate::{cpu, disk};
+use crate::disk;
 
 /// Holds the largest log that can be asked for, and what is published while it is read.
 const RING_BYTES: u64 = 1 << 30;

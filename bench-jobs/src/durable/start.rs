@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::ensure;
 use felix_broker::FullStreamSpec;
 use felix_client::{Publisher, Record};
+use felix_latency::clock::now_ns;
 use serde_json::{Value, json};
 
 use super::{FILLING, RECORDS_PER_MIB, fill};
@@ -12,7 +13,6 @@ use crate::broker::stream_spec;
 use crate::case::felix::STREAM;
 use crate::case::servers::BrokerProcess;
 use crate::cli::Class;
-use crate::clock::now_ns;
 use crate::disk;
 
 /// `data` may hold the log of an earlier run, which is then filled up.

@@ -9,14 +9,13 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use felix_latency::engine::progress::Progress;
+use felix_latency::outcome::RowSummary;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Metric, Registry};
-
-use super::outcome::RowSummary;
-use crate::engine::progress::Progress;
 
 /// Quantiles that each row exports, and how they are written.
 const QUANTILES: [&str; 3] = ["0.5", "0.99", "0.999"];

@@ -5,12 +5,12 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use felix_latency::clock::now_ns;
+use felix_latency::engine::meter::latency_histogram;
 use rand::Rng;
 
 use super::Found;
-use crate::clock::now_ns;
 use crate::disk::folder_in;
-use crate::engine::meter::latency_histogram;
 
 /// Writes after which the file is used again from its beginning, unless it reaches its largest size before.
 const WRITES_IN_FILE: usize = 4096;

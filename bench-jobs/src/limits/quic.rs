@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use bytes::Bytes;
+use felix_latency::engine::meter::latency_histogram;
 use felix_quic::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use felix_quic::{
     AckFrequencyConfig, ClientConfig, Connection, Endpoint, EndpointConfig, Incoming, MtuDiscoveryConfig,
@@ -15,7 +16,6 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use super::{Found, Load, WARMUP_ROUNDS};
-use crate::engine::meter::latency_histogram;
 
 /// Bytes of the largest datagrams that the broker and its clients send.
 const LARGEST_DATAGRAM: u16 = 6500;

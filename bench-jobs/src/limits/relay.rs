@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use bytes::{BufMut, Bytes, BytesMut};
+use felix_latency::cpu;
+use felix_latency::engine::meter::latency_histogram;
 use felix_quic::{Connection, Endpoint, RecvStream, SendStream};
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::quic::{Dialer, Listening, listen, shake_hands, skip};
 use super::{Found, Load, WARMUP_ROUNDS};
-use crate::cpu;
-use crate::engine::meter::latency_histogram;
 
 /// Chunks that wait for one subscriber; then the publisher is not read.
 const QUEUE: usize = 16;

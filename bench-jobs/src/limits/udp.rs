@@ -3,8 +3,9 @@
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
+use felix_latency::engine::meter::latency_histogram;
+
 use super::{Found, Load, WARMUP_ROUNDS};
-use crate::engine::meter::latency_histogram;
 
 /// Loopback loses nothing at this rate; a lost datagram ends the probe instead of hanging it.
 const PATIENCE: Duration = Duration::from_secs(2);

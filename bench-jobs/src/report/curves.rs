@@ -3,8 +3,8 @@
 
 use std::fmt::Write as _;
 
-use crate::latency::outcome::ResultLine;
-use crate::units::time;
+use felix_latency::outcome::ResultLine;
+use felix_latency::units::time;
 
 /// Colours that the style sheet has for curves, one for each size of records.
 pub(super) const COLOURS: usize = 8;

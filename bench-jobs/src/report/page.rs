@@ -1,12 +1,13 @@
 //! The page: what came out first, then the tests behind it, then where they ran. Nothing is fetched, no script runs, and every
 //! text that came from outside is escaped.
 
+use felix_latency::environment::UDP_BUFFER_ASKED_BYTES;
+use felix_latency::outcome::ResultLine;
+use felix_latency::units::{count, grouped, memory, size, time, volume};
+
 use super::curves;
 use super::tables::{LATENCY, THROUGHPUT, common_batch, name, table};
 use crate::cli::Class;
-use crate::environment::UDP_BUFFER_ASKED_BYTES;
-use crate::latency::outcome::ResultLine;
-use crate::units::{count, grouped, memory, size, time, volume};
 
 const STYLE: &str = include_str!("page.css");
 
@@ -287,7 +288,7 @@ pub(super) fn escape(text: &str) -> String {
 mod tests {
     use super::super::tests::result;
     use super::*;
-    use crate::latency::row;
+    use felix_latency::row;
 
     #[test]
     fn a_page_stands_alone_and_escapes_what_it_was_given() {

@@ -1,8 +1,9 @@
 //! The tables of the page: a line for each test, with bars that compare the tests of a table.
 
+use felix_latency::outcome::ResultLine;
+use felix_latency::units::{grouped, size, time, volume};
+
 use super::page::escape;
-use crate::latency::outcome::ResultLine;
-use crate::units::{grouped, size, time, volume};
 
 /// A column of a table: its heading, the text of a cell, and the figure that its bar shows.
 pub(super) struct Column {

@@ -1,15 +1,8 @@
 //! `felix bench`: runs the quick preset of `felix-bench latency` in this process.
 
-use std::{
-    ffi::OsString,
-    io::{self, Write},
-    process::ExitCode,
-};
-
-use clap::Parser;
+use felix_latency::{Target, run_latency};
 use hyper::Method;
 use serde_json::json;
-use tempfile::NamedTempFile;
 
 use crate::{
     admin::AdminApi,
@@ -74,44 +67,18 @@ async fn measure(
     client.close().await;
     found?;
 
-    let token = connection.token.as_deref().map(private_file).transpose();
-    let token = token.map_err(|error| {
-        Failure::permanent(format!(
-            "the token cannot be put into a temporary file: {error}; use --token-file"
-        ))
-    })?;
-    let mut line = [
-        "felix-bench",
-        "latency",
-        "--address",
-        &connection.address,
-        "--stream",
-        stream,
-    ]
-    .map(OsString::from)
-    .to_vec();
-    line.extend(["--ca".into(), connection.ca_file().into()]);
-    if let Some(name) = &connection.server_name {
-        line.extend(["--server-name".into(), name.into()]);
-    }
-    if let Some(path) = connection
-        .token_file
-        .as_deref()
-        .or_else(|| token.as_ref().map(NamedTempFile::path))
-    {
-        line.extend(["--token-file".into(), path.into()]);
-    }
-    if options.json {
-        line.extend(["--print-json".into(), "--no-table".into()]);
-    }
-    let parsed =
-        felix_bench::cli::Cli::try_parse_from(line).map_err(|error| Failure::usage(error.to_string()))?;
-
-    // It runs on a worker, since the main thread would be woken across threads for each acknowledgement.
-    let mut running = tokio::spawn(felix_bench::run(parsed.command));
+    let target = Target {
+        name: connection.address.clone(),
+        client: connection.builder()?,
+    };
+    let mut running = tokio::spawn(run_latency(felix_latency::Options {
+        print_table: !options.json,
+        print_json: options.json,
+        ..felix_latency::Options::quick(target, stream)
+    }));
     let passed = async {
         match (&mut running).await {
-            Ok(code) if code == ExitCode::SUCCESS => Ok(()),
+            Ok(results) if results.summary.passed => Ok(()),
             Ok(_) | Err(_) => Err(Failure::permanent("not every row has passed")),
         }
     };
@@ -121,10 +88,4 @@ async fn measure(
     };
     running.abort();
     ended
-}
-
-fn private_file(text: &str) -> io::Result<NamedTempFile> {
-    let mut file = NamedTempFile::new()?;
-    file.write_all(text.as_bytes())?;
-    Ok(file)
 }

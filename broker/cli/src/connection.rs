@@ -8,7 +8,7 @@ use std::{
 };
 
 use clap::Args;
-use felix_client::{Client, ConnectError, ErrorCode};
+use felix_client::{Builder, Client, ConnectError, ErrorCode};
 
 use crate::{command::Options, exit::Failure};
 
@@ -33,10 +33,10 @@ pub(crate) struct Connection {
     pub(crate) server_name: Option<String>,
     /// File with your token; it is read again each minute
     #[arg(long, global = true, env = "FELIX_TOKEN_FILE", value_name = "FILE")]
-    pub(crate) token_file: Option<PathBuf>,
+    token_file: Option<PathBuf>,
     /// Your token itself. Prefer the variable: other users of the machine can see flags
     #[arg(long, global = true, env = "FELIX_TOKEN", hide_env_values = true)]
-    pub(crate) token: Option<String>,
+    token: Option<String>,
     /// Address of the admin API [default: the broker's host, port 8443]
     #[arg(long, global = true, env = "FELIX_ADMIN_API", value_name = "HOST:PORT", value_parser = address)]
     admin_api: Option<String>,
@@ -57,16 +57,22 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) async fn client(&self, options: Options) -> Result<Client, Failure> {
-        let mut builder = Client::builder(&self.address)
-            .ca_pem(self.ca_pem()?)
+        let builder = self
+            .builder()?
             .agent(concat!("felix/", env!("CARGO_PKG_VERSION")))
             .unread_bytes(UNREAD_BYTES)
             .connect_timeout(options.timeout.unwrap_or(CONNECT_TIMEOUT))
             .delivery_timeout(options.timeout.unwrap_or(ANSWER_TIMEOUT));
+        builder.connect().await.map_err(|error| self.explain(error))
+    }
+
+    /// Address, CA and token, with the client's own defaults for all else.
+    pub(crate) fn builder(&self) -> Result<Builder, Failure> {
+        let mut builder = Client::builder(&self.address).ca_pem(self.ca_pem()?);
         if let Some(name) = &self.server_name {
             builder = builder.server_name(name);
         }
-        builder = match (&self.token_file, self.token.clone()) {
+        Ok(match (&self.token_file, self.token.clone()) {
             (None, None) => builder,
             (Some(path), None) => builder.token_file(path),
             (None, Some(token)) => builder.token_from(move || ready(Ok::<_, Infallible>(token.clone()))),
@@ -75,8 +81,7 @@ impl Connection {
                     "give only one of --token (FELIX_TOKEN) and --token-file (FELIX_TOKEN_FILE)",
                 ));
             }
-        };
-        builder.connect().await.map_err(|error| self.explain(error))
+        })
     }
 
     /// A long-running client waits for a usable token. For one command, the same token would fail again.
@@ -100,7 +105,7 @@ impl Connection {
         }
     }
 
-    pub(crate) fn ca_file(&self) -> PathBuf {
+    fn ca_file(&self) -> PathBuf {
         self.ca
             .clone()
             .unwrap_or_else(|| self.data_dir.join("tls/ca.crt"))

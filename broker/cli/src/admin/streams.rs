@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_bench::memory_size;
+use felix_latency::units;
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -91,7 +91,7 @@ fn row(stream: &Value, now: Timestamp) -> Vec<String> {
             Some(offsets @ 1..) if is_quorum => format!("<={offsets}"),
             Some(_) | None => cell(&records.into()),
         },
-        memory_size(sum("bytes")),
+        units::memory(sum("bytes")),
         cell(&age.into()),
         not_open
             .unwrap_or(if damaged { "damaged" } else { "open" })

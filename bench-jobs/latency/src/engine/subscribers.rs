@@ -10,26 +10,26 @@ use tokio::task::JoinSet;
 use super::meter::{Meter, Shared};
 
 /// Records for which one look at the clock serves, and the rest of the batch that the last is in: they came in one piece.
-pub(crate) const RECORDS_PER_CLOCK: u32 = 64;
+pub const RECORDS_PER_CLOCK: u32 = 64;
 
 /// After the last expected record, a moment in which a duplicate would still be seen.
-pub(crate) const SETTLE: Duration = Duration::from_millis(20);
+pub const SETTLE: Duration = Duration::from_millis(20);
 
 /// What a subscriber reads from.
-pub(crate) trait Follow: Send + 'static {
+pub trait Follow: Send + 'static {
     /// Counts what comes until there is no more, or until it fails.
     fn follow(&mut self, meter: &mut Meter) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
 /// Subscribers that count.
-pub(crate) struct Following<S> {
+pub struct Following<S> {
     shared: Arc<Shared>,
     tasks: JoinSet<(Meter, S)>,
 }
 
 impl<S: Follow> Following<S> {
     /// Begins to read.
-    pub(crate) fn begin(subscribers: Vec<S>, shared: Shared) -> Self {
+    pub fn begin(subscribers: Vec<S>, shared: Shared) -> Self {
         let shared = Arc::new(shared);
         let mut tasks = JoinSet::new();
         for subscriber in subscribers {
@@ -39,12 +39,12 @@ impl<S: Follow> Following<S> {
     }
 
     /// What they share, and how far they are.
-    pub(crate) fn shared(&self) -> &Shared {
+    pub fn shared(&self) -> &Shared {
         &self.shared
     }
 
     /// Ends them; what each has got. Their connections are closed once all have ended.
-    pub(crate) async fn stop(mut self) -> anyhow::Result<Vec<Meter>> {
+    pub async fn stop(mut self) -> anyhow::Result<Vec<Meter>> {
         self.shared.stop.cancel();
         let (mut meters, mut subscribers) = (Vec::new(), Vec::new());
         while let Some(ended) = self.tasks.join_next().await {
@@ -68,7 +68,7 @@ async fn follow<S: Follow>(mut subscriber: S, mut meter: Meter) -> (Meter, S) {
 }
 
 /// What each of many publishers sent, in the order of their numbers.
-pub(crate) async fn counts(
+pub async fn counts(
     mut tasks: JoinSet<anyhow::Result<(usize, u64)>>,
     publishers: usize,
 ) -> anyhow::Result<Vec<u64>> {

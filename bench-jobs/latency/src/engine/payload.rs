@@ -22,7 +22,7 @@ use rand::{Rng, SeedableRng};
 use twox_hash::XxHash3_64;
 
 /// Bytes of the header, and so the least length of a value.
-pub(crate) const HEADER_BYTES: usize = 32;
+pub const HEADER_BYTES: usize = 32;
 
 /// Bytes of the patterns of all values together: they stay in a processor's nearest cache beside what is measured.
 const PATTERN_BYTES: usize = 16 << 10;
@@ -32,22 +32,22 @@ const LEAST_PATTERNS: usize = 2;
 
 /// What a header says.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Stamp {
+pub struct Stamp {
     /// Which run published it.
-    pub(crate) run: u32,
+    pub run: u32,
     /// Which publisher of the run.
-    pub(crate) publisher: u32,
+    pub publisher: u32,
     /// The publisher's own count, from 0.
-    pub(crate) sequence: u64,
+    pub sequence: u64,
     /// When the record was meant to leave, in ns of the process's clock.
-    pub(crate) intended_ns: u64,
+    pub intended_ns: u64,
     /// How much later than intended it left, in ns.
-    pub(crate) late_ns: u32,
+    pub late_ns: u32,
 }
 
 /// Why a value is not one of ours.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum BadPayload {
+pub enum BadPayload {
     /// It has another length, or its header or pattern were changed on the way.
     Damaged,
     /// It is whole as far as can be told, and of another run.
@@ -56,7 +56,7 @@ pub(crate) enum BadPayload {
 
 /// What the values of a run look like but for their headers.
 #[derive(Debug)]
-pub(crate) struct Pattern {
+pub struct Pattern {
     run: u32,
     length: usize,
     /// Picks the pattern of a sequence: their number is a power of two, and this is one less.
@@ -67,7 +67,7 @@ pub(crate) struct Pattern {
 
 /// Writes the values of one publisher, one after the other, each in the place of an earlier one of the same pattern: as with
 /// a program that has its values already, none is copied before it is sent.
-pub(crate) struct Values {
+pub struct Values {
     run: u32,
     publisher: u32,
     length: usize,
@@ -78,7 +78,7 @@ pub(crate) struct Values {
 impl Pattern {
     /// The pattern of a run's values of `length` bytes (at least [`HEADER_BYTES`]), divided among so many publishers. It
     /// is the same in every process.
-    pub(crate) fn new(run: u32, length: usize, publishers: usize) -> Arc<Self> {
+    pub fn new(run: u32, length: usize, publishers: usize) -> Arc<Self> {
         let fitting = (PATTERN_BYTES / (length * publishers)).max(LEAST_PATTERNS);
         let patterns = 1 << fitting.ilog2();
         let mut values = vec![0; length * patterns];
@@ -92,7 +92,7 @@ impl Pattern {
     }
 
     /// A publisher's values.
-    pub(crate) fn values(&self, publisher: u32) -> Values {
+    pub fn values(&self, publisher: u32) -> Values {
         Values {
             run: self.run,
             publisher,
@@ -103,7 +103,8 @@ impl Pattern {
     }
 
     /// Reads a value's stamp and checks each of its bytes.
-    pub(crate) fn read(&self, value: &[u8]) -> Result<Stamp, BadPayload> {
+    #[inline]
+    pub fn read(&self, value: &[u8]) -> Result<Stamp, BadPayload> {
         let (header, body) = value
             .split_first_chunk::<HEADER_BYTES>()
             .ok_or(BadPayload::Damaged)?;
@@ -131,7 +132,8 @@ impl Pattern {
 
 impl Values {
     /// The value of this sequence.
-    pub(crate) fn write(&mut self, sequence: u64, intended_ns: u64) -> &[u8] {
+    #[inline]
+    pub fn write(&mut self, sequence: u64, intended_ns: u64) -> &[u8] {
         let place = place(self.mask, self.length, sequence);
         let value = &mut self.values[place];
         value[4..8].copy_from_slice(&self.run.to_le_bytes());

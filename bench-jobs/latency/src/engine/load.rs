@@ -7,40 +7,40 @@ use crate::clock::now_ns;
 
 /// What is published.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Load {
+pub struct Load {
     /// Tells this run's records from all others.
-    pub(crate) run: u32,
+    pub run: u32,
     /// Bytes of a value.
-    pub(crate) value_bytes: usize,
+    pub value_bytes: usize,
     /// Records that are sent in one piece.
-    pub(crate) batch: u64,
+    pub batch: u64,
     /// Tasks that publish, on one connection.
-    pub(crate) publishers: usize,
+    pub publishers: usize,
     /// Records that each of many publishers leaves unanswered.
-    pub(crate) unanswered: u64,
+    pub unanswered: u64,
     /// The next record leaves when the last one is acknowledged.
-    pub(crate) acked: bool,
+    pub acked: bool,
 }
 
 impl Load {
     /// What its values look like: made before anything is measured, for it is work.
-    pub(crate) fn pattern(&self) -> Arc<Pattern> {
+    pub fn pattern(&self) -> Arc<Pattern> {
         Pattern::new(self.run, self.value_bytes, self.publishers)
     }
 }
 
 /// Which records of a publisher are sent, by their sequences.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Span {
+pub struct Span {
     /// The first.
-    pub(crate) from: u64,
+    pub from: u64,
     /// How far it goes.
-    pub(crate) until: Until,
+    pub until: Until,
 }
 
 /// When a publisher stops.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Until {
+pub enum Until {
     /// Before this sequence.
     Sequence(u64),
     /// When the clock says this, in ns.
@@ -49,7 +49,7 @@ pub(crate) enum Until {
 
 impl Span {
     /// One more than the last sequence of the batch that begins at `sent`; `None` where nothing more is to be sent.
-    pub(crate) fn end_of_batch(&self, sent: u64, batch: u64) -> Option<u64> {
+    pub fn end_of_batch(&self, sent: u64, batch: u64) -> Option<u64> {
         match self.until {
             Until::Sequence(end) => (sent < end).then(|| end.min(sent + batch)),
             Until::Time(end) => (now_ns() < end).then(|| sent + batch),

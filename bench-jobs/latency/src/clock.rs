@@ -4,7 +4,8 @@
 use rustix::time::{ClockId, clock_gettime};
 
 /// Nanoseconds of the monotonic clock, which all processes share.
-pub(crate) fn now_ns() -> u64 {
+#[inline]
+pub fn now_ns() -> u64 {
     let time = clock_gettime(ClockId::Monotonic);
     // Neither part is ever negative.
     time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()

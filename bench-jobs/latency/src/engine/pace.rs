@@ -14,7 +14,7 @@ use anyhow::bail;
 use tokio::sync::Notify;
 
 /// Nothing arrives for so long: the measurement has failed, unless the user is more patient.
-pub(crate) const STALL: Duration = Duration::from_secs(10);
+pub const STALL: Duration = Duration::from_secs(10);
 
 /// How many times in the whole of what may be in flight subscribers say how far they are.
 const REPORTS_IN_FLIGHT: u64 = 8;
@@ -26,12 +26,12 @@ const MARKS: usize = 64;
 const _: () = assert!(MARKS as u64 > 2 * REPORTS_IN_FLIGHT);
 
 /// Records from one mark to the next, where so many may be in flight.
-pub(crate) fn step(in_flight: u64) -> u64 {
+pub fn step(in_flight: u64) -> u64 {
     (in_flight / REPORTS_IN_FLIGHT).max(1)
 }
 
 /// The publisher's side.
-pub(crate) struct Pace {
+pub struct Pace {
     delivered: AtomicU64,
     moved: Notify,
     in_flight: u64,
@@ -40,7 +40,7 @@ pub(crate) struct Pace {
 
 impl Pace {
     /// Publishers may be so many records ahead of the slowest subscriber. If nothing arrives for `stall`, they fail.
-    pub(crate) fn new(in_flight: u64, stall: Duration) -> Self {
+    pub fn new(in_flight: u64, stall: Duration) -> Self {
         Self {
             delivered: AtomicU64::new(0),
             moved: Notify::new(),
@@ -50,13 +50,13 @@ impl Pace {
     }
 
     /// All subscribers have this many records.
-    pub(crate) fn reached(&self, records: u64) {
+    pub fn reached(&self, records: u64) {
         self.delivered.fetch_max(records, Ordering::SeqCst);
         self.moved.notify_waiters();
     }
 
     /// Waits until `sent` records may have been sent in all.
-    pub(crate) async fn room_for(&self, sent: u64) -> anyhow::Result<()> {
+    pub async fn room_for(&self, sent: u64) -> anyhow::Result<()> {
         while !self.has_room_for(sent) {
             let mut moved = pin!(self.moved.notified());
             moved.as_mut().enable();
@@ -76,7 +76,7 @@ impl Pace {
 }
 
 /// Where subscribers say how far all of them are.
-pub(crate) enum Report {
+pub enum Report {
     /// To publishers in this process.
     Here(Arc<Pace>),
     /// To a publisher's process.
@@ -94,7 +94,7 @@ impl Report {
 }
 
 /// The subscribers' side.
-pub(crate) struct Marks {
+pub struct Marks {
     passed: [AtomicU32; MARKS],
     subscribers: u32,
     step: u64,
@@ -102,7 +102,8 @@ pub(crate) struct Marks {
 }
 
 impl Marks {
-    pub(crate) fn new(subscribers: usize, step: u64, report: Report) -> Self {
+    /// Reports each time that all `subscribers` have received another `step` records.
+    pub fn new(subscribers: usize, step: u64, report: Report) -> Self {
         Self {
             passed: std::array::from_fn(|_| AtomicU32::new(0)),
             subscribers: u32::try_from(subscribers).unwrap_or(u32::MAX),
@@ -112,7 +113,7 @@ impl Marks {
     }
 
     /// A subscriber that had `before` records has `now`.
-    pub(crate) fn moved(&self, before: u64, now: u64) {
+    pub fn moved(&self, before: u64, now: u64) {
         for mark in before / self.step..now / self.step {
             let place = &self.passed[(mark % MARKS as u64) as usize];
             // Marks are passed in order by each, so the last to pass one is the last to have passed all before it.

@@ -12,7 +12,7 @@ use crate::units::memory;
 const SEND_WINDOW_BYTES: u64 = 16 << 20;
 
 /// Volume below which a batched row is warned about: 128 MiB, what is under way being a small part of it.
-pub(crate) const GUARD_BYTES: u64 = 8 * SEND_WINDOW_BYTES;
+pub const GUARD_BYTES: u64 = 8 * SEND_WINDOW_BYTES;
 
 /// Volume that a batched row aims at when no total is given.
 const AIM_BYTES: u64 = 12 * SEND_WINDOW_BYTES;
@@ -109,7 +109,7 @@ pub enum Preset {
 
 impl Row {
     /// A checked row. A missing total is 10,000 at batch 1, and past the send window otherwise.
-    pub(crate) fn sized(
+    pub fn sized(
         payload: u32,
         fanout: u32,
         batch: u32,
@@ -128,17 +128,17 @@ impl Row {
     }
 
     /// Bytes of a value on the wire: the payload, or the header where that is larger.
-    pub(crate) fn value_bytes(&self) -> usize {
+    pub fn value_bytes(&self) -> usize {
         (self.payload as usize).max(HEADER_BYTES)
     }
 
     /// Records that are published in all.
-    pub(crate) fn records(&self) -> u64 {
+    pub fn records(&self) -> u64 {
         self.warmup + self.total
     }
 
     /// What a publisher sends; `run` tells its records from all others.
-    pub(crate) fn load(&self, run: u32) -> Load {
+    pub fn load(&self, run: u32) -> Load {
         Load {
             run,
             value_bytes: self.value_bytes(),
@@ -150,17 +150,17 @@ impl Row {
     }
 
     /// Bytes that the publisher sends while measured.
-    pub(crate) fn volume(&self) -> u64 {
+    pub fn volume(&self) -> u64 {
         self.total.saturating_mul(self.value_bytes() as u64)
     }
 
     /// Whether the row measures latency (one record in flight) rather than sustained rate.
-    pub(crate) fn is_latency(&self) -> bool {
+    pub fn is_latency(&self) -> bool {
         self.batch == 1
     }
 
     /// A warning where a batched row is so small that it may measure buffers instead of throughput.
-    pub(crate) fn guard_warning(&self) -> Option<String> {
+    pub fn guard_warning(&self) -> Option<String> {
         (!self.is_latency() && self.volume() < GUARD_BYTES).then(|| {
             format!(
                 "{} are too few for a rate, since buffers alone hold {}: publish {} records or more (--total, or records of \
@@ -173,7 +173,7 @@ impl Row {
     }
 
     /// Whether each number is within its bounds.
-    pub(crate) fn check(&self) -> Result<(), RowError> {
+    pub fn check(&self) -> Result<(), RowError> {
         within("payload", self.payload.into(), 0, PAYLOAD_MAX.into())?;
         within("fanout", self.fanout.into(), 1, FANOUT_MAX.into())?;
         within("batch", self.batch.into(), 1, BATCH_MAX.into())?;
@@ -183,7 +183,7 @@ impl Row {
 }
 
 /// Reads `payload=0,fanout=1,batch=1,total=10000,warmup=500`; keys left out take the defaults of [`Row::sized`].
-pub(crate) fn parse(text: &str) -> Result<Row, RowError> {
+pub fn parse(text: &str) -> Result<Row, RowError> {
     const KEYS: [&str; 5] = ["payload", "fanout", "batch", "total", "warmup"];
     let mut values: [Option<u64>; 5] = [None; 5];
     for part in text.split(',') {
@@ -223,7 +223,7 @@ pub(crate) fn parse(text: &str) -> Result<Row, RowError> {
 }
 
 /// The rows of a preset, latency rows first.
-pub(crate) fn preset(preset: Preset) -> Vec<Row> {
+pub fn preset(preset: Preset) -> Vec<Row> {
     let (payloads, aim, latency_total): (&[u32], _, _) = match preset {
         Preset::Quick => (&[0, 1024], QUICK_AIM_BYTES, 3_000),
         Preset::Full => (&[0, 256, 1024, 4096], AIM_BYTES, 10_000),

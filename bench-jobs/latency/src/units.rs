@@ -1,7 +1,7 @@
 //! Figures as people read them: three digits that count, and a unit that fits.
 
 /// A time, for example `21.3 µs` or `1.38 s`.
-pub(crate) fn time(nanoseconds: u64) -> String {
+pub fn time(nanoseconds: u64) -> String {
     let ns = nanoseconds as f64;
     match nanoseconds {
         0..1_000 => format!("{nanoseconds} ns"),
@@ -12,7 +12,7 @@ pub(crate) fn time(nanoseconds: u64) -> String {
 }
 
 /// Bytes of a record, for example `256 B` or `4 KiB`.
-pub(crate) fn size(bytes: u64) -> String {
+pub fn size(bytes: u64) -> String {
     const KIB: u64 = 1 << 10;
     const MIB: u64 = 1 << 20;
     match bytes {
@@ -32,7 +32,7 @@ pub fn memory(bytes: u64) -> String {
 }
 
 /// Bytes of a second, for example `530 MB` or `1.25 GB`.
-pub(crate) fn volume(bytes: u64) -> String {
+pub fn volume(bytes: u64) -> String {
     match bytes as f64 {
         bytes if bytes < 999.5e3 => format!("{} kB", three_digits(bytes / 1e3)),
         bytes if bytes < 999.5e6 => format!("{} MB", three_digits(bytes / 1e6)),
@@ -41,7 +41,7 @@ pub(crate) fn volume(bytes: u64) -> String {
 }
 
 /// A count in words, for example `1.43 million` or `143,000`.
-pub(crate) fn count(number: u64) -> String {
+pub fn count(number: u64) -> String {
     match number {
         0..1_000 => number.to_string(),
         1_000..999_500 => {
@@ -54,7 +54,7 @@ pub(crate) fn count(number: u64) -> String {
 }
 
 /// `1234567` as `1,234,567`.
-pub(crate) fn grouped(number: u64) -> String {
+pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);
     for (place, digit) in digits.chars().enumerate() {

@@ -1,6 +1,6 @@
 //! Results for people: one line a row as it finishes, under a heading with the fields that Felix users know.
 
-use super::outcome::{Detail, RowSummary};
+use crate::outcome::{Detail, RowSummary};
 use crate::units::{grouped, size};
 
 /// Width of each column, heading above.

@@ -16,7 +16,7 @@ use super::verify::{Faults, Verifier};
 const LATENCY_MAX_NS: u64 = 600_000_000_000;
 
 /// A histogram of nanoseconds with three significant digits.
-pub(crate) fn latency_histogram() -> Histogram<u64> {
+pub fn latency_histogram() -> Histogram<u64> {
     // The bounds are constants that the library takes.
     Histogram::new_with_bounds(1, LATENCY_MAX_NS, 3)
         .unwrap_or_else(|_| Histogram::new(3).expect("3 digits are allowed"))
@@ -24,24 +24,28 @@ pub(crate) fn latency_histogram() -> Histogram<u64> {
 
 /// A time during which figures are taken, in ns of the machine's monotonic clock, which all processes share.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub(crate) struct Window {
-    pub(crate) begin_ns: u64,
-    pub(crate) end_ns: u64,
+pub struct Window {
+    /// The first instant of the window.
+    pub begin_ns: u64,
+    /// The first instant after the window.
+    pub end_ns: u64,
 }
 
 impl Window {
-    pub(crate) fn contains(&self, now_ns: u64) -> bool {
+    /// Whether this instant is in the window.
+    pub fn contains(&self, now_ns: u64) -> bool {
         (self.begin_ns..self.end_ns).contains(&now_ns)
     }
 
-    pub(crate) fn seconds(&self) -> f64 {
+    /// The length of the window.
+    pub fn seconds(&self) -> f64 {
         self.end_ns.saturating_sub(self.begin_ns) as f64 / 1e9
     }
 }
 
 /// Which deliveries make the figures. All others are verified as well.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Counted {
+pub enum Counted {
     /// Those that arrive in a window.
     In(Window),
     /// Those of records from this sequence on: earlier ones are the warm-up.
@@ -49,21 +53,25 @@ pub(crate) enum Counted {
 }
 
 /// What the subscribers of a process share.
-pub(crate) struct Shared {
-    pub(crate) counted: Counted,
-    pub(crate) marks: Marks,
-    pub(crate) arrivals: Arrivals,
+pub struct Shared {
+    /// Which deliveries count for the figures.
+    pub counted: Counted,
+    /// Reports the progress of the slowest subscriber to the publishers.
+    pub marks: Marks,
+    /// Counts the deliveries of all subscribers.
+    pub arrivals: Arrivals,
     /// What values look like; `None` where there are no records, only bytes.
-    pub(crate) pattern: Option<Arc<Pattern>>,
-    pub(crate) load: Load,
+    pub pattern: Option<Arc<Pattern>>,
+    /// What is published.
+    pub load: Load,
     /// Whether latencies are asked for.
-    pub(crate) timed: bool,
+    pub timed: bool,
     /// Ends the subscribers' tasks.
-    pub(crate) stop: CancellationToken,
+    pub stop: CancellationToken,
 }
 
 /// Counts what one subscriber gets.
-pub(crate) struct Meter {
+pub struct Meter {
     shared: Arc<Shared>,
     verifier: Option<Verifier>,
     latency: Option<Histogram<u64>>,
@@ -75,22 +83,24 @@ pub(crate) struct Meter {
 }
 
 /// What all subscribers of a run got.
-pub(crate) struct Got {
+pub struct Got {
     /// Bytes of values among what counts.
-    pub(crate) counted_bytes: u64,
+    pub counted_bytes: u64,
     /// When the last of it arrived.
-    pub(crate) last_ns: u64,
+    pub last_ns: u64,
     /// Publish to delivery of it, in ns; empty where that was not asked for.
-    pub(crate) latency: Histogram<u64>,
+    pub latency: Histogram<u64>,
     /// Records that arrived in all.
-    pub(crate) records: u64,
+    pub records: u64,
     /// Records of other runs.
-    pub(crate) foreign: u64,
-    pub(crate) faults: Faults,
+    pub foreign: u64,
+    /// What the verification of the deliveries has found.
+    pub faults: Faults,
 }
 
 impl Meter {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+    /// The meter of one subscriber.
+    pub fn new(shared: Arc<Shared>) -> Self {
         let publishers = shared.load.publishers;
         let verifier = shared.pattern.as_ref();
         Self {
@@ -105,7 +115,8 @@ impl Meter {
     }
 
     /// A record arrived.
-    pub(crate) fn record(&mut self, shard: u32, value: &[u8], now_ns: u64) {
+    #[inline]
+    pub fn record(&mut self, shard: u32, value: &[u8], now_ns: u64) {
         let verifier = self.verifier.as_mut();
         let Some(stamp) = verifier.and_then(|verifier| verifier.take(shard, value)) else {
             return;
@@ -121,12 +132,14 @@ impl Meter {
     }
 
     /// Bytes arrived that belong to no record.
-    pub(crate) fn bytes(&mut self, bytes: u64, now_ns: u64) {
+    #[inline]
+    pub fn bytes(&mut self, bytes: u64, now_ns: u64) {
         self.count(bytes, self.is_in_window(now_ns), now_ns);
     }
 
     /// What left at `sent_ns` has arrived as a whole, but not as a record.
-    pub(crate) fn message(&mut self, sent_ns: u64, now_ns: u64) {
+    #[inline]
+    pub fn message(&mut self, sent_ns: u64, now_ns: u64) {
         if self.is_in_window(now_ns) {
             self.time(sent_ns, now_ns);
         }
@@ -155,14 +168,14 @@ impl Meter {
     }
 
     /// The broker says that it dropped records.
-    pub(crate) fn gap(&mut self, records: u64) {
+    pub fn gap(&mut self, records: u64) {
         if let Some(verifier) = &mut self.verifier {
             verifier.gap(records);
         }
     }
 
     /// Tells others of what arrived since the last time.
-    pub(crate) fn tell(&mut self) {
+    pub fn tell(&mut self) {
         let accounted = match &self.verifier {
             Some(verifier) => verifier.accounted(),
             None => self.received(),
@@ -172,12 +185,13 @@ impl Meter {
         self.told = accounted;
     }
 
-    pub(crate) fn shared(&self) -> Arc<Shared> {
+    /// What this subscriber shares with the others.
+    pub fn shared(&self) -> Arc<Shared> {
         self.shared.clone()
     }
 
     /// Bytes of a value.
-    pub(crate) fn value_bytes(&self) -> usize {
+    pub fn value_bytes(&self) -> usize {
         self.shared.load.value_bytes
     }
 
@@ -208,7 +222,7 @@ impl Meter {
 
 impl Got {
     /// Adds up the subscribers, who should have what was published, by publisher.
-    pub(crate) fn of(meters: &[Meter], published: &[u64]) -> Self {
+    pub fn of(meters: &[Meter], published: &[u64]) -> Self {
         let mut got = Self {
             counted_bytes: 0,
             last_ns: 0,

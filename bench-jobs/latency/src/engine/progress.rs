@@ -16,7 +16,8 @@ const LINE_EVERY: Duration = Duration::from_secs(5);
 const BAR_CELLS: u64 = 32;
 
 /// How far the running row is. Subscribers add to the counter; everybody else reads.
-pub(crate) struct Progress {
+#[derive(Default)]
+pub struct Progress {
     label: Mutex<String>,
     expected: AtomicU64,
     delivered: AtomicU64,
@@ -24,33 +25,29 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// Nothing runs yet.
-    pub(crate) fn new() -> Self {
-        Self {
-            label: Mutex::new(String::new()),
-            expected: AtomicU64::new(0),
-            delivered: AtomicU64::new(0),
-        }
+    pub fn new() -> Self {
+        Self::default()
     }
 
     /// A row begins that expects this many deliveries, warm-up included.
-    pub(crate) fn begin(&self, label: &str, expected: u64) {
+    pub fn begin(&self, label: &str, expected: u64) {
         *self.label.lock().unwrap_or_else(PoisonError::into_inner) = label.to_owned();
         self.delivered.store(0, Ordering::Relaxed);
         self.expected.store(expected, Ordering::Relaxed);
     }
 
     /// What subscribers add their deliveries to. A statistic: it orders nothing.
-    pub(crate) fn counter(&self) -> &AtomicU64 {
+    pub fn counter(&self) -> &AtomicU64 {
         &self.delivered
     }
 
     /// Deliveries that the running row expects.
-    pub(crate) fn expected(&self) -> u64 {
+    pub fn expected(&self) -> u64 {
         self.expected.load(Ordering::Relaxed)
     }
 
     /// Deliveries that the running row has seen.
-    pub(crate) fn delivered(&self) -> u64 {
+    pub fn delivered(&self) -> u64 {
         self.delivered.load(Ordering::Relaxed)
     }
 
@@ -60,7 +57,7 @@ impl Progress {
 }
 
 /// Shows `progress` until the handle is dropped or aborted.
-pub(crate) fn show(progress: Arc<Progress>) -> Shown {
+pub fn show(progress: Arc<Progress>) -> Shown {
     let terminal = std::io::stderr().is_terminal();
     let task = tokio::spawn(async move {
         let mut tick = tokio::time::interval(if terminal { BAR_EVERY } else { LINE_EVERY });
@@ -86,14 +83,14 @@ pub(crate) fn show(progress: Arc<Progress>) -> Shown {
 }
 
 /// The shown progress; ends with it.
-pub(crate) struct Shown {
+pub struct Shown {
     task: tokio::task::JoinHandle<()>,
     terminal: bool,
 }
 
 impl Shown {
     /// Wipes the bar, so that a result can take its line.
-    pub(crate) fn clear(&self) {
+    pub fn clear(&self) {
         if self.terminal {
             eprint!("\r\x1b[2K");
         }

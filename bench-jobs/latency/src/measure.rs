@@ -10,10 +10,8 @@ use felix_client::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::outcome::Measured;
-use super::row::Row;
-use crate::broker::WINDOW_BYTES;
-use crate::cli::Class;
+use crate::Class;
+use crate::WINDOW_BYTES;
 use crate::clock::now_ns;
 use crate::cpu;
 use crate::engine::arrivals::Arrivals;
@@ -24,6 +22,8 @@ use crate::engine::pace::{self, Marks, Pace, Report};
 use crate::engine::payload::Pattern;
 use crate::engine::progress::Progress;
 use crate::engine::subscribers::{Following, SETTLE};
+use crate::outcome::Measured;
+use crate::row::Row;
 
 /// Where and how a row is measured.
 pub(crate) struct Bench {

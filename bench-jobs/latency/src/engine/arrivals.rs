@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::progress::Progress;
 
 /// Counts records that are accounted for: received, or told as dropped.
-pub(crate) struct Arrivals {
+pub struct Arrivals {
     accounted: AtomicU64,
     target: AtomicU64,
     reached: Notify,
@@ -21,7 +21,7 @@ pub(crate) struct Arrivals {
 
 impl Arrivals {
     /// Nothing has arrived; arrivals also move `progress`.
-    pub(crate) fn new(progress: Arc<Progress>) -> Self {
+    pub fn new(progress: Arc<Progress>) -> Self {
         Self {
             accounted: AtomicU64::new(0),
             target: AtomicU64::new(u64::MAX),
@@ -33,7 +33,7 @@ impl Arrivals {
     }
 
     /// A subscriber has accounted for `records` more.
-    pub(crate) fn add(&self, records: u64) {
+    pub fn add(&self, records: u64) {
         self.progress.counter().fetch_add(records, Ordering::Relaxed);
         // Either this sees the target that is being set, or whoever sets it sees these records: hence SeqCst.
         let accounted = self.accounted.fetch_add(records, Ordering::SeqCst) + records;
@@ -43,26 +43,26 @@ impl Arrivals {
     }
 
     /// A subscriber has failed; whoever waits is told. The first reason is kept.
-    pub(crate) fn fail(&self, why: String) {
+    pub fn fail(&self, why: String) {
         self.failure.set(why).ok();
         self.failed.cancel();
         self.reached.notify_one();
     }
 
     /// Why a subscriber failed, if one did.
-    pub(crate) fn failure(&self) -> Option<&String> {
+    pub fn failure(&self) -> Option<&String> {
         self.failure.get()
     }
 
     /// Waits until a subscriber fails; why it did.
-    pub(crate) async fn until_failed(&self) -> String {
+    pub async fn until_failed(&self) -> String {
         self.failed.cancelled().await;
         self.failure.get().cloned().unwrap_or_default()
     }
 
     /// Waits until `records` are accounted for in all. Fails when a subscriber fails, or when nothing arrives for `stall`.
     /// One waiter at a time.
-    pub(crate) async fn wait_for(&self, records: u64, stall: Duration) -> Result<(), String> {
+    pub async fn wait_for(&self, records: u64, stall: Duration) -> Result<(), String> {
         self.target.store(records, Ordering::SeqCst);
         let mut last = self.accounted.load(Ordering::SeqCst);
         loop {

@@ -5,52 +5,51 @@ use std::net::UdpSocket;
 use serde::{Deserialize, Serialize};
 
 /// Version and commit, as `--version` prints them.
-pub(crate) const LONG_VERSION: &str =
-    concat!(env!("CARGO_PKG_VERSION"), " (", env!("FELIX_BUILD_COMMIT"), ")");
+pub const LONG_VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("FELIX_BUILD_COMMIT"), ")");
 
 /// What the probe socket asks for, in bytes: the broker's default.
-pub(crate) const UDP_BUFFER_ASKED_BYTES: usize = 8 << 20;
+pub const UDP_BUFFER_ASKED_BYTES: usize = 8 << 20;
 
 /// Which program measured.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Tool {
+pub struct Tool {
     /// Version of the workspace.
-    pub(crate) version: String,
+    pub version: String,
     /// Commit it was built from, `unknown` where the build was not told.
-    pub(crate) commit: String,
+    pub commit: String,
 }
 
 /// Where it measured.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Environment {
+pub struct Environment {
     /// Kernel release.
-    pub(crate) kernel: String,
+    pub kernel: String,
     /// Processors that this process may use.
-    pub(crate) cpus: u64,
+    pub cpus: u64,
     /// Processor model, as the kernel names it.
-    pub(crate) cpu_model: String,
+    pub cpu_model: String,
     /// Node or host name.
-    pub(crate) node: String,
+    pub node: String,
     /// Memory limit of the control group, in bytes; 0 where there is none.
-    pub(crate) memory_limit_bytes: u64,
+    pub memory_limit_bytes: u64,
     /// UDP receive buffer that a socket of this process is granted when it asks for 8 MiB, in bytes.
-    pub(crate) udp_receive_granted_bytes: u64,
+    pub udp_receive_granted_bytes: u64,
     /// UDP send buffer likewise, in bytes.
-    pub(crate) udp_send_granted_bytes: u64,
+    pub udp_send_granted_bytes: u64,
     /// Largest datagram of the publisher's QUIC connection, in bytes, once known.
-    pub(crate) mtu: u64,
+    pub mtu: u64,
     /// Version that the broker reports for itself, where it was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) broker_version: Option<String>,
+    pub broker_version: Option<String>,
     /// Build profile of this program: figures of a debug build mean nothing.
-    pub(crate) profile: String,
+    pub profile: String,
 }
 
 impl Tool {
     /// This program.
-    pub(crate) fn this() -> Self {
+    pub fn this() -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION").into(),
             commit: env!("FELIX_BUILD_COMMIT").into(),
@@ -60,7 +59,7 @@ impl Tool {
 
 impl Environment {
     /// Reads what the host tells. What cannot be read is left empty rather than guessed.
-    pub(crate) fn read() -> Self {
+    pub fn read() -> Self {
         let (receive, send) = granted_udp_buffers().unwrap_or_default();
         Self {
             kernel: file("/proc/sys/kernel/osrelease"),
@@ -82,7 +81,7 @@ impl Environment {
     }
 
     /// One line for people.
-    pub(crate) fn line(&self) -> String {
+    pub fn line(&self) -> String {
         format!(
             "{} x {}, kernel {}, UDP buffers granted {} / {} (receive / send), {} build",
             self.cpus,

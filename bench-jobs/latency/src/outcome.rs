@@ -5,165 +5,165 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-use super::row::Row;
-use crate::cli::Class;
+use crate::Class;
 use crate::cpu;
 use crate::engine::meter::latency_histogram;
 use crate::engine::verify::Faults;
 use crate::environment::{Environment, Tool};
+use crate::row::Row;
 
 /// Version of both documents; it rises when a field changes its meaning.
-pub(crate) const SCHEMA: u32 = 1;
+pub const SCHEMA: u32 = 1;
 
 /// One line of `results.jsonl`: a row, what it measured, and where.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct ResultLine {
+pub struct ResultLine {
     /// Version of this document.
-    pub(crate) schema: u32,
+    pub schema: u32,
     /// What kind of run it was: `latency`.
-    pub(crate) kind: String,
+    pub kind: String,
     /// Names the invocation that this line came from; all its lines share it.
-    pub(crate) session: String,
+    pub session: String,
     /// When the row began, RFC 3339.
-    pub(crate) started_at: String,
+    pub started_at: String,
     /// Which program measured.
-    pub(crate) tool: Tool,
+    pub tool: Tool,
     /// Where it measured.
-    pub(crate) environment: Environment,
+    pub environment: Environment,
     /// Where the broker was: `embedded`, `three brokers` that were started for the run, or the address.
-    pub(crate) target: String,
+    pub target: String,
     /// What was asked of a row.
-    pub(crate) workload: Workload,
+    pub workload: Workload,
     /// What came out.
-    pub(crate) result: RowSummary,
+    pub result: RowSummary,
     /// More figures of the row, for people who dig.
-    pub(crate) detail: Detail,
+    pub detail: Detail,
 }
 
 /// What a row did.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Workload {
+pub struct Workload {
     /// Records published before the measurement.
-    pub(crate) warmup_records: u64,
+    pub warmup_records: u64,
     /// Bytes of a value on the wire: the payload, or the 32-byte header where that is larger.
-    pub(crate) value_bytes: u64,
+    pub value_bytes: u64,
     /// Connections that the subscribers shared.
-    pub(crate) subscriber_connections: u32,
+    pub subscriber_connections: u32,
     /// What paced the publisher: `ack`, `ack-and-delivery` or `saturation`.
-    pub(crate) pacing: String,
+    pub pacing: String,
     /// The slow-subscriber policy the subscriptions had.
-    pub(crate) policy: String,
+    pub policy: String,
     /// The class of the stream. Results of version 0.1.0 name none.
     #[serde(default)]
-    pub(crate) class: Class,
+    pub class: Class,
 }
 
 /// The figures of a row that are copied into a FelixBenchmark's status. All numbers are whole, units in the names.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RowSummary {
+pub struct RowSummary {
     /// Bytes of a value as asked for.
-    pub(crate) payload_bytes: u64,
+    pub payload_bytes: u64,
     /// Subscribers.
-    pub(crate) fanout: u64,
+    pub fanout: u64,
     /// Records in a batch.
-    pub(crate) batch: u64,
+    pub batch: u64,
     /// Records measured.
-    pub(crate) records: u64,
+    pub records: u64,
     /// Median of publish to delivery, over all deliveries.
-    pub(crate) p50_nanoseconds: u64,
+    pub p50_nanoseconds: u64,
     /// 99th percentile of publish to delivery.
-    pub(crate) p99_nanoseconds: u64,
+    pub p99_nanoseconds: u64,
     /// 99.9th percentile of publish to delivery.
-    pub(crate) p999_nanoseconds: u64,
+    pub p999_nanoseconds: u64,
     /// Deliveries a second, all subscribers together.
-    pub(crate) delivered_per_second: u64,
+    pub delivered_per_second: u64,
     /// Bytes of values delivered a second, all subscribers together.
-    pub(crate) delivered_bytes_per_second: u64,
+    pub delivered_bytes_per_second: u64,
     /// Records a second that the publisher handed to its client: an upper bound, not a delivery claim.
-    pub(crate) published_per_second: u64,
+    pub published_per_second: u64,
     /// Records that the broker said it dropped.
-    pub(crate) dropped: u64,
+    pub dropped: u64,
     /// Records that never came and that no gap accounts for.
-    pub(crate) lost: u64,
+    pub lost: u64,
     /// Records that came more than once.
-    pub(crate) duplicates: u64,
+    pub duplicates: u64,
     /// Records that came out of order.
-    pub(crate) reordered: u64,
+    pub reordered: u64,
     /// Whether everything came once, in order, unchanged and acknowledged.
-    pub(crate) passed: bool,
+    pub passed: bool,
 }
 
 /// Figures beside the summary.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Detail {
+pub struct Detail {
     /// From the first measured publish to the last delivery.
-    pub(crate) window_nanoseconds: u64,
+    pub window_nanoseconds: u64,
     /// From the first measured publish to the last one handed over.
-    pub(crate) publish_nanoseconds: u64,
+    pub publish_nanoseconds: u64,
     /// Deliveries a second for one subscriber.
-    pub(crate) delivered_per_subscriber_per_second: u64,
+    pub delivered_per_subscriber_per_second: u64,
     /// Distinct records delivered, summed over subscribers.
-    pub(crate) delivered_records: u64,
+    pub delivered_records: u64,
     /// Records that came changed.
-    pub(crate) corrupt: u64,
+    pub corrupt: u64,
     /// Largest publish to delivery.
-    pub(crate) max_nanoseconds: u64,
+    pub max_nanoseconds: u64,
     /// Mean of publish to delivery.
-    pub(crate) mean_nanoseconds: u64,
+    pub mean_nanoseconds: u64,
     /// Pairs of quantile and nanoseconds, for curves.
-    pub(crate) percentiles: Vec<(f64, u64)>,
+    pub percentiles: Vec<(f64, u64)>,
     /// Processor time of this process while measuring; with an embedded broker, the broker's included.
-    pub(crate) cpu_nanoseconds: u64,
+    pub cpu_nanoseconds: u64,
     /// The same for a delivered gigabyte of values.
-    pub(crate) cpu_nanoseconds_per_gigabyte: u64,
+    pub cpu_nanoseconds_per_gigabyte: u64,
     /// Packets of the publisher's connection that were lost while measuring.
-    pub(crate) lost_packets: u64,
+    pub lost_packets: u64,
     /// What a reader should know before trusting the row.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// Why the row failed, where it did.
-    pub(crate) failure: Option<String>,
+    pub failure: Option<String>,
 }
 
 /// `summary.json`: what the operator copies into the status.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Summary {
+pub struct Summary {
     /// Version of this document.
-    pub(crate) schema: u32,
+    pub schema: u32,
     /// Which program measured.
-    pub(crate) tool: Tool,
+    pub tool: Tool,
     /// Where it measured.
-    pub(crate) environment: Environment,
+    pub environment: Environment,
     /// One entry a row, in the order asked for.
-    pub(crate) rows: Vec<RowSummary>,
+    pub rows: Vec<RowSummary>,
     /// Whether every row asked for ran and passed.
-    pub(crate) passed: bool,
+    pub passed: bool,
 }
 
 /// What the measuring of one row gives.
-pub(crate) struct Measured {
+pub struct Measured {
     /// Latencies of all subscribers, in ns.
-    pub(crate) latency: Histogram<u64>,
+    pub latency: Histogram<u64>,
     /// Faults of all subscribers.
-    pub(crate) faults: Faults,
+    pub faults: Faults,
     /// Distinct records delivered, summed over subscribers.
-    pub(crate) delivered: u64,
+    pub delivered: u64,
     /// From the first measured publish to the last delivery, in ns.
-    pub(crate) window_ns: u64,
+    pub window_ns: u64,
     /// From the first measured publish to the last one handed over, in ns.
-    pub(crate) publish_ns: u64,
+    pub publish_ns: u64,
     /// Processor time of this process from the first measured publish to the end, in ns.
-    pub(crate) cpu_ns: u64,
+    pub cpu_ns: u64,
     /// Packets that the publisher's connection lost.
-    pub(crate) lost_packets: u64,
+    pub lost_packets: u64,
     /// What a reader should know.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// Why the row failed although nothing above shows it: an error, a stall, a deadline.
-    pub(crate) failure: Option<String>,
+    pub failure: Option<String>,
 }
 
 /// Quantiles kept of each row; enough for a curve, few enough for a line.
@@ -174,7 +174,7 @@ const QUANTILES: [f64; 18] = [
 
 impl Measured {
     /// The figures for status and table.
-    pub(crate) fn summary(&self, row: &Row) -> RowSummary {
+    pub fn summary(&self, row: &Row) -> RowSummary {
         RowSummary {
             payload_bytes: row.payload.into(),
             fanout: row.fanout.into(),
@@ -195,7 +195,7 @@ impl Measured {
     }
 
     /// The figures beside them.
-    pub(crate) fn detail(&self, row: &Row) -> Detail {
+    pub fn detail(&self, row: &Row) -> Detail {
         Detail {
             window_nanoseconds: self.window_ns,
             publish_nanoseconds: self.publish_ns,
@@ -219,7 +219,7 @@ impl Measured {
     }
 
     /// Whether every subscriber was given every record, once, in order and unchanged, and nothing else failed.
-    pub(crate) fn passed(&self, row: &Row) -> bool {
+    pub fn passed(&self, row: &Row) -> bool {
         self.faults.none() && self.failure.is_none() && self.delivered == row.total * u64::from(row.fanout)
     }
 
@@ -239,7 +239,7 @@ impl Measured {
 }
 
 /// A row that could not be measured: counted as failed, with every record lost.
-pub(crate) fn failed(row: &Row, why: String) -> Measured {
+pub fn failed(row: &Row, why: String) -> Measured {
     Measured {
         latency: latency_histogram(),
         faults: Faults {
@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     fn row() -> Row {
-        crate::latency::row::parse("payload=100,fanout=2,batch=1,total=10").unwrap()
+        crate::row::parse("payload=100,fanout=2,batch=1,total=10").unwrap()
     }
 
     fn measured(delivered: u64, faults: Faults) -> Measured {

@@ -15,7 +15,7 @@ use super::subscribers::{Follow, RECORDS_PER_CLOCK, counts};
 use crate::clock::now_ns;
 
 /// Batches that the publisher leaves unanswered before it looks at the oldest answer.
-pub(crate) const UNANSWERED_BATCHES: usize = 512;
+pub const UNANSWERED_BATCHES: usize = 512;
 
 impl Follow for Subscription {
     async fn follow(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
@@ -53,7 +53,7 @@ fn failed(error: SubscribeError) -> anyhow::Error {
 }
 
 /// Publishes a span; says how many records each publisher has sent, those before the span included. All are acknowledged.
-pub(crate) async fn publish(
+pub async fn publish(
     publisher: &Publisher,
     pattern: &Arc<Pattern>,
     load: &Load,

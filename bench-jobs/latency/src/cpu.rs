@@ -6,7 +6,7 @@ use anyhow::Context;
 use rustix::time::{ClockId, clock_gettime};
 
 /// Processor time used so far by all threads of this process.
-pub(crate) fn time() -> Duration {
+pub fn time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     // Neither part is ever negative.
     Duration::new(
@@ -16,7 +16,7 @@ pub(crate) fn time() -> Duration {
 }
 
 /// Processor time used so far by all threads of a process, to the hundredth of a second.
-pub(crate) fn of(pid: u32) -> anyhow::Result<Duration> {
+pub fn of(pid: u32) -> anyhow::Result<Duration> {
     let path = format!("/proc/{pid}/stat");
     let stat =
         std::fs::read_to_string(&path).with_context(|| format!("reading {path}: has a process ended?"))?;
@@ -36,7 +36,7 @@ fn ticks(stat: &str) -> Option<u64> {
 }
 
 /// Processor seconds for a gigabyte; `None` where nothing was moved.
-pub(crate) fn seconds_per_gigabyte(used: Duration, bytes: u64) -> Option<f64> {
+pub fn seconds_per_gigabyte(used: Duration, bytes: u64) -> Option<f64> {
     (bytes > 0).then(|| used.as_secs_f64() * 1e9 / bytes as f64)
 }
 

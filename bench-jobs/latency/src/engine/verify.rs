@@ -11,27 +11,27 @@ use super::payload::{BadPayload, Pattern, Stamp};
 /// What was wrong with the deliveries, summed over subscribers.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Faults {
+pub struct Faults {
     /// Records that the broker said it dropped, by its gaps.
-    pub(crate) dropped: u64,
+    pub dropped: u64,
     /// Records that never came and that no gap accounts for.
-    pub(crate) lost: u64,
+    pub lost: u64,
     /// Records that came more than once.
-    pub(crate) duplicates: u64,
+    pub duplicates: u64,
     /// Records that came after a later one of the same publisher and shard.
-    pub(crate) reordered: u64,
+    pub reordered: u64,
     /// Records with a byte that is not as it was sent, or that are not benchmark records at all.
-    pub(crate) corrupt: u64,
+    pub corrupt: u64,
 }
 
 impl Faults {
     /// Whether every record came once, in order and unchanged.
-    pub(crate) fn none(&self) -> bool {
+    pub fn none(&self) -> bool {
         *self == Self::default()
     }
 
     /// The sum with another subscriber's.
-    pub(crate) fn plus(self, other: Self) -> Self {
+    pub fn plus(self, other: Self) -> Self {
         Self {
             dropped: self.dropped + other.dropped,
             lost: self.lost + other.lost,
@@ -43,7 +43,7 @@ impl Faults {
 }
 
 /// Checks the deliveries of one subscriber. It need not know beforehand how many records there will be.
-pub(crate) struct Verifier {
+pub struct Verifier {
     pattern: Arc<Pattern>,
     publishers: Vec<Sequences>,
     received: u64,
@@ -53,7 +53,7 @@ pub(crate) struct Verifier {
 
 impl Verifier {
     /// Expects the values of one run from so many publishers.
-    pub(crate) fn new(pattern: Arc<Pattern>, publishers: usize) -> Self {
+    pub fn new(pattern: Arc<Pattern>, publishers: usize) -> Self {
         Self {
             pattern,
             publishers: vec![Sequences::default(); publishers],
@@ -64,7 +64,8 @@ impl Verifier {
     }
 
     /// Takes one delivered value. Returns its stamp if this is the first delivery of a record of this run.
-    pub(crate) fn take(&mut self, shard: u32, value: &[u8]) -> Option<Stamp> {
+    #[inline]
+    pub fn take(&mut self, shard: u32, value: &[u8]) -> Option<Stamp> {
         let stamp = match self.pattern.read(value) {
             Ok(stamp) => stamp,
             Err(BadPayload::Damaged) => {
@@ -91,27 +92,27 @@ impl Verifier {
 
     /// Takes a gap: the broker says that `records` were dropped. Where it does not know how many, those that do not come
     /// count as lost.
-    pub(crate) fn gap(&mut self, records: u64) {
+    pub fn gap(&mut self, records: u64) {
         self.faults.dropped += records;
     }
 
     /// Distinct records of this run received so far.
-    pub(crate) fn received(&self) -> u64 {
+    pub fn received(&self) -> u64 {
         self.received
     }
 
     /// Records accounted for: received, or told as dropped.
-    pub(crate) fn accounted(&self) -> u64 {
+    pub fn accounted(&self) -> u64 {
         self.received + self.faults.dropped
     }
 
     /// Records of other runs seen on the stream; they are not counted anywhere else.
-    pub(crate) fn foreign(&self) -> u64 {
+    pub fn foreign(&self) -> u64 {
         self.foreign
     }
 
     /// The verdict, once all have come that were published, by publisher.
-    pub(crate) fn finish(&self, published: &[u64]) -> Faults {
+    pub fn finish(&self, published: &[u64]) -> Faults {
         let (mut missing, mut never_sent) = (0, 0);
         for (publisher, &published) in self.publishers.iter().zip(published) {
             missing += publisher.missing_below(published);

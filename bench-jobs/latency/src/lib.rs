@@ -1,0 +1,21 @@
+//! Measures latency and throughput of a running broker through `felix-client`, and verifies every delivery.
+//!
+//! [`run_latency`] is what `felix bench` and `felix-bench latency` run. The other commands of `felix-bench` use the [`engine`].
+
+pub mod clock;
+pub mod cpu;
+pub mod engine;
+pub mod environment;
+mod measure;
+mod options;
+pub mod outcome;
+pub mod row;
+mod session;
+mod table;
+pub mod units;
+
+pub use options::{Class, Options, PolicyChoice, Target};
+pub use session::{Results, open_json_file, run_latency};
+
+/// Bytes by which a subscriber may lag before the publisher is paced.
+pub const WINDOW_BYTES: u64 = 8 << 20;
