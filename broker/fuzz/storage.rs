@@ -221,9 +221,9 @@ impl LogListener for Recovering {
         let mut core = self.core.lock().unwrap();
         match (&self.replica, recalled) {
             (Some(replica), _) => replica.lock().unwrap().recall(recalled),
-            (None, Replayed::Summary(summary)) => core.recall_summary(summary),
-            (None, Replayed::Batch(batch)) => core.recall_batch(batch),
-            (None, Replayed::Hole) => core.recall_hole(),
+            (None, Replayed::Summary(summary)) => core.restore_summary(summary),
+            (None, Replayed::Batch(batch)) => core.replay_batch(batch),
+            (None, Replayed::Hole) => core.replay_hole(),
         }
     }
 

@@ -1,5 +1,5 @@
-//! The ledger of answers. Every answer to a publisher passes through it, whoever decides it and however early, and leaves in the
-//! order of the batches once the log is safe up to where the answer holds.
+//! The queue of pending acks. Every ack or refusal for a publisher passes through it, however early it is decided. It leaves in the
+//! order of the batches, once the log is synced up to the offset that it depends on.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ use felix_wire::{AckEntry, ErrorCode, Offset, Refusal};
 
 use crate::effect::{Effect, PublisherId};
 
-/// An answer, and how far the log has to be safe before it may be given.
+/// An ack or refusal, and the offset up to which the log has to be synced before it may be sent.
 #[derive(Debug)]
 struct Waiting {
     publisher: PublisherId,
@@ -16,8 +16,7 @@ struct Waiting {
     entry: AckEntry,
 }
 
-/// Answers in the order of the batches. A refusal waits its turn like an ack, so the n-th answer of a publisher is for its
-/// n-th batch.
+/// Pending acks in the order of the batches. Refusals are queued too, so a publisher's n-th response belongs to its n-th batch.
 #[derive(Debug, Default)]
 pub(crate) struct Acks(VecDeque<Waiting>);
 
@@ -26,7 +25,7 @@ impl Acks {
         self.0.len()
     }
 
-    /// Adds an answer that holds once the log is safe up to `until`.
+    /// Queues a response that may be sent once the log is synced up to `until`.
     pub(crate) fn push(&mut self, publisher: PublisherId, until: Offset, entry: AckEntry) {
         self.0.push_back(Waiting {
             publisher,
@@ -35,14 +34,14 @@ impl Acks {
         });
     }
 
-    /// Gives all answers from the front that hold now that the log is safe up to `safe`.
+    /// Releases the responses at the front of the queue that need no more than a log synced up to `synced`.
     pub(crate) fn release(&mut self, safe: Offset, effects: &mut Vec<Effect>) {
         while let Some(Waiting { publisher, entry, .. }) = self.0.pop_front_if(|next| next.until <= safe) {
-            effects.push(Effect::Answer { publisher, entry });
+            effects.push(Effect::Ack { publisher, entry });
         }
     }
 
-    /// Turns every answer that waits for something behind `kept` into a refusal with `code`: it will not come to hold.
+    /// The log was truncated at `kept`. Turns every response that waits for a later offset into a refusal with `code`.
     pub(crate) fn fail_behind(&mut self, kept: Offset, code: ErrorCode) {
         for waiting in self.0.iter_mut().filter(|waiting| waiting.until > kept) {
             waiting.until = kept;

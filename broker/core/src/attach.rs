@@ -1,37 +1,37 @@
-//! Where a subscription begins: what it asks for, and what the ring still has of it.
+//! Finds the start position of a new subscription in the ring, and the gap that it gets if the ring no longer has that start.
 
 use felix_wire::{ErrorCode, Gap, GapReason, Incarnation, Lost, Offset, Refusal, SlowPolicy, Start};
 
 use crate::history::History;
 use crate::ring::Mark;
 
-/// What a subscription asks for.
+/// The parameters of a new subscription to a memory stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attach {
     /// Where to begin.
     pub start: Start,
-    /// The life of the stream that the start belongs to, 0 for any.
+    /// The incarnation of the stream that `start` refers to; 0 for any.
     pub incarnation: Incarnation,
-    /// What to do when it is slow.
+    /// What to do when the subscriber is slow.
     pub policy: SlowPolicy,
-    /// The window in bytes, each batch counted with [`BATCH_OVERHEAD`](crate::BATCH_OVERHEAD). At least one batch is
-    /// kept unless memory is short, and no window is larger than the ring.
+    /// The window in bytes, each batch counted with [`BATCH_OVERHEAD`](crate::BATCH_OVERHEAD). At least one batch is kept unless
+    /// memory is short, and no window is larger than the ring.
     pub window: u64,
 }
 
 /// Why a subscription cannot begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttachError {
-    /// It wants to begin behind the last record.
+    /// The requested start lies behind the last record.
     #[error("the shard ends at offset {end}, before the wanted start")]
     StartBeyondEnd {
         /// Where the shard ends.
         end: Offset,
     },
-    /// The shard has as many cursors as it may.
+    /// The shard has the maximum number of cursors.
     #[error("the shard has {limit} subscriptions, as many as it may")]
     TooMany {
-        /// How many it may have.
+        /// The maximum.
         limit: usize,
     },
 }
@@ -48,7 +48,7 @@ impl From<AttachError> for Refusal {
     }
 }
 
-/// Where a new cursor stands, and the gap that it is told first.
+/// The position of a new cursor, and the gap that is delivered first.
 pub(crate) fn begin(
     attach: &Attach,
     life: Incarnation,
@@ -61,7 +61,7 @@ pub(crate) fn begin(
     let wanted = match attach.start {
         Start::Latest => return Ok((tail, None)),
         Start::Earliest => return Ok((earliest, None)),
-        // Which of those before it are older is not known any more.
+        // The ring has evicted batches of that time or later, and nobody knows any more which of them is the first.
         Start::Time(time) if history.let_go_at().is_some_and(|last| last >= time) => Offset::ZERO,
         Start::Time(time) => {
             let entry = history
@@ -90,7 +90,7 @@ pub(crate) fn begin(
     ))
 }
 
-/// What a subscription is told where the ring has let go what it is to be given from `from` on.
+/// The gap for a subscription that wants records from `from` on, of which the ring has evicted those below `earliest`.
 pub(crate) const fn not_kept(from: Offset, earliest: Offset) -> Gap {
     Gap {
         from,
@@ -100,7 +100,7 @@ pub(crate) const fn not_kept(from: Offset, earliest: Offset) -> Gap {
     }
 }
 
-/// The gap for a start that belongs to another life of the stream than the present one.
+/// The gap for a start that refers to another incarnation of the stream than the current one.
 pub(crate) fn former_life(start: Start, asked: Incarnation, life: Incarnation) -> Option<Gap> {
     let from = if let Start::Offset(offset) = start {
         offset

@@ -1,11 +1,11 @@
-//! Where one subscription stands, and what its policy for being slow makes of its lag.
+//! The read position of one subscription to a memory stream, and what its slow-subscriber policy drops when it lags.
 //!
-//! A cursor is a place; the ring holds the batches. Nothing happens to a cursor when a batch is stored. What it has lost is
-//! a function of its place and the tail, worked out when somebody asks: the reader, a scrape of the metrics, or the ring
-//! before it lets a batch go, which then passes into the cursor's own hands if it lies within the cursor's window.
+//! A cursor is only a position; the ring holds the batches. Storing a batch does not touch any cursor. What a cursor has lost
+//! follows from its position and the tail, and is computed on demand: for the reader, for a scrape of the metrics, or before the
+//! ring evicts a batch. An evicted batch that lies within the cursor's window is *pinned*: the cursor keeps a reference to it.
 //!
-//! **Lag.** A cursor may lag by its window, plus, when it began in the past, by the distance that it has not made up yet.
-//! So a subscription that starts at the earliest record is not punished for what lay before it.
+//! **Lag.** A cursor may lag by its window. One that started in the past may also lag by the backlog that it has not caught up on
+//! yet. So a subscription that starts at the earliest record does not count as slow for that reason.
 
 use felix_wire::{Batch, Gap, GapReason, Lost, Offset, SlowPolicy};
 
@@ -14,28 +14,28 @@ use crate::history::History;
 use crate::pins::{Pin, PinnedBytes, Pins};
 use crate::ring::{Entry, Mark};
 
-/// Names a cursor of one shard. Never used again after the cursor is detached.
+/// Identifies a cursor of one shard. An id is never reused after the cursor is detached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CursorId(pub(crate) u64);
 
-/// What a subscription is to be told next.
+/// The next item for a subscriber: records or a gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Delivery {
     /// The records of a batch from `from` on; `from` lies inside the batch when the subscription began there.
     Batch {
-        /// The first offset that is meant.
+        /// The first offset to deliver.
         from: Offset,
         /// The offset behind the batch.
         to: Offset,
-        /// The batch as it lies in the ring.
+        /// The whole batch, as it is stored.
         batch: Batch,
     },
-    /// Records that it is not given.
+    /// Records that the subscriber will not get.
     Gap(Gap),
 }
 
 impl Delivery {
-    /// The records of a batch that lie at `offset` or behind it, or the gap that it stands for.
+    /// The records of a batch from `offset` on. A loss batch, which stands for lost records, becomes a gap.
     pub fn from_offset(offset: Offset, batch: Batch) -> Self {
         if batch.is_loss() {
             return Self::Gap(Gap {
@@ -53,7 +53,7 @@ impl Delivery {
     }
 }
 
-/// What lies between two marks and will not be delivered.
+/// A range of records that will not be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Loss {
     pub(crate) from: Mark,
@@ -66,22 +66,22 @@ impl Loss {
     }
 }
 
-/// One subscription's place.
+/// The read position of one subscription.
 #[derive(Debug)]
 pub(crate) struct Cursor {
     pub(crate) policy: SlowPolicy,
     window: u64,
-    /// What it has to be given next. Inside a batch, `bytes` is that batch's start.
+    /// The next record to deliver. If it lies inside a batch, `bytes` is that batch's start.
     next: Mark,
-    /// Bytes that it began behind the tail and has not made up yet.
+    /// The part of its initial distance to the tail, in bytes, that the cursor has not caught up on yet.
     head_start: u64,
-    /// Batches that the ring has let go and the window still covers, from `next` on.
+    /// Batches from `next` on that the ring has evicted and the window still covers.
     pinned: Pins,
-    /// `drop_old` only: memory was short, and the window is so small until the next gap is told. With 0 it holds nothing.
+    /// `drop_old` only: the reduced window after memory was short, valid until the next gap is delivered. With 0 nothing is pinned.
     shrunk_to: Option<u64>,
-    /// `drop_new` only: the window was full here, and what came later is lost until all before is delivered.
+    /// `drop_new` only: the window became full at this position. Later records are dropped until all earlier ones are delivered.
     full_at: Option<Mark>,
-    /// A gap from before the beginning that is yet to be told.
+    /// A gap at the start of the subscription that has not been delivered yet.
     opening_gap: Option<Gap>,
 }
 
@@ -105,17 +105,17 @@ impl Cursor {
         }
     }
 
-    /// The bytes behind which this cursor lags too much.
+    /// The byte position of the tail beyond which this cursor lags too much.
     pub(crate) fn allowed_until(&self) -> u64 {
         self.next.bytes + self.window_now() + self.head_start
     }
 
-    /// Whether publishers have to wait for it when the log ends behind so many bytes.
+    /// Whether publishers have to wait for this cursor when the log ends at the byte position `end`.
     pub(crate) fn blocks_at(&self, end: u64) -> bool {
         self.policy == SlowPolicy::Block && self.allowed_until() <= end
     }
 
-    /// The bytes behind which it lags by half of what it may.
+    /// The byte position of the tail at which this cursor has used half of its allowed lag.
     pub(crate) fn half_allowed(&self) -> u64 {
         self.next.bytes + (self.window + self.head_start) / 2
     }
@@ -124,24 +124,24 @@ impl Cursor {
         self.shrunk_to.unwrap_or(self.window)
     }
 
-    /// Bytes in the cursor's own hands.
+    /// Bytes of the batches that the cursor has pinned.
     pub(crate) fn pinned_bytes(&self) -> u64 {
         self.pinned.entries().bytes()
     }
 
-    /// Where that begins, in bytes since the shard began.
+    /// The byte position of the first pinned batch.
     pub(crate) fn pinned_from(&self) -> Option<u64> {
         self.pinned.entries().first().map(|entry| entry.start.bytes)
     }
 
-    /// How much of it would free nothing if it were given up, because others hold all from `held` on.
+    /// How many of the pinned bytes would free no memory if they were dropped, because other cursors pin all from `held` on.
     pub(crate) fn worthless_bytes(&self, held: u64) -> u64 {
         let entries = self.pinned.entries();
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return 0;
         };
         match self.policy {
-            // It gives up its newest first.
+            // This policy drops its newest batches first.
             SlowPolicy::DropNew if first.start.bytes < held => 0,
             SlowPolicy::DropNew | SlowPolicy::DropOld | SlowPolicy::Block => {
                 last.end.bytes.saturating_sub(held.max(first.start.bytes))
@@ -149,8 +149,8 @@ impl Cursor {
         }
     }
 
-    /// Memory is short: keeps at most `bytes` in its own hands, at the cost of records as under its policy. A cursor that
-    /// makes publishers wait keeps all.
+    /// Memory is short: reduces the pinned batches to at most `bytes`, and drops records as the policy says. A cursor with the
+    /// policy `block` keeps everything.
     pub(crate) fn shrink(&mut self, bytes: u64, history: &History) {
         let held = self.pinned.entries();
         let (Some(first), Some(last)) = (held.first(), held.last()) else {
@@ -177,14 +177,14 @@ impl Cursor {
                         self.pinned.cut_before(loss.to.offset);
                         self.shrunk_to = Some(history.tail().bytes - loss.to.bytes);
                     }
-                    // Only a gap would put the window right again.
+                    // Only the delivery of a gap restores the window, and there would be none.
                     None => (self.head_start, self.shrunk_to) = before,
                 }
             }
         }
     }
 
-    /// What has been lost and not been told yet.
+    /// The records that were dropped and not yet reported as a gap.
     pub(crate) fn open_loss(&self, history: &History) -> Option<Loss> {
         if let Some(from) = self.full_at {
             return Some(Loss {
@@ -209,8 +209,8 @@ impl Cursor {
         (loss.from.offset < loss.to.offset).then_some(loss)
     }
 
-    /// What the reader is told of [`Self::open_loss`].
-    pub(crate) fn open_gap(&self, history: &History) -> Option<Gap> {
+    /// The gap that reports [`Self::pending_loss`].
+    pub(crate) fn pending_gap(&self, history: &History) -> Option<Gap> {
         self.open_loss(history).map(|loss| self.gap(&loss))
     }
 
@@ -227,7 +227,7 @@ impl Cursor {
         }
     }
 
-    /// Settles what a policy decides now: where a full window ends.
+    /// `drop_new` only: if the window is full, records where it ends and unpins what lies behind.
     fn settle(&mut self, history: &History) {
         if self.policy == SlowPolicy::DropNew && self.full_at.is_none() {
             self.full_at = self.open_loss(history).map(|loss| loss.from);
@@ -237,7 +237,7 @@ impl Cursor {
         }
     }
 
-    /// Lets go what it will not deliver any more.
+    /// Unpins the batches that will not be delivered any more.
     pub(crate) fn trim(&mut self, history: &History) {
         self.settle(history);
         if self.policy == SlowPolicy::DropOld
@@ -247,7 +247,7 @@ impl Cursor {
         }
     }
 
-    /// Takes a batch that the ring lets go, if it is still to be delivered.
+    /// Pins a batch that the ring evicts, if this cursor still has to deliver it.
     pub(crate) fn keep(&mut self, entry: &Entry, pin: impl FnOnce() -> Pin, history: &History) {
         self.trim(history);
         if self
@@ -258,12 +258,12 @@ impl Cursor {
         }
     }
 
-    /// The bytes from which on this cursor relies on the ring.
+    /// The byte position from which on this cursor needs the ring.
     pub(crate) fn relies_from(&self, history: &History) -> u64 {
         self.needs_from(history).map_or(u64::MAX, |from| from.bytes)
     }
 
-    /// From where on this cursor relies on the ring; `None` when it has all that it will be given before its next gap.
+    /// The position from which on this cursor needs the ring; `None` if it has pinned all that it delivers before its next gap.
     fn needs_from(&self, history: &History) -> Option<Mark> {
         let held = self.pinned.entries().last().map_or(self.next, |entry| entry.end);
         match (self.full_at, self.open_loss(history)) {
@@ -275,11 +275,11 @@ impl Cursor {
         }
     }
 
-    /// The next thing to tell, and the records that were lost with it. Moves the cursor behind it. A batch of more than
-    /// `room` bytes is not handed out.
+    /// Returns the next delivery and the number of records that it reports as dropped, and moves the cursor behind it. A batch of
+    /// more than `max_bytes` is not returned.
     pub(crate) fn advance(&mut self, history: &History, room: u64) -> Option<(Delivery, u64)> {
         if let Some(gap) = self.opening_gap.take() {
-            // Behind a former life comes the present one from its first record on, kept or not.
+            // After a former incarnation, the subscription continues at offset 0 of the current one, which may be evicted.
             if gap.to.is_none() && self.next.offset > Offset::ZERO {
                 self.opening_gap = Some(not_kept(Offset::ZERO, self.next.offset));
             }
@@ -314,12 +314,12 @@ impl Cursor {
         ))
     }
 
-    /// Whether anything up to the tail is yet to be told.
+    /// Whether anything below the tail has yet to be delivered.
     pub(crate) fn has_more(&self, history: &History) -> bool {
         self.opening_gap.is_some() || self.next.offset < history.tail().offset
     }
 
-    /// The batch that holds the next offset, safe or not.
+    /// The batch that holds the next offset, synced or not.
     fn next_entry<'a>(&'a self, history: &'a History) -> Option<&'a Entry> {
         self.pinned
             .entries()
@@ -327,7 +327,7 @@ impl Cursor {
             .or_else(|| history.ring().at(self.next))
     }
 
-    /// Where the oldest undelivered batches that fit the window end; behind one batch at least.
+    /// The end of the oldest undelivered batches that fit into the window. At least one batch counts as fitting.
     fn oldest_window_end(&self, history: &History) -> Mark {
         let limit = self.next.bytes + self.window;
         let held = self.pinned.entries();
@@ -337,7 +337,8 @@ impl Cursor {
         last.map_or(first, |entry| entry.end).max_offset(first)
     }
 
-    /// Where the newest safe batches that fit the window begin; before one batch at least, unless all had to be given up.
+    /// The start of the newest synced batches that fit into the window. At least one batch counts as fitting, unless the window was
+    /// reduced to 0.
     fn newest_window_start(&self, history: &History) -> Mark {
         let window = self.window_now();
         if window == 0 {

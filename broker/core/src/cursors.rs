@@ -1,11 +1,11 @@
-//! All cursors of a shard: which of them make publishers wait, which still need batches of the ring, and what they have lost.
+//! All cursors of a shard: which of them block publishers, which still need batches of the ring, and what they have dropped.
 //!
-//! Storing a batch must not cost a look at every cursor, and reading one neither. So two results are remembered:
+//! Neither storing nor reading a batch may cost a visit to every cursor. So two results are cached:
 //!
-//! - `relied_from`: no cursor needs a batch that ends at or before this place. Cursors only move forward, so the value can only be too
-//!   low, never too high. When the ring wants to let go of a batch behind it, the value is worked out again.
-//! - `blocking`: so many cursors make publishers wait if the log ends at `counted_at`. They are counted again when the log has grown
-//!   beyond that place, or when the last of them has read on.
+//! - `relied_from`: no cursor needs a batch that ends at or before this position. Cursors only move forward, so the value can only
+//!   be too low, never too high. It is computed again when the ring evicts a batch behind it.
+//! - `blocking`: the number of cursors that block publishers if the log ends at `counted_at`. They are counted again when the log
+//!   has grown beyond that position, or when the last of them has caught up.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -23,13 +23,13 @@ use crate::ring::{Entry, Mark};
 pub(crate) struct Cursors {
     attached: BTreeMap<CursorId, Cursor>,
     next_id: u64,
-    /// In bytes since the shard began, like `counted_at`.
+    /// A byte position, like `counted_at`.
     relied_from: u64,
     blocking: usize,
     counted_at: u64,
-    /// What all cursors together hold beside the ring.
+    /// The bytes that all cursors together have pinned.
     pinned: PinnedBytes,
-    /// Records that were lost for good: their subscriptions were told, or have left.
+    /// Dropped records whose gap was delivered, or whose subscription has ended.
     settled: Dropped,
 }
 
@@ -78,8 +78,8 @@ impl Cursors {
         id
     }
 
-    /// Removes a cursor. Says whether it was the last one that was known to make publishers wait. Records that it had lost without
-    /// being told stay counted.
+    /// Removes a cursor. Returns whether it was the last one known to block publishers. Records that it had dropped stay counted,
+    /// also if their gap was never delivered.
     pub(crate) fn detach(&mut self, id: CursorId, history: &History) -> bool {
         let Some(cursor) = self.attached.remove(&id) else {
             return false;
@@ -95,8 +95,8 @@ impl Cursors {
         self.blocking == 0
     }
 
-    /// Adds to `out` what the cursor's subscription is to be told next: at most `credit` bytes of batches, but at least one batch if
-    /// there is any credit. Says whether this cursor was the last one that was known to make publishers wait, and no longer does.
+    /// Appends the cursor's next deliveries to `out`: at most `credit` bytes of batches, but at least one batch if there is any
+    /// credit. Returns whether this cursor was the last one known to block publishers, and no longer does.
     pub(crate) fn poll(
         &mut self,
         id: CursorId,
@@ -128,14 +128,14 @@ impl Cursors {
         blocked && !cursor.blocks_at(self.counted_at) && self.one_blocks_no_more()
     }
 
-    /// Whether the cursor is yet to be told something.
+    /// Whether the cursor has anything left to deliver.
     pub(crate) fn has_more(&self, id: CursorId, history: &History) -> bool {
         self.attached
             .get(&id)
             .is_some_and(|cursor| cursor.has_more(history))
     }
 
-    /// Finds out whether a subscription makes publishers wait when the shard's log ends at `end`.
+    /// Whether any subscription blocks publishers when the shard's log ends at `end`.
     pub(crate) fn find_blocking(&mut self, end: Mark) -> bool {
         let known = match end.bytes.cmp(&self.counted_at) {
             Ordering::Less => self.blocking == 0,
@@ -148,8 +148,8 @@ impl Cursors {
         self.blocking > 0
     }
 
-    /// Counts the cursors that make publishers wait when the log ends at `end`. If there are none, the count holds until the log reaches
-    /// the place at which the first cursor will do so.
+    /// Counts the cursors that block publishers when the log ends at `end`. If there are none, the count stays valid until the log
+    /// reaches the position at which the first cursor will block.
     fn count_blocking(&mut self, end: Mark) {
         let cursors = self.attached.values();
         let blocking = cursors.filter(|cursor| cursor.policy == SlowPolicy::Block);
@@ -162,7 +162,7 @@ impl Cursors {
         self.counted_at = end.bytes.max(first - 1);
     }
 
-    /// The ring is about to let go of its oldest batch. Cursors that still have to deliver it take it into their own hands.
+    /// The ring is about to evict its oldest batch. Cursors that still have to deliver it pin it.
     pub(crate) fn keep(&mut self, entry: &Entry, history: &History) {
         if entry.end.bytes <= self.relied_from {
             return;
@@ -177,11 +177,11 @@ impl Cursors {
         self.relied_from = relied_from;
     }
 
-    pub(crate) fn open_gap(&self, id: CursorId, history: &History) -> Option<Gap> {
-        self.attached.get(&id)?.open_gap(history)
+    pub(crate) fn pending_gap(&self, id: CursorId, history: &History) -> Option<Gap> {
+        self.attached.get(&id)?.pending_gap(history)
     }
 
-    /// Records lost so far, including those that subscriptions have not been told of yet.
+    /// Records dropped so far, including those whose gap has not been delivered yet.
     pub(crate) fn dropped(&self, history: &History) -> Dropped {
         let mut dropped = self.settled;
         for cursor in self.attached.values() {
@@ -192,18 +192,18 @@ impl Cursors {
         dropped
     }
 
-    /// What all cursors together hold beside the ring.
+    /// The bytes that all cursors together have pinned.
     pub(crate) const fn pinned(&self) -> &PinnedBytes {
         &self.pinned
     }
 
-    /// Whether publishers may have to wait for this cursor, and it lags by at least half of its window when the log ends at `end`.
+    /// Whether this cursor has the policy `block`, and lags by at least half of its window when the log ends at `end`.
     pub(crate) fn is_half_full(&self, id: CursorId, end: Mark) -> bool {
         self.blocking(id)
             .is_some_and(|cursor| end.bytes >= cursor.half_allowed())
     }
 
-    /// Whether publishers may have to wait for this cursor, and it holds batches beside the ring.
+    /// Whether this cursor has the policy `block`, and has pinned batches.
     pub(crate) fn pins_for_publishers(&self, id: CursorId) -> bool {
         self.blocking(id).is_some_and(|cursor| cursor.pinned_bytes() > 0)
     }
@@ -213,16 +213,17 @@ impl Cursors {
         (cursor.policy == SlowPolicy::Block).then_some(cursor)
     }
 
-    /// Makes cursors give up `bytes` of what they hold beside the ring. What each may keep is halved until that much is free or nothing
-    /// can be given up any more, so those that hold most lose first.
-    pub(crate) fn give_way(&mut self, bytes: u64, history: &History) {
+    /// Makes cursors unpin `bytes`. The amount that each may keep is halved until that much is free or nothing more can be
+    /// unpinned, so the cursors that pin most lose records first.
+    pub(crate) fn release_memory(&mut self, bytes: u64, history: &History) {
         let aim = self.pinned.get().saturating_sub(bytes);
         for cursor in self.attached.values_mut() {
             cursor.trim(history);
         }
         let blocking = self.attached.values();
         let blocking = blocking.filter(|cursor| cursor.policy == SlowPolicy::Block);
-        // A cursor that may lose nothing holds every batch from this place on. If others gave these up, no memory would be free.
+        // A cursor with the policy `block` pins every batch from this position on. If others unpinned these, no memory would be
+        // freed.
         let held_anyway = blocking.filter_map(Cursor::pinned_from).min();
         let pinned = self.attached.values().map(Cursor::pinned_bytes);
         let mut keep = pinned.max().unwrap_or(0);

@@ -1,4 +1,4 @@
-//! What a shard asks its surroundings to do.
+//! The effects that a shard returns to its caller, because the core does no IO itself.
 
 use alloc::vec::Vec;
 
@@ -6,37 +6,37 @@ use felix_wire::{AckEntry, Batch};
 
 use crate::shard::Shard;
 
-/// A publisher's stream, named by the caller. Answers for it come in the order of its batches.
+/// Identifies a publisher's QUIC stream; the caller chooses it. The acks for one id come in the order of its batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PublisherId(pub u64);
 
-/// What is to be done, in this order.
+/// An action for the caller. Effects are executed in the order of the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Append the batch to the log, then say how far the log is safe.
+    /// Append the batch to the log, and call [`Shard::synced_to`] once it is synced.
     Write(Batch),
-    /// Tell a publisher what became of its oldest unanswered batch.
-    Answer {
+    /// Send a publisher the ack or refusal for its oldest unacknowledged batch.
+    Ack {
         /// The publisher.
         publisher: PublisherId,
-        /// What became of it.
+        /// The ack or refusal.
         entry: AckEntry,
     },
-    /// Wake all who wait for records: the tail has moved.
+    /// Wake all subscriptions that wait for records: the tail has moved.
     WakeReaders,
-    /// Wake all who were told to wait before publishing.
+    /// Wake all publishers that were made to wait.
     WakePublishers,
 }
 
-/// Plays the log of a memory stream: whatever was to be written is safe as soon as it is in the ring.
-pub fn answer_at_once(shard: &mut Shard, effects: &mut Vec<Effect>) {
+/// Stands in for the log of a memory stream: every write counts as synced as soon as it is in the ring.
+pub fn sync_at_once(shard: &mut Shard, effects: &mut Vec<Effect>) {
     let mut written = None;
     effects.retain(|effect| match effect {
         Effect::Write(batch) => {
             written = Some(batch.next_offset());
             false
         }
-        Effect::Answer { .. } | Effect::WakeReaders | Effect::WakePublishers => true,
+        Effect::Ack { .. } | Effect::WakeReaders | Effect::WakePublishers => true,
     });
     if let Some(end) = written {
         shard.synced_to(end, effects);

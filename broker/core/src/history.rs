@@ -1,11 +1,10 @@
-//! The history of a shard, as far as memory has it.
+//! The part of a shard's log that is in memory: the ring, and how far it is synced.
 //!
 //! ```text
 //!            earliest            tail (safe)            end
 //!               |  readable         |  not safe yet      |
 //!   let go  ----+-------------------+--------------------+----> next batch
-//! ```
-//! Batches between tail and end are in the ring, unreadable, and not let go.
+//! Batches between tail and end are in the ring, but can be neither read nor evicted.
 
 use felix_wire::{Batch, Nanos, Offset, Stamp, Term};
 
@@ -17,14 +16,14 @@ pub(crate) struct History {
     ring: Entries,
     tail: Mark,
     end: Mark,
-    /// The stamp of the last batch that the ring does not have any more, if there was one.
+    /// The stamp of the last evicted batch, if there was one.
     let_go: Option<Stamp>,
-    /// The term that the first batch names as the one before its own.
+    /// The term of the batch before the first one.
     first_term: Term,
 }
 
 impl History {
-    /// An empty one that begins at `offset`, behind a batch of this term.
+    /// An empty history that begins at `offset`, behind a batch of this term.
     pub(crate) fn new(offset: Offset, first_term: Term) -> Self {
         let start = Mark {
             offset,
@@ -39,22 +38,22 @@ impl History {
         }
     }
 
-    /// The batches that the ring has, safe or not.
+    /// The batches in the ring, synced or not.
     pub(crate) const fn ring(&self) -> &Entries {
         &self.ring
     }
 
-    /// What readers see ends here.
+    /// The end of the synced batches, which are the ones that readers see. Kafka calls it the high watermark.
     pub(crate) const fn tail(&self) -> Mark {
         self.tail
     }
 
-    /// The last batch ends here.
+    /// The end of the last batch, synced or not.
     pub(crate) const fn end(&self) -> Mark {
         self.end
     }
 
-    /// Where the first batch begins that readers can still be given.
+    /// The start of the first batch that readers can still get.
     pub(crate) fn earliest(&self) -> Mark {
         self.ring
             .first()
@@ -62,7 +61,7 @@ impl History {
             .min_offset(self.tail)
     }
 
-    /// When the last batch was stored that the ring does not have any more.
+    /// The append time of the last evicted batch.
     pub(crate) fn let_go_at(&self) -> Option<Nanos> {
         self.let_go.map(|stamp| stamp.append_time)
     }
@@ -75,8 +74,8 @@ impl History {
             .map_or(self.first_term, |stamp| stamp.term)
     }
 
-    /// Bytes that cannot be let go yet.
-    pub(crate) const fn unsafe_bytes(&self) -> u64 {
+    /// Bytes that are not synced yet, and so cannot be evicted.
+    pub(crate) const fn unsynced_bytes(&self) -> u64 {
         self.end.bytes - self.tail.bytes
     }
 
@@ -91,7 +90,7 @@ impl History {
         });
     }
 
-    /// The log is safe up to `offset`. Says whether readers see more now.
+    /// The log is synced up to `offset`. Returns whether the tail has moved.
     pub(crate) fn make_safe(&mut self, offset: Offset) -> bool {
         let safe = self.ring.last_where(|entry| entry.end.offset <= offset);
         match safe.map(|entry| entry.end) {
@@ -103,21 +102,21 @@ impl History {
         }
     }
 
-    /// The oldest batch, if it is safe and so may be let go.
+    /// The oldest batch, if it is synced and so may be evicted.
     pub(crate) fn oldest_safe(&self) -> Option<&Entry> {
         self.ring
             .first()
             .filter(|oldest| oldest.end.offset <= self.tail.offset)
     }
 
-    /// Lets the oldest batch go.
+    /// Evicts the oldest batch.
     pub(crate) fn let_go_oldest(&mut self) {
         if let Some(oldest) = self.ring.pop_first() {
             self.let_go = Some(oldest.batch.stamp());
         }
     }
 
-    /// Forgets what ends behind `offset`, which is not below the tail.
+    /// Removes the batches that end behind `offset`, which is not below the tail.
     pub(crate) fn cut_behind(&mut self, offset: Offset) {
         self.ring.cut_behind(offset);
         self.end = self.ring.last().map_or(self.tail, |entry| entry.end);

@@ -1,13 +1,14 @@
-//! The decisions of a broker: which batches a shard takes, where they go, when they are acknowledged, and what each
-//! subscription is given or told that it lost.
+//! The decisions of a broker about one shard: which batches it accepts, which offsets they get, when they are acknowledged, and
+//! which records or gaps each subscription gets.
 //!
-//! The crate is pure. It opens nothing, reads no clock and calls nobody: time and the log's progress come in as
-//! arguments, and what is to be done comes out as [`Effect`]s in a list that the caller reuses.
+//! The crate is pure. It opens nothing, reads no clock and has no callbacks: time and the log's progress come in as arguments, and
+//! actions come out as [`Effect`]s in a list that the caller reuses.
 //!
 //! # One code path
-//! A batch goes through the same steps whatever the class of its stream: [`Shard::publish`] gives it a place and asks for
-//! it to be written ([`Effect::Write`]); the log says how far it is safe ([`Shard::synced_to`]); that releases the answers
-//! in order and moves the tail that readers see. A memory stream is a log that answers at once: [`answer_at_once`].
+//! A batch goes through the same steps whatever the class of its stream. [`Shard::publish`] assigns its offsets and asks for it to
+//! be written ([`Effect::Write`]). The log reports how far it is synced ([`Shard::synced_to`]). That releases the acks in order and
+//! moves the *tail*, the end of what readers see. In a quorum stream, "synced" means committed by Raft. A memory stream is a log
+//! that syncs at once: [`sync_at_once`].
 //!
 //! ```
 //! # use felix_core::*; use felix_wire::*; use bytes::BytesMut;
@@ -26,7 +27,7 @@
 //! let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 20)?;
 //! let Publish::Taken = shard.publish(PublisherId(0), batch, Nanos(1), &mut effects) else { panic!("there is room") };
 //! answer_at_once(&mut shard, &mut effects);
-//! assert!(matches!(effects[..], [Effect::Answer { entry: Ok(_), .. }, Effect::WakeReaders]));
+//! assert!(matches!(effects[..], [Effect::Ack { entry: Ok(_), .. }, Effect::WakeReaders]));
 //!
 //! let mut deliveries = Vec::new();
 //! shard.poll(cursor, 1 << 20, &mut deliveries, &mut effects);
@@ -37,11 +38,11 @@
 //! # What always holds
 //! - Offsets are dense: each batch begins where its predecessor ended.
 //! - A producer's records are stored in the order of their sequences, each at most once.
-//! - Nothing is delivered before the log has said that it is safe.
-//! - Deliveries and gaps of a cursor, put together, are all offsets from its start on, each once.
+//! - Nothing is delivered before the log has reported it as synced.
+//! - The deliveries and gaps of a cursor together cover all offsets from its start on, each once.
 //! - A record that a policy drops is counted once, at the moment it can no longer be delivered.
-//! - The ring is within its budget, but for one control batch. Beside it a cursor holds at most its window and two batches, and
-//!   what it began behind if the ring has since been made smaller.
+//! - The ring stays within its budget, except for one control batch. In addition, a cursor pins at most its window and two batches,
+//!   plus its initial backlog if the ring has since been made smaller.
 #![no_std]
 
 extern crate alloc;
@@ -53,7 +54,7 @@ mod cursors;
 mod effect;
 mod history;
 mod limits;
-mod names;
+mod named_subscriptions;
 mod pins;
 mod producers;
 mod ring;
@@ -62,7 +63,11 @@ mod shard;
 pub use attach::{Attach, AttachError};
 pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;
-pub use effect::{Effect, PublisherId, answer_at_once};
+pub use effect::{Effect, PublisherId, sync_at_once};
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL};
-pub use names::{Claim, MAX_NAMES, NAME_BYTES, NameRefusal, NamedSubscriptions};
-pub use shard::{Fact, LogStart, Publish, Room, Shard, ShardConfig, Source, Tables, leader_batch};
+pub use named_subscriptions::{
+    Claim, MAX_NAMED_SUBSCRIPTIONS, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NamedSubscriptions,
+};
+pub use shard::{
+    Admission, LogStart, Publish, ReplicatedState, Shard, ShardConfig, Source, StateUpdate, leader_batch,
+};

@@ -1,5 +1,5 @@
-//! Batches that the ring has let go and a cursor still holds, and what they take: a batch that several cursors hold is
-//! counted once, each cursor's entry for it is counted for each.
+//! Pinned batches: those that the ring has evicted and a slow cursor still references. This file counts their memory. A batch that
+//! several cursors pin is counted once, and each cursor's entry for it is counted separately.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -10,7 +10,7 @@ use felix_wire::Offset;
 use crate::limits::PIN_OVERHEAD;
 use crate::ring::{Entries, Entry, cost, fit};
 
-/// What the pins of one shard take. Only changed by whoever has the shard, so nothing else is ordered by it.
+/// The bytes that the pins of one shard take. Only the holder of the shard's lock changes it, so relaxed ordering is enough.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PinnedBytes(Arc<AtomicU64>);
 
@@ -19,7 +19,7 @@ impl PinnedBytes {
         self.0.load(Relaxed)
     }
 
-    /// Counts a batch for as long as one of the clones is there.
+    /// Counts a batch for as long as a clone of the returned pin exists.
     pub(crate) fn pin(&self, entry: &Entry) -> Pin {
         let bytes = cost(entry.batch.len()) - PIN_OVERHEAD;
         self.0.fetch_add(bytes, Relaxed);
@@ -30,7 +30,7 @@ impl PinnedBytes {
     }
 }
 
-/// A share in a batch that is counted once.
+/// A shared reference that keeps one batch counted.
 #[derive(Clone, Debug)]
 pub(crate) struct Pin(#[expect(dead_code, reason = "held for its end")] Arc<PinnedBatch>);
 
@@ -46,7 +46,7 @@ impl Drop for PinnedBatch {
     }
 }
 
-/// What one cursor holds, oldest first, without a hole.
+/// The batches that one cursor has pinned: consecutive, oldest first.
 #[derive(Debug)]
 pub(crate) struct Pins {
     entries: Entries,
@@ -74,13 +74,13 @@ impl Pins {
         self.sum.0.fetch_add(PIN_OVERHEAD, Relaxed);
     }
 
-    /// Drops what ends behind `offset`.
+    /// Unpins the batches that end behind `offset`.
     pub(crate) fn cut_behind(&mut self, offset: Offset) {
         self.entries.cut_behind(offset);
         self.settle();
     }
 
-    /// Drops what ends at `offset` or before.
+    /// Unpins the batches that end at or before `offset`.
     pub(crate) fn cut_before(&mut self, offset: Offset) {
         let before = self.entries.len();
         self.entries.cut_before(offset);
@@ -89,7 +89,7 @@ impl Pins {
         self.give_back(before - self.entries.len());
     }
 
-    /// Lets go of the pins of entries that are gone from the end.
+    /// Drops the pins of entries that were removed from the end.
     fn settle(&mut self) {
         let surplus = self.pins.len() - self.entries.len();
         self.pins.truncate(self.entries.len());

@@ -1,4 +1,5 @@
-//! What a shard knows of its producers: enough to store each record once and in order.
+//! Deduplication for idempotent producers: the epochs and sequence numbers that a shard needs to store each record once and in
+//! order.
 
 mod forgotten;
 mod summary;
@@ -11,28 +12,28 @@ use felix_wire::{
 
 pub(crate) use forgotten::Forgotten;
 
-/// What to do with a batch, judged by its origin alone.
+/// What to do with a batch, decided by its producer, epoch and sequence number alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It is the next one.
+    /// It has the next sequence number.
     Next,
     /// It is stored already, from this offset on.
     Duplicate(Offset),
-    /// It has no place here.
+    /// It is refused.
     Refuse(Refusal),
 }
 
 /// The producers of a shard.
 #[derive(Clone, Debug)]
 pub(crate) struct Producers {
-    /// Those with a publisher. They are not forgotten; whoever opens publishers bounds their number.
+    /// Producers with an open publisher. They are never forgotten; the caller limits the number of publishers.
     present: BTreeMap<ProducerId, Present>,
-    /// The others, at most `limit`.
+    /// Producers without an open publisher, at most `limit`.
     absent: BTreeMap<ProducerId, Absent>,
-    /// The same by when they left: who has been gone longest is forgotten first.
+    /// The absent producers in the order in which they left, which is the order in which they are forgotten.
     departures: BTreeMap<u64, ProducerId>,
     departed: u64,
-    /// What the absent ones take.
+    /// Bytes of memory that the absent producers take.
     absent_bytes: u64,
     limit: usize,
     /// Only quorum shards keep this.
@@ -49,7 +50,7 @@ struct Absent {
 #[derive(Clone, Debug, Default)]
 struct Present {
     publishers: usize,
-    /// `None` for one that was forgotten: nobody knows what it has stored.
+    /// `None` for a producer that was forgotten: nobody knows what it has stored.
     known: Option<Producer>,
 }
 
@@ -57,11 +58,11 @@ struct Present {
 struct Producer {
     epoch: ProducerEpoch,
     next: Sequence,
-    /// Where its latest records lie, oldest first; at most [`MAX_UNACKED_BATCHES`].
+    /// The offsets of its latest records, oldest first; at most [`MAX_UNACKED_BATCHES`] runs.
     runs: VecDeque<Run>,
 }
 
-/// Records of one producer that lie side by side, so that one number places them all.
+/// Records of one producer with consecutive sequence numbers and consecutive offsets.
 #[derive(Clone, Copy, Debug)]
 struct Run {
     sequence: Sequence,
@@ -82,7 +83,7 @@ impl Producers {
         }
     }
 
-    /// Forgets who left before a point in time, until the absent ones take `bytes` less.
+    /// Forgets producers that left before `gone_before`, until `bytes` are freed.
     pub(crate) fn forget(&mut self, gone_before: Nanos, bytes: u64) {
         let aim = self.absent_bytes.saturating_sub(bytes);
         while self.absent_bytes > aim
@@ -106,7 +107,8 @@ impl Producers {
         Some(absent.producer)
     }
 
-    /// A producer has one publisher more. One that has sent nothing in this epoch yet, or has surely stored nothing, is known from now on.
+    /// A producer has opened a publisher. It is known from now on if it has sent nothing in this epoch yet, or has certainly stored
+    /// nothing.
     pub(crate) fn enter(&mut self, id: ProducerId, epoch: ProducerEpoch, sent_before: bool) {
         let known = self.take_absent(id);
         let present = self.present.entry(id).or_default();
@@ -122,7 +124,7 @@ impl Producers {
         }
     }
 
-    /// A producer has one publisher less. With the last one it becomes one that may be forgotten.
+    /// A producer has closed a publisher. After its last one, it may be forgotten.
     pub(crate) fn leave(&mut self, id: ProducerId, now: Nanos) {
         let Some(present) = self.present.get_mut(&id) else {
             return;
@@ -148,17 +150,17 @@ impl Producers {
         };
         self.absent.insert(id, absent);
         if self.absent.len() > self.limit {
-            // The first one takes more than a byte.
+            // Freeing one byte forgets exactly one producer.
             self.forget(Nanos(u64::MAX), 1);
         }
     }
 
-    /// A producer without a publisher had stored a batch at `offset`, which is behind all that is known of it.
+    /// Replays a batch that an absent producer has stored at `offset`. It is newer than all that is known of the producer.
     pub(crate) fn restore(&mut self, origin: Origin, records: u64, offset: Offset, at: Nanos) {
         let known = self.take_absent(origin.producer);
         let mut producer = known
             .filter(|known| known.epoch == origin.epoch && known.next == origin.sequence)
-            // Of what it sent before, nothing is kept.
+            // The batch does not continue the known sequence, so the earlier runs are dropped.
             .unwrap_or_else(|| Producer {
                 next: origin.sequence,
                 ..Producer::new(origin.epoch)
@@ -167,12 +169,12 @@ impl Producers {
         self.add_absent(origin.producer, producer, at);
     }
 
-    /// Bytes that those take which have no publisher.
+    /// Bytes of memory that the absent producers take.
     pub(crate) const fn absent_bytes(&self) -> u64 {
         self.absent_bytes
     }
 
-    /// Judges a batch of `records` records, whose producer has a publisher.
+    /// Checks epoch and sequence number of a batch of `records` records, whose producer has an open publisher.
     pub(crate) fn judge(&self, origin: Origin, records: u64) -> Verdict {
         let refuse = |code, detail| Verdict::Refuse(Refusal { code, detail });
         let present = self.present.get(&origin.producer);
@@ -196,7 +198,7 @@ impl Producers {
         }
     }
 
-    /// Notes a batch that was judged to be the next one and now lies at `offset`.
+    /// Records that a batch with the verdict [`Verdict::Next`] was appended at `offset`.
     pub(crate) fn note(&mut self, origin: Origin, records: u64, offset: Offset) {
         let present = self.present.get_mut(&origin.producer);
         let Some(producer) = present.and_then(|present| present.known.as_mut()) else {
@@ -209,7 +211,7 @@ impl Producers {
         producer.note(records, offset);
     }
 
-    /// Takes back all that lies at `cut` or behind. Epochs stay: who was fenced stays fenced.
+    /// Forgets the records from the offset `cut` on. Epochs stay, so a fenced producer stays fenced.
     pub(crate) fn truncate(&mut self, cut: Offset) {
         let present = self
             .present
@@ -231,13 +233,13 @@ impl Producer {
         }
     }
 
-    /// What it takes without a publisher: a place in two trees, whose nodes are half full at least, and its runs.
+    /// Bytes that it takes while it is absent: an entry in two trees, whose nodes are at least half full, and its runs.
     fn bytes(&self) -> u64 {
         let places = size_of::<(ProducerId, Absent)>() + size_of::<(u64, ProducerId)>();
         (2 * places + self.runs.capacity() * size_of::<Run>()) as u64
     }
 
-    /// Where `records` records from `sequence` on lie, which is below the next one.
+    /// Finds the offset of `records` records that were sent again. `sequence` is below the next expected one.
     fn find(&self, sequence: Sequence, records: u64) -> Verdict {
         let end = sequence.plus(records);
         let holds = |run: &&Run| run.sequence <= sequence && sequence < run.sequence.plus(run.records);
@@ -256,7 +258,7 @@ impl Producer {
         match self.runs.back_mut() {
             Some(run) if run.offset.plus(run.records) == offset => run.records += records,
             Some(_) | None => {
-                // First, so that there is never room made for more.
+                // Popped before the push, so that the queue's capacity never grows beyond the limit.
                 if self.runs.len() == MAX_UNACKED_BATCHES {
                     self.runs.pop_front();
                 }

@@ -1,4 +1,4 @@
-//! The latest batches of a shard, in a byte budget.
+//! The ring: a queue of a shard's latest batches, and positions in it. The shard keeps it within a budget of bytes.
 
 use alloc::collections::VecDeque;
 
@@ -6,22 +6,22 @@ use felix_wire::{Batch, Offset};
 
 use crate::limits::{BATCH_OVERHEAD, ENTRY_BYTES};
 
-/// A place in a shard's history: what came before it since the shard began. Counting bytes and records beside offsets
-/// makes every lag and every loss one subtraction, whether or not the ring still has what lies between.
+/// A position in a shard, as totals of all that came before it. Counting bytes and records beside offsets makes every lag and every
+/// loss one subtraction, whether or not the ring still has the batches in between.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mark {
     /// The next offset.
     pub(crate) offset: Offset,
-    /// Bytes of the batches before, each with [`BATCH_OVERHEAD`].
+    /// Bytes of the earlier batches, each with [`BATCH_OVERHEAD`]. Comments call this a byte position.
     pub(crate) bytes: u64,
-    /// Records before.
+    /// Number of earlier records.
     pub(crate) records: u64,
-    /// Batches before, which finds the next one in the ring without a search.
+    /// Number of earlier batches. It finds the next one in the ring without a search.
     pub(crate) batches: u64,
 }
 
 impl Mark {
-    /// The place behind `batch`, which begins here.
+    /// The position behind `batch`, which begins here.
     pub(crate) fn after(self, batch: &Batch) -> Self {
         Self {
             offset: batch.next_offset(),
@@ -31,12 +31,12 @@ impl Mark {
         }
     }
 
-    /// The one that lies further on.
+    /// The position with the higher offset.
     pub(crate) fn max_offset(self, other: Self) -> Self {
         if other.offset > self.offset { other } else { self }
     }
 
-    /// The one that lies less far on.
+    /// The position with the lower offset.
     pub(crate) fn min_offset(self, other: Self) -> Self {
         if other.offset < self.offset { other } else { self }
     }
@@ -47,7 +47,7 @@ pub(crate) const fn cost(batch_len: usize) -> u64 {
     batch_len as u64 + BATCH_OVERHEAD
 }
 
-/// A batch and where it lies.
+/// A batch and its position.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) batch: Batch,
@@ -57,18 +57,18 @@ pub(crate) struct Entry {
 
 const _: () = assert!(size_of::<Entry>() as u64 <= ENTRY_BYTES);
 
-/// Capacity that a queue keeps when it is empty, so that a quiet one does not ask for memory again and again.
+/// Capacity that an empty queue keeps, so that a quiet shard does not allocate again and again.
 const KEPT_CAPACITY: usize = 8;
 
-/// Gives memory back when a queue is more than twice as large as what it holds, which [`BATCH_OVERHEAD`] reckons with. A
-/// quarter of the entries has to go or half as many to come before it moves again, so that costs each of them little.
+/// Shrinks a queue whose capacity is more than twice its length, which is what [`BATCH_OVERHEAD`] assumes. Afterwards the length
+/// has to fall by a quarter or grow by half before the next reallocation, so the amortized cost is small.
 pub(crate) fn fit<T>(queue: &mut VecDeque<T>) {
     if queue.capacity() > KEPT_CAPACITY.max(2 * queue.len()) {
         queue.shrink_to(KEPT_CAPACITY.max(queue.len() + queue.len() / 2));
     }
 }
 
-/// Batches one behind the other, oldest first, without a hole.
+/// Consecutive batches, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Entries(VecDeque<Entry>);
 
@@ -120,19 +120,19 @@ impl Entries {
         fit(&mut self.0);
     }
 
-    /// The batch that begins at `mark`, or holds it.
+    /// The batch that begins at `position`, or contains it.
     pub(crate) fn at(&self, mark: Mark) -> Option<&Entry> {
         let before = mark.batches.checked_sub(self.first()?.start.batches)?;
         self.0.get(usize::try_from(before).ok()?)
     }
 
-    /// The first batch that satisfies `wanted`, which holds for all batches from some one on.
+    /// The first batch that satisfies `wanted`. All later batches have to satisfy it too.
     pub(crate) fn first_where(&self, wanted: impl Fn(&Entry) -> bool) -> Option<&Entry> {
         self.0.get(self.0.partition_point(|entry| !wanted(entry)))
     }
 
-    /// The last batch that satisfies `wanted`, which holds for all batches up to some one. Usually that is the very last:
-    /// a search would touch a dozen places of a full ring that no cache holds.
+    /// The last batch that satisfies `wanted`. All earlier batches have to satisfy it too. The newest batch is tried first, because
+    /// it is the usual result, and a binary search of a full ring would cost a dozen cache misses.
     pub(crate) fn last_where(&self, wanted: impl Fn(&Entry) -> bool) -> Option<&Entry> {
         if let Some(last) = self.0.back().filter(|last| wanted(last)) {
             return Some(last);

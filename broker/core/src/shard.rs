@@ -1,9 +1,9 @@
-//! One shard: the ordered log of a stream, as its leader sees it.
+//! One shard as its leader sees it: accepts batches, assigns offsets, releases acks, and serves cursors from the ring.
 
-mod named;
+mod control;
 mod read;
-mod recall;
-mod tables;
+mod recovery;
+mod replicated;
 
 use alloc::vec::Vec;
 
@@ -19,52 +19,52 @@ use crate::cursors::{Cursors, Dropped};
 use crate::effect::{Effect, PublisherId};
 use crate::history::History;
 use crate::limits::Limits;
-use crate::names::NamedSubscriptions;
+use crate::named_subscriptions::NamedSubscriptions;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
 pub use read::{LogStart, Source};
-pub use tables::{Fact, Tables};
+pub use replicated::{ReplicatedState, StateUpdate};
 
-/// What a shard is made with.
+/// The configuration of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardConfig {
-    /// The life of the stream.
+    /// The incarnation of the stream.
     pub incarnation: Incarnation,
-    /// Which shard of it.
+    /// The shard's number in the stream.
     pub shard: ShardId,
     /// The leader's term.
     pub term: Term,
-    /// What an answer says once the log has said that a batch is safe.
+    /// The durability that an ack reports once the batch is synced.
     pub reached: Reached,
     /// The ring's budget in bytes, each batch counted with [`BATCH_OVERHEAD`](crate::BATCH_OVERHEAD).
     pub ring_bytes: u64,
-    /// The other bounds.
+    /// The other limits.
     pub limits: Limits,
 }
 
-/// What became of a publish.
+/// The outcome of [`Shard::publish`].
 #[derive(Debug)]
 #[must_use]
 pub enum Publish {
-    /// The batch was taken or refused; an [`Effect::Answer`] says which, now or later.
+    /// The batch was accepted or refused; an [`Effect::Ack`] says which, now or later.
     Taken,
-    /// An earlier try has stored it; an [`Effect::Answer`] says where.
+    /// The batch is a duplicate that an earlier attempt has stored; an [`Effect::Ack`] says where.
     Known,
-    /// The ring is full of what is not safe yet. Try again after [`Effect::WakePublishers`].
+    /// The ring is full of batches that are not synced yet. Try again after [`Effect::WakePublishers`].
     Wait(IncomingBatch),
 }
 
-/// Whether a publisher may read its next batch. What has been read is in memory already and is taken, so publishers that
-/// read at the same time may together exceed by a batch each what a blocking subscription allows.
+/// Backpressure: whether a publisher may read its next batch from the network. A batch that has been read is in memory already and
+/// is accepted. So publishers that read at the same time may each exceed by one batch what a blocking subscription allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Room {
-    /// It may.
+pub enum Admission {
+    /// The publisher may read.
     Open,
-    /// It waits for [`Effect::WakePublishers`], holding neither bytes nor a permit for them.
+    /// The publisher waits for [`Effect::WakePublishers`], holding neither bytes nor a memory permit.
     Wait,
 }
 
-/// The control batch whose commit proves that its writer still led the quorum shard.
+/// A no-op control batch. Its Raft commit proves that its writer still led the quorum shard.
 pub fn leader_batch(now: Nanos) -> IncomingBatch {
     IncomingBatch::control(now, b"leader", &[]).expect("the record is small")
 }
@@ -74,20 +74,20 @@ pub fn leader_batch(now: Nanos) -> IncomingBatch {
 pub struct Shard {
     config: ShardConfig,
     history: History,
-    /// That of the last batch.
+    /// The term of the last batch.
     last_term: Term,
-    /// The latest one that a batch was given. The batch may have been cut since.
+    /// The latest append time that was assigned. Its batch may have been truncated since.
     last_append_time: Nanos,
-    /// What every copy of a quorum shard has synced.
+    /// The offset up to which every replica of a quorum shard has synced.
     synced_by_all: Offset,
     producers: Producers,
     names: NamedSubscriptions,
     acks: Acks,
     cursors: Cursors,
     publishers_wait: bool,
-    /// A publisher that was told to wait has its batch in memory already.
+    /// A waiting publisher has its batch in memory already.
     batch_waits: bool,
-    /// How often a publisher was told to wait.
+    /// How often a publisher was made to wait.
     waits: u64,
     log_failed: bool,
 }
@@ -112,39 +112,40 @@ impl Shard {
         }
     }
 
-    /// Says whether a publisher may read its next batch, which it asks before it takes memory for that. If it may not, it is woken later.
-    pub fn ask_for_room(&mut self) -> Room {
+    /// Decides whether a publisher may read its next batch. The publisher asks before it reserves memory for the batch. If it has
+    /// to wait, [`Effect::WakePublishers`] follows later.
+    pub fn admit(&mut self) -> Admission {
         let waits = !self.log_failed
             && (self.cursors.find_blocking(self.history.end())
-                || self.history.unsafe_bytes() > self.config.ring_bytes / 2
-                || self.acks.len() >= self.config.limits.max_waiting_answers);
+                || self.history.unsynced_bytes() > self.config.ring_bytes / 2
+                || self.acks.len() >= self.config.limits.max_pending_acks);
         self.publishers_wait |= waits;
         self.waits += u64::from(waits);
-        if waits { Room::Wait } else { Room::Open }
+        if waits { Admission::Wait } else { Admission::Open }
     }
 
-    /// A publisher of this producer was opened, which comes before its first batch. Until it is closed, the shard does not forget
-    /// the producer, so the caller bounds the number of publishers: one takes 1.7 kB at most. Of one that has `sent_before` in
-    /// this epoch and is forgotten nothing is taken: it might be stored already.
+    /// Registers a publisher of this producer, before its first batch. The shard does not forget the producer until the publisher
+    /// is closed, so the caller limits the number of publishers: each takes at most 1.7 kB. If the producer has `sent_before` in
+    /// this epoch and was forgotten, all its batches are refused, because they might be duplicates.
     pub fn open_publisher(&mut self, producer: ProducerId, epoch: ProducerEpoch, sent_before: bool) {
         self.producers.enter(producer, epoch, sent_before);
     }
 
-    /// A publisher of this producer was closed at the time `now`. Those who were told to wait have to ask again: whether any is
-    /// left, nobody knows here.
+    /// A publisher of this producer was closed at the time `now`. Waiting publishers have to call [`Self::admit`] again, because
+    /// the shard does not know whether the closed one was the only one that waited.
     pub fn close_publisher(&mut self, producer: ProducerId, now: Nanos) {
         self.producers.leave(producer, now);
         self.publishers_wait = false;
     }
 
-    /// Forgets producers whose last publisher was closed before a point in time, until they take `bytes` less. Of what they send
-    /// again nobody can say any more whether it is stored.
+    /// Forgets producers whose last publisher was closed before `gone_before`, until `bytes` are freed. If they send a batch again,
+    /// the shard can no longer tell whether it is a duplicate.
     pub fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
         self.producers.forget(gone_before, bytes);
     }
 
-    /// Takes a batch of `publisher` at the time `now`: refuses it, knows it already, or gives it a place and asks for
-    /// it to be written.
+    /// Handles a batch of `publisher` at the time `now`: refuses it, recognizes it as a duplicate, or assigns its offsets and asks
+    /// for it to be written.
     pub fn publish(
         &mut self,
         publisher: PublisherId,
@@ -163,9 +164,9 @@ impl Shard {
         let needs_majority = self.config.reached == Reached::Quorum;
         match verdict {
             // A deposed leader lacks what its successors have stored, which may include this batch. So the refusal waits for the
-            // commit of a new batch, which only the current leader can get.
+            // Raft commit of a new batch, which only the current leader can get.
             Verdict::Refuse(refusal) if needs_majority && refusal.code == ErrorCode::SequenceGap => {
-                if !self.has_room_for_control() {
+                if !self.can_append_control() {
                     return self.make_wait(batch);
                 }
                 effects.push(Effect::Write(self.append(leader_batch(now), now)));
@@ -176,7 +177,8 @@ impl Shard {
                 self.answer(publisher, base.plus(records), self.stored(base), effects);
                 return Publish::Known;
             }
-            // Asked only now: one that was stored when the ring was larger is known all the same.
+            // The size is checked after deduplication, so that a batch that was stored when the ring was larger is still
+            // acknowledged.
             Verdict::Next if cost(batch.len()) > budget => {
                 let refusal = Refusal {
                     code: ErrorCode::BatchTooLarge,
@@ -195,13 +197,14 @@ impl Shard {
         Publish::Taken
     }
 
-    /// Refuses a batch whatever the shard knows of it: a damaged one, or one that comes after the end of the stream.
+    /// Refuses a batch without checking for a duplicate: a damaged batch, or one that comes after the end of the stream.
     pub fn refuse(&mut self, publisher: PublisherId, refusal: Refusal, effects: &mut Vec<Effect>) {
         self.answer(publisher, self.tail(), Err(refusal), effects);
     }
 
-    /// Answers a batch of so many records that there is no room to read. Only the expected one is refused with `refusal`, and
-    /// what misses it: one that is stored already is not refused, or its producer would give its sequences to other records.
+    /// Responds to a batch whose body was skipped because there is no capacity for it. Only a batch with the next sequence number
+    /// or a later one gets `refusal`. A duplicate is acknowledged; if it were refused, its producer would reuse its sequence
+    /// numbers for other records.
     pub fn refuse_unread(
         &mut self,
         publisher: PublisherId,
@@ -219,7 +222,7 @@ impl Shard {
         self.refuse(publisher, refusal, effects);
     }
 
-    /// The log is safe up to `offset`: answers are released, readers see more.
+    /// The log is synced up to `offset`: releases acks, and moves the tail that readers see.
     pub fn synced_to(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
         assert!(offset <= self.end(), "the log cannot be safe beyond its end");
         if !self.history.make_safe(offset) {
@@ -231,13 +234,13 @@ impl Shard {
         self.wake_publishers(effects);
     }
 
-    /// The log failed and takes no more. What was not safe is unknown, for good.
+    /// The log has failed and accepts no more. The outcome of the unsynced batches stays unknown.
     pub fn sync_failed(&mut self, effects: &mut Vec<Effect>) {
         self.log_failed = true;
         self.cut(self.tail(), ErrorCode::LogFailed, effects);
     }
 
-    /// The log was cut at `offset`, which is not below the tail: another leader never saw what lay behind.
+    /// The log was truncated at `offset`, which is not below the tail, because another leader never saw the batches behind it.
     pub fn truncate_to(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
         assert!(offset >= self.tail(), "what is safe is never cut");
         self.cut(offset, ErrorCode::OutcomeUnknown, effects);
@@ -249,7 +252,8 @@ impl Shard {
         self.config.term = term;
     }
 
-    /// Attaches a subscription and says from which offset on it answers: a gap before what is kept is the first answer.
+    /// Attaches a subscription. Returns its cursor, and the first offset that its deliveries cover. If the ring no longer has that
+    /// offset, the first delivery is a gap.
     pub fn attach(&mut self, attach: Attach) -> Result<(CursorId, Offset), AttachError> {
         let limit = self.config.limits.max_cursors;
         if self.cursors.len() >= limit {
@@ -262,7 +266,7 @@ impl Shard {
         let (next, opening_gap) = begin(&attach, self.config.incarnation, &self.history)?;
         let from = match opening_gap {
             None => next.offset,
-            // Its offsets are those of a former life; of this one all are answered for.
+            // The gap's offsets belong to a former incarnation. The current one is covered from offset 0.
             Some(gap) if gap.to.is_none() => Offset::ZERO,
             Some(gap) => gap.from,
         };
@@ -270,8 +274,8 @@ impl Shard {
         Ok((self.cursors.attach(cursor, &self.history), from))
     }
 
-    /// Hands out what the subscription is to be told next: batches of at most `credit` bytes (but one at least, if
-    /// there is any credit) and gaps. Nothing means: wait for [`Effect::WakeReaders`].
+    /// Appends the subscription's next deliveries to `out`: gaps, and batches of at most `credit` bytes (but at least one batch if
+    /// there is any credit). If there are none, wait for [`Effect::WakeReaders`].
     pub fn poll(
         &mut self,
         cursor: CursorId,
@@ -284,7 +288,7 @@ impl Shard {
         }
     }
 
-    /// Whether [`Self::poll`] would hand out something if there were credit.
+    /// Whether [`Self::poll`] would return something if there were credit.
     pub fn has_more(&self, cursor: CursorId) -> bool {
         self.cursors.has_more(cursor, &self.history)
     }
@@ -296,28 +300,28 @@ impl Shard {
         }
     }
 
-    /// What a subscription has lost and has not been told yet.
-    pub fn open_gap(&self, cursor: CursorId) -> Option<Gap> {
-        self.cursors.open_gap(cursor, &self.history)
+    /// The gap for records that a subscription has lost, if it has not been delivered yet.
+    pub fn pending_gap(&self, cursor: CursorId) -> Option<Gap> {
+        self.cursors.pending_gap(cursor, &self.history)
     }
 
-    /// Records dropped under each policy since the shard began, told or not.
+    /// Records dropped under each policy since the shard began, whether or not their gaps were delivered.
     pub fn dropped(&self) -> Dropped {
         self.cursors.dropped(&self.history)
     }
 
-    /// Changes the ring's budget. What lies beyond it is let go, now or as soon as it is safe.
+    /// Changes the ring's budget. Batches beyond it are evicted, now or as soon as they are synced.
     pub fn set_ring_bytes(&mut self, ring_bytes: u64) {
         self.config.ring_bytes = ring_bytes;
         self.let_go_beyond(ring_bytes);
     }
 
-    /// The offset behind the last readable record.
+    /// The offset behind the last readable record (Kafka's high watermark).
     pub const fn tail(&self) -> Offset {
         self.history.tail().offset
     }
 
-    /// The offset behind the last record.
+    /// The offset behind the last record, synced or not (Kafka's log end offset).
     pub const fn end(&self) -> Offset {
         self.history.end().offset
     }
@@ -327,7 +331,7 @@ impl Shard {
         self.history.oldest_safe().map(|oldest| &oldest.batch)
     }
 
-    /// The life of the stream.
+    /// The incarnation of the stream.
     pub const fn incarnation(&self) -> Incarnation {
         self.config.incarnation
     }
@@ -337,53 +341,52 @@ impl Shard {
         self.history.ring().bytes()
     }
 
-    /// Bytes in the ring that the log has yet to make safe.
-    pub const fn unsafe_bytes(&self) -> u64 {
-        self.history.unsafe_bytes()
+    /// Bytes in the ring that the log has not synced yet.
+    pub const fn unsynced_bytes(&self) -> u64 {
+        self.history.unsynced_bytes()
     }
 
-    /// Bytes that the ring has let go and slow subscriptions still hold. A batch that several hold counts once, what each
-    /// needs to hold it for each.
+    /// Bytes that the ring has evicted and slow subscriptions still pin. A batch counts once, plus an overhead for each
+    /// subscription that pins it.
     pub fn pinned_bytes(&self) -> u64 {
         self.cursors.pinned().get()
     }
 
-    /// Bytes that the shard holds in all: ring, what slow subscriptions hold beside it, names, and what it remembers of producers that
-    /// have no publisher.
+    /// All bytes that the shard holds: the ring, pinned batches, control state, and the state of producers without a publisher.
     pub fn held_bytes(&self) -> u64 {
         self.ring_bytes() + self.pinned_bytes() + self.producers.absent_bytes() + self.names.bytes()
     }
 
-    /// Memory is short: lets the ring go, then shortens the windows of slow subscriptions, largest first, until the shard
-    /// holds `bytes` less. What they lose is a gap and counted, as under their policies; those that make publishers wait
+    /// Memory is short: evicts the ring, then shrinks the windows of slow subscriptions, largest first, until `bytes` are freed.
+    /// The records that they lose are counted and reported as gaps, as under their policies. Subscriptions with the policy `block`
     /// lose nothing.
-    pub fn give_way(&mut self, bytes: u64) {
+    pub fn release_memory(&mut self, bytes: u64) {
         let aim = self.held_bytes().saturating_sub(bytes);
         self.let_go_beyond(0);
         let excess = self.held_bytes().saturating_sub(aim);
         if excess > 0 {
-            self.cursors.give_way(excess, &self.history);
+            self.cursors.release_memory(excess, &self.history);
         }
     }
 
-    /// Whether a publisher was told to wait and not yet to go on.
+    /// Whether a publisher was made to wait and has not been woken yet.
     pub const fn publishers_wait(&self) -> bool {
         self.publishers_wait
     }
 
-    /// Whether publishers wait because of this subscription, which makes publishers wait: it lags by half its window at least
-    /// and publishers have waited since `seen`, or, where `memory_is_short`, it holds something beside the ring. `seen`
-    /// becomes what it is now; it begins as 0.
-    pub fn holds_back(&self, cursor: CursorId, seen: &mut u64, memory_is_short: bool) -> bool {
+    /// Whether publishers wait because of this subscription, which needs the policy `block`. That is so if it lags by at least half
+    /// its window and publishers have waited since the last call, or if `memory_is_short` and it pins batches. `seen` is the
+    /// caller's copy of the count of waits: it begins as 0, and each call updates it.
+    pub fn blocks_publishers(&self, cursor: CursorId, seen: &mut u64, memory_is_short: bool) -> bool {
         let waited = self.publishers_wait || self.waits != *seen;
         *seen = self.waits;
         (waited && self.cursors.is_half_full(cursor, self.history.end()))
             || (memory_is_short && self.cursors.pins_for_publishers(cursor))
     }
 
-    /// Whether the ring can take the batch by letting go of what is safe.
+    /// Whether the batch fits into the ring after evicting synced batches.
     const fn has_room_for(&self, batch_len: usize) -> bool {
-        self.history.unsafe_bytes() + cost(batch_len) <= self.config.ring_bytes
+        self.history.unsynced_bytes() + cost(batch_len) <= self.config.ring_bytes
     }
 
     const fn make_wait(&mut self, batch: IncomingBatch) -> Publish {
@@ -392,7 +395,7 @@ impl Shard {
         Publish::Wait(batch)
     }
 
-    /// Gives the batch its place at the end, for which older ones may have to go.
+    /// Assigns the batch its offsets and appends it to the ring, which may evict older ones.
     fn append(&mut self, batch: IncomingBatch, now: Nanos) -> Batch {
         self.let_go_beyond(self.config.ring_bytes.saturating_sub(cost(batch.len())));
         self.last_append_time = self.last_append_time.max(now);
@@ -415,7 +418,7 @@ impl Shard {
         batch
     }
 
-    /// Lets the oldest safe batches go until the ring holds at most `bytes`.
+    /// Evicts the oldest synced batches until the ring holds at most `bytes`.
     fn let_go_beyond(&mut self, bytes: u64) {
         while self.ring_bytes() > bytes
             && let Some(oldest) = self.history.oldest_safe()
@@ -432,13 +435,13 @@ impl Shard {
         })
     }
 
-    /// Gives an answer when the log is safe up to `until`, in the order of the batches.
+    /// Queues an ack or refusal. It is released in the order of the batches, once the log is synced up to `until`.
     fn answer(&mut self, publisher: PublisherId, until: Offset, entry: AckEntry, effects: &mut Vec<Effect>) {
         self.acks.push(publisher, until, entry);
         self.acks.release(self.tail(), effects);
     }
 
-    /// Forgets all from `offset` on.
+    /// Removes everything from `offset` on, and refuses the affected batches with `code`.
     fn cut(&mut self, offset: Offset, code: ErrorCode, effects: &mut Vec<Effect>) {
         self.history.cut_behind(offset);
         self.last_term = self.history.last_term();
@@ -452,9 +455,10 @@ impl Shard {
     fn wake_publishers(&mut self, effects: &mut Vec<Effect>) {
         if self.publishers_wait {
             self.publishers_wait = false;
-            // Whoever has a batch in memory asks again in any case: it may fit now, room for further ones or not.
+            // A publisher that has a batch in memory is woken in any case: its batch may fit now, even if no further one is
+            // admitted.
             let batch_waits = core::mem::take(&mut self.batch_waits);
-            if self.ask_for_room() == Room::Open || batch_waits {
+            if self.admit() == Admission::Open || batch_waits {
                 effects.push(Effect::WakePublishers);
             }
         }

@@ -1,7 +1,7 @@
 //! The rules of producer sequences, one by one.
 
 use crate::support::{batch, origin, shard};
-use felix_core::{Effect, Publish, PublisherId, Shard, answer_at_once};
+use felix_core::{Effect, Publish, PublisherId, Shard, sync_at_once};
 use felix_wire::{
     Ack, AckEntry, ErrorCode, IncomingBatch, MAX_UNACKED_BATCHES, Nanos, Offset, Origin, ProducerEpoch,
     ProducerId, Reached, Refusal, Sequence,
@@ -29,9 +29,9 @@ fn publish_by_present(shard: &mut Shard, batch: IncomingBatch) -> AckEntry {
     let mut effects = Vec::new();
     let taken = shard.publish(PublisherId(1), batch, Nanos(0), &mut effects);
     assert!(matches!(taken, Publish::Taken | Publish::Known));
-    answer_at_once(shard, &mut effects);
+    sync_at_once(shard, &mut effects);
     let answers = effects.iter().filter_map(|effect| match effect {
-        Effect::Answer { entry, .. } => Some(*entry),
+        Effect::Ack { entry, .. } => Some(*entry),
         Effect::Write(_) | Effect::WakeReaders | Effect::WakePublishers => None,
     });
     let answers: Vec<_> = answers.collect();
@@ -172,7 +172,7 @@ fn who_has_left_is_counted_and_forgotten_when_that_is_asked_for() {
         shard.close_publisher(ProducerId(producer), Nanos(producer as u64));
     }
     let of_three = beside_ring(&shard);
-    shard.give_way(u64::MAX);
+    shard.release_memory(u64::MAX);
     assert_eq!((beside_ring(&shard), shard.ring_bytes()), (of_three, 0));
     shard.forget_producers(Nanos(2), u64::MAX);
     assert_eq!(beside_ring(&shard), of_three / 3 * 2);
@@ -244,13 +244,13 @@ fn what_is_stored_is_not_refused_for_want_of_room() {
         (2, refused(ErrorCode::Overloaded, 0)),
     ] {
         let publisher = PublisherId(1);
-        let told = [Effect::Answer { publisher, entry }];
+        let told = [Effect::Ack { publisher, entry }];
         assert_eq!(unread(origin(1, 0, sequence)), told);
     }
     // An earlier try may have been stored: it is not for sure that nothing was done.
     let entry = refused(ErrorCode::UnknownProducer, 0);
     let publisher = PublisherId(1);
-    assert_eq!(unread(origin(2, 0, 1)), [Effect::Answer { publisher, entry }]);
+    assert_eq!(unread(origin(2, 0, 1)), [Effect::Ack { publisher, entry }]);
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn a_batch_that_no_ring_holds_is_refused() {
     let entry = refused(ErrorCode::BatchTooLarge, 1024);
     assert_eq!(
         effects,
-        [Effect::Answer {
+        [Effect::Ack {
             publisher: PublisherId(1),
             entry
         }]

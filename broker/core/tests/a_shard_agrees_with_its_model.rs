@@ -8,7 +8,7 @@ use std::{
 };
 
 use crate::support::{LIFE, batch, cost, origin, shard};
-use felix_core::{Attach, CursorId, Delivery, Effect, Publish, PublisherId, Room, Shard, answer_at_once};
+use felix_core::{Admission, Attach, CursorId, Delivery, Effect, Publish, PublisherId, Shard, sync_at_once};
 use felix_wire::{
     Ack, AckEntry, Batch, ErrorCode, Gap, GapReason, Incarnation, IncomingBatch, Lost, Nanos, Offset, Origin,
     ProducerEpoch, ProducerId, Reached, Refusal, SlowPolicy, Start,
@@ -208,13 +208,13 @@ impl World {
             Step::Poll { cursor, credit } => self.poll(cursor, *credit),
             Step::Detach(index) => self.detach(index),
             Step::Resize(ring) => self.resize(*ring),
-            Step::GiveWay => self.give_way(),
+            Step::GiveWay => self.release_memory(),
         }
         self.check();
     }
 
     fn publish(&mut self, producer: u128, kind: &Sent, records: u32, value_len: usize) {
-        if self.shard.ask_for_room() == Room::Wait {
+        if self.shard.admit() == Admission::Wait {
             return;
         }
         if matches!(kind, Sent::Damaged) {
@@ -268,7 +268,7 @@ impl World {
             .or_default()
             .push_back((until, entry));
         if self.memory {
-            answer_at_once(&mut self.shard, &mut effects);
+            sync_at_once(&mut self.shard, &mut effects);
             self.see_safe(self.history.len());
         }
         self.check_effects(effects);
@@ -360,8 +360,8 @@ impl World {
     }
 
     /// Memory is so short that only what is not safe is kept, and what publishers wait for.
-    fn give_way(&mut self) {
-        self.shard.give_way(u64::MAX);
+    fn release_memory(&mut self) {
+        self.shard.release_memory(u64::MAX);
         self.let_go = self.safe;
         let (tail, tail_bytes) = self.tail();
         let blocks = |reader: &&Reader| reader.policy == SlowPolicy::Block && reader.next < tail;
@@ -636,7 +636,7 @@ impl World {
         let mut woken = false;
         for effect in effects {
             match effect {
-                Effect::Answer { publisher, entry } => {
+                Effect::Ack { publisher, entry } => {
                     let (until, expected) = self.expected.get_mut(&publisher.0).unwrap().pop_front().unwrap();
                     assert!(until <= tail, "an answer before its batch is safe");
                     assert_eq!(entry, expected);
@@ -657,15 +657,19 @@ impl World {
             (self.shard.tail(), self.shard.end()),
             (Offset(self.tail().0), Offset(self.end().0))
         );
-        let unsafe_bytes = self.end().1 - self.tail().1;
-        assert!(self.shard.ring_bytes() <= self.ring.max(unsafe_bytes));
-        let room = if self.no_room() { Room::Wait } else { Room::Open };
-        assert_eq!(self.shard.ask_for_room(), room);
-        self.waiting |= room == Room::Wait;
+        let unsynced_bytes = self.end().1 - self.tail().1;
+        assert!(self.shard.ring_bytes() <= self.ring.max(unsynced_bytes));
+        let room = if self.no_room() {
+            Admission::Wait
+        } else {
+            Admission::Open
+        };
+        assert_eq!(self.shard.admit(), room);
+        self.waiting |= room == Admission::Wait;
         let mut dropped = self.told;
         for reader in &self.readers {
             let loss = reader.open_loss(&self.history[..self.safe]);
-            let gap = self.shard.open_gap(reader.id);
+            let gap = self.shard.pending_gap(reader.id);
             assert_eq!(gap.map(|gap| (gap.from.0, gap.to.unwrap().0)), loss);
             dropped[usize::from(reader.policy == SlowPolicy::DropOld)] +=
                 loss.map_or(0, |(from, to)| to - from);

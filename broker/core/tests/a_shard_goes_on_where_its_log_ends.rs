@@ -1,7 +1,7 @@
 //! A shard that begins with what its log has kept is the one that it was: it knows its producers, its readers and its terms.
 
 use crate::support::{batch, config, origin, shard_with_publishers};
-use felix_core::{Delivery, Effect, Publish, PublisherId, Shard, ShardConfig, Source, answer_at_once};
+use felix_core::{Delivery, Effect, Publish, PublisherId, Shard, ShardConfig, Source, sync_at_once};
 use felix_wire::{Batch, ErrorCode, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Term};
 
 /// Publishes three records, and gives the batch that is to be written, if there is one, and the answer.
@@ -11,10 +11,10 @@ fn publish(shard: &mut Shard, origin: Origin, now: u64) -> (Option<Batch>, Resul
     assert!(!matches!(published, Publish::Wait(_)));
     let written = effects.iter().find_map(|effect| match effect {
         Effect::Write(batch) => Some(batch.clone()),
-        Effect::Answer { .. } | Effect::WakeReaders | Effect::WakePublishers => None,
+        Effect::Ack { .. } | Effect::WakeReaders | Effect::WakePublishers => None,
     });
-    answer_at_once(shard, &mut effects);
-    let Some(Effect::Answer { entry, .. }) = effects.first() else {
+    sync_at_once(shard, &mut effects);
+    let Some(Effect::Ack { entry, .. }) = effects.first() else {
         panic!("no answer")
     };
     (
@@ -43,7 +43,7 @@ fn resumed(term: u64) -> Shard {
         term: Term(term),
         ..config(1 << 20)
     });
-    log().iter().for_each(|batch| shard.recall_batch(batch));
+    log().iter().for_each(|batch| shard.replay_batch(batch));
     shard.resume(Offset(12), Term(1), Nanos(4));
     shard
 }
@@ -91,7 +91,7 @@ fn a_summary_stands_for_the_safe_batches_and_no_others() {
     enter(&mut former, 2);
     publish_without_sync(&mut former, origin(2, 0, 3));
     let mut shard = Shard::new(config(1 << 20));
-    shard.recall_summary(&former.summary());
+    shard.restore_summary(&former.summary());
     shard.resume(Offset(12), Term(1), Nanos(4));
     (1..=2).for_each(|producer| enter(&mut shard, producer));
     assert_eq!(publish(&mut shard, origin(1, 1, 0), 0), (None, Ok(9)));
@@ -105,8 +105,8 @@ fn a_summary_stands_for_the_safe_batches_and_no_others() {
 #[test]
 fn a_producer_that_may_have_stored_something_in_a_hole_is_unknown() {
     let mut shard = Shard::new(config(1 << 20));
-    shard.recall_batch(&log()[0]);
-    shard.recall_hole();
+    shard.replay_batch(&log()[0]);
+    shard.replay_hole();
     shard.resume(Offset(12), Term(1), Nanos(4));
     enter(&mut shard, 1);
     assert_eq!(

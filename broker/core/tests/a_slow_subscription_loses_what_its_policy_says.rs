@@ -1,7 +1,7 @@
 //! The three policies, in the plain case: a subscription that does not read while much is published.
 
 use crate::support::{LIFE, batch, cost, origin, shard_with_publishers};
-use felix_core::{Attach, CursorId, Delivery, Effect, Publish, PublisherId, Room, Shard, answer_at_once};
+use felix_core::{Admission, Attach, CursorId, Delivery, Effect, Publish, PublisherId, Shard, sync_at_once};
 use felix_wire::{Gap, GapReason, Incarnation, Lost, Nanos, Offset, ProducerId, SlowPolicy, Start};
 
 /// Batches in the window and in the ring.
@@ -39,7 +39,7 @@ impl Stage {
     /// Publishes batches of two records each while there is room; says whether there was for all.
     fn publish(&mut self, batches: u64) -> bool {
         for _ in 0..batches {
-            if self.shard.ask_for_room() == Room::Wait {
+            if self.shard.admit() == Admission::Wait {
                 return false;
             }
             let mut effects = Vec::new();
@@ -48,7 +48,7 @@ impl Stage {
                 .shard
                 .publish(PublisherId(1), batch, Nanos(self.published), &mut effects);
             assert!(matches!(publish, Publish::Taken));
-            answer_at_once(&mut self.shard, &mut effects);
+            sync_at_once(&mut self.shard, &mut effects);
             self.published += 1;
         }
         true
@@ -61,8 +61,8 @@ impl Stage {
     }
 
     /// Whether publishers have ever waited for it and it still lags.
-    fn holds_back(&self, cursor: CursorId, memory_is_short: bool) -> bool {
-        self.shard.holds_back(cursor, &mut 0, memory_is_short)
+    fn blocks_publishers(&self, cursor: CursorId, memory_is_short: bool) -> bool {
+        self.shard.blocks_publishers(cursor, &mut 0, memory_is_short)
     }
 
     fn read(&mut self, cursor: CursorId) -> Vec<String> {
@@ -126,7 +126,7 @@ fn when_memory_is_short_windows_give_way_and_say_so() {
         let mut stage = Stage::new();
         let cursor = stage.attach(policy, Start::Latest);
         stage.publish(3);
-        stage.shard.give_way(u64::MAX);
+        stage.shard.release_memory(u64::MAX);
         let held = (stage.shard.ring_bytes(), stage.shard.pinned_bytes());
         assert_eq!(held, (0, 0), "{policy:?}");
         // Until it reads, it holds nothing of what comes later either.
@@ -148,7 +148,7 @@ fn when_memory_is_short_a_window_gives_way_no_further_than_it_must() {
     let cursor = stage.attach(SlowPolicy::DropNew, Start::Latest);
     stage.publish(WINDOW);
     // The ring goes into the cursor's hands, and one of four batches has to go; half of them do.
-    stage.shard.give_way(1);
+    stage.shard.release_memory(1);
     assert_eq!(stage.shard.pinned_bytes(), WINDOW / 2 * batch_cost());
     assert_eq!(stage.read(cursor), ["0..2", "2..4", "DropNew 4..8 (4)"]);
 }
@@ -161,7 +161,7 @@ fn when_memory_is_short_a_window_that_loses_nothing_stays_as_it_is() {
     stage.publish(1);
     let cursor = stage.attach(SlowPolicy::DropOld, Start::Latest);
     stage.publish(1);
-    stage.shard.give_way(300);
+    stage.shard.release_memory(300);
     assert_eq!(stage.read(cursor), ["2..4"]);
     stage.publish(3);
     assert_eq!(stage.read(cursor), ["4..6", "6..8", "8..10"]);
@@ -176,7 +176,7 @@ fn when_memory_is_short_nobody_loses_what_a_blocking_subscription_holds_anyway()
     let _blocking = stage.attach(SlowPolicy::Block, Start::Latest);
     let beside = stage.attach(SlowPolicy::DropNew, Start::Latest);
     stage.publish(2);
-    stage.shard.give_way(u64::MAX);
+    stage.shard.release_memory(u64::MAX);
     assert_eq!(stage.read(beside), ["2..4", "4..6"]);
     assert_eq!(stage.read(earlier), ["DropNew 0..6 (6)"]);
     assert_eq!(stage.read(earlier_old), ["DropOld 0..2 (2)", "2..4", "4..6"]);
@@ -187,18 +187,18 @@ fn when_memory_is_short_a_blocking_subscription_keeps_all_and_is_known() {
     let mut stage = Stage::new();
     let cursor = stage.attach(SlowPolicy::Block, Start::Latest);
     assert!(stage.publish(WINDOW));
-    assert!(!stage.holds_back(cursor, true), "the ring holds all");
-    stage.shard.give_way(u64::MAX);
+    assert!(!stage.blocks_publishers(cursor, true), "the ring holds all");
+    stage.shard.release_memory(u64::MAX);
     assert_eq!(stage.shard.pinned_bytes(), WINDOW * batch_cost());
-    assert!(stage.holds_back(cursor, true) && !stage.holds_back(cursor, false));
+    assert!(stage.blocks_publishers(cursor, true) && !stage.blocks_publishers(cursor, false));
     assert!(!stage.publish(1));
-    assert!(stage.holds_back(cursor, false), "a publisher waits for it");
+    assert!(stage.blocks_publishers(cursor, false), "a publisher waits for it");
     let caught_up = stage.attach(SlowPolicy::Block, Start::Latest);
-    assert!(!stage.holds_back(caught_up, true), "it is not its fault");
+    assert!(!stage.blocks_publishers(caught_up, true), "it is not its fault");
     assert_eq!(stage.poll(cursor, 1).0.len(), 1);
-    assert!(stage.holds_back(cursor, false), "one batch is not enough");
+    assert!(stage.blocks_publishers(cursor, false), "one batch is not enough");
     assert_eq!(stage.read(cursor).len() as u64, WINDOW - 1);
-    assert!(!stage.holds_back(cursor, true));
+    assert!(!stage.blocks_publishers(cursor, true));
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn drop_old_keeps_the_newest_after_one_gap() {
     let cursor = stage.attach(SlowPolicy::DropOld, Start::Latest);
     stage.publish(100);
     assert_eq!(stage.shard.dropped().drop_old, 192);
-    let gap = stage.shard.open_gap(cursor).unwrap();
+    let gap = stage.shard.pending_gap(cursor).unwrap();
     assert_eq!(
         (gap.from, gap.to, gap.lost),
         (Offset(0), Some(Offset(192)), Lost::Exactly(192))
@@ -223,7 +223,7 @@ fn drop_old_keeps_the_newest_after_one_gap() {
         ]
     );
     assert_eq!(
-        (stage.shard.open_gap(cursor), stage.shard.dropped().drop_old),
+        (stage.shard.pending_gap(cursor), stage.shard.dropped().drop_old),
         (None, 192)
     );
 }
@@ -234,7 +234,7 @@ fn block_makes_publishers_wait_and_lets_them_on() {
     let cursor = stage.attach(SlowPolicy::Block, Start::Latest);
     assert!(!stage.publish(100));
     assert_eq!(stage.published, WINDOW);
-    assert_eq!(stage.shard.ask_for_room(), Room::Wait);
+    assert_eq!(stage.shard.admit(), Admission::Wait);
     assert_eq!(
         stage.poll(cursor, 1),
         (vec!["0..2".to_owned()], vec![Effect::WakePublishers])
@@ -260,13 +260,13 @@ fn room_is_looked_for_once_the_last_that_blocks_has_read() {
     assert!(!stage.publish(100));
     let [drops, first, leaves, last] = cursors;
     let mut seen = 0;
-    assert!(stage.shard.holds_back(last, &mut seen, false));
+    assert!(stage.shard.blocks_publishers(last, &mut seen, false));
     stage.read(drops);
     stage.read(first);
     stage.shard.detach(leaves, &mut Vec::new());
     // Whoever looks for room and finds none has it counted as a wait.
     stage.shard.close_publisher(ProducerId(1), Nanos(0));
-    assert!(!stage.shard.holds_back(last, &mut seen, false));
+    assert!(!stage.shard.blocks_publishers(last, &mut seen, false));
     assert!(!stage.publish(1));
     assert_eq!(stage.poll(last, 1).1, [Effect::WakePublishers]);
 }

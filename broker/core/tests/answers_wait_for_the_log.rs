@@ -1,7 +1,7 @@
 //! A log that answers late, fails, or is cut: what publishers are told and readers see.
 
 use crate::support::{batch, config, cost, origin, shard_with_publishers};
-use felix_core::{Attach, Effect, Publish, PublisherId, Room, Shard, ShardConfig};
+use felix_core::{Admission, Attach, Effect, Publish, PublisherId, Shard, ShardConfig};
 use felix_wire::{
     Ack, AckEntry, ErrorCode, Incarnation, Nanos, Offset, Origin, Reached, SlowPolicy, Start, Term,
 };
@@ -25,7 +25,7 @@ fn synced_to(shard: &mut Shard, offset: u64) -> Vec<Effect> {
 }
 
 fn answer(publisher: u64, entry: AckEntry) -> Effect {
-    Effect::Answer {
+    Effect::Ack {
         publisher: PublisherId(publisher),
         entry,
     }
@@ -140,13 +140,13 @@ fn publishers_wait_while_half_of_the_ring_is_not_safe() {
     let one = cost(&batch(origin(1, 0, 0), 1, 10));
     let mut shard = shard_with_publishers(4 * one);
     let mut taken = 0;
-    while shard.ask_for_room() == Room::Open {
+    while shard.admit() == Admission::Open {
         publish(&mut shard, 1, origin(1, 0, taken));
         taken += 1;
     }
     assert_eq!(taken, 3);
     assert_eq!(synced_to(&mut shard, 1).last(), Some(&Effect::WakePublishers));
-    assert_eq!(shard.ask_for_room(), Room::Open);
+    assert_eq!(shard.admit(), Admission::Open);
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn whoever_has_a_batch_in_memory_is_woken_as_soon_as_it_fits() {
     assert!(matches!(waiting, Publish::Wait(_)));
     // Three quarters of the ring are not safe yet, so nothing more is read.
     assert_eq!(synced_to(&mut shard, 1).last(), Some(&Effect::WakePublishers));
-    assert_eq!(shard.ask_for_room(), Room::Wait);
+    assert_eq!(shard.admit(), Admission::Wait);
     assert!(matches!(
         publish(&mut shard, 1, origin(1, 0, 4))[..],
         [Effect::Write(_)]
@@ -188,7 +188,7 @@ fn behind_a_cut_the_next_batch_names_the_term_of_the_last_one_that_stayed() {
     }
     // Also where the ring has let that one go, and where nothing stayed.
     synced_to(&mut shard, 1);
-    shard.give_way(u64::MAX);
+    shard.release_memory(u64::MAX);
     assert_eq!(previous_term(&mut shard, 1), Term(1));
     let mut empty = shard_with_publishers(1 << 20);
     empty.begin_term(Term(2));
@@ -210,7 +210,7 @@ fn a_quorum_leader_tells_a_sequence_gap_only_after_a_later_commit() {
     assert!(matches!(&written[..], [Effect::Write(batch)] if batch.is_control()));
     let is_told = |effects: Vec<Effect>| {
         effects.iter().any(
-            |effect| matches!(effect, Effect::Answer { entry: Err(refusal), .. } if refusal.code == ErrorCode::SequenceGap),
+            |effect| matches!(effect, Effect::Ack { entry: Err(refusal), .. } if refusal.code == ErrorCode::SequenceGap),
         )
     };
     // The followers may have answered for the first batch before they elected another leader.

@@ -2,7 +2,7 @@
 
 use crate::support::{batch, origin, shard_with_publishers};
 use allocation_counter::measure;
-use felix_core::{Attach, CursorId, Publish, PublisherId, Shard, answer_at_once};
+use felix_core::{Attach, CursorId, Publish, PublisherId, Shard, sync_at_once};
 use felix_wire::{Incarnation, Nanos, SlowPolicy, Start};
 
 const BATCHES: u64 = 1000;
@@ -28,7 +28,7 @@ fn fill(shard: &mut Shard) {
         let batch = batch(origin(1, 0, number), 1, 10);
         let taken = shard.publish(PublisherId(1), batch, Nanos(1), &mut effects);
         assert!(matches!(taken, Publish::Taken));
-        answer_at_once(shard, &mut effects);
+        sync_at_once(shard, &mut effects);
         effects.clear();
     }
 }
@@ -47,7 +47,7 @@ fn by_a_ring_that_gave_way() {
     let kept = measure(|| {
         fill(&mut shard);
         read_all(&mut shard, cursor);
-        shard.give_way(u64::MAX);
+        shard.release_memory(u64::MAX);
     });
     assert_eq!(shard.ring_bytes() + shard.pinned_bytes(), 0);
     assert!(
@@ -62,7 +62,7 @@ fn by_a_subscription_that_caught_up() {
     let (mut shard, cursor) = reader_of_all();
     let kept = measure(|| {
         fill(&mut shard);
-        shard.give_way(u64::MAX);
+        shard.release_memory(u64::MAX);
         assert!(shard.pinned_bytes() > 0, "it holds what the ring let go");
         read_all(&mut shard, cursor);
     });

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::support::{batch, origin, shard};
-use felix_core::{Claim, Effect, MAX_NAMES, NameRefusal, PublisherId, Shard};
+use felix_core::{Claim, Effect, MAX_NAMED_SUBSCRIPTIONS, NameRefusal, PublisherId, Shard};
 use felix_wire::{Batch, Generation, IncomingBatch, Nanos, Offset, SubscriptionName, Term};
 use proptest::{collection::vec, prelude::*};
 
@@ -71,7 +71,7 @@ impl World {
     /// Removes all that is safe, if the names allow it.
     fn retain(&mut self) {
         let tail = self.shard.tail();
-        if self.shard.vacate_below(tail) {
+        if self.shard.prepare_removal_below(tail) {
             self.log.retain(|batch| batch.base_offset() >= tail);
         }
     }
@@ -81,10 +81,10 @@ impl World {
         self.log.retain(|batch| batch.next_offset() <= end);
         self.shard = shard(1 << 20);
         let (summary, from) = self.saved.take().filter(|_| keeps_summary).unwrap_or_default();
-        self.shard.recall_summary(&summary);
+        self.shard.restore_summary(&summary);
         for batch in self.log.iter().filter(|batch| batch.base_offset() >= from) {
             self.shard
-                .recall_batch(&Batch::check(batch.bytes().clone()).unwrap());
+                .replay_batch(&Batch::check(batch.bytes().clone()).unwrap());
         }
         self.shard.resume(end, Term(1), NOW);
     }
@@ -121,7 +121,7 @@ proptest! {
                     told.entry(name).or_insert((claim, tail)).0 = claim;
                 }
                 _ => if let Some((claim, done)) = told.get_mut(&name)
-                    && world.shard.commit(&name, claim.generation, tail).is_ok()
+                    && world.shard.commit_offset(&name, claim.generation, tail).is_ok()
                 {
                     *done = tail;
                 },
@@ -148,7 +148,7 @@ fn subscribers_that_commit_control_batches_cause_no_more_of_them() {
         let tail = world.shard.tail();
         world
             .shard
-            .commit(&name(number), claims[number].generation, tail)
+            .commit_offset(&name(number), claims[number].generation, tail)
             .unwrap();
         world.tick();
         world.sync();
@@ -164,10 +164,10 @@ fn retention_waits_until_the_names_are_safe_further_on() {
     let claim = world.take_over(&name(0)).unwrap();
     world.sync();
     for step in [World::tick, World::sync] {
-        assert!(!world.shard.vacate_below(Offset(1)));
+        assert!(!world.shard.prepare_removal_below(Offset(1)));
         step(&mut world);
     }
-    assert!(world.shard.vacate_below(Offset(1)));
+    assert!(world.shard.prepare_removal_below(Offset(1)));
     world.log.remove(0);
     world.crash(false);
     assert_eq!(world.shard.names().position(&name(0), claim), Some(Offset(2)));
@@ -201,7 +201,7 @@ fn another_shard_refuses_lower_generations_and_replaces_what_a_deletion_has_left
             .is_none()
     );
     assert_eq!(
-        world.shard.commit(&name(0), Generation(9), Offset(10)),
+        world.shard.commit_offset(&name(0), Generation(9), Offset(10)),
         Err(NameRefusal::BeyondEnd)
     );
 }
@@ -209,22 +209,25 @@ fn another_shard_refuses_lower_generations_and_replaces_what_a_deletion_has_left
 #[test]
 fn names_are_limited_and_all_fit_one_batch_however_small_the_ring() {
     let mut world = World::new();
-    for number in 0..MAX_NAMES {
+    for number in 0..MAX_NAMED_SUBSCRIPTIONS {
         world.take_over(&name(number)).unwrap();
     }
-    assert_eq!(world.take_over(&name(MAX_NAMES)), Err(NameRefusal::TooMany));
+    assert_eq!(
+        world.take_over(&name(MAX_NAMED_SUBSCRIPTIONS)),
+        Err(NameRefusal::TooMany)
+    );
     let created = world.take_over(&name(0)).unwrap().created;
     world.append(world.shard.names().prepare_deletion(&name(0), created, NOW));
-    world.take_over(&name(MAX_NAMES)).unwrap();
+    world.take_over(&name(MAX_NAMED_SUBSCRIPTIONS)).unwrap();
     world.sync();
     world.shard.set_ring_bytes(1 << 10);
     world.retain();
     world.log.clear();
     world.tick();
-    assert!(!world.shard.has_room_for_control());
+    assert!(!world.shard.can_append_control());
     world.sync();
     world.crash(false);
-    assert_eq!(world.lags(), [0; MAX_NAMES]);
+    assert_eq!(world.lags(), [0; MAX_NAMED_SUBSCRIPTIONS]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use crate::support::{batch, origin, shard_with_publishers};
 use allocation_counter::measure;
-use felix_core::{Attach, Publish, PublisherId, answer_at_once};
+use felix_core::{Attach, Publish, PublisherId, sync_at_once};
 use felix_wire::{Incarnation, Nanos, SlowPolicy, Start};
 
 const BATCHES: u64 = 1000;
@@ -25,7 +25,7 @@ fn allocations(records: u32) -> u64 {
         for batch in batches.by_ref().take(BATCHES as usize) {
             let taken = shard.publish(PublisherId(1), batch, Nanos(1), &mut effects);
             assert!(matches!(taken, Publish::Taken));
-            answer_at_once(&mut shard, &mut effects);
+            sync_at_once(&mut shard, &mut effects);
             shard.poll(cursor, 1 << 20, &mut out, &mut effects);
             assert_eq!(out.len(), 1);
             effects.clear();

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut};
-use felix_core::{Fact, Limits, Tables};
+use felix_core::{Limits, ReplicatedState, StateUpdate};
 use felix_log::{End, ShardKey};
 use felix_wire::{Batch, Nanos, Offset, Stamp, Term};
 
@@ -19,13 +19,13 @@ pub(crate) struct Outline {
     pub(crate) settled: End,
     /// Tables and members include the batches up to this number. After a snapshot they are ahead of the log.
     pub(crate) known_to: u64,
-    pub(crate) tables: Tables,
+    pub(crate) tables: ReplicatedState,
     pub(crate) members: Members,
     /// The number of the batch that has these members.
     pub(crate) members_at: u64,
     /// What every copy had synced, as the last batch says.
     pub(crate) synced_by_all: Offset,
-    lines: VecDeque<(End, Fact)>,
+    lines: VecDeque<(End, StateUpdate)>,
 }
 
 impl Default for Outline {
@@ -34,7 +34,7 @@ impl Default for Outline {
         Self {
             settled: End::default(),
             known_to: 0,
-            tables: Tables::from_summary(&[], Limits::default()),
+            tables: ReplicatedState::from_summary(&[], Limits::default()),
             members: Members::of([1, 2, 3].map(ReplicaId).into()),
             members_at: 0,
             synced_by_all: Offset::ZERO,
@@ -56,14 +56,14 @@ impl Outline {
         self.line(number).map(|(end, _)| *end)
     }
 
-    fn line(&self, number: u64) -> Option<&(End, Fact)> {
+    fn line(&self, number: u64) -> Option<&(End, StateUpdate)> {
         self.lines
             .get(number.checked_sub(self.settled.index + 1)? as usize)
     }
 
     /// The members that a batch will put in force when it is settled.
     pub(crate) fn change_at(&self, number: u64) -> Option<Members> {
-        let (_, Fact::Control(batch)) = self.line(number)? else {
+        let (_, StateUpdate::Control(batch)) = self.line(number)? else {
             return None;
         };
         Members::in_batch(batch).filter(|_| number > self.known_to)
@@ -92,7 +92,7 @@ impl Outline {
             time: stamp.append_time,
         };
         self.synced_by_all = stamp.synced;
-        self.lines.push_back((end, Fact::of(batch)));
+        self.lines.push_back((end, StateUpdate::of(batch)));
     }
 
     /// Adds a batch that recovery has found, in a log whose note says how far it is `committed`.
@@ -118,7 +118,7 @@ impl Outline {
                 break;
             };
             if end.index > self.known_to {
-                self.tables.learn(&fact);
+                self.tables.apply(&fact);
                 self.known_to = end.index;
             }
             if let Some(new) = change {
@@ -196,7 +196,7 @@ impl Outline {
     }
 
     pub(crate) fn decode(summary: &[u8], limits: Limits) -> Option<Self> {
-        let tables = Tables::from_summary(summary, limits);
+        let tables = ReplicatedState::from_summary(summary, limits);
         if summary.is_empty() {
             return Some(Self {
                 tables,

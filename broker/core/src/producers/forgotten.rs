@@ -1,14 +1,14 @@
-//! A Bloom filter of the producers that a shard has forgotten. One that is neither known nor in here has stored nothing, so what it
-//! sends again after a failover can be taken.
+//! A Bloom filter of the producers that a shard has forgotten. A producer that is neither known nor in the filter has stored
+//! nothing, so the shard can accept what it sends again after a failover.
 
 use alloc::{vec, vec::Vec};
 
 use felix_wire::ProducerId;
 
-/// With 1,000 forgotten producers, one new producer in 20 is taken for one of them.
+/// Size of the filter. With 1,000 forgotten producers, 1 in 20 new producers is a false positive.
 const BYTES: usize = 1024;
 
-/// It takes no memory until a producer is forgotten.
+/// The filter. It takes no memory until a producer is forgotten.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forgotten(Vec<u8>);
 

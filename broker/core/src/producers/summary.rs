@@ -1,4 +1,4 @@
-//! The producers of a shard as bytes, for the state file of its log. `docs/src/log.md` describes them.
+//! Encodes and decodes a shard's producers for the state file of its log. `docs/src/log.md` has the format.
 
 use alloc::vec::Vec;
 
@@ -8,7 +8,7 @@ use felix_wire::{Nanos, Offset, ProducerEpoch, ProducerId, Sequence};
 use super::{Producer, Producers, Run};
 
 impl Producers {
-    /// Writes what is known from the batches below `safe`. Who is to be forgotten first comes first, and those who are present
+    /// Writes what is known from the batches below `synced`, in the order in which producers are to be forgotten. Present producers
     /// count as having left at `now`.
     pub(crate) fn write_summary(&self, safe: Offset, now: Nanos, out: &mut Vec<u8>) {
         let absent = self.departures.values().filter_map(|id| {
@@ -33,7 +33,7 @@ impl Producers {
         }
     }
 
-    /// Knows the producers of a summary again.
+    /// Restores the producers of a summary.
     pub(crate) fn read_summary(&mut self, mut bytes: &[u8]) {
         while let Ok((id, since, producer)) = read_producer(&mut bytes) {
             self.take_absent(id);

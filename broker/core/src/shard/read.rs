@@ -1,4 +1,5 @@
-//! Reading a shard that has a log. Such a subscription needs no cursor, only an offset: what the ring has let go, the log has.
+//! Reads from a shard that has a log. Its subscriptions need only an offset and pin nothing, because the log has what the ring has
+//! evicted.
 
 use alloc::vec::Vec;
 
@@ -12,26 +13,27 @@ use crate::limits::MAX_BATCHES_PER_POLL;
 /// Where a subscription begins in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogStart {
-    /// At this offset, whether or not it is kept.
+    /// At this offset, whether or not retention has removed it.
     At(Offset),
-    /// With this gap for the life that it asked for, and then at offset 0.
-    AfterFormerLife(Gap),
-    /// Where the log finds this time.
+    /// With this gap for the former incarnation that it asked for, and then at offset 0.
+    AfterFormerIncarnation(Gap),
+    /// At the offset that the log finds for this time.
     Time(Nanos),
 }
 
-/// Who has the batch at an offset.
+/// Where the batch at an offset is read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Source {
-    /// The ring has it, or will have it when it is safe.
+    /// The ring has it, or will have it once it is synced.
     Ring,
     /// Only the log can have it.
     Log,
 }
 
 impl Shard {
-    /// Where a subscription begins if the log keeps records from `first` on. `incarnation` is the life of the start, 0 for any.
+    /// Where a subscription begins if the log has records from `first` on. `incarnation` is the one that `start` refers to; 0 for
+    /// any.
     pub fn start_in_log(
         &self,
         start: Start,
@@ -39,7 +41,7 @@ impl Shard {
         first: Offset,
     ) -> Result<LogStart, AttachError> {
         if let Some(gap) = former_life(start, incarnation, self.incarnation()) {
-            return Ok(LogStart::AfterFormerLife(gap));
+            return Ok(LogStart::AfterFormerIncarnation(gap));
         }
         match start {
             Start::Latest => Ok(LogStart::At(self.tail())),
@@ -52,7 +54,7 @@ impl Shard {
         }
     }
 
-    /// Hands out the safe batches from `from` on, if the ring has them: at most `credit` bytes, but one batch at least.
+    /// Appends the synced batches from `from` on to `out`, if the ring has them: at most `credit` bytes, but at least one batch.
     pub fn read(&self, from: Offset, credit: u64, out: &mut Vec<Delivery>) -> Source {
         if from < self.history.earliest().offset {
             return Source::Log;
@@ -74,7 +76,7 @@ impl Shard {
         Source::Ring
     }
 
-    /// Retention has removed the records below `offset` from the log, so the ring lets them go too.
+    /// Retention has removed the records below `offset` from the log, so the ring evicts them too.
     pub fn remove_below(&mut self, offset: Offset) {
         let kept = self.history.ring().first_where(|entry| entry.end.offset > offset);
         self.let_go_beyond(kept.map_or(0, |first| self.history.end().bytes - first.start.bytes));

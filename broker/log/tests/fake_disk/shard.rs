@@ -214,7 +214,7 @@ impl Served {
 
     fn act(&self, state: &mut State, effects: Vec<Effect>) {
         for effect in effects {
-            if let Effect::Answer { publisher, entry } = effect {
+            if let Effect::Ack { publisher, entry } = effect {
                 self.hear_answer(state, publisher.0 as usize, entry);
             }
         }
@@ -329,9 +329,9 @@ impl LogListener for Served {
     fn replay(&self, replayed: Replayed<'_>) {
         let core = &mut self.state().core;
         match replayed {
-            Replayed::Summary(summary) => core.recall_summary(summary),
-            Replayed::Batch(batch) => core.recall_batch(batch),
-            Replayed::Hole => core.recall_hole(),
+            Replayed::Summary(summary) => core.restore_summary(summary),
+            Replayed::Batch(batch) => core.replay_batch(batch),
+            Replayed::Hole => core.replay_hole(),
         }
     }
 

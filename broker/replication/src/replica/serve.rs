@@ -62,7 +62,7 @@ impl Replica {
         out: &mut Output,
     ) -> Result<(), ReserveError> {
         self.ask_for_room(batch.len(), BatchKind::Control)?;
-        if !self.core.has_room_for_control() {
+        if !self.core.can_append_control() {
             return Err(ReserveError::Pending);
         }
         self.propose_control(batch, now, out);
@@ -172,7 +172,7 @@ impl Replica {
         };
         let (outline, settled) = (group.outline(), group.outline().settled);
         if self.serves.is_none() && settled == outline.end() {
-            self.core = outline.tables.lead(
+            self.core = outline.tables.leader_shard(
                 ShardConfig {
                     term,
                     ..self.core.config()

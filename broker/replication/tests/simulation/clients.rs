@@ -39,7 +39,8 @@ pub(crate) fn subscribe(replica: &Replica, term: Term, shard: &mut Shard) {
 pub(crate) fn use_name(replica: &mut Replica, out: &mut Output) {
     let core = replica.core_mut();
     let batch = if let Some(claim) = core.names().claim(&name()) {
-        core.commit(&name(), claim.generation, core.tail()).unwrap();
+        core.commit_offset(&name(), claim.generation, core.tail())
+            .unwrap();
         core.names().prepare_positions(Nanos(1))
     } else {
         core.names()

@@ -201,7 +201,7 @@ impl Cluster {
             self.counts.reads += 1;
         }
         for effect in state.out.effects.drain(..) {
-            if let Effect::Answer { publisher, entry } = effect {
+            if let Effect::Ack { publisher, entry } = effect {
                 for producer in &mut shard.producers {
                     producer.hear(publisher, entry, &mut shard.outcomes);
                 }

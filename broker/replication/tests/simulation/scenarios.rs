@@ -309,7 +309,7 @@ fn a_hand_over_finishes_acks_and_stores_positions() {
     let position = old.drive(|replica, _| {
         let core = replica.core_mut();
         let claim = core.names().claim(&clients::name()).unwrap();
-        core.commit(&clients::name(), claim.generation, core.tail())
+        core.commit_offset(&clients::name(), claim.generation, core.tail())
             .unwrap();
         core.tail()
     });

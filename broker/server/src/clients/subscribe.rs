@@ -401,7 +401,7 @@ impl Subscription {
             loop {
                 // Subscriptions have no timer until publishers wait. With thousands of them, timers would keep the lane busy.
                 attached.publishers_wait().await;
-                let look = || (attached.holds_back(&mut waits), taken.load(Relaxed));
+                let look = || (attached.blocks_publishers(&mut waits), taken.load(Relaxed));
                 if patience.watch(look).await == Watched::IsTooSlow {
                     return;
                 }

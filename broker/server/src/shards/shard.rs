@@ -15,7 +15,7 @@ use std::{
 };
 
 use felix_core::{
-    Attach, AttachError, Dropped, Effect, Publish, PublisherId, Room, Shard, ShardConfig, answer_at_once,
+    Admission, Attach, AttachError, Dropped, Effect, Publish, PublisherId, Shard, ShardConfig, sync_at_once,
 };
 use felix_wire::{
     AckEntry, BatchHeader, ErrorCode, IncomingBatch, Nanos, Offset, OpenPublish, ProducerId, Refusal,
@@ -128,18 +128,18 @@ impl ShardHandle {
 
     /// Says whether a publisher may read its next batch. If not, it waits for [`Self::publishers`]. Once the stream has ended it may:
     /// the answer tells it so.
-    pub(crate) fn ask_for_room(&self) -> Room {
+    pub(crate) fn ask_for_room(&self) -> Admission {
         let mut state = self.lock();
         if self.has_ended() {
-            return Room::Open;
+            return Admission::Open;
         }
         // Only a shard that has a sync to come waits, because that sync wakes its publishers.
         if state.counted_unsynced > 0 && (self.memory.disk_is_behind() || state.core.links_are_behind()) {
-            return Room::Wait;
+            return Admission::Wait;
         }
-        let room = state.core.ask_for_room();
+        let room = state.core.admit();
         drop(state);
-        if room == Room::Wait {
+        if room == Admission::Wait {
             self.held_up.notify_waiters();
         }
         room
@@ -188,7 +188,7 @@ impl ShardHandle {
         let published = match &self.log {
             Log::Memory => {
                 let published = core.publish(own.publisher, batch, now, effects);
-                answer_at_once(core, effects);
+                sync_at_once(core, effects);
                 published
             }
             Log::Disk(log) => durable::publish(log, &mut state, own.publisher, batch, now),
@@ -325,7 +325,7 @@ impl ShardHandle {
         if before != held {
             self.memory.change(before, held);
         }
-        let unsynced = state.core.unsafe_bytes();
+        let unsynced = state.core.unsynced_bytes();
         if self.disk_log().is_some() && unsynced != state.counted_unsynced {
             self.memory
                 .change_unsynced(std::mem::replace(&mut state.counted_unsynced, unsynced), unsynced);
@@ -352,7 +352,7 @@ impl ShardHandle {
         } = &mut *state;
         for effect in effects.drain(..) {
             match effect {
-                Effect::Answer { publisher, entry } => match &mut own {
+                Effect::Ack { publisher, entry } => match &mut own {
                     Some((mailbox, out)) if mailbox.publisher == publisher => out.push(entry),
                     Some(_) | None => {
                         if let Some(mailbox) = mailboxes.get(&publisher)
@@ -401,7 +401,7 @@ impl Holder for ShardHandle {
     fn give_way(&self, bytes: u64) {
         let mut state = self.lock();
         let before = state.core.dropped();
-        state.core.give_way(bytes);
+        state.core.release_memory(bytes);
         let gap_is_due = state.core.dropped() != before;
         self.count(&mut state);
         drop(state);

@@ -34,7 +34,7 @@ impl LogCursor {
         let reader = Reader::new(Arc::clone(log));
         let (next, opening_gap) = match shard.start_in_log(request.start, request.incarnation)? {
             LogStart::At(offset) => (offset, None),
-            LogStart::AfterFormerLife(gap) => (Offset::ZERO, Some(gap)),
+            LogStart::AfterFormerIncarnation(gap) => (Offset::ZERO, Some(gap)),
             LogStart::Time(time) => {
                 let mut reader = reader.clone();
                 let found = broker.disk_reads.search(move || reader.find_time(time)).await;

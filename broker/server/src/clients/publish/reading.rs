@@ -3,7 +3,7 @@
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use bytes::BytesMut;
-use felix_core::Room;
+use felix_core::Admission;
 use felix_wire::{BatchHeader, ErrorCode, FrameKind, HEADER_LEN, Refusal};
 use tokio::time;
 
@@ -80,7 +80,7 @@ impl Publisher {
     /// memory is full and the stream refuses batches then. An error if waiting would cut off other streams of the connection.
     async fn room_for(&self, length: u32) -> Result<Option<InFlightPermit>, Refused> {
         if !self.broker.memory.is_full()
-            && self.shard.ask_for_room() == Room::Open
+            && self.shard.ask_for_room() == Admission::Open
             && let Some(permit) = self.connection.in_flight().try_take(length)
         {
             return Ok(Some(permit));
@@ -122,7 +122,7 @@ impl Publisher {
                 request.give_up();
                 return None;
             }
-            if self.shard.has_ended() || (has_room && self.shard.ask_for_room() == Room::Open) {
+            if self.shard.has_ended() || (has_room && self.shard.ask_for_room() == Admission::Open) {
                 drop(request);
                 break;
             }

@@ -32,13 +32,13 @@ impl Attached {
         !self.shard.has_ended() && state.core.has_more(self.cursor)
     }
 
-    /// Whether publishers have waited because of this subscription since `seen`; see [`Shard::holds_back`].
-    pub(crate) fn holds_back(&self, seen: &mut u64) -> bool {
+    /// Whether publishers have waited because of this subscription since `seen`; see [`Shard::blocks_publishers`].
+    pub(crate) fn blocks_publishers(&self, seen: &mut u64) -> bool {
         let memory_is_short = self.shard.memory.keeps_publishers_out();
         self.shard
             .lock()
             .core
-            .holds_back(self.cursor, seen, memory_is_short)
+            .blocks_publishers(self.cursor, seen, memory_is_short)
     }
 
     /// Waits until publishers wait, for this shard or for memory. Until then no subscription is the reason.

@@ -160,9 +160,9 @@ impl LogListener for ShardHandle {
     fn replay(&self, recalled: Replayed<'_>) {
         let core = &mut self.lock().core;
         match recalled {
-            Replayed::Summary(summary) => core.recall_summary(summary),
-            Replayed::Batch(batch) => core.recall_batch(batch),
-            Replayed::Hole => core.recall_hole(),
+            Replayed::Summary(summary) => core.restore_summary(summary),
+            Replayed::Batch(batch) => core.replay_batch(batch),
+            Replayed::Hole => core.replay_hole(),
         }
     }
 
@@ -191,7 +191,7 @@ impl LogListener for ShardHandle {
     }
 
     fn may_remove_below(&self, offset: Offset) -> bool {
-        self.lock().core.vacate_below(offset)
+        self.lock().core.prepare_removal_below(offset)
     }
 
     fn removed_below(&self, offset: Offset) {
@@ -203,7 +203,7 @@ impl LogListener for ShardHandle {
 mod tests {
     use std::{pin::pin, sync::Weak, time::Duration};
 
-    use felix_core::Room;
+    use felix_core::Admission;
     use felix_log::{RealMachine, Retention, ShardKey, Sizes, Volume, VolumeConfig, Worker};
 
     use super::*;
@@ -249,11 +249,11 @@ mod tests {
         let woken = pin!(durable.publishers.notified());
         assert_eq!(
             (durable.ask_for_room(), shard(&memory).ask_for_room()),
-            (Room::Wait, Room::Open)
+            (Admission::Wait, Admission::Open)
         );
         assert!(!memory.is_full());
         let_disk_work();
-        assert!(woken.enable() && durable.ask_for_room() == Room::Open);
+        assert!(woken.enable() && durable.ask_for_room() == Admission::Open);
     }
 
     #[test]

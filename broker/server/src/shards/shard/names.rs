@@ -2,7 +2,7 @@
 
 use std::sync::MutexGuard;
 
-use felix_core::{Claim, NAME_BYTES, NameRefusal, NamedSubscriptions, Shard};
+use felix_core::{Claim, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NamedSubscriptions, Shard};
 use felix_log::{BatchKind, ReserveError, ShardState};
 use felix_wire::{ErrorCode, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
@@ -83,7 +83,7 @@ impl ShardHandle {
         let mut taken = granted;
         let prepare = |core: &Shard| {
             let names = core.names();
-            if names.claim(name).is_none() && !self.memory.has_room_for_names(NAME_BYTES) {
+            if names.claim(name).is_none() && !self.memory.has_room_for_names(NAMED_SUBSCRIPTION_BYTES) {
                 return Err(NamesError::NoMemory);
             }
             if let Some(claim) = granted {
@@ -108,7 +108,7 @@ impl ShardHandle {
             .await
     }
 
-    /// See [`Shard::commit`].
+    /// See [`Shard::commit_offset`].
     pub(crate) fn commit(
         &self,
         name: &SubscriptionName,
@@ -116,7 +116,7 @@ impl ShardHandle {
         offset: Offset,
     ) -> Result<(), NamesError> {
         let core = &mut self.lock_as_leader()?.core;
-        core.commit(name, generation, offset)?;
+        core.commit_offset(name, generation, offset)?;
         let hands_over = matches!(core, Core::OfCopy(member) if member.replica.hands_over());
         // This is asked afterwards, since the positions may have left for another broker a moment before.
         if hands_over || self.disk_log().is_some_and(|log| log.is_sealed()) {
@@ -188,7 +188,7 @@ impl ShardHandle {
         let Some(batch) = prepare(&state.core)? else {
             return Ok(true);
         };
-        if !state.core.has_room_for_control() {
+        if !state.core.can_append_control() {
             return Ok(false);
         }
         let appended = match &mut state.core {

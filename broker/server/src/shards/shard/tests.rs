@@ -85,10 +85,10 @@ pub(crate) fn unread(memory: &MemoryAccount, policy: SlowPolicy) -> (Arc<ShardHa
 #[test]
 fn nobody_waits_for_a_stream_that_has_ended() {
     let (shard, attached) = unread(&MemoryAccount::new(1 << 20), SlowPolicy::Block);
-    assert_eq!(shard.ask_for_room(), Room::Wait);
+    assert_eq!(shard.ask_for_room(), Admission::Wait);
     assert!(!shard.has_ended());
     shard.end();
-    assert_eq!(shard.ask_for_room(), Room::Open);
+    assert_eq!(shard.ask_for_room(), Admission::Open);
     // A subscription without credit looks at this alone.
     assert!(shard.has_ended());
     assert!(attached.poll(1, &mut Vec::new()).is_err());
@@ -115,7 +115,7 @@ fn a_subscription_is_looked_at_only_once_publishers_wait() {
     let (shard, attached) = unread(&memory, SlowPolicy::Block);
     let mut waiting = pin!(attached.publishers_wait());
     assert!(waiting.as_mut().poll(&mut context).is_pending());
-    assert_eq!(shard.ask_for_room(), Room::Wait);
+    assert_eq!(shard.ask_for_room(), Admission::Wait);
     assert!(waiting.poll(&mut context).is_ready());
 
     let (_other, attached) = unread(&memory, SlowPolicy::Block);
@@ -146,11 +146,11 @@ fn what_is_remembered_of_who_left_is_counted() {
 fn a_publisher_that_has_left_waits_for_nobody() {
     let (shard, attached) = unread(&MemoryAccount::new(1 << 20), SlowPolicy::Block);
     shard.enter_publisher(PublisherId(2), &of(2));
-    assert_eq!(shard.ask_for_room(), Room::Wait);
+    assert_eq!(shard.ask_for_room(), Admission::Wait);
     let mut seen = 0;
-    assert!(attached.holds_back(&mut seen));
+    assert!(attached.blocks_publishers(&mut seen));
     shard.leave_publisher(PublisherId(2), ProducerId(2), Nanos(0));
-    assert!(!attached.holds_back(&mut seen));
+    assert!(!attached.blocks_publishers(&mut seen));
 }
 
 #[test]
@@ -161,14 +161,14 @@ fn memory_that_no_publisher_wants_is_in_nobodys_way() {
     shard.shrink_ring(1 << 20);
     let _write = memory.hold(1 << 20);
     let mut seen = 0;
-    assert!(memory.is_full() && !attached.holds_back(&mut seen));
+    assert!(memory.is_full() && !attached.blocks_publishers(&mut seen));
     let request = memory.ask_for_room();
-    assert!(!request.look() && attached.holds_back(&mut seen));
+    assert!(!request.look() && attached.blocks_publishers(&mut seen));
     request.give_up();
-    assert!(attached.holds_back(&mut seen), "publishers are refused");
+    assert!(attached.blocks_publishers(&mut seen), "publishers are refused");
     let mut other_waits = pin!(memory.freed());
     drop(memory.ask_for_room());
-    assert!(!attached.holds_back(&mut seen), "the only one has left");
+    assert!(!attached.blocks_publishers(&mut seen), "the only one has left");
     assert!(
         other_waits.as_mut().enable(),
         "who still waits is to say so again"

@@ -1,7 +1,7 @@
-//! The names of a shard's subscriptions: who holds each one, and where it stands.
+//! The named subscriptions of one shard: which subscriber holds each name, and its committed offset (Kafka's consumer offset).
 //!
 //! A change is first prepared as a control batch, and takes effect when that batch is appended. Recovery applies the same batches,
-//! so it arrives at the same table. Only a commit takes effect at once; the next control batch carries it.
+//! so it arrives at the same table. Only an offset commit takes effect at once; the next control batch stores it.
 
 mod stored;
 
@@ -10,22 +10,22 @@ use core::ops::Range;
 
 use felix_wire::{Batch, ErrorCode, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
-/// Most names of a stream.
-pub const MAX_NAMES: usize = 1000;
+/// Maximum number of named subscriptions of a stream.
+pub const MAX_NAMED_SUBSCRIPTIONS: usize = 1000;
 
-/// Bytes of memory that a name takes in one shard at most: its text, and its entry in a tree whose nodes may be half empty.
-pub const NAME_BYTES: u64 = 256;
+/// Maximum bytes of memory for a named subscription in one shard: its name, and its entry in a tree whose nodes may be half empty.
+pub const NAMED_SUBSCRIPTION_BYTES: u64 = 256;
 
-/// Which subscription holds a name.
+/// Says which subscriber holds a name. A generation is a fencing token: a higher one supersedes all lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// The generation that created the name. It tells the name from a deleted one that a crash has left in some shards.
+    /// The generation that created the name. It distinguishes the name from a deleted one that a crash has left in some shards.
     pub created: Generation,
-    /// The generation of the newest subscription.
+    /// The generation of the newest subscriber.
     pub generation: Generation,
 }
 
-/// Why something cannot be done under a name.
+/// Why an operation on a named subscription is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameRefusal {
     /// A higher generation holds the name.
@@ -36,16 +36,18 @@ pub enum NameRefusal {
     /// The shard does not know the name with this generation.
     #[error("the name was deleted, alone or with its stream; open a new subscription to begin again")]
     Unknown,
-    /// There is no place for another name.
-    #[error("the stream has {MAX_NAMES} names, as many as it may; delete one with the admin API")]
+    /// The stream has the maximum number of named subscriptions.
+    #[error(
+        "the stream has {MAX_NAMED_SUBSCRIPTIONS} names, as many as it may; delete one with the admin API"
+    )]
     TooMany,
-    /// A commit covers records that nobody can have read.
+    /// An offset commit covers records that nobody can have read.
     #[error("the committed offset lies beyond the end of the shard")]
     BeyondEnd,
 }
 
 impl NameRefusal {
-    /// What the client is told.
+    /// The error code for the client.
     pub const fn code(self) -> ErrorCode {
         match self {
             Self::Superseded => ErrorCode::Superseded,
@@ -56,31 +58,31 @@ impl NameRefusal {
     }
 }
 
-/// What the log holds of a name.
+/// What the log stores about a named subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Standing {
     claim: Claim,
-    /// Everything below this offset is done.
+    /// The subscriber has processed everything below this offset.
     position: Offset,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     standing: Standing,
-    /// The last control batch that has the name.
+    /// The offset of the last control batch that contains the name.
     written_at: Offset,
-    /// The control batch that recovery would rely on while that one is not safe.
+    /// The offset of the control batch that recovery would use while the one at `written_at` is not synced.
     fallback: Offset,
-    /// The next control batch has to carry the name.
+    /// The next control batch has to contain the name.
     due: bool,
 }
 
-/// The names of one shard. `tail` is always the offset below which its log is safe.
+/// The named subscriptions of one shard. `tail` is always the offset below which its log is synced.
 #[derive(Clone, Debug, Default)]
 pub struct NamedSubscriptions {
     entries: BTreeMap<SubscriptionName, Entry>,
-    /// The latest control batches in a row. Positions move past them without a commit: otherwise each commit would cause the next,
-    /// and a name that has read everything would be told a gap when retention removes them.
+    /// The offsets of the latest run of consecutive control batches. Committed offsets move past them by themselves. Otherwise each
+    /// offset commit would cause the next, and a subscription that has read everything would get a gap when retention removes them.
     controls: Range<Offset>,
 }
 
@@ -99,14 +101,15 @@ impl NamedSubscriptions {
         self.entries.get(name).map(|entry| entry.standing.claim)
     }
 
-    /// Where a subscription with this claim begins, unless the name is new here.
+    /// The committed offset for a subscriber with this claim; `None` if the name is new in this shard.
     pub fn position(&self, name: &SubscriptionName, claim: Claim) -> Option<Offset> {
         let standing = self.entries.get(name)?.standing;
         (standing.claim.created == claim.created).then_some(standing.position)
     }
 
-    /// The claim that shard 0 gives to a new subscription while its log ends at `end`, and the control batch that stores it. The
-    /// generation is the offset behind that batch, so it rises whatever is deleted or removed. A new name stands at `start`.
+    /// The claim that shard 0 gives to a new subscriber while its log ends at `end`, and the control batch that stores it. The
+    /// generation is the offset behind that batch, so it rises whatever is deleted or removed. A new name gets `start` as its
+    /// committed offset.
     pub fn prepare_takeover(
         &self,
         name: &SubscriptionName,
@@ -114,14 +117,15 @@ impl NamedSubscriptions {
         start: Offset,
         now: Nanos,
     ) -> Result<(Claim, Option<IncomingBatch>), NameRefusal> {
-        // A summary may hold a higher generation whose batch a crash took back. No client was told that one.
+        // A summary may contain a higher generation whose batch was lost in a crash. No client has received that one.
         let generation = Generation(end.0 + 1);
         let created = self.claim(name).map_or(generation, |claim| claim.created);
         let claim = Claim { created, generation };
         Ok((claim, self.prepare_holder(name, claim, start, now)?))
     }
 
-    /// The control batch with which another shard follows a claim; `None` if it has done so. A new name stands at `start`.
+    /// The control batch with which another shard adopts a claim of shard 0; `None` if it has done so. A new name gets `start` as
+    /// its committed offset.
     pub fn prepare_claim(
         &self,
         name: &SubscriptionName,
@@ -143,14 +147,14 @@ impl NamedSubscriptions {
         start: Offset,
         now: Nanos,
     ) -> Result<Option<IncomingBatch>, NameRefusal> {
-        if self.entries.len() >= MAX_NAMES && !self.entries.contains_key(name) {
+        if self.entries.len() >= MAX_NAMED_SUBSCRIPTIONS && !self.entries.contains_key(name) {
             return Err(NameRefusal::TooMany);
         }
         let position = self.past_controls(self.position(name, claim).unwrap_or(start));
         Ok(self.prepare(Some((name, Some(Standing { claim, position }))), now))
     }
 
-    /// The control batch that deletes the name which the generation `created` has made; `None` if the shard does not have that.
+    /// The control batch that deletes the name, if the generation `created` has created it; otherwise `None`.
     pub fn prepare_deletion(
         &self,
         name: &SubscriptionName,
@@ -176,7 +180,8 @@ impl NamedSubscriptions {
         stored::control_batch(due.chain(change), now)
     }
 
-    /// Each name with its position and its lag: the offsets from there to the last record, control batches between them included.
+    /// Each name with its committed offset and its lag. The lag counts the offsets up to the last record, including control batches
+    /// in between.
     pub fn list(&self, tail: Offset) -> impl Iterator<Item = (&SubscriptionName, Offset, u64)> {
         let records_end = if self.controls.end >= tail {
             self.controls.start.min(tail)
@@ -191,7 +196,7 @@ impl NamedSubscriptions {
 
     /// Bytes of memory that the names take.
     pub fn bytes(&self) -> u64 {
-        self.entries.len() as u64 * NAME_BYTES
+        self.entries.len() as u64 * NAMED_SUBSCRIPTION_BYTES
     }
 
     /// The offset behind the last control batch. Once the log is safe up to there, a crash takes back no claim and no deletion.
@@ -199,7 +204,7 @@ impl NamedSubscriptions {
         self.controls.end
     }
 
-    /// Notes that the holder of a name is done with everything below `offset`. A position never moves back.
+    /// Records that the holder of a name has processed everything below `offset`. A committed offset never moves back.
     pub(crate) fn commit(
         &mut self,
         name: &SubscriptionName,
@@ -250,7 +255,7 @@ impl NamedSubscriptions {
 
     /// The log is to lose what lies below `offset`, so the names that were last written there become due. Returns whether it can
     /// do that now without losing a name.
-    pub(crate) fn vacate_below(&mut self, offset: Offset, tail: Offset) -> bool {
+    pub(crate) fn prepare_removal_below(&mut self, offset: Offset, tail: Offset) -> bool {
         for entry in self.entries.values_mut() {
             entry.due |= entry.written_at < offset;
         }
@@ -282,7 +287,7 @@ impl NamedSubscriptions {
 }
 
 impl Entry {
-    /// The control batch from which recovery would take the name.
+    /// The offset of the control batch from which recovery would take the name.
     fn relies_on(&self, tail: Offset) -> Offset {
         if self.written_at < tail {
             self.written_at
@@ -291,7 +296,7 @@ impl Entry {
         }
     }
 
-    /// What holds of the entry in a log that ends at `end`.
+    /// The entry as it is valid in a log that is truncated at `end`.
     fn cut(mut self, end: Offset) -> Self {
         self.standing.position = self.standing.position.min(end);
         self.due |= self.written_at >= end;

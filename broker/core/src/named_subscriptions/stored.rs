@@ -1,4 +1,4 @@
-//! The bytes of names in control batches and in a shard's summary. `docs/src/log.md` describes them.
+//! Encodes and decodes named subscriptions, for control batches and for a shard's summary. `docs/src/log.md` has the format.
 
 use alloc::vec::Vec;
 
@@ -6,7 +6,7 @@ use felix_wire::{Batch, Generation, IncomingBatch, Nanos, Offset, SubscriptionNa
 
 use super::{Claim, Entry, NamedSubscriptions, Standing};
 
-/// The key of the control record that holds names. Records with other keys are left for other uses.
+/// The key of the control record for named subscriptions.
 const KEY: &[u8] = b"names";
 
 /// What is written for a name that is deleted. No subscription has this generation.
@@ -46,7 +46,7 @@ pub(super) fn changes(batch: &Batch) -> impl Iterator<Item = (SubscriptionName, 
 }
 
 impl NamedSubscriptions {
-    /// Appends the table as it holds for a log that a crash cuts at `tail`.
+    /// Appends the table as it is valid if a crash truncates the log at `tail`.
     pub(crate) fn summarize(&self, tail: Offset, out: &mut Vec<u8>) {
         for offset in [self.controls.start, self.controls.end] {
             out.extend(offset.min(tail).0.to_le_bytes());

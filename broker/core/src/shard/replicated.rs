@@ -1,26 +1,27 @@
-//! What every copy of a quorum shard learns from committed batches, and how the one that becomes the leader goes on from there.
+//! The replicated state machine of a quorum shard: the producers and control state that every replica builds from committed
+//! batches, and from which a new leader makes its shard.
 
 use alloc::vec::Vec;
 
 use felix_wire::{Batch, Nanos, Offset, Origin};
 
-use super::recall::{FORGOTTEN, NAMES, PRODUCERS, read_section, write_section};
+use super::recovery::{FORGOTTEN, NAMES, PRODUCERS, read_section, write_section};
 use super::{Shard, ShardConfig};
 use crate::history::History;
 use crate::limits::Limits;
-use crate::names::NamedSubscriptions;
+use crate::named_subscriptions::NamedSubscriptions;
 use crate::producers::{Forgotten, Producers};
 
-/// What a batch means to the tables. It does not keep the records in memory.
+/// The part of a batch that [`ReplicatedState`] needs. It does not keep the records in memory.
 #[derive(Clone, Debug)]
-pub enum Fact {
+pub enum StateUpdate {
     /// A producer has stored records.
     Stored {
         /// The producer and its first sequence.
         origin: Origin,
-        /// How many there are.
+        /// The number of records.
         records: u64,
-        /// The offset of the first.
+        /// The offset of the first record.
         offset: Offset,
         /// When they were appended.
         time: Nanos,
@@ -29,8 +30,8 @@ pub enum Fact {
     Control(Batch),
 }
 
-impl Fact {
-    /// What this batch means.
+impl StateUpdate {
+    /// Extracts the update from a batch.
     pub fn of(batch: &Batch) -> Self {
         let header = batch.header();
         if header.control {
@@ -45,14 +46,14 @@ impl Fact {
     }
 }
 
-/// The producers and names of a shard.
+/// The producers and the control state of a quorum shard.
 #[derive(Clone, Debug)]
-pub struct Tables {
+pub struct ReplicatedState {
     producers: Producers,
     names: NamedSubscriptions,
 }
 
-impl Tables {
+impl ReplicatedState {
     /// Reads what [`Self::summarize`] wrote. An empty summary is that of an empty log.
     pub fn from_summary(mut summary: &[u8], limits: Limits) -> Self {
         let (mut producers, mut names) = (
@@ -83,36 +84,38 @@ impl Tables {
         write_section(out, NAMES, |out| self.names.summarize(all, out));
     }
 
-    /// Takes the next committed batch.
-    pub fn learn(&mut self, fact: &Fact) {
+    /// Applies the next committed batch.
+    pub fn apply(&mut self, fact: &StateUpdate) {
         match fact {
-            &Fact::Stored {
+            &StateUpdate::Stored {
                 origin,
                 records,
                 offset,
                 time,
             } => self.producers.restore(origin, records, offset, time),
-            // Any producer may have stored something there. Names stay before it, so that they are told of the gap.
-            Fact::Control(batch) if batch.is_loss() => {
+            // Records were lost, and any producer may have stored something there. Committed offsets stay before the loss, so that
+            // their subscriptions get the gap.
+            StateUpdate::Control(batch) if batch.is_loss() => {
                 self.forget_producers(Nanos(u64::MAX), u64::MAX);
                 self.producers.forgotten = Some(Forgotten::anybody());
             }
-            Fact::Control(batch) => self.names.apply(batch, batch.base_offset()),
+            StateUpdate::Control(batch) => self.names.apply(batch, batch.base_offset()),
         }
     }
 
-    /// Forgets producers that have stored nothing since a point in time, until they take `bytes` less.
+    /// Forgets producers that have stored nothing since `gone_before`, until `bytes` are freed.
     pub fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
         self.producers.forget(gone_before, bytes);
     }
 
-    /// Bytes of memory that the tables take.
+    /// Bytes of memory that the state takes.
     pub fn bytes(&self) -> u64 {
         self.producers.absent_bytes() + self.names.bytes()
     }
 
-    /// The shard of a new leader. Its log ends at `end`, with a batch of its own term and this time, and all of it has been learnt.
-    pub fn lead(&self, config: ShardConfig, end: Offset, time: Nanos) -> Shard {
+    /// The shard of a new leader. Its log ends at `end`, with a batch of its own term and this time, and all of it has been
+    /// applied.
+    pub fn leader_shard(&self, config: ShardConfig, end: Offset, time: Nanos) -> Shard {
         Shard {
             history: History::new(end, config.term),
             last_append_time: time,
@@ -124,12 +127,12 @@ impl Tables {
 }
 
 impl Shard {
-    /// What it was made with, and its ring's present budget.
+    /// The shard's configuration, with the ring's current budget.
     pub const fn config(&self) -> ShardConfig {
         self.config
     }
 
-    /// Every copy of a quorum shard has synced what is below `offset`. The next batches say so.
+    /// Every replica of a quorum shard has synced the log below `offset`. The next batches carry that offset in their headers.
     pub const fn set_synced_by_all(&mut self, offset: Offset) {
         self.synced_by_all = offset;
     }
@@ -152,9 +155,9 @@ mod tests {
             max_producers: 1,
             ..Limits::default()
         };
-        let (mut tables, mut summary) = (Tables::from_summary(&[], limits), Vec::new());
+        let (mut tables, mut summary) = (ReplicatedState::from_summary(&[], limits), Vec::new());
         for id in [1, 2] {
-            tables.learn(&Fact::Stored {
+            tables.apply(&StateUpdate::Stored {
                 origin: origin(id),
                 records: 1,
                 offset: Offset(id as u64),
@@ -162,7 +165,7 @@ mod tests {
             });
         }
         tables.summarize(&mut summary);
-        let mut producers = Tables::from_summary(&summary, limits).producers;
+        let mut producers = ReplicatedState::from_summary(&summary, limits).producers;
         let verdicts = [1, 2, 3].map(origin).map(|origin| {
             producers.enter(origin.producer, origin.epoch, true);
             producers.judge(origin, 1)

@@ -1,4 +1,5 @@
-//! How a shard goes on behind its log. A new shard recalls a summary and the batches behind it, and then resumes.
+//! Recovery of a durable shard from its log: a new shard restores a summary (a snapshot of producers and control state), replays
+//! the batches behind it, and then resumes.
 
 use alloc::vec::Vec;
 
@@ -7,7 +8,7 @@ use felix_wire::{Batch, Nanos, Offset, Term};
 
 use super::Shard;
 use crate::history::History;
-use crate::names::NamedSubscriptions;
+use crate::named_subscriptions::NamedSubscriptions;
 use crate::producers::Producers;
 
 /// The tags of a summary's sections. Sections with other tags are skipped.
@@ -16,7 +17,7 @@ pub(super) const NAMES: u32 = 2;
 pub(super) const FORGOTTEN: u32 = 3;
 
 impl Shard {
-    /// What the shard has learnt from the batches that are safe.
+    /// A snapshot of the producers and the control state, as of the synced batches.
     pub fn summary(&self) -> Vec<u8> {
         let mut out = Vec::new();
         write_section(&mut out, PRODUCERS, |out| {
@@ -29,8 +30,9 @@ impl Shard {
         out
     }
 
-    /// Knows again what a [`Self::summary`] says, and nothing else: a recovery may begin a second time.
-    pub fn recall_summary(&mut self, mut summary: &[u8]) {
+    /// Replaces producers and control state by those of a [`Self::summary`]. Nothing else is kept, because a recovery may start
+    /// over.
+    pub fn restore_summary(&mut self, mut summary: &[u8]) {
         (self.producers, self.names) = (
             Producers::new(self.config.limits.max_producers),
             NamedSubscriptions::default(),
@@ -44,8 +46,8 @@ impl Shard {
         }
     }
 
-    /// Knows again what the next batch of the log says.
-    pub fn recall_batch(&mut self, batch: &Batch) {
+    /// Replays the next batch of the log.
+    pub fn replay_batch(&mut self, batch: &Batch) {
         let header = batch.header();
         if header.control {
             self.names.apply(batch, batch.base_offset());
@@ -59,18 +61,18 @@ impl Shard {
         }
     }
 
-    /// Batches of the log are missing. Any producer may have stored something there, so all are forgotten. Names stay: an older
-    /// position only makes records come again.
-    pub fn recall_hole(&mut self) {
+    /// Batches of the log are missing. Any producer may have stored something there, so all are forgotten. Named subscriptions
+    /// stay, because an older committed offset only causes records to be delivered again.
+    pub fn replay_hole(&mut self) {
         self.names.write_all_again();
         self.producers = Producers::new(self.config.limits.max_producers);
     }
 
-    /// The log ends at `offset`, with a batch of this term and time. The ring begins empty.
+    /// Ends recovery. The log ends at `offset`, with a batch of this term and time. The ring begins empty.
     pub fn resume(&mut self, offset: Offset, last_term: Term, last_time: Nanos) {
         if last_term > Term(0) {
             self.last_term = last_term;
-            // The catalogue may be an older copy than the log.
+            // The catalogue may have been restored from an older backup than the log.
             self.config.term = self.config.term.max(Term(last_term.0.saturating_add(1)));
         }
         self.last_append_time = last_time;
