@@ -49,6 +49,7 @@ extern crate alloc;
 
 mod acks;
 mod attach;
+mod control;
 mod cursor;
 mod cursors;
 mod effect;
@@ -59,6 +60,7 @@ mod pins;
 mod producers;
 mod ring;
 mod shard;
+mod summary;
 
 pub use attach::{Attach, AttachError};
 pub use cursor::{CursorId, Delivery};

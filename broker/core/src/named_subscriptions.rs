@@ -6,9 +6,13 @@
 mod stored;
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use core::ops::Range;
 
 use felix_wire::{Batch, ErrorCode, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
+
+use crate::control::ControlState;
+use crate::summary::NAMED_SUBSCRIPTIONS;
 
 /// Maximum number of named subscriptions of a stream.
 pub const MAX_NAMED_SUBSCRIPTIONS: usize = 1000;
@@ -151,7 +155,7 @@ impl NamedSubscriptions {
             return Err(NameRefusal::TooMany);
         }
         let position = self.past_controls(self.position(name, claim).unwrap_or(start));
-        Ok(self.prepare(Some((name, Some(Standing { claim, position }))), now))
+        Ok(self.prepare(name, Some(Standing { claim, position }), now))
     }
 
     /// The control batch that deletes the name, if the generation `created` has created it; otherwise `None`.
@@ -162,22 +166,7 @@ impl NamedSubscriptions {
         now: Nanos,
     ) -> Option<IncomingBatch> {
         self.claim(name).filter(|claim| claim.created == created)?;
-        self.prepare(Some((name, None)), now)
-    }
-
-    /// The control batch with the positions that the log needs; `None` if it has them all.
-    pub fn prepare_positions(&self, now: Nanos) -> Option<IncomingBatch> {
-        self.prepare(None, now)
-    }
-
-    fn prepare(
-        &self,
-        change: Option<(&SubscriptionName, Option<Standing>)>,
-        now: Nanos,
-    ) -> Option<IncomingBatch> {
-        let due = self.entries.iter().filter(|(_, entry)| entry.due);
-        let due = due.map(|(name, entry)| (name, Some(entry.standing)));
-        stored::control_batch(due.chain(change), now)
+        self.prepare(name, None, now)
     }
 
     /// Each name with its committed offset and its lag. The lag counts the offsets up to the last record, including control batches
@@ -192,16 +181,6 @@ impl NamedSubscriptions {
             let position = entry.standing.position.min(tail);
             (name, position, records_end.0.saturating_sub(position.0))
         })
-    }
-
-    /// Bytes of memory that the names take.
-    pub fn bytes(&self) -> u64 {
-        self.entries.len() as u64 * NAMED_SUBSCRIPTION_BYTES
-    }
-
-    /// The offset behind the last control batch. Once the log is safe up to there, a crash takes back no claim and no deletion.
-    pub const fn written_to(&self) -> Offset {
-        self.controls.end
     }
 
     /// Records that the holder of a name has processed everything below `offset`. A committed offset never moves back.
@@ -226,10 +205,56 @@ impl NamedSubscriptions {
         Ok(())
     }
 
-    /// Takes a control batch that was appended or recovered.
-    pub(crate) fn apply(&mut self, batch: &Batch, tail: Offset) {
+    /// The changes that the log does not have yet.
+    fn due_changes(&self) -> impl Iterator<Item = (&SubscriptionName, Option<Standing>)> {
+        let due = self.entries.iter().filter(|(_, entry)| entry.due);
+        due.map(|(name, entry)| (name, Some(entry.standing)))
+    }
+
+    /// The control batch that sets or deletes one name, and carries all due changes too. It has one record, so it takes one offset.
+    fn prepare(
+        &self,
+        name: &SubscriptionName,
+        standing: Option<Standing>,
+        now: Nanos,
+    ) -> Option<IncomingBatch> {
+        let value = stored::encode_changes(self.due_changes().chain([(name, standing)]));
+        IncomingBatch::control(now, stored::KEY, &value)
+    }
+
+    fn past_controls(&self, offset: Offset) -> Offset {
+        if self.controls.contains(&offset) {
+            self.controls.end
+        } else {
+            offset
+        }
+    }
+}
+
+impl ControlState for NamedSubscriptions {
+    fn key(&self) -> &'static [u8] {
+        stored::KEY
+    }
+
+    fn section(&self) -> u32 {
+        NAMED_SUBSCRIPTIONS
+    }
+
+    fn due(&self) -> Vec<u8> {
+        stored::encode_changes(self.due_changes())
+    }
+
+    fn snapshot(&self, tail: Offset, out: &mut Vec<u8>) {
+        stored::encode_snapshot(self, tail, out);
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) {
+        *self = stored::decode_snapshot(snapshot).unwrap_or_default();
+    }
+
+    fn apply(&mut self, batch: &Batch, tail: Offset) {
         let (at, behind) = (batch.base_offset(), batch.next_offset());
-        for (name, standing) in stored::changes(batch) {
+        for (name, standing) in stored::decode_changes(batch) {
             let Some(standing) = standing else {
                 self.entries.remove(&name);
                 continue;
@@ -253,36 +278,33 @@ impl NamedSubscriptions {
         }
     }
 
-    /// The log is to lose what lies below `offset`, so the names that were last written there become due. Returns whether it can
-    /// do that now without losing a name.
-    pub(crate) fn prepare_removal_below(&mut self, offset: Offset, tail: Offset) -> bool {
+    fn prepare_removal_below(&mut self, offset: Offset, tail: Offset) -> bool {
         for entry in self.entries.values_mut() {
             entry.due |= entry.written_at < offset;
         }
         self.entries.values().all(|entry| entry.relies_on(tail) >= offset)
     }
 
-    /// Makes every name due.
-    pub(crate) fn write_all_again(&mut self) {
+    fn mark_all_due(&mut self) {
         for entry in self.entries.values_mut() {
             entry.due = true;
         }
     }
 
-    /// The log ends at `end` now. Records will take the offsets from there on, so no position may stand behind them.
-    pub(crate) fn cut(&mut self, end: Offset) {
+    fn truncate(&mut self, end: Offset) {
+        // New records will take the offsets from `end` on, so no committed offset may lie behind it.
         self.controls = self.controls.start.min(end)..self.controls.end.min(end);
         for entry in self.entries.values_mut() {
             *entry = entry.cut(end);
         }
     }
 
-    fn past_controls(&self, offset: Offset) -> Offset {
-        if self.controls.contains(&offset) {
-            self.controls.end
-        } else {
-            offset
-        }
+    fn bytes(&self) -> u64 {
+        self.entries.len() as u64 * NAMED_SUBSCRIPTION_BYTES
+    }
+
+    fn written_to(&self) -> Offset {
+        self.controls.end
     }
 }
 

@@ -14,12 +14,12 @@ use felix_wire::{
 
 use crate::acks::Acks;
 use crate::attach::{Attach, AttachError, begin};
+use crate::control::ControlStates;
 use crate::cursor::{Cursor, CursorId, Delivery};
 use crate::cursors::{Cursors, Dropped};
 use crate::effect::{Effect, PublisherId};
 use crate::history::History;
 use crate::limits::Limits;
-use crate::named_subscriptions::NamedSubscriptions;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
 pub use read::{LogStart, Source};
@@ -81,7 +81,7 @@ pub struct Shard {
     /// The offset up to which every replica of a quorum shard has synced.
     synced_by_all: Offset,
     producers: Producers,
-    names: NamedSubscriptions,
+    control: ControlStates,
     acks: Acks,
     cursors: Cursors,
     publishers_wait: bool,
@@ -102,7 +102,7 @@ impl Shard {
             last_append_time: Nanos(0),
             synced_by_all: Offset::ZERO,
             producers: Producers::new(config.limits.max_producers),
-            names: NamedSubscriptions::default(),
+            control: ControlStates::default(),
             acks: Acks::default(),
             cursors: Cursors::new(),
             publishers_wait: false,
@@ -354,7 +354,7 @@ impl Shard {
 
     /// All bytes that the shard holds: the ring, pinned batches, control state, and the state of producers without a publisher.
     pub fn held_bytes(&self) -> u64 {
-        self.ring_bytes() + self.pinned_bytes() + self.producers.absent_bytes() + self.names.bytes()
+        self.ring_bytes() + self.pinned_bytes() + self.producers.absent_bytes() + self.control.bytes()
     }
 
     /// Memory is short: evicts the ring, then shrinks the windows of slow subscriptions, largest first, until `bytes` are freed.
@@ -446,7 +446,7 @@ impl Shard {
         self.history.cut_behind(offset);
         self.last_term = self.history.last_term();
         self.producers.truncate(self.end());
-        self.names.cut(self.end());
+        self.control.truncate(self.end());
         self.acks.fail_behind(self.end(), code);
         self.acks.release(self.tail(), effects);
         self.wake_publishers(effects);

@@ -61,7 +61,7 @@ impl World {
     }
 
     fn tick(&mut self) {
-        self.append(self.shard.names().prepare_positions(NOW));
+        self.append(self.shard.due_control_batch(NOW));
     }
 
     fn sync(&mut self) {

@@ -42,8 +42,18 @@ impl IncomingBatch {
 
     /// A control batch of one record, which no producer has sent. `None` if the record fits no batch.
     pub fn control(now: Nanos, key: &[u8], value: &[u8]) -> Option<Self> {
+        Self::control_records(now, [(key, value)])
+    }
+
+    /// A control batch with one record for each key and value. `None` if there are none, or if they do not fit into a batch.
+    pub fn control_records<'a>(
+        now: Nanos,
+        records: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
+    ) -> Option<Self> {
         let mut builder = BatchBuilder::new(BytesMut::new(), MAX_BATCH_BYTES);
-        builder.push(now, Some(key), core::iter::empty(), value).ok()?;
+        for (key, value) in records {
+            builder.push(now, Some(key), core::iter::empty(), value).ok()?;
+        }
         let mut bytes = BytesMut::from(&builder.seal(Origin::default())?.batch()[..]);
         let header = BatchHeader {
             control: true,

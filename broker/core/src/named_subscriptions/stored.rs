@@ -2,12 +2,12 @@
 
 use alloc::vec::Vec;
 
-use felix_wire::{Batch, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
+use felix_wire::{Batch, Generation, Offset, SubscriptionName};
 
 use super::{Claim, Entry, NamedSubscriptions, Standing};
 
 /// The key of the control record for named subscriptions.
-const KEY: &[u8] = b"names";
+pub(super) const KEY: &[u8] = b"names";
 
 /// What is written for a name that is deleted. No subscription has this generation.
 const DELETED: Standing = Standing {
@@ -18,23 +18,19 @@ const DELETED: Standing = Standing {
     position: Offset::ZERO,
 };
 
-/// The control batch for some changes, if there are any. It has one record, so that it takes one offset.
-pub(super) fn control_batch<'a>(
+/// The value of a control record with these changes. `None` deletes a name.
+pub(super) fn encode_changes<'a>(
     changes: impl Iterator<Item = (&'a SubscriptionName, Option<Standing>)>,
-    now: Nanos,
-) -> Option<IncomingBatch> {
+) -> Vec<u8> {
     let mut value = Vec::new();
     for (name, standing) in changes {
         put_name(&mut value, name, standing.unwrap_or(DELETED));
     }
-    if value.is_empty() {
-        return None;
-    }
-    IncomingBatch::control(now, KEY, &value)
+    value
 }
 
 /// The changes in a control batch, in their order. `None` deletes a name.
-pub(super) fn changes(batch: &Batch) -> impl Iterator<Item = (SubscriptionName, Option<Standing>)> {
+pub(super) fn decode_changes(batch: &Batch) -> impl Iterator<Item = (SubscriptionName, Option<Standing>)> {
     let records = batch.records().map_while(Result::ok);
     records
         .filter(|record| record.key == Some(KEY))
@@ -45,40 +41,38 @@ pub(super) fn changes(batch: &Batch) -> impl Iterator<Item = (SubscriptionName, 
         .map(|(name, standing)| (name, (standing != DELETED).then_some(standing)))
 }
 
-impl NamedSubscriptions {
-    /// Appends the table as it is valid if a crash truncates the log at `tail`.
-    pub(crate) fn summarize(&self, tail: Offset, out: &mut Vec<u8>) {
-        for offset in [self.controls.start, self.controls.end] {
-            out.extend(offset.min(tail).0.to_le_bytes());
-        }
-        for (name, entry) in &self.entries {
-            let entry = entry.cut(tail);
-            put_name(out, name, entry.standing);
-            out.extend(entry.written_at.0.to_le_bytes());
-            out.push(entry.due.into());
-        }
+/// Appends the table as it is valid if a crash truncates the log at `tail`.
+pub(super) fn encode_snapshot(table: &NamedSubscriptions, tail: Offset, out: &mut Vec<u8>) {
+    for offset in [table.controls.start, table.controls.end] {
+        out.extend(offset.min(tail).0.to_le_bytes());
     }
+    for (name, entry) in &table.entries {
+        let entry = entry.cut(tail);
+        put_name(out, name, entry.standing);
+        out.extend(entry.written_at.0.to_le_bytes());
+        out.push(entry.due.into());
+    }
+}
 
-    /// Reads what [`Self::summarize`] wrote.
-    pub(crate) fn from_summary(mut bytes: &[u8]) -> Option<Self> {
-        let rest = &mut bytes;
-        let mut names = Self {
-            controls: Offset(take_u64(rest)?)..Offset(take_u64(rest)?),
-            ..Self::default()
+/// Reads what [`encode_snapshot`] wrote.
+pub(super) fn decode_snapshot(mut bytes: &[u8]) -> Option<NamedSubscriptions> {
+    let rest = &mut bytes;
+    let mut names = NamedSubscriptions {
+        controls: Offset(take_u64(rest)?)..Offset(take_u64(rest)?),
+        ..NamedSubscriptions::default()
+    };
+    while !rest.is_empty() {
+        let (name, standing) = take_name(rest)?;
+        let written_at = Offset(take_u64(rest)?);
+        let entry = Entry {
+            standing,
+            written_at,
+            fallback: written_at,
+            due: *rest.split_off_first()? != 0,
         };
-        while !rest.is_empty() {
-            let (name, standing) = take_name(rest)?;
-            let written_at = Offset(take_u64(rest)?);
-            let entry = Entry {
-                standing,
-                written_at,
-                fallback: written_at,
-                due: *rest.split_off_first()? != 0,
-            };
-            names.entries.insert(name, entry);
-        }
-        Some(names)
+        names.entries.insert(name, entry);
     }
+    Some(names)
 }
 
 fn put_name(out: &mut Vec<u8>, name: &SubscriptionName, Standing { claim, position }: Standing) {

@@ -8,7 +8,7 @@ use crate::named_subscriptions::{NameRefusal, NamedSubscriptions};
 impl Shard {
     /// The shard's named subscriptions.
     pub const fn names(&self) -> &NamedSubscriptions {
-        &self.names
+        &self.control.named_subscriptions
     }
 
     /// Records that the holder of a name has processed everything below `offset`. The next control batch stores that.
@@ -18,7 +18,26 @@ impl Shard {
         generation: Generation,
         offset: Offset,
     ) -> Result<(), NameRefusal> {
-        self.names.commit(name, generation, offset, self.tail())
+        let tail = self.tail();
+        self.control
+            .named_subscriptions
+            .commit(name, generation, offset, tail)
+    }
+
+    /// The control batch with all changes of control state that the log does not have yet; `None` if it has them all. The caller
+    /// appends it periodically, and before the shard gets another leader.
+    pub fn due_control_batch(&self, now: Nanos) -> Option<IncomingBatch> {
+        self.control.due(now)
+    }
+
+    /// The offset behind the last control batch. Once the log is synced up to there, no crash undoes a change that was appended.
+    pub fn control_written_to(&self) -> Offset {
+        self.control.written_to()
+    }
+
+    /// Bytes of memory that the control state takes.
+    pub fn control_bytes(&self) -> u64 {
+        self.control.bytes()
     }
 
     /// Whether a control batch may be appended now. One may exceed the ring's budget, so publishers cannot keep it out.
@@ -29,13 +48,13 @@ impl Shard {
     /// Appends and applies a control batch that was prepared from the current state, and returns it for the log.
     pub fn append_control(&mut self, batch: IncomingBatch, now: Nanos) -> Batch {
         let batch = self.append(batch, now);
-        self.names.apply(&batch, self.tail());
+        self.control.apply(&batch, self.tail());
         batch
     }
 
     /// Retention wants to remove the log below `offset`, so the next control batch repeats the control state that is stored there.
     /// Returns whether all control state is already synced at later offsets.
     pub fn prepare_removal_below(&mut self, offset: Offset) -> bool {
-        self.names.prepare_removal_below(offset, self.tail())
+        self.control.prepare_removal_below(offset, self.tail())
     }
 }

@@ -3,18 +3,13 @@
 
 use alloc::vec::Vec;
 
-use bytes::{Buf, BufMut};
 use felix_wire::{Batch, Nanos, Offset, Term};
 
 use super::Shard;
+use crate::control::ControlStates;
 use crate::history::History;
-use crate::named_subscriptions::NamedSubscriptions;
 use crate::producers::Producers;
-
-/// The tags of a summary's sections. Sections with other tags are skipped.
-pub(super) const PRODUCERS: u32 = 1;
-pub(super) const NAMES: u32 = 2;
-pub(super) const FORGOTTEN: u32 = 3;
+use crate::summary::{PRODUCERS, read_section, write_section};
 
 impl Shard {
     /// A snapshot of the producers and the control state, as of the synced batches.
@@ -24,8 +19,8 @@ impl Shard {
             self.producers
                 .write_summary(self.tail(), self.last_append_time, out)
         });
-        if self.names.written_to() > Offset::ZERO {
-            write_section(&mut out, NAMES, |out| self.names.summarize(self.tail(), out));
+        if self.control.written_to() > Offset::ZERO {
+            self.control.snapshot(self.tail(), &mut out);
         }
         out
     }
@@ -33,15 +28,13 @@ impl Shard {
     /// Replaces producers and control state by those of a [`Self::summary`]. Nothing else is kept, because a recovery may start
     /// over.
     pub fn restore_summary(&mut self, mut summary: &[u8]) {
-        (self.producers, self.names) = (
-            Producers::new(self.config.limits.max_producers),
-            NamedSubscriptions::default(),
-        );
+        self.producers = Producers::new(self.config.limits.max_producers);
+        self.control = ControlStates::default();
         while let Some((tag, section)) = read_section(&mut summary) {
             if tag == PRODUCERS {
                 self.producers.read_summary(section);
-            } else if tag == NAMES {
-                self.names = NamedSubscriptions::from_summary(section).unwrap_or_default();
+            } else {
+                self.control.restore(tag, section);
             }
         }
     }
@@ -50,7 +43,7 @@ impl Shard {
     pub fn replay_batch(&mut self, batch: &Batch) {
         let header = batch.header();
         if header.control {
-            self.names.apply(batch, batch.base_offset());
+            self.control.apply(batch, batch.base_offset());
         } else {
             self.producers.restore(
                 header.origin,
@@ -64,7 +57,7 @@ impl Shard {
     /// Batches of the log are missing. Any producer may have stored something there, so all are forgotten. Named subscriptions
     /// stay, because an older committed offset only causes records to be delivered again.
     pub fn replay_hole(&mut self) {
-        self.names.write_all_again();
+        self.control.mark_all_due();
         self.producers = Producers::new(self.config.limits.max_producers);
     }
 
@@ -76,20 +69,7 @@ impl Shard {
             self.config.term = self.config.term.max(Term(last_term.0.saturating_add(1)));
         }
         self.last_append_time = last_time;
-        self.names.cut(offset);
+        self.control.truncate(offset);
         self.history = History::new(offset, self.last_term);
     }
-}
-
-pub(super) fn write_section(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {
-    let mut section = Vec::new();
-    write(&mut section);
-    out.put_u32_le(tag);
-    out.put_u32_le(section.len() as u32);
-    out.put_slice(&section);
-}
-
-pub(super) fn read_section<'a>(bytes: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
-    let (tag, length) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u32_le().ok()?);
-    Some((tag, bytes.split_off(..length as usize)?))
 }

@@ -5,12 +5,12 @@ use alloc::vec::Vec;
 
 use felix_wire::{Batch, Nanos, Offset, Origin};
 
-use super::recovery::{FORGOTTEN, NAMES, PRODUCERS, read_section, write_section};
 use super::{Shard, ShardConfig};
+use crate::control::ControlStates;
 use crate::history::History;
 use crate::limits::Limits;
-use crate::named_subscriptions::NamedSubscriptions;
 use crate::producers::{Forgotten, Producers};
+use crate::summary::{FORGOTTEN, PRODUCERS, read_section, write_section};
 
 /// The part of a batch that [`ReplicatedState`] needs. It does not keep the records in memory.
 #[derive(Clone, Debug)]
@@ -50,26 +50,23 @@ impl StateUpdate {
 #[derive(Clone, Debug)]
 pub struct ReplicatedState {
     producers: Producers,
-    names: NamedSubscriptions,
+    control: ControlStates,
 }
 
 impl ReplicatedState {
     /// Reads what [`Self::summarize`] wrote. An empty summary is that of an empty log.
     pub fn from_summary(mut summary: &[u8], limits: Limits) -> Self {
-        let (mut producers, mut names) = (
-            Producers::new(limits.max_producers),
-            NamedSubscriptions::default(),
-        );
+        let mut producers = Producers::new(limits.max_producers);
+        let mut control = ControlStates::default();
         producers.forgotten = Some(Forgotten::default());
         while let Some((tag, section)) = read_section(&mut summary) {
             match tag {
                 FORGOTTEN => producers.forgotten = Some(Forgotten::from_bytes(section)),
                 PRODUCERS => producers.read_summary(section),
-                NAMES => names = NamedSubscriptions::from_summary(section).unwrap_or_default(),
-                _ => {}
+                _ => control.restore(tag, section),
             }
         }
-        Self { producers, names }
+        Self { producers, control }
     }
 
     /// Appends the sections of a state file.
@@ -81,7 +78,7 @@ impl ReplicatedState {
         write_section(out, PRODUCERS, |out| {
             self.producers.write_summary(all, Nanos(0), out)
         });
-        write_section(out, NAMES, |out| self.names.summarize(all, out));
+        self.control.snapshot(all, out);
     }
 
     /// Applies the next committed batch.
@@ -99,7 +96,7 @@ impl ReplicatedState {
                 self.forget_producers(Nanos(u64::MAX), u64::MAX);
                 self.producers.forgotten = Some(Forgotten::anybody());
             }
-            StateUpdate::Control(batch) => self.names.apply(batch, batch.base_offset()),
+            StateUpdate::Control(batch) => self.control.apply(batch, batch.base_offset()),
         }
     }
 
@@ -110,7 +107,7 @@ impl ReplicatedState {
 
     /// Bytes of memory that the state takes.
     pub fn bytes(&self) -> u64 {
-        self.producers.absent_bytes() + self.names.bytes()
+        self.producers.absent_bytes() + self.control.bytes()
     }
 
     /// The shard of a new leader. Its log ends at `end`, with a batch of its own term and this time, and all of it has been
@@ -120,7 +117,7 @@ impl ReplicatedState {
             history: History::new(end, config.term),
             last_append_time: time,
             producers: self.producers.clone(),
-            names: self.names.clone(),
+            control: self.control.clone(),
             ..Shard::new(config)
         }
     }

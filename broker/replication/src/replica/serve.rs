@@ -92,7 +92,7 @@ impl Replica {
             return group.hands_over();
         }
         group.begin_hand_over(to);
-        if let Some(positions) = self.core.names().prepare_positions(self.local.now) {
+        if let Some(positions) = self.core.due_control_batch(self.local.now) {
             self.propose_control(positions, self.local.now, out);
         }
         true

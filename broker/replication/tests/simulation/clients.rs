@@ -29,7 +29,7 @@ pub(crate) fn subscribe(replica: &Replica, term: Term, shard: &mut Shard) {
             position >= shard.position.1,
             "the stored position of a name has gone back"
         );
-        if core.names().written_to() <= core.tail() && core.names().prepare_positions(Nanos(1)).is_none() {
+        if core.control_written_to() <= core.tail() && core.due_control_batch(Nanos(1)).is_none() {
             shard.position = (term, position);
         }
     }
@@ -41,7 +41,7 @@ pub(crate) fn use_name(replica: &mut Replica, out: &mut Output) {
     let batch = if let Some(claim) = core.names().claim(&name()) {
         core.commit_offset(&name(), claim.generation, core.tail())
             .unwrap();
-        core.names().prepare_positions(Nanos(1))
+        core.due_control_batch(Nanos(1))
     } else {
         core.names()
             .prepare_takeover(&name(), core.end(), Offset::ZERO, Nanos(1))

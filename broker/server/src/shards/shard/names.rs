@@ -127,7 +127,7 @@ impl ShardHandle {
 
     /// Gives the log the positions that it needs. Returns false if it has to make room first.
     pub(crate) fn try_write_positions(&self, now: Nanos) -> Result<bool, NamesError> {
-        self.try_append(|core| Ok(core.names().prepare_positions(now)), now)
+        self.try_append(|core| Ok(core.due_control_batch(now)), now)
     }
 
     /// Gives the log the positions that it needs, as soon as it has room.
@@ -151,7 +151,7 @@ impl ShardHandle {
 
     /// Tells the memory account what the names take now.
     pub(super) fn count_names(&self, state: &mut State) {
-        let bytes = state.core.names().bytes();
+        let bytes = state.core.control_bytes();
         self.memory
             .change_names(std::mem::replace(&mut state.counted_names, bytes), bytes);
     }
@@ -174,7 +174,7 @@ impl ShardHandle {
     ) -> Result<(), NamesError> {
         self.until(|| self.try_append(&mut prepare, now)).await?;
         self.holders.notify_waiters();
-        let end = self.lock().core.names().written_to();
+        let end = self.lock().core.control_written_to();
         // A failed log is cut at its tail, which would look as if the change were safe.
         self.until(|| self.check_log().map(|()| self.lock().core.tail() >= end))
             .await

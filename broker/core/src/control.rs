@@ -1,0 +1,129 @@
+//! State that a shard stores in control batches of its own log, and the one interface through which the shard drives it.
+//!
+//! A control batch holds records that the broker writes itself; subscribers never see them. Because it is an ordinary log entry, the
+//! state in it is synced, replicated, recovered and moved together with the shard's records.
+//!
+//! To add a kind of state, implement [`ControlState`] and add a field to [`ControlStates`]. Recovery, summaries, truncation,
+//! retention, leader transfer and the memory account then cover it, with no change in the log, replication or the server.
+
+use alloc::vec::Vec;
+
+use felix_wire::{Batch, IncomingBatch, Nanos, Offset};
+
+use crate::named_subscriptions::NamedSubscriptions;
+use crate::summary::write_section;
+
+/// One kind of state that lives in control batches. `tail` is always the offset below which the log is synced.
+pub(crate) trait ControlState {
+    /// The key of its control records.
+    fn key(&self) -> &'static [u8];
+
+    /// The tag of its section in a summary. [`crate::summary`] lists the tags.
+    fn section(&self) -> u32;
+
+    /// Applies a control batch that was appended or recovered. It gets every control batch, also those without a record of its key.
+    fn apply(&mut self, batch: &Batch, tail: Offset);
+
+    /// The value of a control record with the changes that the log does not have yet. It is empty if there are none.
+    fn due(&self) -> Vec<u8>;
+
+    /// Appends the state that is valid if a crash truncates the log at `tail`.
+    fn snapshot(&self, tail: Offset, out: &mut Vec<u8>);
+
+    /// Replaces the state by what [`Self::snapshot`] wrote, or by the empty state if the bytes cannot be decoded.
+    fn restore(&mut self, snapshot: &[u8]);
+
+    /// The log was truncated at `end`. What was written from there on becomes due again.
+    fn truncate(&mut self, end: Offset);
+
+    /// Retention wants to remove the log below `offset`, so what was last written there becomes due. Returns whether recovery can
+    /// already do without that part of the log.
+    fn prepare_removal_below(&mut self, offset: Offset, tail: Offset) -> bool;
+
+    /// Makes the whole state due, because batches of the log are missing.
+    fn mark_all_due(&mut self);
+
+    /// Bytes of memory that the state takes.
+    fn bytes(&self) -> u64;
+
+    /// The offset behind the last control batch that it has applied; 0 if there was none.
+    fn written_to(&self) -> Offset;
+}
+
+/// Every kind of control state of one shard. Its methods call the [`ControlState`] method of the same name on each.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ControlStates {
+    pub(crate) named_subscriptions: NamedSubscriptions,
+}
+
+impl ControlStates {
+    fn all(&self) -> [&dyn ControlState; 1] {
+        let Self { named_subscriptions } = self;
+        [named_subscriptions]
+    }
+
+    fn all_mut(&mut self) -> [&mut dyn ControlState; 1] {
+        let Self { named_subscriptions } = self;
+        [named_subscriptions]
+    }
+
+    pub(crate) fn apply(&mut self, batch: &Batch, tail: Offset) {
+        for state in self.all_mut() {
+            state.apply(batch, tail);
+        }
+    }
+
+    /// A control batch with one record for each state that has changes due; `None` if none has.
+    pub(crate) fn due(&self, now: Nanos) -> Option<IncomingBatch> {
+        let values = self.all().map(|state| (state.key(), state.due()));
+        let mut due = values.iter().filter(|(_, value)| !value.is_empty()).peekable();
+        // An idle shard allocates nothing.
+        due.peek()?;
+        IncomingBatch::control_records(now, due.map(|(key, value)| (*key, &value[..])))
+    }
+
+    /// Appends one section of a summary for each state.
+    pub(crate) fn snapshot(&self, tail: Offset, out: &mut Vec<u8>) {
+        for state in self.all() {
+            write_section(out, state.section(), |out| state.snapshot(tail, out));
+        }
+    }
+
+    /// Restores the state whose section has this tag. An unknown tag is skipped.
+    pub(crate) fn restore(&mut self, tag: u32, section: &[u8]) {
+        if let Some(state) = self.all_mut().into_iter().find(|state| state.section() == tag) {
+            state.restore(section);
+        }
+    }
+
+    pub(crate) fn truncate(&mut self, end: Offset) {
+        for state in self.all_mut() {
+            state.truncate(end);
+        }
+    }
+
+    pub(crate) fn prepare_removal_below(&mut self, offset: Offset, tail: Offset) -> bool {
+        // Every state is told, also after the first one has said no.
+        let ready = self
+            .all_mut()
+            .map(|state| state.prepare_removal_below(offset, tail));
+        !ready.contains(&false)
+    }
+
+    pub(crate) fn mark_all_due(&mut self) {
+        for state in self.all_mut() {
+            state.mark_all_due();
+        }
+    }
+
+    /// This is read for every stored batch, so it makes no dynamic call.
+    pub(crate) fn bytes(&self) -> u64 {
+        let Self { named_subscriptions } = self;
+        named_subscriptions.bytes()
+    }
+
+    pub(crate) fn written_to(&self) -> Offset {
+        let ends = self.all().map(ControlState::written_to);
+        ends.into_iter().fold(Offset::ZERO, Offset::max)
+    }
+}

@@ -1,0 +1,25 @@
+//! The framing of a summary: the snapshot of a shard's producers and control state that its log keeps in the state file.
+//!
+//! A summary is a list of sections, each with a tag and a length. Readers skip unknown tags. `docs/src/log.md` has the bytes.
+
+use alloc::vec::Vec;
+
+use bytes::{Buf, BufMut};
+
+// The tags of the sections. `felix-replication` uses tag 4.
+pub(crate) const PRODUCERS: u32 = 1;
+pub(crate) const NAMED_SUBSCRIPTIONS: u32 = 2;
+pub(crate) const FORGOTTEN: u32 = 3;
+
+pub(crate) fn write_section(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {
+    let mut section = Vec::new();
+    write(&mut section);
+    out.put_u32_le(tag);
+    out.put_u32_le(section.len() as u32);
+    out.put_slice(&section);
+}
+
+pub(crate) fn read_section<'a>(bytes: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
+    let (tag, length) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u32_le().ok()?);
+    Some((tag, bytes.split_off(..length as usize)?))
+}
