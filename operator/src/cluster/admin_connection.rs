@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::{ResourceExt, api::ListParams};
 
-use super::{dereference::secret_text, kept_streams::Held, membership::Views, restart::is_ready};
+use super::{kept_streams::Held, membership::Views, observed::secret_text, restart::is_ready};
 use crate::{
     broker_api::{BrokerApi, BrokerStorage, Endpoint, Mode},
     brokers::ClusterView,

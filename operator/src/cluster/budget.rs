@@ -3,7 +3,7 @@
 use felix_crds::{ConditionStatus, Finding};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
-use super::{build, dereference::Observed, disruption::Evictions, validate::ValidatedCluster};
+use super::{build, disruption::Evictions, observed::Observed, validate::ValidatedCluster};
 use crate::{
     k8s::{
         api_error::{is_denied, message},

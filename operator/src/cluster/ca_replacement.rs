@@ -11,8 +11,8 @@ use time::OffsetDateTime;
 use super::{
     admin_connection::{credentials, endpoint},
     build::has_peers,
-    dereference::{BrokerTrust, Observed},
     material::{Authority, Step, requested},
+    observed::{BrokerTrust, Observed},
     restart,
 };
 use crate::{

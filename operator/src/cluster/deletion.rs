@@ -17,7 +17,7 @@ use kube::{
 };
 
 use super::{
-    dereference::{Observed, Workload},
+    observed::{Observed, Workload},
     restart,
     validate::identify_to_delete,
 };

@@ -7,8 +7,8 @@ use kube::ResourceExt;
 
 use super::{
     build::has_peers,
-    dereference::Workload,
     membership::Views,
+    observed::Workload,
     restart::{self, RestartStep, is_leaving, is_ready},
     validate::ValidatedCluster,
 };

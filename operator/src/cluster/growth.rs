@@ -13,8 +13,8 @@ use kube::{
 use serde_json::json;
 
 use super::{
-    dereference::Workload,
-    facts::{Class, class},
+    diagnostics::{Class, class},
+    observed::Workload,
     status::STORAGE_BOUND,
     storage::is_bound,
     validate::ValidatedCluster,

@@ -16,7 +16,7 @@ use self::{
     certificate::{Parsed, issue, new_ca},
 };
 use super::{
-    dereference::{Observed, secret_text},
+    observed::{Observed, secret_text},
     validate::ValidatedCluster,
 };
 

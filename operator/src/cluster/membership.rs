@@ -15,7 +15,7 @@ pub(crate) use self::{
 use super::{
     admin_connection::{Credentials, credentials, endpoint},
     build::has_peers,
-    dereference::Observed,
+    observed::Observed,
     restart::{is_leaving, is_ready},
     validate::ValidatedCluster,
 };

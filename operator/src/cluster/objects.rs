@@ -13,8 +13,9 @@ use time::OffsetDateTime;
 
 use super::{
     build::{self, Objects},
-    dereference::Observed,
-    material, restart,
+    material,
+    observed::Observed,
+    restart,
     storage::{self, ClaimTemplate, Correction, FOREIGN_CLAIM},
     template,
     validate::ValidatedCluster,

@@ -11,10 +11,9 @@ use super::{
     authentication::{self, Limits},
     budget, ca_replacement,
     deletion::{self, Farewell},
-    dereference::{Observed, Workload, dereference, workload},
-    disruption, facts, growth, kept_streams, membership,
+    diagnostics, disruption, external, growth, kept_streams, membership,
     objects::{self, Applied},
-    outside,
+    observed::{Observed, Workload, dereference, workload},
     restart::RestartStep,
     status::{self, Outcome},
     storage::FOREIGN_CLAIM,
@@ -189,7 +188,7 @@ async fn look_again(
         admin_connection::ask_brokers(context, &cluster.names, &workload.pods, &observed.cluster, &views)
             .await?;
     // A Service that cannot be deleted is still there.
-    let exposed = failures.record(outside::remove_unwanted(context, observed, cluster).await)?;
+    let exposed = failures.record(external::remove_unwanted(context, observed, cluster).await)?;
     let limits = Limits {
         paused,
         exposed: exposed.unwrap_or(true),
@@ -210,8 +209,8 @@ async fn look_again(
     let refusals = failures.record(grow(context, observed, cluster, applied, &mut workload).await)?;
     let restart = failures.record(restart_pod(context, observed, applied, step).await)?;
     let broker = answers.reached.as_ref().map(|broker| &broker.api);
-    let outside = outside::keep(context, observed, cluster, broker.zip(authentication.as_ref())).await?;
-    let said = failures.record(facts::gather(context, cluster, &workload).await)?;
+    let outside = external::keep(context, observed, cluster, broker.zip(authentication.as_ref())).await?;
+    let said = failures.record(diagnostics::gather(context, cluster, &workload).await)?;
     Ok(Outcome {
         workload,
         obstacle: None,
@@ -343,7 +342,7 @@ fn next_look(status: &FelixClusterStatus, resync: Duration) -> Duration {
     match (is(status::READY), is(status::UDP_BUFFERS_GRANTED)) {
         (_, _) if stopped => resync,
         (_, _)
-            if [status::AUTHENTICATION_APPLIED, outside::EXTERNAL_READY]
+            if [status::AUTHENTICATION_APPLIED, external::EXTERNAL_READY]
                 .map(is)
                 .contains(&ConditionStatus::False) =>
         {

@@ -7,7 +7,7 @@
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
 use kube::ResourceExt;
 
-use super::{dereference::Workload, template::is_made_from_template};
+use super::{observed::Workload, template::is_made_from_template};
 
 /// The label with a pod's revision, which the StatefulSet controller sets.
 const REVISION_LABEL: &str = "controller-revision-hash";

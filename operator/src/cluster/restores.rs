@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use k8s_openapi::api::core::v1::{EnvVar, PodTemplateSpec};
 use kube::ResourceExt;
 
-use super::dereference::Observed;
+use super::observed::Observed;
 use crate::k8s::names::RESTORES;
 
 const VARIABLE: &str = "FELIX_RESTORES";

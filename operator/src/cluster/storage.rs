@@ -14,8 +14,8 @@ use k8s_openapi::api::{
 use kube::ResourceExt;
 
 use super::{
-    dereference::{Observed, Workload},
     growth::is_leaving,
+    observed::{Observed, Workload},
     restart::is_ready,
     template::is_reproducible,
     validate::{StorageRequest, ValidatedCluster},

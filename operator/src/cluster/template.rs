@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::{
     build::{has_peers, pod_template},
-    dereference::Observed,
+    observed::Observed,
     validate::ValidatedCluster,
 };
 use crate::k8s::{

@@ -5,7 +5,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use serde_json::{Value, json};
 
 use super::{
-    dereference::{Observed, Workload},
+    observed::{Observed, Workload},
     template,
     validate::{Defaults, ValidatedCluster, validate},
 };

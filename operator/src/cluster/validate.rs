@@ -9,7 +9,7 @@ use felix_crds::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt};
 
-use super::{build, dereference::Observed, disruption::Evictions, outside::reported_names, template};
+use super::{build, disruption::Evictions, external::reported_names, observed::Observed, template};
 use crate::{
     brokers::SMALLEST_CLUSTER,
     k8s::names::{CLUSTER_ID_LABEL, ClusterNames, MIN_REPLICAS, RESTARTED_AT},

@@ -17,7 +17,7 @@ use super::{
     key_pair,
 };
 use crate::{
-    cluster::dereference::{BrokerTrust, Observed, secret_text},
+    cluster::observed::{BrokerTrust, Observed, secret_text},
     k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
 };
 

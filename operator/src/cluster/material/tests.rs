@@ -19,7 +19,7 @@ use time::{Duration, OffsetDateTime};
 
 use super::{Made, Material, SERVER_LIFE, keep, make};
 use crate::cluster::{
-    dereference::{Observed, secret_text},
+    observed::{Observed, secret_text},
     test_support::{defaults, observed},
     validate::{ValidatedCluster, validate},
 };

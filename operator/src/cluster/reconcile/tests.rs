@@ -3,11 +3,11 @@
 mod authentication;
 mod ca;
 mod claims;
+mod external;
 mod growth;
 mod health;
 mod maintenance;
 mod membership;
-mod outside;
 mod races;
 mod refusals;
 mod restarts;

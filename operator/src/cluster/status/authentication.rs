@@ -7,7 +7,7 @@ use crate::{
     broker_api::Mode,
     cluster::{
         authentication::{Applied, MAX_CA_BYTES, Trouble},
-        dereference::Observed,
+        observed::Observed,
         validate::ValidatedCluster,
     },
     k8s::names::{ADMIN_PORT, ClusterNames},

@@ -10,7 +10,7 @@ use kube::ResourceExt;
 use super::{Outcome, PROGRESSING, READY, STOPPED, membership::GRAVE, shards, workload};
 use crate::{
     cluster::{
-        dereference::{Observed, Workload},
+        observed::{Observed, Workload},
         restart::{self, RestartStep, is_leaving, is_ready},
         validate::ValidatedCluster,
     },

@@ -8,8 +8,8 @@ use crate::{
     brokers::{ClusterView, MemberState},
     cluster::{
         build::{PEER_FLAG, has_peers},
-        dereference::Observed,
         membership::{Change, Views},
+        observed::Observed,
         validate::ValidatedCluster,
     },
     k8s::names::{ADMIN_PORT, PEER_PORT},

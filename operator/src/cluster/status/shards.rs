@@ -7,9 +7,9 @@ use kube::ResourceExt;
 
 use super::{Outcome, PROGRESSING, READY};
 use crate::cluster::{
-    dereference::Observed,
     disruption::Evictions,
     membership::{Change, next_to_leave},
+    observed::Observed,
     validate::ValidatedCluster,
 };
 

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::{Explanations, Obstacle, Outcome, Outside, refused, status};
 use crate::cluster::{
     admin_connection::Answers,
-    dereference::Workload,
     growth::Refusal,
+    observed::Workload,
     restart::RestartStep,
     test_support::{defaults, observed, stateful_set},
     validate::validate,

@@ -4,8 +4,8 @@ use super::*;
 use crate::{
     cluster::{
         ca_replacement::finding,
-        dereference::BrokerTrust,
         material::certificate::{Parsed, split},
+        observed::BrokerTrust,
     },
     k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
 };

@@ -8,8 +8,8 @@ use k8s_openapi::api::{
 use kube::{Api, ResourceExt, api::ListParams};
 
 use super::{
-    dereference::Workload,
     growth::{Size, size},
+    observed::Workload,
     status::Explanations,
     storage::is_bound,
     validate::ValidatedCluster,
