@@ -2,14 +2,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use felix_crds::{BrokerStatus, FelixCluster};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::{ResourceExt, api::ListParams};
 
-use super::{kept_streams::Held, membership::Views, observed::secret_text, restart::is_ready};
+use super::{observed::secret_text, restart::is_ready};
 use crate::{
-    broker_api::{BrokerApi, BrokerStorage, Endpoint, Mode},
+    broker_api::{BrokerApi, Endpoint},
     brokers::ClusterView,
     k8s::names::{ClusterNames, selector_text},
     runtime::{context::Context, retry::ReconcileError},
@@ -82,118 +81,6 @@ async fn best_of(brokers: &[BrokerApi]) -> Option<&BrokerApi> {
     }
     // Always the same one, because the status of each stream may quote it.
     brokers.get(answering.into_iter().min().unwrap_or_default())
-}
-
-/// What the ready brokers say of themselves.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Answers {
-    /// Of one that is ready and does not answer, what it said before stays.
-    pub(crate) brokers: Vec<BrokerStatus>,
-    /// The state of the logs, from each broker that has answered and has any.
-    pub(crate) storage: Vec<BrokerStorage>,
-    /// Why one does not answer.
-    pub(crate) failure: Option<String>,
-    /// All streams, where they could be listed.
-    pub(crate) streams: Option<Held>,
-    /// A broker that has answered, if possible on the side of the majority.
-    pub(crate) reached: Option<Reached>,
-}
-
-/// A broker that has just answered.
-#[derive(Clone, Debug)]
-pub(crate) struct Reached {
-    /// Its admin API.
-    pub(crate) api: BrokerApi,
-    /// What it asks of clients, unless it is too old to know tokens.
-    pub(crate) mode: Option<Mode>,
-}
-
-/// A new spec may take a right away, which must not wait because of an earlier silence.
-pub(crate) fn end_silences_for_new_spec(context: &Context, cluster: &FelixCluster, pods: &[Pod]) {
-    let told = cluster
-        .status
-        .as_ref()
-        .and_then(|status| status.observed_generation);
-    if told != cluster.metadata.generation {
-        for pod in pods {
-            context.silences.heed(&pod.uid().unwrap_or_default(), None);
-        }
-    }
-}
-
-/// Asks the ready brokers about themselves.
-pub(crate) async fn ask_brokers(
-    context: &Context,
-    names: &ClusterNames,
-    pods: &[Pod],
-    cluster: &FelixCluster,
-    views: &Views,
-) -> Result<Answers, kube::Error> {
-    let Some(credentials) = credentials(context, names).await? else {
-        return Ok(Answers::default());
-    };
-    let said_before = |pod: &str| {
-        cluster
-            .status
-            .as_ref()
-            .and_then(|status| status.brokers.iter().find(|broker| broker.pod == pod))
-            .cloned()
-    };
-    let mut answers = Answers::default();
-    for pod in pods.iter().filter(|pod| is_ready(pod)) {
-        let name = pod.name_any();
-        match ask(context, pod, names, &credentials).await {
-            Some(Ok((broker, storage, reached))) => {
-                answers.storage.extend(storage);
-                answers.brokers.push(broker);
-                if answers.reached.is_none() || views.of_majority().is_some_and(|(pod, _)| *pod == name) {
-                    answers.reached = Some(reached);
-                }
-            }
-            Some(Err(error)) => {
-                answers.failure = Some(error);
-                answers.brokers.extend(said_before(&name));
-            }
-            None => answers.brokers.extend(said_before(&name)),
-        }
-    }
-    if let Some(reached) = &answers.reached {
-        answers.streams = reached.api.streams().await.ok();
-    }
-    Ok(answers)
-}
-
-/// `None`: the pod has no address yet.
-async fn ask(
-    context: &Context,
-    pod: &Pod,
-    names: &ClusterNames,
-    credentials: &Credentials,
-) -> Option<Result<(BrokerStatus, Option<BrokerStorage>, Reached), String>> {
-    let endpoint = endpoint(pod, context.admin_port, names, credentials)?;
-    let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
-    if let Some(error) = context.silences.of(&uid) {
-        return Some(Err(error));
-    }
-    let answer = match BrokerApi::new(endpoint) {
-        Ok(api) => api.broker().await.map(|info| (info, api)),
-        Err(error) => Err(error),
-    };
-    context.silences.heed(&uid, answer.as_ref().err());
-    let status = answer.map(|(info, api)| {
-        let status = BrokerStatus {
-            id: info.broker_id,
-            pod: name.clone(),
-            version: info.version,
-            udp_buffers: info.udp_buffers,
-        };
-        let mode = info.authentication;
-        (status, info.storage, Reached { api, mode })
-    });
-    Some(status.map_err(|error| {
-        tracing::warn!(pod = name, %error, "a broker does not answer");
-        error.to_string()
-    }))
 }
 
 /// By the pod's address: it needs no DNS and no proxy, and the certificate is checked against the pod's name.

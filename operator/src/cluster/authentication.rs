@@ -13,7 +13,7 @@ use rustls::{
 };
 
 use self::document::{Body, Document, Sources};
-use super::{admin_connection::Reached, validate::ValidatedCluster};
+use super::{reports::Reached, validated::ValidatedCluster};
 use crate::{
     broker_api::{BrokerApi, Mode},
     brokers::StreamsAnswer,

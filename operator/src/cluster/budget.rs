@@ -3,7 +3,11 @@
 use felix_crds::{ConditionStatus, Finding};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
-use super::{build, disruption::Evictions, observed::Observed, validate::ValidatedCluster};
+use super::{
+    build,
+    observed::Observed,
+    validated::{Evictions, ValidatedCluster},
+};
 use crate::{
     k8s::{
         api_error::{is_denied, message},

@@ -1,23 +1,27 @@
 //! Reads that only explain a trouble: what Kubernetes says about claims without a volume or with one that
 //! grows, and about pods that do not come.
 
-use k8s_openapi::api::{
-    core::v1::{Event, PersistentVolumeClaim},
-    storage::v1::StorageClass,
-};
-use kube::{Api, ResourceExt, api::ListParams};
+use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim};
+use kube::{ResourceExt, api::ListParams};
 
 use super::{
-    growth::{Size, size},
+    growth::{Class, Size, class, size},
     observed::Workload,
-    status::Explanations,
     storage::is_bound,
-    validate::ValidatedCluster,
+    validated::ValidatedCluster,
 };
-use crate::{
-    k8s::api_error::{is_forbidden, is_not_found},
-    runtime::context::Context,
-};
+use crate::{k8s::api_error::is_forbidden, runtime::context::Context};
+
+/// What Kubernetes says about claims without a volume and pods that do not come.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Explanations {
+    /// The class of an unbound claim that does not exist.
+    pub(crate) unknown_class: Option<String>,
+    /// What Kubernetes last said about a claim that is not bound, or grows.
+    pub(crate) claim_event: Option<String>,
+    /// Why the StatefulSet could not make a pod, in Kubernetes' words.
+    pub(crate) pod_refused: Option<String>,
+}
 
 /// Reads nothing while all claims are bound and as large as they should be, and all pods exist.
 pub(crate) async fn gather(
@@ -58,26 +62,6 @@ pub(crate) async fn gather(
         said.pod_refused = last_event(context, namespace, &about).await?;
     }
     Ok(said)
-}
-
-/// What can be known of a storage class.
-pub(crate) enum Class {
-    /// It is there.
-    Found(Box<StorageClass>),
-    /// It does not exist.
-    Missing,
-    /// Storage classes belong to no namespace: an operator that looks after some namespaces only may not read them.
-    Hidden,
-}
-
-/// Reads a storage class.
-pub(crate) async fn class(context: &Context, name: &str) -> Result<Class, kube::Error> {
-    match Api::<StorageClass>::all(context.client.clone()).get(name).await {
-        Ok(class) => Ok(Class::Found(Box::new(class))),
-        Err(error) if is_not_found(&error) => Ok(Class::Missing),
-        Err(error) if is_forbidden(&error) => Ok(Class::Hidden),
-        Err(error) => Err(error),
-    }
 }
 
 async fn unknown_class(

@@ -10,19 +10,8 @@ use super::{
     membership::Views,
     observed::Workload,
     restart::{self, RestartStep, is_leaving, is_ready},
-    validate::ValidatedCluster,
+    validated::{Evictions, ValidatedCluster},
 };
-
-/// What the disruption budget allows.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Evictions {
-    /// One broker may be away.
-    OneAtATime,
-    /// No broker that is ready may be evicted.
-    Forbidden,
-    /// One broker may be away, and that is reserved for this pod. Restarts use it where a policy does not allow `Forbidden`.
-    Only(String),
-}
 
 /// The next step for the pods, as far as the cluster can bear it.
 pub(super) fn restart(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> RestartStep {

@@ -5,7 +5,7 @@ use felix_crds::{ExternalKind, ExternalSpec, Finding};
 use k8s_openapi::api::core::v1::Service;
 use kube::{Api, ResourceExt, api::PropagationPolicy};
 
-use super::{authentication::Applied, build, observed::Observed, validate::ValidatedCluster};
+use super::{authentication::Applied, build, observed::Observed, validated::ValidatedCluster};
 use crate::{
     broker_api::{BrokerApi, Endpoint, Mode},
     k8s::{

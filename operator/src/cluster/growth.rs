@@ -5,7 +5,7 @@
 //! StorageClass and, where the operator may not read that, by the API server's answer.
 
 use felix_crds::{ByteQuantity, Condition};
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass};
 use kube::{
     Api, ResourceExt,
     api::{Patch, PatchParams},
@@ -13,15 +13,13 @@ use kube::{
 use serde_json::json;
 
 use super::{
-    diagnostics::{Class, class},
     observed::Workload,
-    status::STORAGE_BOUND,
-    storage::is_bound,
-    validate::ValidatedCluster,
+    storage::{STORAGE_BOUND, is_bound, is_leaving},
+    validated::ValidatedCluster,
 };
 use crate::{
     k8s::{
-        api_error::{is_forbidden, is_invalid, message},
+        api_error::{is_forbidden, is_invalid, is_not_found, message},
         names::FIELD_MANAGER,
     },
     runtime::context::Context,
@@ -103,11 +101,6 @@ fn bytes(quantity: &str) -> Option<i64> {
     ByteQuantity::new(quantity).bytes().ok()
 }
 
-/// Whether a claim is being deleted: it goes with its pod.
-pub(crate) fn is_leaving(claim: &PersistentVolumeClaim) -> bool {
-    claim.metadata.deletion_timestamp.is_some()
-}
-
 /// Asks for what is missing in the claims of `workload`, which are as the API server has them afterwards. What
 /// the API server refused before is not asked again before the spec has changed.
 pub(crate) async fn grow(
@@ -184,6 +177,26 @@ async fn ask(
              only a changed spec is tried again"
         ))),
         Class::Hidden => try_to_ask(context, claim, size).await,
+    }
+}
+
+/// What can be known of a storage class.
+pub(crate) enum Class {
+    /// It is there.
+    Found(Box<StorageClass>),
+    /// It does not exist.
+    Missing,
+    /// Storage classes belong to no namespace: an operator that looks after some namespaces only may not read them.
+    Hidden,
+}
+
+/// Reads a storage class.
+pub(crate) async fn class(context: &Context, name: &str) -> Result<Class, kube::Error> {
+    match Api::<StorageClass>::all(context.client.clone()).get(name).await {
+        Ok(class) => Ok(Class::Found(Box::new(class))),
+        Err(error) if is_not_found(&error) => Ok(Class::Missing),
+        Err(error) if is_forbidden(&error) => Ok(Class::Hidden),
+        Err(error) => Err(error),
     }
 }
 

@@ -17,7 +17,7 @@ use self::{
 };
 use super::{
     observed::{Observed, secret_text},
-    validate::ValidatedCluster,
+    validated::ValidatedCluster,
 };
 
 /// How long a CA is valid. It is replaced after two thirds of that.

@@ -17,7 +17,7 @@ use super::{
     build::has_peers,
     observed::Observed,
     restart::{is_leaving, is_ready},
-    validate::ValidatedCluster,
+    validated::ValidatedCluster,
 };
 use crate::{
     broker_api::{BrokerApi, BrokerApiError},

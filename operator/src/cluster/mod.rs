@@ -16,6 +16,7 @@ mod membership;
 mod objects;
 mod observed;
 mod reconcile;
+mod reports;
 mod restart;
 mod restores;
 mod status;
@@ -25,6 +26,7 @@ mod template;
 mod test_support;
 mod udp_buffers;
 mod validate;
+mod validated;
 
 use std::sync::Arc;
 

@@ -12,13 +12,13 @@ use kube::{Api, api::PropagationPolicy};
 use time::OffsetDateTime;
 
 use super::{
-    build::{self, Objects},
+    build::{self, ClaimTemplate, Objects},
     material,
     observed::Observed,
     restart,
-    storage::{self, ClaimTemplate, Correction, FOREIGN_CLAIM},
+    storage::{self, Correction, FOREIGN_CLAIM},
     template,
-    validate::ValidatedCluster,
+    validated::ValidatedCluster,
 };
 use crate::{
     k8s::apply::{Desired, apply, apply_if_unchanged, delete_same, delete_unchanged},

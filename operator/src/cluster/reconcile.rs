@@ -7,17 +7,18 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt, api::PropagationPolicy, runtime::controller::Action};
 
 use super::{
-    admin_connection,
     authentication::{self, Limits},
     budget, ca_replacement,
     deletion::{self, Farewell},
     diagnostics, disruption, external, growth, kept_streams, membership,
     objects::{self, Applied},
     observed::{Observed, Workload, dereference, workload},
+    reports,
     restart::RestartStep,
     status::{self, Outcome},
     storage::FOREIGN_CLAIM,
-    validate::{Defaults, InvalidCluster, ValidatedCluster, validate},
+    validate::{Defaults, InvalidCluster, validate},
+    validated::ValidatedCluster,
 };
 use crate::{
     broker_api::Mode,
@@ -175,7 +176,7 @@ async fn look_again(
 ) -> Result<Outcome, ReconcileError> {
     let paused = observed.cluster.spec.paused;
     let mut workload = workload(context, &cluster.names).await?;
-    admin_connection::end_silences_for_new_spec(context, &observed.cluster, &workload.pods);
+    reports::end_silences_for_new_spec(context, &observed.cluster, &workload.pods);
     let views = membership::keep(
         context,
         observed,
@@ -185,8 +186,7 @@ async fn look_again(
     )
     .await?;
     let answers =
-        admin_connection::ask_brokers(context, &cluster.names, &workload.pods, &observed.cluster, &views)
-            .await?;
+        reports::ask_brokers(context, &cluster.names, &workload.pods, &observed.cluster, &views).await?;
     // A Service that cannot be deleted is still there.
     let exposed = failures.record(external::remove_unwanted(context, observed, cluster).await)?;
     let limits = Limits {

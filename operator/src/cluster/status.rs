@@ -19,17 +19,18 @@ pub(crate) use self::{
 };
 use self::{health::Health, storage::storage_bound, workload::diagnose};
 use super::{
-    admin_connection::Answers,
     authentication::Applied,
+    build::Change,
     ca_replacement,
-    disruption::Evictions,
+    diagnostics::Explanations,
     external::Outside,
     growth::Refusal,
     membership::Views,
     observed::{Observed, Workload},
+    reports::Answers,
     restart::{self, RestartStep},
-    template::{self, Change},
-    validate::ValidatedCluster,
+    template,
+    validated::{Evictions, ValidatedCluster},
 };
 use crate::{
     brokers::log_conditions::point_out,
@@ -41,8 +42,6 @@ use crate::{
 pub(crate) const READY: &str = "Ready";
 /// Whether the operator or Kubernetes is still at work.
 pub(crate) const PROGRESSING: &str = "Progressing";
-/// Whether every broker has its volume.
-pub(crate) const STORAGE_BOUND: &str = "StorageBound";
 /// Whether the nodes grant the UDP buffers that are asked for.
 pub(crate) const UDP_BUFFERS_GRANTED: &str = "UdpBuffersGranted";
 
@@ -74,17 +73,6 @@ pub(crate) struct Outcome {
     pub(crate) refusals: Vec<Refusal>,
     /// What Kubernetes says about what is missing.
     pub(crate) said: Explanations,
-}
-
-/// What Kubernetes says about claims without a volume and pods that do not come.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Explanations {
-    /// The class of an unbound claim that does not exist.
-    pub(crate) unknown_class: Option<String>,
-    /// What Kubernetes last said about a claim that is not bound, or grows.
-    pub(crate) claim_event: Option<String>,
-    /// Why the StatefulSet could not make a pod, in Kubernetes' words.
-    pub(crate) pod_refused: Option<String>,
 }
 
 /// The status of a cluster that was built, without its kept streams.

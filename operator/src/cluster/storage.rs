@@ -14,27 +14,18 @@ use k8s_openapi::api::{
 use kube::ResourceExt;
 
 use super::{
-    growth::is_leaving,
+    build::{CLASS_MARK, ClaimTemplate, requested_text},
     observed::{Observed, Workload},
     restart::is_ready,
     template::is_reproducible,
-    validate::{StorageRequest, ValidatedCluster},
+    validated::{StorageRequest, ValidatedCluster},
 };
 use crate::k8s::names::{CLUSTER_ID_LABEL, REQUESTED_STORAGE};
 
+/// Whether every broker has its volume.
+pub(crate) const STORAGE_BOUND: &str = "StorageBound";
 /// The reason of conditions while a claim of another cluster has the name of one of ours.
 pub(crate) const FOREIGN_CLAIM: &str = "ForeignClaim";
-
-/// What stands before the class in what a claim was made for.
-const CLASS_MARK: &str = " class=";
-
-/// What the claim template asks for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClaimTemplate {
-    /// In canonical spelling.
-    pub(crate) size: String,
-    pub(crate) class: Option<String>,
-}
 
 /// What must be done before the StatefulSet can be applied.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,16 +38,6 @@ pub(crate) enum Correction {
     Wait(String),
     /// Claims of another cluster have our names; a person must decide.
     Foreign(String),
-}
-
-impl ClaimTemplate {
-    /// As the cluster asks now.
-    pub(crate) fn wanted(cluster: &ValidatedCluster) -> Self {
-        Self {
-            size: cluster.storage.size.clone(),
-            class: cluster.storage.class.clone(),
-        }
-    }
 }
 
 /// The claim template to apply the StatefulSet with, or what must be done first.
@@ -148,12 +129,9 @@ pub(crate) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
         || claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some())
 }
 
-/// What a claim says that it was made for.
-pub(crate) fn requested_text(template: &ClaimTemplate) -> String {
-    match &template.class {
-        Some(class) => format!("size={}{CLASS_MARK}{class:?}", template.size),
-        None => format!("size={}", template.size),
-    }
+/// Whether a claim is being deleted: it goes with its pod.
+pub(crate) fn is_leaving(claim: &PersistentVolumeClaim) -> bool {
+    claim.metadata.deletion_timestamp.is_some()
 }
 
 /// Whether the volume of a claim is no more. Its name is still in the claim.

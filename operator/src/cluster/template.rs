@@ -3,8 +3,6 @@
 //! An operator of another version may render another template of the same spec. A new template restarts every broker, which
 //! empties its memory streams. So it waits for a restart that the user causes, by the spec or by an annotation.
 
-use std::collections::BTreeMap;
-
 use felix_crds::FelixClusterSpec;
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
@@ -14,9 +12,9 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use super::{
-    build::{has_peers, pod_template},
+    build::{Change, Template, has_peers, pod_template},
     observed::Observed,
-    validate::ValidatedCluster,
+    validated::ValidatedCluster,
 };
 use crate::k8s::{
     difference::{difference, hex_digest, without_nulls},
@@ -36,28 +34,6 @@ const NOT_ABOUT_PODS: [&str; 7] = [
     "storage",
     "tls",
 ];
-
-/// The pod template for the StatefulSet.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Template {
-    /// What pods are made from.
-    pub(crate) pod: PodTemplateSpec,
-    /// What it comes from: annotations for the StatefulSet.
-    pub(crate) origin: BTreeMap<String, String>,
-    /// How it relates to the one that the StatefulSet has.
-    pub(crate) change: Change,
-}
-
-/// How the wanted template relates to the one that the StatefulSet has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
-    /// It is the same.
-    Nothing,
-    /// It is another one, because the user wants other pods or there is no StatefulSet.
-    Wanted,
-    /// Only the operator would make another one: the StatefulSet keeps its own.
-    Postponed,
-}
 
 /// Decides between the template that the StatefulSet has and a new one.
 pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> Template {

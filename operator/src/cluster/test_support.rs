@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::{
     observed::{Observed, Workload},
     template,
-    validate::{Defaults, ValidatedCluster, validate},
+    validate::{Defaults, validate},
+    validated::ValidatedCluster,
 };
 use crate::k8s::names::ClusterNames;
 

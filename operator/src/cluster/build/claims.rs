@@ -6,12 +6,38 @@ use k8s_openapi::{
 };
 
 use crate::{
-    cluster::{
-        storage::{ClaimTemplate, requested_text},
-        validate::ValidatedCluster,
-    },
+    cluster::validated::ValidatedCluster,
     k8s::names::{CLAIM_TEMPLATE, REQUESTED_STORAGE, string_map},
 };
+
+/// What stands before the class in what a claim was made for.
+pub(crate) const CLASS_MARK: &str = " class=";
+
+/// What the claim template asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ClaimTemplate {
+    /// In canonical spelling.
+    pub(crate) size: String,
+    pub(crate) class: Option<String>,
+}
+
+impl ClaimTemplate {
+    /// As the cluster asks now.
+    pub(crate) fn wanted(cluster: &ValidatedCluster) -> Self {
+        Self {
+            size: cluster.storage.size.clone(),
+            class: cluster.storage.class.clone(),
+        }
+    }
+}
+
+/// What a claim says that it was made for.
+pub(crate) fn requested_text(template: &ClaimTemplate) -> String {
+    match &template.class {
+        Some(class) => format!("size={}{CLASS_MARK}{class:?}", template.size),
+        None => format!("size={}", template.size),
+    }
+}
 
 /// An absent class stays absent: the API server then puts in the default one, if there is one.
 pub(super) fn template(cluster: &ValidatedCluster, claims: &ClaimTemplate) -> PersistentVolumeClaim {

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::metadata::owned;
 use crate::{
-    cluster::validate::ValidatedCluster,
+    cluster::validated::ValidatedCluster,
     k8s::{
         difference::hex_digest,
         names::{ADMIN_PORT, METRICS_PORT, QUIC_PORT, string_map},

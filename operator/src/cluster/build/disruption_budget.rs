@@ -9,7 +9,7 @@ use k8s_openapi::{
 };
 
 use super::metadata::owned;
-use crate::cluster::{disruption::Evictions, validate::ValidatedCluster};
+use crate::cluster::validated::{Evictions, ValidatedCluster};
 
 /// The label in which the StatefulSet controller repeats the name of a pod.
 const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";

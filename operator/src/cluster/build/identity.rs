@@ -6,7 +6,7 @@ use k8s_openapi::api::{
 };
 
 use super::metadata::owned;
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::validated::ValidatedCluster;
 
 /// Its token is not mounted: the brokers do not talk to the API server yet.
 pub(super) fn service_account(cluster: &ValidatedCluster) -> ServiceAccount {

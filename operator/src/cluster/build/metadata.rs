@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::validated::ValidatedCluster;
 
 /// Of an object that goes with the FelixCluster.
 pub(super) fn owned(cluster: &ValidatedCluster, name: String) -> ObjectMeta {

@@ -15,11 +15,13 @@ mod stateful_set;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 
 pub(crate) use self::{
+    claims::{CLASS_MARK, ClaimTemplate, requested_text},
     disruption_budget::{disruption_budget, evictions_of},
     peers::{PEER_FLAG, has_peers},
     services::outside as outside_service,
+    stateful_set::{Change, Template},
 };
-use super::{material::Material, storage::ClaimTemplate, template::Template, validate::ValidatedCluster};
+use super::{material::Material, validated::ValidatedCluster};
 use crate::k8s::apply::{ApplyError, Desired};
 
 /// The objects of a cluster that do not depend on what its brokers say.

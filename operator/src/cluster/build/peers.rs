@@ -14,7 +14,7 @@ use k8s_openapi::{
 };
 
 use super::config::CONFIG_FOLDER;
-use crate::{cluster::validate::ValidatedCluster, k8s::names::PEER_PORT};
+use crate::{cluster::validated::ValidatedCluster, k8s::names::PEER_PORT};
 
 /// The first of the flags, and so the one that an older broker complains about.
 pub(crate) const PEER_FLAG: &str = "--peer-ca";

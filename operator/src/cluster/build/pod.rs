@@ -18,7 +18,7 @@ use super::{
     peers,
 };
 use crate::{
-    cluster::{restores, validate::ValidatedCluster},
+    cluster::{restores, validated::ValidatedCluster},
     k8s::{
         names::{
             ADMIN_PORT, BROKER_CONTAINER, CLAIM_TEMPLATE, CONFIG_HASH, METRICS_PORT, PEER_PORT, QUIC_PORT,

@@ -9,7 +9,7 @@ use k8s_openapi::{
 
 use super::metadata::{lasting, owned};
 use crate::{
-    cluster::{material::Material, validate::ValidatedCluster},
+    cluster::{material::Material, validated::ValidatedCluster},
     k8s::names::{MIN_REPLICAS, string_map},
 };
 

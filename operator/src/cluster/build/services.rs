@@ -10,7 +10,7 @@ use k8s_openapi::{
 
 use super::metadata::{owned, with_common};
 use crate::{
-    cluster::validate::ValidatedCluster,
+    cluster::validated::ValidatedCluster,
     k8s::names::{
         ADMIN_PORT, INSTANCE_LABEL, MANAGED_BY_LABEL, METRICS_PORT, PEER_PORT, QUIC_PORT, REQUESTED_CLASS,
     },

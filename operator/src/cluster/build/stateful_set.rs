@@ -1,15 +1,45 @@
 //! The StatefulSet of the brokers.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::{
-    api::apps::v1::{
-        StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,
-        StatefulSetUpdateStrategy,
+    api::{
+        apps::v1::{
+            StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,
+            StatefulSetUpdateStrategy,
+        },
+        core::v1::PodTemplateSpec,
     },
     apimachinery::pkg::apis::meta::v1::LabelSelector,
 };
 
-use super::{claims, metadata::owned};
-use crate::cluster::{storage::ClaimTemplate, template::Template, validate::ValidatedCluster};
+use super::{
+    claims::{self, ClaimTemplate},
+    metadata::owned,
+};
+use crate::cluster::validated::ValidatedCluster;
+
+/// The pod template for the StatefulSet.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Template {
+    /// What pods are made from.
+    pub(crate) pod: PodTemplateSpec,
+    /// What it comes from: annotations for the StatefulSet.
+    pub(crate) origin: BTreeMap<String, String>,
+    /// How it relates to the one that the StatefulSet has.
+    pub(crate) change: Change,
+}
+
+/// How the wanted template relates to the one that the StatefulSet has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    /// It is the same.
+    Nothing,
+    /// It is another one, because the user wants other pods or there is no StatefulSet.
+    Wanted,
+    /// Only the operator would make another one: the StatefulSet keeps its own.
+    Postponed,
+}
 
 /// All pods at once (brokers need each other to become ready), restarted by the operator alone, and claims that outlive
 /// whatever happens to the StatefulSet.

@@ -6,11 +6,12 @@ use serde_json::{Value, json};
 
 use super::{build, services};
 use crate::cluster::{
+    build::ClaimTemplate,
     material::{KeyPairPem, Material, Replacement},
-    storage::ClaimTemplate,
     template::choose,
     test_support::{defaults, observed, validated},
-    validate::{ValidatedCluster, validate},
+    validate::validate,
+    validated::ValidatedCluster,
 };
 
 fn material() -> Material {

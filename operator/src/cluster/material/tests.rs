@@ -21,7 +21,8 @@ use super::{Made, Material, SERVER_LIFE, keep, make};
 use crate::cluster::{
     observed::{Observed, secret_text},
     test_support::{defaults, observed},
-    validate::{ValidatedCluster, validate},
+    validate::validate,
+    validated::ValidatedCluster,
 };
 
 fn now() -> OffsetDateTime {

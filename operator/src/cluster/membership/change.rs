@@ -5,7 +5,7 @@
 use super::Views;
 use crate::{
     brokers::{ClusterView, Member},
-    cluster::validate::ValidatedCluster,
+    cluster::validated::ValidatedCluster,
 };
 
 /// What the cluster is asked to do about one member.

@@ -8,7 +8,7 @@ use std::{
 use super::Change;
 use crate::{
     brokers::{ClusterView, MemberState, SMALLEST_CLUSTER},
-    cluster::validate::ValidatedCluster,
+    cluster::validated::ValidatedCluster,
 };
 
 /// What the brokers with peers have answered.

@@ -22,7 +22,11 @@ use time::OffsetDateTime;
 
 use super::*;
 use crate::{
-    cluster::{build, material, storage::ClaimTemplate, template, test_support::validated},
+    cluster::{
+        build::{self, ClaimTemplate},
+        material, template,
+        test_support::validated,
+    },
     config::{Cli, Command},
     metrics::Metrics,
     testing::{

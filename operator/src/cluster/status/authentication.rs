@@ -8,7 +8,7 @@ use crate::{
     cluster::{
         authentication::{Applied, MAX_CA_BYTES, Trouble},
         observed::Observed,
-        validate::ValidatedCluster,
+        validated::ValidatedCluster,
     },
     k8s::names::{ADMIN_PORT, ClusterNames},
 };

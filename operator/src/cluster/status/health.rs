@@ -12,7 +12,7 @@ use crate::{
     cluster::{
         observed::{Observed, Workload},
         restart::{self, RestartStep, is_leaving, is_ready},
-        validate::ValidatedCluster,
+        validated::ValidatedCluster,
     },
     runtime::failure::Obstacle,
 };

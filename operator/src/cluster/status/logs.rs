@@ -5,7 +5,7 @@ use felix_crds::{FelixClusterStatus, Finding};
 use crate::{
     broker_api::BrokerStorage,
     brokers::log_conditions::{LOGS_INTACT, STORAGE_WRITABLE, Troubles},
-    cluster::{admin_connection::Answers, observed::Observed},
+    cluster::{observed::Observed, reports::Answers},
 };
 
 /// Whether a status has these conditions.

@@ -10,7 +10,7 @@ use crate::{
         build::{PEER_FLAG, has_peers},
         membership::{Change, Views},
         observed::Observed,
-        validate::ValidatedCluster,
+        validated::ValidatedCluster,
     },
     k8s::names::{ADMIN_PORT, PEER_PORT},
 };

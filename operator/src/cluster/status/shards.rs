@@ -7,10 +7,9 @@ use kube::ResourceExt;
 
 use super::{Outcome, PROGRESSING, READY};
 use crate::cluster::{
-    disruption::Evictions,
     membership::{Change, next_to_leave},
     observed::Observed,
-    validate::ValidatedCluster,
+    validated::{Evictions, ValidatedCluster},
 };
 
 /// Whether every quorum shard has a leader and three copies that have caught up.

@@ -4,11 +4,11 @@ use felix_crds::{ConditionStatus, Finding};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
-use super::{Outcome, STORAGE_BOUND, workload::unscheduled};
+use super::{Outcome, workload::unscheduled};
 use crate::cluster::{
-    growth::{CANNOT_GROW, Size, is_leaving, size},
-    storage::{FOREIGN_CLAIM, is_bound, is_lost, other_class},
-    validate::ValidatedCluster,
+    growth::{CANNOT_GROW, Size, size},
+    storage::{FOREIGN_CLAIM, STORAGE_BOUND, is_bound, is_leaving, is_lost, other_class},
+    validated::ValidatedCluster,
 };
 
 /// Whether every broker has its volume, and whether it is the one that is asked for.

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::{Explanations, Obstacle, Outcome, Outside, refused, status};
 use crate::cluster::{
-    admin_connection::Answers,
     growth::Refusal,
     observed::Workload,
+    reports::Answers,
     restart::RestartStep,
     test_support::{defaults, observed, stateful_set},
     validate::validate,

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{ContainerStateWaiting, Pod};
 use kube::ResourceExt;
 
 use super::{Outcome, READY};
-use crate::cluster::{restart, validate::ValidatedCluster};
+use crate::cluster::{restart, validated::ValidatedCluster};
 
 /// Reasons of a waiting container that pass by themselves.
 const PASSING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
