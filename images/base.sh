@@ -26,8 +26,8 @@ engine_build() { # NAME:TAG DOCKERFILE CONTEXT OUT.tar
   esac
 }
 
-# Fetches an image where its registry has another one than the engine, and prints its id. An image that only the engine has
-# will do.
+# Pulls an image if its registry has a different version than the engine, and prints its id. An image that exists only locally is
+# accepted.
 newest_id() { # IMAGE
   case $engine in
   buildah) builder pull --quiet --policy ifnewer "$1" ;;
@@ -38,8 +38,8 @@ newest_id() { # IMAGE
   esac
 }
 
-# The name of an image with libc, libgcc, a CA bundle and time zones, made from the packages of this very Debian, so that
-# programs built here run on it. There is a new one each month, for what Debian has mended since.
+# Prints the name of the base image: libc, libgcc, a CA bundle and time zones from this machine's Debian release, so that programs built
+# here run on it. The name changes each month, to pick up Debian's fixes.
 base_name() {
   local suite
   # shellcheck source=/dev/null
@@ -47,7 +47,7 @@ base_name() {
   echo "localhost/felix-base:$suite-$(date -u +%Y%m)-$(content_hash "$here/base.sh")"
 }
 
-# Makes that image and gives it to the engine, unless that has it.
+# Builds the base image and imports it into the engine, unless the engine has it.
 prepare_base() {
   local suite dir=$cache/images/base/${base##*:}
   case $engine in

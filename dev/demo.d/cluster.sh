@@ -35,7 +35,7 @@ use_kind() {
   step "load the images into each node" load_archives kind load image-archive --name felix
 }
 
-# The images must be where that cluster pulls from: nobody but its owner knows how they get there.
+# The owner of that cluster must have pushed the images to its registry; this script cannot know how.
 use_current() {
   local context server answer
   context=$(kubectl config current-context 2>/dev/null) || fail "your kubectl has no current context; choose one with: kubectl config use-context"
@@ -48,14 +48,14 @@ use_current() {
   [[ $answer =~ ^[yY] ]] || exit 1
 }
 
-# Commands then need no --namespace. It goes through a copy, because kubectl locks a file in its folder, which may be root's.
+# Sets the default namespace. It edits a copy of the kubeconfig, because kubectl creates a lock file in its folder, which may be root's.
 use_namespace() {
   cp "$KUBECONFIG" "$work/kubeconfig"
   command kubectl --kubeconfig "$work/kubeconfig" config set-context --current --namespace felix >/dev/null
   cat "$work/kubeconfig" >"$KUBECONFIG"
 }
 
-# Beside the build of the Kubernetes programs: each has stretches that keep one processor only.
+# Builds the images while the Kubernetes programs are fetched or built, because each job leaves a core idle at times.
 start_images() {
   { images/build operator broker bench && images/build prometheus; } >"$work/archives" &
   images_job=$!

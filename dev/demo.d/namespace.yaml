@@ -1,5 +1,5 @@
-# Where the demo lives: only restricted pods, within a quota. It says nothing of limits.cpu: then a pod without such a limit
-# would be refused. A broker has one by default, and none if its FelixCluster writes `resources` without it.
+# The demo's namespace: only restricted pods, within a quota. The quota leaves out limits.cpu, or it would refuse pods without that
+# limit. A broker has one by default, but none if its FelixCluster sets `resources` without it.
 apiVersion: v1
 kind: Namespace
 metadata:

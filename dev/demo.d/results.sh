@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # What the demo shows at the end: the figures from the benchmark's status, the same from Prometheus, and a page.
 
-# One line a row of the matrix: the status holds whole nanoseconds, people read microseconds.
+# Prints one line for each row of the benchmark, with the status's nanoseconds converted to microseconds.
 print_table() {
   printf '%9s %7s %6s %9s %9s %9s %9s %11s %9s %8s  %s\n' \
     "payload" fanout batch records "p50 us" "p99 us" "p999 us" "records/s" "MB/s" dropped result
@@ -12,7 +12,7 @@ print_table() {
         $1, $2, $3, $4, $5 / 1e3, $6 / 1e3, $7 / 1e3, $8, $9 / 1e6, $10, $11 == "true" ? "passed" : "FAILED" }'
 }
 
-# Forwards a port of this machine to Prometheus for the length of a command, whose last argument becomes its address.
+# Runs a command while a local port is forwarded to Prometheus, and appends that address to its arguments.
 with_prometheus() {
   local address= forwarder line said=
   coproc FORWARD { exec kubectl --namespace felix port-forward service/prometheus :9090 2>&1; }
@@ -50,7 +50,7 @@ query_all() {
     'sort(1e6 * sum by (payload, fanout, batch) (felix_benchmark_delivery_latency_seconds{benchmark="demo",quantile="0.99"}))' "$1"
 }
 
-# Prometheus scrapes every two seconds; what the operator has just begun to export must have been seen.
+# Waits until Prometheus, which scrapes every two seconds, has the benchmark's results.
 await_scrape() { # address
   local deadline=$((SECONDS + 60))
   until [ -n "$(instant 'felix_benchmark_delivery_latency_seconds{benchmark="demo"}' "$1")" ]; do

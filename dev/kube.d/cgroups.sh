@@ -14,7 +14,7 @@ make_cgroup() {
     return
   fi
   for hierarchy in "$cgroup_root"/*/; do
-    # The empty v2 hierarchy of a hybrid machine, and links such as cpu -> cpu,cpuacct.
+    # Skips the empty v2 hierarchy of a hybrid machine, and links such as cpu -> cpu,cpuacct.
     if [ -f "$hierarchy/cgroup.controllers" ] || [ -L "${hierarchy%/}" ]; then continue; fi
     mkdir -p "$hierarchy/$name"
   done
@@ -23,7 +23,7 @@ make_cgroup() {
   done
 }
 
-# One at a time: a controller that cannot be enabled (rt threads hold cpu, for one) must not cost the others.
+# Enables controllers one at a time, so that one failure (real-time threads block cpu, for example) does not prevent the others.
 enable_controllers() {
   local controller controllers
   read -ra controllers <"$1/cgroup.controllers"

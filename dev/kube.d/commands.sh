@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The commands that change the cluster. `up` starts what is not running, so a second `up` does nothing and one after a kill
-# goes on; `down` trusts no record of what `up` did and looks at what is there.
+# The commands that change the cluster. `up` starts only what is not running, so it is idempotent and can resume after a kill. `down`
+# relies on no record of what `up` did, and removes whatever it finds.
 
 launch() { # component
   case $1 in
@@ -74,7 +74,7 @@ kube_upgrade() {
   kube_up "$(nodes | wc -l)"
 }
 
-# Says yes only if `up` with this many nodes, and these very programs, would change nothing.
+# Succeeds only if `up` with this number of nodes and the same programs would change nothing.
 is_up() { # number of nodes
   local name
   [ "$(readlink "$bin")" = "$FELIX_KUBE_BIN" ] && is_node_count "$1" || return 1
@@ -84,7 +84,7 @@ is_up() { # number of nodes
 
 is_node_count() { [ "$1" = 0 ] || is_node "$1"; }
 
-# Into all nodes at once: what takes the time is syncing the unpacked files.
+# Loads into all nodes in parallel, because most of the time is spent waiting for the unpacked files to be synced.
 kube_load() { # image archive
   local n loading=()
   [ -f "$1" ] || fail "there is no image archive $1"
@@ -95,7 +95,7 @@ kube_load() { # image archive
 }
 
 kube_kill_node() { # node
-  # The link goes first, because a machine that loses power tells nobody that its sockets are closed.
+  # The link is cut first, because a machine that loses power does not close its connections.
   ip -n "felix-node-$1" link set eth0 down
   end_processes_of_node "$1"
   rm -f "$run"/*-"$1".pid
@@ -110,7 +110,7 @@ kube_start_node() { # node
   for name in "${node_components[@]}"; do await_component "$name-$1"; done
 }
 
-# The node's link stays up, so nothing on the node is told.
+# The node's link stays up, so its processes get no error and only see packets vanish.
 kube_cut_node() { # node
   ip -n felix-fabric link set "node-$1" nomaster
   make_routes
@@ -150,7 +150,7 @@ kube_down() {
   remove_traces_of_kubelets
 }
 
-# Two places that a kubelet writes to whatever its root directory is; what another kubelet of this machine has there stays.
+# A kubelet writes to two fixed folders, whatever its root directory is. Files of other kubelets on this machine are left there.
 remove_traces_of_kubelets() {
   local socket=/var/lib/kubelet/device-plugins/kubelet.sock
   [ ! -d /var/log/containers ] || find /var/log/containers -maxdepth 1 -lname "$state/*" -delete
@@ -169,7 +169,7 @@ end_processes_of_fabric() {
   done
 }
 
-# Deepest mounts first, again until none is left: a mount may lie on another. What is still busy is let go lazily.
+# Unmounts the deepest mounts first, and repeats because mounts may be stacked. Busy ones are unmounted lazily.
 unmount_all() {
   local tries mounts
   for ((tries = 0; tries < 20; tries++)); do
@@ -179,7 +179,7 @@ unmount_all() {
   done
 }
 
-# What a machine that went down left behind is not a cluster: none of its processes lives.
+# Succeeds if any component is alive. Files that are left from before a reboot do not count as a cluster.
 kube_running() {
   local name
   for name in $(all_components); do

@@ -1,9 +1,9 @@
 # shellcheck shell=bash
-# Names, places and processes of the local Kubernetes. A component is a process that `up` starts and `down` ends; each has
-# a name (etcd, kubelet-2, ...), a log and a file that holds its process id.
+# Names, paths and processes of the local Kubernetes. A component is a process that `up` starts and `down` stops; each has a name (etcd,
+# kubelet-2, ...), a log and a PID file.
 
-state=/var/lib/felix-kube # what outlives a restart of the machine: keys, etcd, volumes, logs
-run=/run/felix-kube       # what does not: process ids, sockets
+state=/var/lib/felix-kube # survives a reboot: keys, etcd, volumes, logs
+run=/run/felix-kube       # lost at a reboot: PID files, sockets
 services_net=10.96.0.0/16
 nodes_net=10.123.0.0/24
 pods_net=10.244.0.0/16
@@ -45,7 +45,7 @@ all_components() {
   for n in $(nodes); do for c in "${node_components[@]}"; do echo "$c-$n"; done; done
 }
 
-# The process that a file of "pid start-time" names, if it is still that one: process ids are used again.
+# Prints the process id in a PID file ("pid start-time"), unless that process is gone. The start time detects a reused id.
 process_in() {
   local pid started stat
   { read -r pid started <"$1" && read -r stat <"/proc/$pid/stat"; } 2>/dev/null || return 1
@@ -56,8 +56,8 @@ process_in() {
 
 alive() { [ -f "$run/$1.pid" ] && process_in "$run/$1.pid" >/dev/null; }
 
-# start COMPONENT COMMAND...: runs it in its namespace, away from this terminal, appending to its log. The process notes
-# its own id before it becomes COMMAND, so that a kill of this script leaves no process unknown.
+# start COMPONENT COMMAND...: runs it as a daemon in its namespace, appending to its log. The process writes its own PID file before it
+# executes COMMAND, so that killing this script leaves no untracked process.
 start() {
   local name=$1 namespace
   shift
@@ -70,7 +70,7 @@ start() {
   until [ -f "$run/$name.pid" ]; do sleep 0.01; done
 }
 
-# stop COMPONENT: asks it to end, and ends it if it has not after five seconds.
+# stop COMPONENT: asks it to terminate, and kills it after five seconds.
 stop() {
   local pid tries
   pid=$(process_in "$run/$1.pid") || { rm -f "$run/$1.pid"; return 0; }
@@ -108,12 +108,12 @@ await() {
       say "kube: still waiting for $what"
       told=$((SECONDS + 60))
     fi
-    # A kubectl takes a tenth of a second from the processors that the awaited component needs.
+    # Polls slowly, because each kubectl takes a tenth of a second of processor time from the component that is starting.
     sleep 0.3
   done
 }
 
-# running_minor: of the programs that the cluster uses.
+# running_minor: the minor version of Kubernetes that the cluster runs.
 running_minor() { "$bin/kubelet" --version | sed -n 's/^Kubernetes v\([0-9]*\.[0-9]*\).*/\1/p'; }
 
 kubectl() { KUBECONFIG=$admin_config "$bin/kubectl" "$@"; }

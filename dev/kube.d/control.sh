@@ -1,10 +1,10 @@
 # shellcheck shell=bash
-# The control plane: etcd, API server, controllers, scheduler, DNS. It lives in the fabric, on no node, so that any node
-# can be killed and none is needed.
+# The control plane: etcd, API server, controllers, scheduler, DNS. It runs in the fabric (see network.sh), not on a node, so that every
+# node can be killed and the cluster can have none.
 
 launch_etcd() {
   install -d -m 700 "$state/etcd"
-  # Not synced: a cluster for tests may die with the machine, and this halves what it costs.
+  # etcd does not sync: a test cluster need not survive a crash of the machine, and this halves etcd's cost.
   start etcd "$bin/etcd" --data-dir "$state/etcd" --unsafe-no-fsync --log-level warn
 }
 
@@ -19,7 +19,7 @@ rules:
 - {level: None, nonResourceURLs: ["/*"]}
 - {level: Metadata}
 Y
-  # The API server appends to a log that is there, so the caller's right to read it lasts.
+  # Created here with read permission for the caller, which lasts because the API server appends to an existing log.
   [ -f "$state/log/audit.log" ] || install -m 640 -o "${SUDO_UID:-0}" -g "${SUDO_GID:-0}" /dev/null "$state/log/audit.log"
 }
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Keys, certificates and kubeconfigs. Each file appears whole or not at all, so that `up` after a kill goes on from there.
+# Keys, certificates and kubeconfigs. Each file is created atomically, so that `up` can resume after a kill.
 
 new_key=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes)
 
@@ -30,7 +30,7 @@ certificate() {
   mv "$name.new" "$name.crt"
 }
 
-# kubeconfig NAME: for the user that the certificate of that name says
+# kubeconfig NAME: writes a kubeconfig for the user in the certificate NAME.
 kubeconfig() {
   local file=$state/$1.kubeconfig
   (umask 077 && cat >"$file.new") <<Y
@@ -62,13 +62,13 @@ DNS:kubernetes,DNS:kubernetes.default,DNS:kubernetes.default.svc,DNS:kubernetes.
   certificate apiserver-kubelet /O=system:masters/CN=apiserver-kubelet clientAuth
   certificate front-proxy /CN=front-proxy clientAuth
   certificate admin /O=system:masters/CN=admin clientAuth
-  certificate local /O=system:masters/CN=felix-kube clientAuth # CoreDNS and the volume reclaimer, apart from people in the audit log
+  certificate local /O=system:masters/CN=felix-kube clientAuth # for CoreDNS and the volume reclaimer, so that the audit log tells them from people
   certificate kube-controller-manager /CN=system:kube-controller-manager clientAuth
   certificate kube-scheduler /CN=system:kube-scheduler clientAuth
   certificate kube-proxy /CN=system:kube-proxy clientAuth
   local name
   for name in admin local kube-controller-manager kube-scheduler kube-proxy; do kubeconfig $name; done
-  # Of all keys only the administrator's is for the person who asked for root.
+  # The user who called sudo may read the administrator's key, and no other.
   chown "${SUDO_UID:-0}:${SUDO_GID:-0}" "$admin_config"
 }
 

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The network: a bridge in a namespace of its own (the fabric, where the control plane lives too) joins the nodes. The
-# machine holds one veth into it, so nothing that the machine does with forwarded packets (Docker drops them) matters.
+# The network. A bridge in a network namespace of its own, the fabric, connects the nodes; the control plane runs there too. The machine
+# has one veth into it, so the machine's rules for forwarded packets (Docker drops them) do not matter.
 
 load_modules() {
   modprobe -qa br_netfilter nf_conntrack overlay loop ip_tables 2>/dev/null || true # they may be built in; what counts is checked
@@ -9,7 +9,7 @@ load_modules() {
   grep -qw overlay /proc/filesystems || fail "the kernel module overlay is missing and could not be loaded"
 }
 
-# Refuses to run where one of our networks is in use: by a route to it, within it, or around it.
+# Fails if the machine has a route that overlaps one of the cluster's networks.
 refuse_clash() {
   local net clash
   for net in $services_net $nodes_net $pods_net; do
@@ -28,7 +28,7 @@ in_node() { # node command...
   nsenter --net="$namespace" "$@"
 }
 
-# Makes the fabric unless it is there whole; what is there in part, after a kill, is made anew.
+# Creates the fabric unless it is complete. A partial one, left by a kill, is recreated.
 make_fabric() {
   if ! has_namespace felix-fabric; then
     rm -f /run/netns/felix-fabric
@@ -63,8 +63,8 @@ make_node_namespace() {
   in_node "$n" sysctl -qw net.ipv4.ip_forward=1
 }
 
-# Tells every node, the control plane and the machine the way to every living node's pods; and the machine the way to
-# Services, through the first living node, whose kube-proxy translates. Links that were down have lost their routes.
+# Gives every node, the control plane and the machine a route to each live node's pods. The machine also gets a route to Services,
+# through the kube-proxy of the first live node. This is repeated because a link loses its routes when it goes down.
 make_routes() {
   local n m services_via=
   for n in $(nodes); do

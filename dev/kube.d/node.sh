@@ -91,7 +91,7 @@ Y
 
 proxy_is_healthy() { in_node "$1" curl -fsS --max-time 20 http://127.0.0.1:10256/healthz; }
 
-# load_into NODE ARCHIVE: nothing is done where the archive's name stands for that very image already.
+# load_into NODE ARCHIVE: imports an image, unless the node already has the same image under that name.
 load_into() {
   local images=(ctr -a "$(socket_of "$1")" -n k8s.io images) manifest config name digest
   manifest=$(tar -xOf "$2" manifest.json)
@@ -108,7 +108,7 @@ node_is_ready() {
   [ "$(kubectl get node "node-$1" -o 'jsonpath={.status.conditions[?(@.type=="Ready")].status}')" = True ]
 }
 
-# What the API says of a node and its pods may come from the kubelet before this one, so the node itself is asked too.
+# The status in the API may still come from the previous kubelet, so the node itself is checked too.
 node_serves_its_pods() { kubelet_knows_its_pods "$1" && reported_containers_run "$1" && node_is_ready "$1"; }
 
 # Asks through the API server, as `kubectl exec` and `kubectl logs` do.
@@ -131,13 +131,13 @@ names_running_pods() {
   for value in $values; do [[ $3 == *"$value"* ]] || return 1; done
 }
 
-# Everything that runs on a node: in its namespace (its daemons, the containers' keepers, pods on the host network), and in
-# its control group (all other containers).
+# Lists all processes of a node: those in its network namespace (daemons, container shims, pods on the host network), and those in its
+# cgroup (all other containers).
 processes_of_node() {
   { ip netns pids "felix-node-$1" 2>/dev/null || true; processes_in_cgroup "$1"; } | sort -u
 }
 
-# Ends all processes of a node at once, as a power cut would, and waits until the kernel has let go of them.
+# Kills all processes of a node at once, as a power cut would, and waits until they are gone.
 end_processes_of_node() {
   local tries
   for ((tries = 0; tries < 100; tries++)); do

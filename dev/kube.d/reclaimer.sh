@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Wipes local volumes whose claim was deleted and offers them again: Kubernetes leaves them Released for good. A component
-# of its own, because it must go on while the cluster is up.
+# Wipes local volumes whose claim was deleted and offers them again, since Kubernetes leaves them Released for good. It is a component of
+# its own, because it must run for as long as the cluster is up.
 #   reclaimer.sh KUBECTL KUBECONFIG STATE
 set -euo pipefail
 kubectl=$1
@@ -29,7 +29,7 @@ reclaim() { # volume path
 while true; do
   declare -A waiting=()
   while true; do
-    # A deadline only while something waits for a pod to let go; 128 and more is that deadline, else the watch has ended.
+    # The read has a timeout only while a volume waits for its pod to end. A status of 128 or more is that timeout; others end the watch.
     timeout=()
     [ ${#waiting[@]} -eq 0 ] || timeout=(-t 1)
     status=0

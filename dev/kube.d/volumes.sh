@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Local volumes: each is a file system of its own in a sparse file, so that full is really full. Pods get the folder
-# `data` in it: the file system's own lost+found stays out of their sight.
+# Local volumes. Each is a file system of its own in a sparse file, so that it can really fill up. Pods get its folder `data`, which
+# hides lost+found from them.
 
 make_volumes() { # node
   local n=$1 i dir

@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# Debian packages: what is missing is named and installed in one go; what is there costs one look.
+# Installs missing Debian packages in one call of apt. If all are installed, it only queries dpkg.
 
 # need_packages PURPOSE PACKAGE...
 need_packages() {
   local purpose=$1 package missing=()
   shift
-  command -v dpkg-query >/dev/null || fail "$purpose needs Debian or one of its kin; install by hand: $*"
+  command -v dpkg-query >/dev/null || fail "$purpose needs Debian or a derivative; install by hand: $*"
   for package; do
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
   done
@@ -24,8 +24,8 @@ apt_install() {
   rm -f "$log"
 }
 
-# apt_get LOG ARGUMENT...: again while somebody else has one of apt's locks: apt-daily after a start of the machine, or
-# another of these scripts. Apt's own DPkg::Lock::Timeout waits for dpkg's lock alone, not for those of lists and archives.
+# apt_get LOG ARGUMENT...: retries while another process holds one of apt's locks, such as apt-daily after a boot, or another of these
+# scripts. Apt's own DPkg::Lock::Timeout waits only for dpkg's lock, not for those of lists and archives.
 apt_get() {
   local log=$1 told='' deadline=$((SECONDS + 600))
   shift

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# What the scripts of this repository tell a person: one line when a step starts, one with its duration when it ends.
-# Each finished step is also noted in $FELIX_STEPS (a file), from which `dev/steps` prints where the time went.
+# Messages of the scripts in this repository: one line when a step starts, one with its duration when it ends.
+# Each finished step is also recorded in $FELIX_STEPS (a file), from which `dev/steps` prints where the time went.
 
 say() {
   # A terminal may show how far something is on this line.
