@@ -15,8 +15,8 @@ pub(crate) struct Client(pub(crate) Local<felix_client::Client>);
 impl Client {
     fn publisher(&self, py: Python<'_>, stream: &str) -> PyResult<Publisher> {
         let (client, engine) = self.0.get()?;
-        // A fork copies this thread's generator. Two processes would draw the same producer id, and the broker would take the records
-        // of one for repetitions of the other's.
+        // A fork copies this thread's random number generator. Two processes would then draw the same producer id, and the broker would
+        // drop the records of one as duplicates of the other's.
         rand::rng()
             .reseed()
             .map_err(|error| PyOSError::new_err(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! The runtime of one client, how a thread of Python's waits on it, and how it is kept from the child of a `fork`.
+//! The tokio runtime of one client. Python threads block on it, and the child of a `fork` is kept from using it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use tracing::{Dispatch, dispatcher};
 
 use crate::errors::{ForkError, WaitTimeoutError};
 
-/// A thread that waits looks for signals this often, so Ctrl-C seems to act at once.
+/// A waiting thread checks for signals at this interval, so that Ctrl-C seems to act at once.
 const SLICE: Duration = Duration::from_millis(50);
 
-/// Each client has its own, so that the child of a `fork` can connect anew without anything of its parent's.
+/// A runtime with its thread. Each client has its own, so that the child of a `fork` can connect without any state of its parent.
 pub(crate) struct Engine {
     /// `None` only while it is dropped.
     runtime: Option<Runtime>,
@@ -29,7 +29,7 @@ impl Engine {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("felix-client")
-            // The log stays set until the thread ends.
+            // The log dispatcher stays installed until the thread ends.
             .on_thread_start(move || std::mem::forget(dispatcher::set_default(&of_threads)))
             .enable_all()
             .build()?;
@@ -52,15 +52,15 @@ impl Engine {
         self.repeat(py, timeout, async || future.as_mut().await)
     }
 
-    /// As [`wait`](Self::wait), with a new future for each slice. So a lock that it takes is free while a signal handler runs, and
-    /// other threads get their turn.
+    /// Like [`wait`](Self::wait), but creates a new future for each time slice. A lock that the future takes is therefore free while a
+    /// signal handler runs, and other threads can take it.
     pub(crate) fn repeat<T: Send>(
         &self,
         py: Python<'_>,
         timeout: Option<f64>,
         mut attempt: impl AsyncFnMut() -> T + Send,
     ) -> PyResult<T> {
-        // Getting the interpreter back from a busy thread takes milliseconds, so it is kept if there is nothing to wait for.
+        // Reacquiring the GIL from a busy thread takes milliseconds, so it is not released if the future is ready.
         if let Poll::Ready(done) = self.poll_once(attempt()) {
             return Ok(done);
         }
@@ -78,7 +78,7 @@ impl Engine {
         )))
     }
 
-    /// Waits without a look for signals. The caller has let go of the interpreter.
+    /// Waits without checking for signals. The caller must have released the GIL.
     pub(crate) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         dispatcher::with_default(&self.log, || self.handle.block_on(future))
     }
@@ -97,20 +97,20 @@ impl Engine {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        // A plain drop would wait for a resolver that hangs, and hold the interpreter meanwhile.
+        // A plain drop would wait for a DNS lookup that hangs, and hold the GIL meanwhile.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
     }
 }
 
-/// Seconds that the Python side has checked. They may be infinite.
+/// Converts seconds that the Python side has validated. They may be infinite.
 pub(crate) fn duration(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
 }
 
-/// A value with its engine, for the process that made it. The child of a `fork` lacks the engine's thread and shares its sockets, so
-/// it must neither use nor drop them.
+/// A value and its engine, usable only in the process that created them. The child of a `fork` lacks the engine's thread and shares its
+/// sockets, so it must neither use nor drop them.
 pub(crate) struct Local<T>(Option<(T, Arc<Engine>)>);
 
 impl<T> Local<T> {

@@ -1,7 +1,7 @@
-//! The module `felix._native`: the client's calls, made blocking. What Python programs see of it is in `python/felix`.
+//! The module `felix._native`: blocking wrappers of the Rust client. The public Python interface is in `python/felix`.
 //!
-//! No thread of Rust's ever calls Python, because an interpreter that ends would abort the process in such a call. Threads of Python's
-//! fetch log lines and requests for tokens instead.
+//! Rust threads never call Python, because such a call aborts the process while the interpreter shuts down. Instead, Python threads
+//! fetch log lines and token requests from queues.
 
 // `cargo test --all-targets` builds a test program in spite of the manifest, and that would need libpython.
 #![cfg(not(test))]

@@ -7,10 +7,10 @@ use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Dispatch, Event, Level, Metadata, Subscriber};
 
-/// Lines that may wait for Python. Further ones are dropped, so that a slow handler does not hold up the connection.
+/// Maximum number of queued lines. Further ones are dropped, so that a slow handler does not block the connection.
 const LINES: usize = 256;
 
-/// Whether it is a warning, and its text.
+/// A log line: whether it is a warning, and its text.
 pub(crate) type Line = (bool, String);
 
 pub(crate) fn queue() -> (Dispatch, mpsc::Receiver<Line>) {

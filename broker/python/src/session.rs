@@ -114,12 +114,12 @@ impl Options {
 
 async fn ask_for_token(asking: mpsc::Sender<TokenRequest>) -> Result<String, String> {
     let (answer, answered) = oneshot::channel();
-    // A request that cannot be sent is dropped, which the next line tells.
+    // If the request cannot be sent, it is dropped, and the wait below fails.
     asking.send(TokenRequest(Some(answer))).await.ok();
     answered.await.map_err(|_| "its thread has ended")?
 }
 
-/// The client waits for a token.
+/// The client's request for a token, which a Python thread answers.
 #[pyclass(module = "felix._native")]
 pub(crate) struct TokenRequest(Option<oneshot::Sender<Result<String, String>>>);
 

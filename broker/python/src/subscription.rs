@@ -59,7 +59,7 @@ impl Options {
 
 enum State {
     Open(felix_client::Subscription),
-    /// A program may still save where it stood.
+    /// The last position is kept, because a program may save it after closing.
     Closed {
         position: String,
     },
@@ -108,7 +108,7 @@ impl Subscription {
                 .await
                 .map_err(errors::of_subscribe)
         };
-        // As a task it goes on while a signal handler runs, which may wait for the lock.
+        // The commit is a task, so that it finishes while a signal handler waits for the lock.
         let task = async { AbortOnDropHandle::new(tokio::spawn(commit)).await };
         engine
             .wait(py, timeout, task)?

@@ -38,6 +38,6 @@ def client(broker: Broker) -> Iterator[felix.Client]:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Prints the line by which `make test` counts."""
+    """Prints the summary line from which `make test` counts the tests."""
     passed, failed, errors = (len(terminalreporter.stats.get(kind, ())) for kind in ("passed", "failed", "error"))
     terminalreporter.write_line(f"{passed} passed, {failed + errors} failed")

@@ -1,4 +1,4 @@
-"""What nobody refers to is freed, and the end of a process loses no record in silence."""
+"""Objects without references are freed, and a process that exits loses no record silently."""
 
 import gc
 import threading
@@ -41,11 +41,11 @@ def test_records_are_flushed_however_a_process_ends(broker: Broker, client: feli
     assert [int(record.value) for record in takewhile(lambda record: record.value != b"end", orders)] == list(range(5000))
 
 
-def test_a_child_tells_of_records_that_are_not_acknowledged(broker: Broker) -> None:
+def test_a_child_reports_records_that_are_not_acknowledged(broker: Broker) -> None:
     printed = broker.run(f"""
         import logging, multiprocessing, os, signal, sys
         logging.basicConfig(stream=sys.stdout)
-        felix._connection.LAST_WAIT = 0.1
+        felix._connection.FINAL_FLUSH_TIMEOUT = 0.1
         def work():
             global publisher
             publisher = connect().publisher("orders")
@@ -63,7 +63,7 @@ def test_an_atexit_function_may_use_a_client_made_after_it(broker: Broker) -> No
 
 def test_dropped_publishers_free_their_streams_although_their_acks_are_kept(broker: Broker, client: felix.Client) -> None:
     broker.put_stream("wide", {"shards": 64})
-    # A connection has 4,096 streams.
+    # A connection has 4,096 QUIC streams.
     acks = [client.publisher("wide").send("x", key="k") for _ in range(70)]
     assert sorted(ack.result().offset for ack in acks) == list(range(70))
     del acks
@@ -71,7 +71,7 @@ def test_dropped_publishers_free_their_streams_although_their_acks_are_kept(brok
         assert len(client._connection.parts._publishers) == 1
 
 
-def test_the_failure_of_a_dropped_publisher_is_told(
+def test_the_failure_of_a_dropped_publisher_is_reported(
     broker: Broker, client: felix.Client, caplog: pytest.LogCaptureFixture
 ) -> None:
     publisher = client.publisher("orders")

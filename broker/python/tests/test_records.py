@@ -1,4 +1,4 @@
-"""Records come back as they were sent, and what is lost or refused is told."""
+"""Records come back as they were sent, and what is lost or refused is reported."""
 
 import pickle
 from collections.abc import Callable

@@ -20,7 +20,7 @@ def test_a_restart_of_a_memory_stream_is_a_gap(broker: Broker, client: felix.Cli
     assert gaps == [felix.Gap(0, 1, None, "former_incarnation", None, False)]
 
 
-def test_a_restart_of_a_durable_stream_loses_and_doubles_nothing(broker: Broker, client: felix.Client) -> None:
+def test_a_restart_of_a_durable_stream_loses_and_duplicates_nothing(broker: Broker, client: felix.Client) -> None:
     broker.put_stream("payments", {"class": "durable"})
     payments, publisher = client.subscribe("payments"), client.publisher("payments")
     publisher.publish("0")
@@ -36,7 +36,7 @@ def test_a_restart_of_a_durable_stream_loses_and_doubles_nothing(broker: Broker,
     assert [int(record.value) for record in islice(payments, 1000)] == list(range(1000))
 
 
-def test_a_name_goes_on_behind_its_commit(broker: Broker, client: felix.Client) -> None:
+def test_a_named_subscription_resumes_at_its_committed_offset(broker: Broker, client: felix.Client) -> None:
     broker.put_stream("payments", {"class": "durable"})
     first, publisher = client.subscribe("payments", name="billing"), client.publisher("payments")
     for value in "abc":
@@ -49,7 +49,7 @@ def test_a_name_goes_on_behind_its_commit(broker: Broker, client: felix.Client) 
         first.commit()
 
 
-def test_closing_tells_of_records_that_nobody_asked_for(broker: Broker, client: felix.Client) -> None:
+def test_closing_reports_failures_whose_acks_were_not_read(broker: Broker, client: felix.Client) -> None:
     publisher = client.publisher("orders")
     broker.kill()
     publisher.send("sent to the former life")

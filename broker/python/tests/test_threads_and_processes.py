@@ -1,4 +1,4 @@
-"""Waits leave the interpreter to others, and processes may fork and end at any time."""
+"""Waits release the GIL, and processes may fork and end at any time."""
 
 import os
 import signal
@@ -15,7 +15,7 @@ from real_broker import Broker, until
 
 
 def when_waiting(action: Callable[[], object]) -> None:
-    """Acts on another thread, once that has seen this one stand at the same place of the package several times."""
+    """Runs the action on another thread, once that has repeatedly seen this thread blocked at one place in the package."""
     waiting = threading.get_ident()
     places = []
 
@@ -74,7 +74,7 @@ def test_threads_share_a_publisher_and_a_subscription(client: felix.Client) -> N
         assert sorted(pool.map(exchange, range(400))) == list(range(400))
 
 
-def test_after_a_fork_the_child_gets_a_clear_error_and_connects_anew(broker: Broker) -> None:
+def test_after_a_fork_the_child_gets_a_clear_error_and_reconnects(broker: Broker) -> None:
     printed = broker.run("""
         import os, sys
         with connect() as client, client.publisher("orders") as publisher, client.subscribe("orders") as orders:

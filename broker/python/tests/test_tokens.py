@@ -55,7 +55,9 @@ def test_a_refused_client_is_told_why(broker: Broker) -> None:
 
 
 @pytest.mark.parametrize("kind", ["memory", "durable"])
-def test_outcomes_are_true_when_a_right_goes_and_comes(broker: Broker, kind: str, caplog: pytest.LogCaptureFixture) -> None:
+def test_outcomes_are_correct_when_a_right_is_revoked_and_restored(
+    broker: Broker, kind: str, caplog: pytest.LogCaptureFixture
+) -> None:
     broker.put_stream("busy", ALLOWED | {"class": kind})
     with broker.client(token_from=token) as client, ThreadPoolExecutor() as pool:
         subscription, publisher = client.subscribe("busy"), client.publisher("busy")

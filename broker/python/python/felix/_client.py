@@ -1,4 +1,4 @@
-"""The client: one connection to a broker, which is made anew when it is lost."""
+"""The client: one connection to a broker, which reconnects when it is lost."""
 
 from collections.abc import Callable
 from datetime import datetime
@@ -74,13 +74,13 @@ class Client:
         window_bytes: int | None = None,
         on_gap: Callable[[Gap], object] | None = None,
     ) -> Subscription:
-        """Opens a subscription. From its start on, each record is delivered or told as a gap.
+        """Opens a subscription. From its start on, each record is delivered or reported as a gap.
 
         Args:
             start: Where it begins, unless `resume` or a known `name` says so. An int is an offset in every shard.
-            name: Goes on where this name has committed, and ends its former subscription. The stream must be durable
+            name: Resumes at this name's committed offsets, and ends its former subscription. The stream must be durable
                 or a quorum stream.
-            resume: Goes on at the `position()` of a former subscription.
+            resume: Resumes at the `position()` of a former subscription.
             policy: What happens when it is too slow for a memory stream. The stream has a default.
             window_bytes: How far it may fall behind before the policy acts. The stream has a default.
             on_gap: Is called with each gap, in its place between the records. Without it, a gap raises `GapError`.

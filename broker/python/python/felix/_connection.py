@@ -1,4 +1,4 @@
-"""Owns what a client has running: the native client, its threads and its open publishers, and ends them in order."""
+"""Owns what a client has running: the native client, its threads and its open publishers, and closes them in order."""
 
 import logging
 import os
@@ -14,12 +14,12 @@ from ._errors import FelixError, FinalError, RetryError, WaitTimeoutError
 
 log = logging.getLogger("felix")
 
-LAST_WAIT = 5.0
-"""Seconds that records get for their acknowledgements after an exception, or if a client was never closed."""
+FINAL_FLUSH_TIMEOUT = 5.0
+"""Timeout in seconds for outstanding acknowledgements after an exception, or if a client was never closed."""
 
 
 class Connection:
-    """Closes when nothing refers to it any more, at the latest when the program ends."""
+    """A client's connection. It closes when nothing refers to it any more, at the latest when the program ends."""
 
     def __init__(self, options: dict[str, object], token_from: Callable[[], str] | None) -> None:
         _refuse_green_threads()
@@ -39,15 +39,15 @@ class Connection:
 
 
 class Parts:
-    """What has to be closed. It does not refer to its `Connection`, which could otherwise never be collected."""
+    """The resources that have to be closed. They do not refer to their `Connection`, which could otherwise never be collected."""
 
     def __init__(self, session: _native.Session, client: _native.Client) -> None:
         self.client = client
         self._session = session
         self._publishers: set[_native.Publisher] = set()
-        # Those of them that the program can no longer ask for their outcome.
+        # The publishers to which the program has no reference left, not even through an ack.
         self._abandoned: set[_native.Publisher] = set()
-        # The worst failure of an abandoned publisher that is freed. `close` raises it.
+        # The worst failure of the abandoned publishers that were freed. `close` raises it.
         self._failure: FelixError | None = None
         self._process = os.getpid()
 
@@ -64,7 +64,7 @@ class Parts:
         return publisher
 
     def begin_close(self, publisher: _native.Publisher) -> None:
-        """Frees the publisher's streams once its records are answered. The garbage collector calls this, so it must not wait."""
+        """Frees the publisher's QUIC streams once none of its records is in flight. The garbage collector calls this, so it must not wait."""
         if not self.is_inherited:
             publisher.begin_close()
 
@@ -102,7 +102,7 @@ class Parts:
         close_quietly(self.close)
 
     def flush_at_exit(self) -> None:
-        """Logs what is not acknowledged in time. Such publishers are closed, so that they are not waited for again."""
+        """Logs records that are not acknowledged in time. Their publishers are closed, so that they are not waited for again."""
 
         def flush(publisher: _native.Publisher, timeout: float | None) -> None:
             try:
@@ -113,7 +113,7 @@ class Parts:
                 raise
 
         if not self.is_inherited:
-            for error in self._wait_for_each(flush, LAST_WAIT):
+            for error in self._wait_for_each(flush, FINAL_FLUSH_TIMEOUT):
                 _warn(error)
 
     def _wait_for_each(self, wait: Callable[[_native.Publisher, float | None], None], timeout: float | None) -> list[FelixError]:
@@ -127,7 +127,7 @@ class Parts:
         return errors
 
     def _free_abandoned(self) -> None:
-        """Frees those whose records are all answered."""
+        """Frees the abandoned publishers that have no records in flight."""
         for publisher in self._abandoned.copy():
             try:
                 publisher.flush(0)
@@ -142,20 +142,20 @@ class Parts:
 
 
 def when_collected(owner: object, action: Callable[[], None]) -> None:
-    """Acts when nothing refers to `owner` any more. The end of the process is left to `_exit`."""
+    """Calls `action` when nothing refers to `owner` any more. The end of the process is left to `_exit`."""
     weakref.finalize(owner, action).atexit = False
 
 
 def close_quietly(close: Callable[[float], None]) -> None:
-    """Closes where an exception would hide another one, or reach nobody."""
+    """Closes and only logs a failure, for callers where an exception would hide another one or reach nobody."""
     try:
-        close(LAST_WAIT)
+        close(FINAL_FLUSH_TIMEOUT)
     except FelixError as error:
         _warn(error)
 
 
 def _is_certain(error: FelixError) -> bool:
-    """Whether its records are surely not stored. Other errors ask for more care, so they are raised first."""
+    """Whether its records are surely not stored. Other errors need more care, so they are raised first."""
     return isinstance(error, (RetryError, FinalError))
 
 

@@ -1,4 +1,4 @@
-"""The exceptions. The class says what to do, and `code` what the broker has said."""
+"""The exceptions. The class says what to do, and `code` which error the broker reported."""
 
 from ._records import Gap
 
@@ -39,11 +39,11 @@ class ForkError(FinalError):
 
 
 class WaitTimeoutError(FelixError, TimeoutError):
-    """The `timeout` of a call is over. Records that were sent before are still on their way."""
+    """The `timeout` of a call has expired. Records that were sent before are still in flight."""
 
 
 class GapError(FelixError):
-    """Records were not delivered. The subscription goes on behind them."""
+    """Records were not delivered. The subscription continues after them."""
 
     def __init__(self, gap: Gap) -> None:
         super().__init__(f"{gap}; to go on after gaps, subscribe with on_gap or catch felix.GapError")

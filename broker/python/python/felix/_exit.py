@@ -55,7 +55,7 @@ def _close_and_exit(exit_at_once: Callable[[int], NoReturn], status: int) -> NoR
 
 
 class _AtExit:
-    """Flushes in its turn among the atexit functions, while `logging` still works, but does not close: a function that was
+    """Flushes as an atexit function, while `logging` still works, but does not close: a function that was
     registered earlier runs later, and may publish. atexit releases its functions after the last has run, which closes."""
 
     def __call__(self) -> None:

@@ -19,7 +19,7 @@ class _Lease:
 
 
 class Ack:
-    """The answer to a record that was sent. If nobody asks for it, `Publisher.flush` and `close` tell of a failure."""
+    """The pending acknowledgement of a record. If nobody reads it, `Publisher.flush` and `close` report a failure."""
 
     __slots__ = ("_lease", "_native")
 
@@ -61,7 +61,7 @@ class Publisher:
         Args:
             key: Records of one key keep their order, whatever the number of shards.
             timestamp: When the record was made, if not now. An int counts nanoseconds since 1970.
-            timeout: How long to wait for room while 8 MiB of the shard are unacknowledged. After it, the record is not sent.
+            timeout: How long to wait for buffer space while 8 MiB of the shard are unacknowledged. After it, the record is not sent.
         """
         record = (
             check.data("value", value),
@@ -72,12 +72,12 @@ class Publisher:
         return Ack(self._native.send(record, check.timeout(timeout)), self._lease)
 
     def send_deletion(self, key: Data, *, headers: Headers = (), timeout: float | None = None) -> Ack:
-        """Sends a record without a value, which tells subscribers that its key is deleted."""
+        """Sends a record without a value, a tombstone, which tells subscribers that its key is deleted."""
         record = (None, check.data("key", key), check.headers(headers), None)
         return Ack(self._native.send(record, check.timeout(timeout)), self._lease)
 
     def flush(self, timeout: float | None = None) -> None:
-        """Waits for all records sent so far. Raises if some have failed, unless their `Ack` or an earlier flush has told so."""
+        """Waits for all records sent so far. Raises if some have failed, unless their `Ack` or an earlier flush has reported that."""
         self._native.flush(check.timeout(timeout))
 
     def close(self, timeout: float | None = None) -> None:

@@ -35,10 +35,10 @@ class Gap:
     shard: int
     start: int
     end: int | None
-    """None if the gap ends with a former life of the stream. Offsets begin anew after it."""
+    """None if the gap is the rest of a former incarnation of the stream. Offsets restart after it."""
     reason: Literal["drop_new", "drop_old", "not_kept", "former_incarnation", "damaged", "other"]
     lost: int | None
-    """The number of records, or None if nobody knows it."""
+    """The number of records, or None if it is unknown."""
     exact: bool
     """Whether `lost` is exact. Otherwise it is an upper limit."""
 

@@ -23,7 +23,7 @@ class Subscription:
         self._on_gap = on_gap
 
     def receive(self, timeout: float | None = None) -> Record:
-        """Waits for the next record. After any error but a `FinalError`, the next call goes on where this one stood."""
+        """Waits for the next record. After any error but a `FinalError`, the next call resumes at the same position."""
         left = check.timeout(timeout)
         deadline = None if left is None else time.monotonic() + left
         while True:
@@ -43,11 +43,11 @@ class Subscription:
                 yield record
 
     def commit(self, timeout: float | None = None) -> None:
-        """Says that all that was yielded is done, so that the next subscription of this name begins behind it."""
+        """Commits the offsets of all yielded records, so that the next subscription of this name begins after them."""
         self._native.commit(check.timeout(timeout))
 
     def position(self) -> str:
-        """Where it stands, behind all that was yielded: a line of text for `Client.subscribe(resume=...)`."""
+        """The position after all yielded records: a line of text for `Client.subscribe(resume=...)`."""
         return self._native.position()
 
     def close(self) -> None:
@@ -77,7 +77,7 @@ class Subscription:
         return f"<felix.Subscription of {self.stream}>"
 
     def _take(self, is_gap: bool, fields: tuple[Any, ...]) -> Record | None:
-        """Returns a record, or tells of a gap. Callers do not catch what `on_gap` raises."""
+        """Returns a record, or reports a gap. Callers do not catch what `on_gap` raises."""
         if not is_gap:
             return Record(*fields)
         if self._on_gap is None:
