@@ -64,7 +64,7 @@ class Parts:
         return publisher
 
     def begin_close(self, publisher: _native.Publisher) -> None:
-        """Frees the publisher's QUIC streams once none of its records is in flight. The garbage collector calls this, so it must not wait."""
+        """Frees the QUIC streams once no record is in flight. The garbage collector calls this, so it must not wait."""
         if not self.is_inherited:
             publisher.begin_close()
 

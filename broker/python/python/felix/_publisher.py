@@ -61,7 +61,7 @@ class Publisher:
         Args:
             key: Records of one key keep their order, whatever the number of shards.
             timestamp: When the record was made, if not now. An int counts nanoseconds since 1970.
-            timeout: How long to wait for buffer space while 8 MiB of the shard are unacknowledged. After it, the record is not sent.
+            timeout: How long to wait while 8 MiB of the shard are unacknowledged. After it, the record is not sent.
         """
         record = (
             check.data("value", value),
@@ -77,7 +77,7 @@ class Publisher:
         return Ack(self._native.send(record, check.timeout(timeout)), self._lease)
 
     def flush(self, timeout: float | None = None) -> None:
-        """Waits for all records sent so far. Raises if some have failed, unless their `Ack` or an earlier flush has reported that."""
+        """Waits for all records sent so far. Raises if some have failed, unless their `Ack` or an earlier flush reported it."""
         self._native.flush(check.timeout(timeout))
 
     def close(self, timeout: float | None = None) -> None:
