@@ -10,7 +10,7 @@ use crate::effect::{Effect, PublisherId};
 
 /// An ack or refusal, and the offset up to which the log has to be synced before it may be sent.
 #[derive(Debug)]
-struct Waiting {
+struct PendingAck {
     publisher: PublisherId,
     until: Offset,
     entry: AckEntry,
@@ -18,7 +18,7 @@ struct Waiting {
 
 /// Pending acks in the order of the batches. Refusals are queued too, so a publisher's n-th response belongs to its n-th batch.
 #[derive(Debug, Default)]
-pub(crate) struct Acks(VecDeque<Waiting>);
+pub(crate) struct Acks(VecDeque<PendingAck>);
 
 impl Acks {
     pub(crate) fn len(&self) -> usize {
@@ -27,7 +27,7 @@ impl Acks {
 
     /// Queues a response that may be sent once the log is synced up to `until`.
     pub(crate) fn push(&mut self, publisher: PublisherId, until: Offset, entry: AckEntry) {
-        self.0.push_back(Waiting {
+        self.0.push_back(PendingAck {
             publisher,
             until,
             entry,
@@ -35,8 +35,9 @@ impl Acks {
     }
 
     /// Releases the responses at the front of the queue that need no more than a log synced up to `synced`.
-    pub(crate) fn release(&mut self, safe: Offset, effects: &mut Vec<Effect>) {
-        while let Some(Waiting { publisher, entry, .. }) = self.0.pop_front_if(|next| next.until <= safe) {
+    pub(crate) fn release(&mut self, synced: Offset, effects: &mut Vec<Effect>) {
+        while let Some(PendingAck { publisher, entry, .. }) = self.0.pop_front_if(|next| next.until <= synced)
+        {
             effects.push(Effect::Ack { publisher, entry });
         }
     }

@@ -3,7 +3,7 @@
 use felix_wire::{ErrorCode, Gap, GapReason, Incarnation, Lost, Offset, Refusal, SlowPolicy, Start};
 
 use crate::history::History;
-use crate::ring::Mark;
+use crate::ring::Position;
 
 /// The parameters of a new subscription to a memory stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,18 +51,18 @@ impl From<AttachError> for Refusal {
 /// The position of a new cursor, and the gap that is delivered first.
 pub(crate) fn begin(
     attach: &Attach,
-    life: Incarnation,
+    incarnation: Incarnation,
     history: &History,
-) -> Result<(Mark, Option<Gap>), AttachError> {
+) -> Result<(Position, Option<Gap>), AttachError> {
     let (earliest, tail) = (history.earliest(), history.tail());
-    if let Some(gap) = former_life(attach.start, attach.incarnation, life) {
+    if let Some(gap) = former_incarnation(attach.start, attach.incarnation, incarnation) {
         return Ok((earliest, Some(gap)));
     }
     let wanted = match attach.start {
         Start::Latest => return Ok((tail, None)),
         Start::Earliest => return Ok((earliest, None)),
         // The ring has evicted batches of that time or later, and nobody knows any more which of them is the first.
-        Start::Time(time) if history.let_go_at().is_some_and(|last| last >= time) => Offset::ZERO,
+        Start::Time(time) if history.last_evicted_at().is_some_and(|last| last >= time) => Offset::ZERO,
         Start::Time(time) => {
             let entry = history
                 .ring()
@@ -81,7 +81,7 @@ pub(crate) fn begin(
     let holder = holder.map_or(tail, |entry| entry.start).min_offset(tail);
     let inside = holder.offset.distance_to(wanted);
     Ok((
-        Mark {
+        Position {
             offset: wanted,
             records: holder.records + inside,
             ..holder
@@ -101,13 +101,13 @@ pub(crate) const fn not_kept(from: Offset, earliest: Offset) -> Gap {
 }
 
 /// The gap for a start that refers to another incarnation of the stream than the current one.
-pub(crate) fn former_life(start: Start, asked: Incarnation, life: Incarnation) -> Option<Gap> {
+pub(crate) fn former_incarnation(start: Start, asked: Incarnation, incarnation: Incarnation) -> Option<Gap> {
     let from = if let Start::Offset(offset) = start {
         offset
     } else {
         Offset::ZERO
     };
-    (asked != Incarnation::default() && asked != life).then_some(Gap {
+    (asked != Incarnation::default() && asked != incarnation).then_some(Gap {
         from,
         to: None,
         reason: GapReason::FormerIncarnation,

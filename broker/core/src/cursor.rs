@@ -12,7 +12,7 @@ use felix_wire::{Batch, Gap, GapReason, Lost, Offset, SlowPolicy};
 use crate::attach::{Attach, not_kept};
 use crate::history::History;
 use crate::pins::{Pin, PinnedBytes, Pins};
-use crate::ring::{Entry, Mark};
+use crate::ring::{Entry, Position};
 
 /// Identifies a cursor of one shard. An id is never reused after the cursor is detached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,8 +56,8 @@ impl Delivery {
 /// A range of records that will not be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Loss {
-    pub(crate) from: Mark,
-    pub(crate) to: Mark,
+    pub(crate) from: Position,
+    pub(crate) to: Position,
 }
 
 impl Loss {
@@ -72,15 +72,15 @@ pub(crate) struct Cursor {
     pub(crate) policy: SlowPolicy,
     window: u64,
     /// The next record to deliver. If it lies inside a batch, `bytes` is that batch's start.
-    next: Mark,
+    next: Position,
     /// The part of its initial distance to the tail, in bytes, that the cursor has not caught up on yet.
-    head_start: u64,
+    initial_backlog: u64,
     /// Batches from `next` on that the ring has evicted and the window still covers.
     pinned: Pins,
     /// `drop_old` only: the reduced window after memory was short, valid until the next gap is delivered. With 0 nothing is pinned.
     shrunk_to: Option<u64>,
     /// `drop_new` only: the window became full at this position. Later records are dropped until all earlier ones are delivered.
-    full_at: Option<Mark>,
+    full_at: Option<Position>,
     /// A gap at the start of the subscription that has not been delivered yet.
     opening_gap: Option<Gap>,
 }
@@ -88,7 +88,7 @@ pub(crate) struct Cursor {
 impl Cursor {
     pub(crate) fn new(
         attach: &Attach,
-        next: Mark,
+        next: Position,
         history: &History,
         opening_gap: Option<Gap>,
         sum: &PinnedBytes,
@@ -97,7 +97,7 @@ impl Cursor {
             policy: attach.policy,
             window: attach.window,
             next,
-            head_start: history.tail().bytes - next.bytes,
+            initial_backlog: history.tail().bytes - next.bytes,
             pinned: Pins::new(sum.clone()),
             shrunk_to: None,
             full_at: None,
@@ -107,7 +107,7 @@ impl Cursor {
 
     /// The byte position of the tail beyond which this cursor lags too much.
     pub(crate) fn allowed_until(&self) -> u64 {
-        self.next.bytes + self.window_now() + self.head_start
+        self.next.bytes + self.window_now() + self.initial_backlog
     }
 
     /// Whether publishers have to wait for this cursor when the log ends at the byte position `end`.
@@ -117,7 +117,7 @@ impl Cursor {
 
     /// The byte position of the tail at which this cursor has used half of its allowed lag.
     pub(crate) fn half_allowed(&self) -> u64 {
-        self.next.bytes + (self.window + self.head_start) / 2
+        self.next.bytes + (self.window + self.initial_backlog) / 2
     }
 
     fn window_now(&self) -> u64 {
@@ -135,7 +135,7 @@ impl Cursor {
     }
 
     /// How many of the pinned bytes would free no memory if they were dropped, because other cursors pin all from `held` on.
-    pub(crate) fn worthless_bytes(&self, held: u64) -> u64 {
+    pub(crate) fn shared_bytes(&self, held: u64) -> u64 {
         let entries = self.pinned.entries();
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return 0;
@@ -165,27 +165,27 @@ impl Cursor {
             SlowPolicy::DropNew => {
                 let kept = held.last_where(|entry| entry.end.bytes <= from.bytes + bytes);
                 let end = kept.map_or(self.next, |entry| entry.end);
-                self.pinned.cut_behind(end.offset);
+                self.pinned.truncate_after(end.offset);
                 self.full_at = Some(end);
             }
             SlowPolicy::DropOld => {
-                let before = (self.head_start, self.shrunk_to);
-                self.head_start = 0;
+                let before = (self.initial_backlog, self.shrunk_to);
+                self.initial_backlog = 0;
                 self.shrunk_to = Some(history.tail().bytes - (to.bytes - bytes));
-                match self.open_loss(history) {
+                match self.pending_loss(history) {
                     Some(loss) => {
-                        self.pinned.cut_before(loss.to.offset);
+                        self.pinned.remove_before(loss.to.offset);
                         self.shrunk_to = Some(history.tail().bytes - loss.to.bytes);
                     }
                     // Only the delivery of a gap restores the window, and there would be none.
-                    None => (self.head_start, self.shrunk_to) = before,
+                    None => (self.initial_backlog, self.shrunk_to) = before,
                 }
             }
         }
     }
 
     /// The records that were dropped and not yet reported as a gap.
-    pub(crate) fn open_loss(&self, history: &History) -> Option<Loss> {
+    pub(crate) fn pending_loss(&self, history: &History) -> Option<Loss> {
         if let Some(from) = self.full_at {
             return Some(Loss {
                 from,
@@ -211,7 +211,7 @@ impl Cursor {
 
     /// The gap that reports [`Self::pending_loss`].
     pub(crate) fn pending_gap(&self, history: &History) -> Option<Gap> {
-        self.open_loss(history).map(|loss| self.gap(&loss))
+        self.pending_loss(history).map(|loss| self.gap(&loss))
     }
 
     fn gap(&self, loss: &Loss) -> Gap {
@@ -228,27 +228,27 @@ impl Cursor {
     }
 
     /// `drop_new` only: if the window is full, records where it ends and unpins what lies behind.
-    fn settle(&mut self, history: &History) {
+    fn fix_window_end(&mut self, history: &History) {
         if self.policy == SlowPolicy::DropNew && self.full_at.is_none() {
-            self.full_at = self.open_loss(history).map(|loss| loss.from);
+            self.full_at = self.pending_loss(history).map(|loss| loss.from);
             if let Some(end) = self.full_at {
-                self.pinned.cut_behind(end.offset);
+                self.pinned.truncate_after(end.offset);
             }
         }
     }
 
     /// Unpins the batches that will not be delivered any more.
     pub(crate) fn trim(&mut self, history: &History) {
-        self.settle(history);
+        self.fix_window_end(history);
         if self.policy == SlowPolicy::DropOld
-            && let Some(loss) = self.open_loss(history)
+            && let Some(loss) = self.pending_loss(history)
         {
-            self.pinned.cut_before(loss.to.offset);
+            self.pinned.remove_before(loss.to.offset);
         }
     }
 
     /// Pins a batch that the ring evicts, if this cursor still has to deliver it.
-    pub(crate) fn keep(&mut self, entry: &Entry, pin: impl FnOnce() -> Pin, history: &History) {
+    pub(crate) fn pin_if_needed(&mut self, entry: &Entry, pin: impl FnOnce() -> Pin, history: &History) {
         self.trim(history);
         if self
             .needs_from(history)
@@ -264,9 +264,9 @@ impl Cursor {
     }
 
     /// The position from which on this cursor needs the ring; `None` if it has pinned all that it delivers before its next gap.
-    fn needs_from(&self, history: &History) -> Option<Mark> {
+    fn needs_from(&self, history: &History) -> Option<Position> {
         let held = self.pinned.entries().last().map_or(self.next, |entry| entry.end);
-        match (self.full_at, self.open_loss(history)) {
+        match (self.full_at, self.pending_loss(history)) {
             (Some(end), _) => (held.offset < end.offset).then_some(held),
             (None, Some(loss)) if self.policy == SlowPolicy::DropOld && loss.to.offset > held.offset => {
                 Some(loss.to)
@@ -277,7 +277,7 @@ impl Cursor {
 
     /// Returns the next delivery and the number of records that it reports as dropped, and moves the cursor behind it. A batch of
     /// more than `max_bytes` is not returned.
-    pub(crate) fn advance(&mut self, history: &History, room: u64) -> Option<(Delivery, u64)> {
+    pub(crate) fn advance(&mut self, history: &History, max_bytes: u64) -> Option<(Delivery, u64)> {
         if let Some(gap) = self.opening_gap.take() {
             // After a former incarnation, the subscription continues at offset 0 of the current one, which may be evicted.
             if gap.to.is_none() && self.next.offset > Offset::ZERO {
@@ -285,25 +285,25 @@ impl Cursor {
             }
             return Some((Delivery::Gap(gap), 0));
         }
-        self.settle(history);
-        if let Some(loss) = self.open_loss(history)
+        self.fix_window_end(history);
+        if let Some(loss) = self.pending_loss(history)
             && loss.from.offset == self.next.offset
         {
             self.next = loss.to;
             self.full_at = None;
             self.shrunk_to = None;
-            self.head_start = 0;
-            self.pinned.cut_before(loss.to.offset);
+            self.initial_backlog = 0;
+            self.pinned.remove_before(loss.to.offset);
             return Some((Delivery::Gap(self.gap(&loss)), loss.records()));
         }
         let entry = self.next_entry(history)?;
-        if entry.end.offset > history.tail().offset || entry.batch.len() as u64 > room {
+        if entry.end.offset > history.tail().offset || entry.batch.len() as u64 > max_bytes {
             return None;
         }
         let (from, end, batch) = (self.next.offset, entry.end, entry.batch.clone());
         self.next = end;
-        self.pinned.cut_before(end.offset);
-        self.head_start = self.head_start.min(history.tail().bytes - end.bytes);
+        self.pinned.remove_before(end.offset);
+        self.initial_backlog = self.initial_backlog.min(history.tail().bytes - end.bytes);
         Some((
             Delivery::Batch {
                 from,
@@ -328,7 +328,7 @@ impl Cursor {
     }
 
     /// The end of the oldest undelivered batches that fit into the window. At least one batch counts as fitting.
-    fn oldest_window_end(&self, history: &History) -> Mark {
+    fn oldest_window_end(&self, history: &History) -> Position {
         let limit = self.next.bytes + self.window;
         let held = self.pinned.entries();
         let fits = |entry: &Entry| entry.end.bytes <= limit;
@@ -339,7 +339,7 @@ impl Cursor {
 
     /// The start of the newest synced batches that fit into the window. At least one batch counts as fitting, unless the window was
     /// reduced to 0.
-    fn newest_window_start(&self, history: &History) -> Mark {
+    fn newest_window_start(&self, history: &History) -> Position {
         let window = self.window_now();
         if window == 0 {
             return history.tail();
@@ -347,8 +347,8 @@ impl Cursor {
         let limit = history.tail().bytes.saturating_sub(window);
         let held = self.pinned.entries();
         let fits = |entry: &Entry| entry.start.bytes >= limit;
-        let safe = |entry: &Entry| entry.end.offset <= history.tail().offset;
-        let newest = history.ring().last_where(safe).or_else(|| held.last());
+        let synced = |entry: &Entry| entry.end.offset <= history.tail().offset;
+        let newest = history.ring().last_where(synced).or_else(|| held.last());
         let newest = newest.map_or(self.next, |entry| entry.start);
         let first = held
             .first_where(fits)

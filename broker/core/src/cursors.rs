@@ -17,7 +17,7 @@ use crate::cursor::{Cursor, CursorId, Delivery};
 use crate::history::History;
 use crate::limits::MAX_BATCHES_PER_POLL;
 use crate::pins::PinnedBytes;
-use crate::ring::{Entry, Mark};
+use crate::ring::{Entry, Position};
 
 #[derive(Debug)]
 pub(crate) struct Cursors {
@@ -30,7 +30,7 @@ pub(crate) struct Cursors {
     /// The bytes that all cursors together have pinned.
     pinned: PinnedBytes,
     /// Dropped records whose gap was delivered, or whose subscription has ended.
-    settled: Dropped,
+    reported: Dropped,
 }
 
 /// Records dropped under each policy.
@@ -61,7 +61,7 @@ impl Cursors {
             blocking: 0,
             counted_at: 0,
             pinned: PinnedBytes::default(),
-            settled: Dropped::default(),
+            reported: Dropped::default(),
         }
     }
 
@@ -84,13 +84,13 @@ impl Cursors {
         let Some(cursor) = self.attached.remove(&id) else {
             return false;
         };
-        if let Some(loss) = cursor.open_loss(history) {
-            self.settled.add(cursor.policy, loss.records());
+        if let Some(loss) = cursor.pending_loss(history) {
+            self.reported.add(cursor.policy, loss.records());
         }
-        cursor.blocks_at(self.counted_at) && self.one_blocks_no_more()
+        cursor.blocks_at(self.counted_at) && self.unblock_one()
     }
 
-    fn one_blocks_no_more(&mut self) -> bool {
+    fn unblock_one(&mut self) -> bool {
         self.blocking -= 1;
         self.blocking == 0
     }
@@ -110,14 +110,14 @@ impl Cursors {
         let blocked = cursor.blocks_at(self.counted_at);
         let mut left = credit;
         for _ in 0..MAX_BATCHES_PER_POLL {
-            let room = if left == credit { u64::MAX } else { left };
+            let max_bytes = if left == credit { u64::MAX } else { left };
             if left == 0 {
                 break;
             }
-            let Some((delivery, lost)) = cursor.advance(history, room) else {
+            let Some((delivery, lost)) = cursor.advance(history, max_bytes) else {
                 break;
             };
-            self.settled.add(cursor.policy, lost);
+            self.reported.add(cursor.policy, lost);
             match &delivery {
                 Delivery::Batch { batch, .. } => left = left.saturating_sub(batch.len() as u64),
                 // Behind a gap, the cursor needs batches of the ring again.
@@ -125,7 +125,7 @@ impl Cursors {
             }
             out.push(delivery);
         }
-        blocked && !cursor.blocks_at(self.counted_at) && self.one_blocks_no_more()
+        blocked && !cursor.blocks_at(self.counted_at) && self.unblock_one()
     }
 
     /// Whether the cursor has anything left to deliver.
@@ -136,7 +136,7 @@ impl Cursors {
     }
 
     /// Whether any subscription blocks publishers when the shard's log ends at `end`.
-    pub(crate) fn find_blocking(&mut self, end: Mark) -> bool {
+    pub(crate) fn find_blocking(&mut self, end: Position) -> bool {
         let known = match end.bytes.cmp(&self.counted_at) {
             Ordering::Less => self.blocking == 0,
             Ordering::Equal => true,
@@ -150,7 +150,7 @@ impl Cursors {
 
     /// Counts the cursors that block publishers when the log ends at `end`. If there are none, the count stays valid until the log
     /// reaches the position at which the first cursor will block.
-    fn count_blocking(&mut self, end: Mark) {
+    fn count_blocking(&mut self, end: Position) {
         let cursors = self.attached.values();
         let blocking = cursors.filter(|cursor| cursor.policy == SlowPolicy::Block);
         let mut first = u64::MAX;
@@ -163,7 +163,7 @@ impl Cursors {
     }
 
     /// The ring is about to evict its oldest batch. Cursors that still have to deliver it pin it.
-    pub(crate) fn keep(&mut self, entry: &Entry, history: &History) {
+    pub(crate) fn before_eviction(&mut self, entry: &Entry, history: &History) {
         if entry.end.bytes <= self.relied_from {
             return;
         }
@@ -171,7 +171,7 @@ impl Cursors {
         let mut shared = None;
         for cursor in self.attached.values_mut() {
             let pin = || shared.get_or_insert_with(|| self.pinned.pin(entry)).clone();
-            cursor.keep(entry, pin, history);
+            cursor.pin_if_needed(entry, pin, history);
             relied_from = relied_from.min(cursor.relies_from(history));
         }
         self.relied_from = relied_from;
@@ -183,9 +183,9 @@ impl Cursors {
 
     /// Records dropped so far, including those whose gap has not been delivered yet.
     pub(crate) fn dropped(&self, history: &History) -> Dropped {
-        let mut dropped = self.settled;
+        let mut dropped = self.reported;
         for cursor in self.attached.values() {
-            if let Some(loss) = cursor.open_loss(history) {
+            if let Some(loss) = cursor.pending_loss(history) {
                 dropped.add(cursor.policy, loss.records());
             }
         }
@@ -198,7 +198,7 @@ impl Cursors {
     }
 
     /// Whether this cursor has the policy `block`, and lags by at least half of its window when the log ends at `end`.
-    pub(crate) fn is_half_full(&self, id: CursorId, end: Mark) -> bool {
+    pub(crate) fn is_half_full(&self, id: CursorId, end: Position) -> bool {
         self.blocking(id)
             .is_some_and(|cursor| end.bytes >= cursor.half_allowed())
     }
@@ -216,7 +216,7 @@ impl Cursors {
     /// Makes cursors unpin `bytes`. The amount that each may keep is halved until that much is free or nothing more can be
     /// unpinned, so the cursors that pin most lose records first.
     pub(crate) fn release_memory(&mut self, bytes: u64, history: &History) {
-        let aim = self.pinned.get().saturating_sub(bytes);
+        let target = self.pinned.get().saturating_sub(bytes);
         for cursor in self.attached.values_mut() {
             cursor.trim(history);
         }
@@ -227,10 +227,10 @@ impl Cursors {
         let held_anyway = blocking.filter_map(Cursor::pinned_from).min();
         let pinned = self.attached.values().map(Cursor::pinned_bytes);
         let mut keep = pinned.max().unwrap_or(0);
-        while self.pinned.get() > aim && keep > 0 {
+        while self.pinned.get() > target && keep > 0 {
             keep /= 2;
             for cursor in self.attached.values_mut() {
-                let worthless = held_anyway.map_or(0, |held| cursor.worthless_bytes(held));
+                let worthless = held_anyway.map_or(0, |held| cursor.shared_bytes(held));
                 cursor.shrink(keep.max(worthless), history);
             }
         }

@@ -1,23 +1,23 @@
 //! The part of a shard's log that is in memory: the ring, and how far it is synced.
 //!
 //! ```text
-//!            earliest            tail (safe)            end
-//!               |  readable         |  not safe yet      |
-//!   let go  ----+-------------------+--------------------+----> next batch
+//!            earliest          tail (synced)            end
+//!               |  readable         |  not synced yet    |
+//!   evicted ----+-------------------+--------------------+----> next batch
 //! Batches between tail and end are in the ring, but can be neither read nor evicted.
 
 use felix_wire::{Batch, Nanos, Offset, Stamp, Term};
 
-use crate::ring::{Entries, Entry, Mark};
+use crate::ring::{Entries, Entry, Position};
 
 /// The latest batches of a shard, and how far readers see them.
 #[derive(Debug)]
 pub(crate) struct History {
     ring: Entries,
-    tail: Mark,
-    end: Mark,
+    tail: Position,
+    end: Position,
     /// The stamp of the last evicted batch, if there was one.
-    let_go: Option<Stamp>,
+    evicted: Option<Stamp>,
     /// The term of the batch before the first one.
     first_term: Term,
 }
@@ -25,15 +25,15 @@ pub(crate) struct History {
 impl History {
     /// An empty history that begins at `offset`, behind a batch of this term.
     pub(crate) fn new(offset: Offset, first_term: Term) -> Self {
-        let start = Mark {
+        let start = Position {
             offset,
-            ..Mark::default()
+            ..Position::default()
         };
         Self {
             ring: Entries::default(),
             tail: start,
             end: start,
-            let_go: None,
+            evicted: None,
             first_term,
         }
     }
@@ -44,17 +44,17 @@ impl History {
     }
 
     /// The end of the synced batches, which are the ones that readers see. Kafka calls it the high watermark.
-    pub(crate) const fn tail(&self) -> Mark {
+    pub(crate) const fn tail(&self) -> Position {
         self.tail
     }
 
     /// The end of the last batch, synced or not.
-    pub(crate) const fn end(&self) -> Mark {
+    pub(crate) const fn end(&self) -> Position {
         self.end
     }
 
     /// The start of the first batch that readers can still get.
-    pub(crate) fn earliest(&self) -> Mark {
+    pub(crate) fn earliest(&self) -> Position {
         self.ring
             .first()
             .map_or(self.tail, |entry| entry.start)
@@ -62,15 +62,15 @@ impl History {
     }
 
     /// The append time of the last evicted batch.
-    pub(crate) fn let_go_at(&self) -> Option<Nanos> {
-        self.let_go.map(|stamp| stamp.append_time)
+    pub(crate) fn last_evicted_at(&self) -> Option<Nanos> {
+        self.evicted.map(|stamp| stamp.append_time)
     }
 
     /// The term of the last batch.
     pub(crate) fn last_term(&self) -> Term {
         let in_ring = self.ring.last().map(|entry| entry.batch.stamp());
         in_ring
-            .or(self.let_go)
+            .or(self.evicted)
             .map_or(self.first_term, |stamp| stamp.term)
     }
 
@@ -91,11 +91,11 @@ impl History {
     }
 
     /// The log is synced up to `offset`. Returns whether the tail has moved.
-    pub(crate) fn make_safe(&mut self, offset: Offset) -> bool {
-        let safe = self.ring.last_where(|entry| entry.end.offset <= offset);
-        match safe.map(|entry| entry.end) {
-            Some(safe) if safe.offset > self.tail.offset => {
-                self.tail = safe;
+    pub(crate) fn sync_to(&mut self, offset: Offset) -> bool {
+        let synced = self.ring.last_where(|entry| entry.end.offset <= offset);
+        match synced.map(|entry| entry.end) {
+            Some(synced) if synced.offset > self.tail.offset => {
+                self.tail = synced;
                 true
             }
             Some(_) | None => false,
@@ -103,22 +103,22 @@ impl History {
     }
 
     /// The oldest batch, if it is synced and so may be evicted.
-    pub(crate) fn oldest_safe(&self) -> Option<&Entry> {
+    pub(crate) fn oldest_synced(&self) -> Option<&Entry> {
         self.ring
             .first()
             .filter(|oldest| oldest.end.offset <= self.tail.offset)
     }
 
     /// Evicts the oldest batch.
-    pub(crate) fn let_go_oldest(&mut self) {
+    pub(crate) fn evict_oldest(&mut self) {
         if let Some(oldest) = self.ring.pop_first() {
-            self.let_go = Some(oldest.batch.stamp());
+            self.evicted = Some(oldest.batch.stamp());
         }
     }
 
     /// Removes the batches that end behind `offset`, which is not below the tail.
-    pub(crate) fn cut_behind(&mut self, offset: Offset) {
-        self.ring.cut_behind(offset);
+    pub(crate) fn truncate_after(&mut self, offset: Offset) {
+        self.ring.truncate_after(offset);
         self.end = self.ring.last().map_or(self.tail, |entry| entry.end);
     }
 }

@@ -25,8 +25,8 @@
 //! # builder.push(Nanos(1), None, [].into_iter(), b"hello")?;
 //! # let sealed = builder.seal(Origin { producer: ProducerId(1), ..Origin::default() }).unwrap();
 //! let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 20)?;
-//! let Publish::Taken = shard.publish(PublisherId(0), batch, Nanos(1), &mut effects) else { panic!("there is room") };
-//! answer_at_once(&mut shard, &mut effects);
+//! let Publish::Taken = shard.publish(PublisherId(0), batch, Nanos(1), &mut effects) else { panic!("the ring is empty") };
+//! sync_at_once(&mut shard, &mut effects);
 //! assert!(matches!(effects[..], [Effect::Ack { entry: Ok(_), .. }, Effect::WakeReaders]));
 //!
 //! let mut deliveries = Vec::new();

@@ -64,15 +64,15 @@ impl NameRefusal {
 
 /// What the log stores about a named subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Standing {
+struct SubscriptionState {
     claim: Claim,
     /// The subscriber has processed everything below this offset.
-    position: Offset,
+    committed: Offset,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    standing: Standing,
+    state: SubscriptionState,
     /// The offset of the last control batch that contains the name.
     written_at: Offset,
     /// The offset of the control batch that recovery would use while the one at `written_at` is not synced.
@@ -102,13 +102,13 @@ impl NamedSubscriptions {
 
     /// The claim on a name, if the shard knows the name.
     pub fn claim(&self, name: &SubscriptionName) -> Option<Claim> {
-        self.entries.get(name).map(|entry| entry.standing.claim)
+        self.entries.get(name).map(|entry| entry.state.claim)
     }
 
     /// The committed offset for a subscriber with this claim; `None` if the name is new in this shard.
     pub fn position(&self, name: &SubscriptionName, claim: Claim) -> Option<Offset> {
-        let standing = self.entries.get(name)?.standing;
-        (standing.claim.created == claim.created).then_some(standing.position)
+        let state = self.entries.get(name)?.state;
+        (state.claim.created == claim.created).then_some(state.committed)
     }
 
     /// The claim that shard 0 gives to a new subscriber while its log ends at `end`, and the control batch that stores it. The
@@ -154,8 +154,8 @@ impl NamedSubscriptions {
         if self.entries.len() >= MAX_NAMED_SUBSCRIPTIONS && !self.entries.contains_key(name) {
             return Err(NameRefusal::TooMany);
         }
-        let position = self.past_controls(self.position(name, claim).unwrap_or(start));
-        Ok(self.prepare(name, Some(Standing { claim, position }), now))
+        let committed = self.skip_control_batches(self.position(name, claim).unwrap_or(start));
+        Ok(self.prepare(name, Some(SubscriptionState { claim, committed }), now))
     }
 
     /// The control batch that deletes the name, if the generation `created` has created it; otherwise `None`.
@@ -178,8 +178,8 @@ impl NamedSubscriptions {
             tail
         };
         self.entries.iter().map(move |(name, entry)| {
-            let position = entry.standing.position.min(tail);
-            (name, position, records_end.0.saturating_sub(position.0))
+            let committed = entry.state.committed.min(tail);
+            (name, committed, records_end.0.saturating_sub(committed.0))
         })
     }
 
@@ -195,34 +195,34 @@ impl NamedSubscriptions {
         if offset > tail {
             return Err(NameRefusal::BeyondEnd);
         }
-        let offset = self.past_controls(offset);
+        let offset = self.skip_control_batches(offset);
         if let Some(entry) = self.entries.get_mut(name)
-            && offset > entry.standing.position
+            && offset > entry.state.committed
         {
-            entry.standing.position = offset;
+            entry.state.committed = offset;
             entry.due = true;
         }
         Ok(())
     }
 
     /// The changes that the log does not have yet.
-    fn due_changes(&self) -> impl Iterator<Item = (&SubscriptionName, Option<Standing>)> {
+    fn due_changes(&self) -> impl Iterator<Item = (&SubscriptionName, Option<SubscriptionState>)> {
         let due = self.entries.iter().filter(|(_, entry)| entry.due);
-        due.map(|(name, entry)| (name, Some(entry.standing)))
+        due.map(|(name, entry)| (name, Some(entry.state)))
     }
 
     /// The control batch that sets or deletes one name, and carries all due changes too. It has one record, so it takes one offset.
     fn prepare(
         &self,
         name: &SubscriptionName,
-        standing: Option<Standing>,
+        state: Option<SubscriptionState>,
         now: Nanos,
     ) -> Option<IncomingBatch> {
-        let value = stored::encode_changes(self.due_changes().chain([(name, standing)]));
+        let value = stored::encode_changes(self.due_changes().chain([(name, state)]));
         IncomingBatch::control(now, stored::KEY, &value)
     }
 
-    fn past_controls(&self, offset: Offset) -> Offset {
+    fn skip_control_batches(&self, offset: Offset) -> Offset {
         if self.controls.contains(&offset) {
             self.controls.end
         } else {
@@ -254,13 +254,13 @@ impl ControlState for NamedSubscriptions {
 
     fn apply(&mut self, batch: &Batch, tail: Offset) {
         let (at, behind) = (batch.base_offset(), batch.next_offset());
-        for (name, standing) in stored::decode_changes(batch) {
-            let Some(standing) = standing else {
+        for (name, state) in stored::decode_changes(batch) {
+            let Some(state) = state else {
                 self.entries.remove(&name);
                 continue;
             };
             let entry = Entry {
-                standing,
+                state,
                 written_at: at,
                 fallback: self.entries.get(&name).map_or(at, |entry| entry.relies_on(tail)),
                 due: false,
@@ -272,8 +272,8 @@ impl ControlState for NamedSubscriptions {
         }
         self.controls.end = behind;
         for entry in self.entries.values_mut() {
-            if entry.standing.position == at {
-                entry.standing.position = behind;
+            if entry.state.committed == at {
+                entry.state.committed = behind;
             }
         }
     }
@@ -320,7 +320,7 @@ impl Entry {
 
     /// The entry as it is valid in a log that is truncated at `end`.
     fn cut(mut self, end: Offset) -> Self {
-        self.standing.position = self.standing.position.min(end);
+        self.state.committed = self.state.committed.min(end);
         self.due |= self.written_at >= end;
         self.written_at = self.relies_on(end);
         self

@@ -32,7 +32,7 @@ impl PinnedBytes {
 
 /// A shared reference that keeps one batch counted.
 #[derive(Clone, Debug)]
-pub(crate) struct Pin(#[expect(dead_code, reason = "held for its end")] Arc<PinnedBatch>);
+pub(crate) struct Pin(#[expect(dead_code, reason = "held only to be dropped")] Arc<PinnedBatch>);
 
 #[derive(Debug)]
 struct PinnedBatch {
@@ -75,35 +75,35 @@ impl Pins {
     }
 
     /// Unpins the batches that end behind `offset`.
-    pub(crate) fn cut_behind(&mut self, offset: Offset) {
-        self.entries.cut_behind(offset);
-        self.settle();
+    pub(crate) fn truncate_after(&mut self, offset: Offset) {
+        self.entries.truncate_after(offset);
+        self.drop_surplus_pins();
     }
 
     /// Unpins the batches that end at or before `offset`.
-    pub(crate) fn cut_before(&mut self, offset: Offset) {
+    pub(crate) fn remove_before(&mut self, offset: Offset) {
         let before = self.entries.len();
-        self.entries.cut_before(offset);
+        self.entries.remove_before(offset);
         self.pins.drain(..before - self.entries.len());
         fit(&mut self.pins);
-        self.give_back(before - self.entries.len());
+        self.uncount(before - self.entries.len());
     }
 
     /// Drops the pins of entries that were removed from the end.
-    fn settle(&mut self) {
+    fn drop_surplus_pins(&mut self) {
         let surplus = self.pins.len() - self.entries.len();
         self.pins.truncate(self.entries.len());
         fit(&mut self.pins);
-        self.give_back(surplus);
+        self.uncount(surplus);
     }
 
-    fn give_back(&self, entries: usize) {
+    fn uncount(&self, entries: usize) {
         self.sum.0.fetch_sub(entries as u64 * PIN_OVERHEAD, Relaxed);
     }
 }
 
 impl Drop for Pins {
     fn drop(&mut self) {
-        self.give_back(self.pins.len());
+        self.uncount(self.pins.len());
     }
 }

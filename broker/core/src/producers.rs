@@ -85,8 +85,8 @@ impl Producers {
 
     /// Forgets producers that left before `gone_before`, until `bytes` are freed.
     pub(crate) fn forget(&mut self, gone_before: Nanos, bytes: u64) {
-        let aim = self.absent_bytes.saturating_sub(bytes);
-        while self.absent_bytes > aim
+        let target = self.absent_bytes.saturating_sub(bytes);
+        while self.absent_bytes > target
             && let Some((_, &id)) = self.departures.first_key_value()
             && self
                 .absent
@@ -165,7 +165,7 @@ impl Producers {
                 next: origin.sequence,
                 ..Producer::new(origin.epoch)
             });
-        producer.note(records, offset);
+        producer.record(records, offset);
         self.add_absent(origin.producer, producer, at);
     }
 
@@ -175,7 +175,7 @@ impl Producers {
     }
 
     /// Checks epoch and sequence number of a batch of `records` records, whose producer has an open publisher.
-    pub(crate) fn judge(&self, origin: Origin, records: u64) -> Verdict {
+    pub(crate) fn check_sequence(&self, origin: Origin, records: u64) -> Verdict {
         let refuse = |code, detail| Verdict::Refuse(Refusal { code, detail });
         let present = self.present.get(&origin.producer);
         let Some(producer) = present.and_then(|present| present.known.as_ref()) else {
@@ -199,7 +199,7 @@ impl Producers {
     }
 
     /// Records that a batch with the verdict [`Verdict::Next`] was appended at `offset`.
-    pub(crate) fn note(&mut self, origin: Origin, records: u64, offset: Offset) {
+    pub(crate) fn record(&mut self, origin: Origin, records: u64, offset: Offset) {
         let present = self.present.get_mut(&origin.producer);
         let Some(producer) = present.and_then(|present| present.known.as_mut()) else {
             return;
@@ -207,8 +207,8 @@ impl Producers {
         if producer.epoch != origin.epoch {
             *producer = Producer::new(origin.epoch);
         }
-        assert_eq!(producer.next, origin.sequence, "only the next batch is noted");
-        producer.note(records, offset);
+        assert_eq!(producer.next, origin.sequence, "only the next batch is recorded");
+        producer.record(records, offset);
     }
 
     /// Forgets the records from the offset `cut` on. Epochs stay, so a fenced producer stays fenced.
@@ -252,7 +252,7 @@ impl Producer {
         }
     }
 
-    fn note(&mut self, records: u64, offset: Offset) {
+    fn record(&mut self, records: u64, offset: Offset) {
         let sequence = self.next;
         self.next = sequence.plus(records);
         match self.runs.back_mut() {

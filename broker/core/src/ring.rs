@@ -9,7 +9,7 @@ use crate::limits::{BATCH_OVERHEAD, ENTRY_BYTES};
 /// A position in a shard, as totals of all that came before it. Counting bytes and records beside offsets makes every lag and every
 /// loss one subtraction, whether or not the ring still has the batches in between.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Mark {
+pub(crate) struct Position {
     /// The next offset.
     pub(crate) offset: Offset,
     /// Bytes of the earlier batches, each with [`BATCH_OVERHEAD`]. Comments call this a byte position.
@@ -20,7 +20,7 @@ pub(crate) struct Mark {
     pub(crate) batches: u64,
 }
 
-impl Mark {
+impl Position {
     /// The position behind `batch`, which begins here.
     pub(crate) fn after(self, batch: &Batch) -> Self {
         Self {
@@ -51,8 +51,8 @@ pub(crate) const fn cost(batch_len: usize) -> u64 {
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) batch: Batch,
-    pub(crate) start: Mark,
-    pub(crate) end: Mark,
+    pub(crate) start: Position,
+    pub(crate) end: Position,
 }
 
 const _: () = assert!(size_of::<Entry>() as u64 <= ENTRY_BYTES);
@@ -95,7 +95,7 @@ impl Entries {
     pub(crate) fn push(&mut self, entry: Entry) {
         assert!(
             self.last().is_none_or(|last| last.end == entry.start),
-            "batches lie without a hole"
+            "batches are consecutive"
         );
         self.0.push_back(entry);
     }
@@ -107,22 +107,22 @@ impl Entries {
     }
 
     /// Drops what ends behind `offset`.
-    pub(crate) fn cut_behind(&mut self, offset: Offset) {
+    pub(crate) fn truncate_after(&mut self, offset: Offset) {
         self.0
             .truncate(self.0.partition_point(|entry| entry.end.offset <= offset));
         fit(&mut self.0);
     }
 
     /// Drops what ends at `offset` or before.
-    pub(crate) fn cut_before(&mut self, offset: Offset) {
+    pub(crate) fn remove_before(&mut self, offset: Offset) {
         self.0
             .drain(..self.0.partition_point(|entry| entry.end.offset <= offset));
         fit(&mut self.0);
     }
 
     /// The batch that begins at `position`, or contains it.
-    pub(crate) fn at(&self, mark: Mark) -> Option<&Entry> {
-        let before = mark.batches.checked_sub(self.first()?.start.batches)?;
+    pub(crate) fn at(&self, position: Position) -> Option<&Entry> {
+        let before = position.batches.checked_sub(self.first()?.start.batches)?;
         self.0.get(usize::try_from(before).ok()?)
     }
 

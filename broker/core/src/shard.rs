@@ -158,7 +158,7 @@ impl Shard {
         let verdict = if self.log_failed {
             Verdict::Refuse(ErrorCode::LogFailed.into())
         } else {
-            self.producers.judge(origin, records)
+            self.producers.check_sequence(origin, records)
         };
         let budget = self.config.ring_bytes;
         let needs_majority = self.config.reached == Reached::Quorum;
@@ -170,11 +170,11 @@ impl Shard {
                     return self.make_wait(batch);
                 }
                 effects.push(Effect::Write(self.append(leader_batch(now), now)));
-                self.answer(publisher, self.end(), Err(refusal), effects);
+                self.respond(publisher, self.end(), Err(refusal), effects);
             }
             Verdict::Refuse(refusal) => self.refuse(publisher, refusal, effects),
             Verdict::Duplicate(base) => {
-                self.answer(publisher, base.plus(records), self.stored(base), effects);
+                self.respond(publisher, base.plus(records), self.stored(base), effects);
                 return Publish::Known;
             }
             // The size is checked after deduplication, so that a batch that was stored when the ring was larger is still
@@ -186,12 +186,12 @@ impl Shard {
                 };
                 self.refuse_unread(publisher, (origin, records), refusal, effects);
             }
-            Verdict::Next if !self.has_room_for(batch.len()) => return self.make_wait(batch),
+            Verdict::Next if !self.has_capacity_for(batch.len()) => return self.make_wait(batch),
             Verdict::Next => {
                 let base = self.end();
                 effects.push(Effect::Write(self.append(batch, now)));
-                self.producers.note(origin, records, base);
-                self.answer(publisher, self.end(), self.stored(base), effects);
+                self.producers.record(origin, records, base);
+                self.respond(publisher, self.end(), self.stored(base), effects);
             }
         }
         Publish::Taken
@@ -199,7 +199,7 @@ impl Shard {
 
     /// Refuses a batch without checking for a duplicate: a damaged batch, or one that comes after the end of the stream.
     pub fn refuse(&mut self, publisher: PublisherId, refusal: Refusal, effects: &mut Vec<Effect>) {
-        self.answer(publisher, self.tail(), Err(refusal), effects);
+        self.respond(publisher, self.tail(), Err(refusal), effects);
     }
 
     /// Responds to a batch whose body was skipped because there is no capacity for it. Only a batch with the next sequence number
@@ -212,9 +212,9 @@ impl Shard {
         refusal: Refusal,
         effects: &mut Vec<Effect>,
     ) {
-        let refusal = match self.producers.judge(origin, records) {
+        let refusal = match self.producers.check_sequence(origin, records) {
             Verdict::Duplicate(base) => {
-                return self.answer(publisher, base.plus(records), self.stored(base), effects);
+                return self.respond(publisher, base.plus(records), self.stored(base), effects);
             }
             Verdict::Refuse(own) if own.code != ErrorCode::SequenceGap => own,
             Verdict::Refuse(_) | Verdict::Next => refusal,
@@ -224,11 +224,11 @@ impl Shard {
 
     /// The log is synced up to `offset`: releases acks, and moves the tail that readers see.
     pub fn synced_to(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
-        assert!(offset <= self.end(), "the log cannot be safe beyond its end");
-        if !self.history.make_safe(offset) {
+        assert!(offset <= self.end(), "the log cannot be synced beyond its end");
+        if !self.history.sync_to(offset) {
             return;
         }
-        self.let_go_beyond(self.config.ring_bytes);
+        self.evict_beyond(self.config.ring_bytes);
         self.acks.release(self.tail(), effects);
         effects.push(Effect::WakeReaders);
         self.wake_publishers(effects);
@@ -237,13 +237,13 @@ impl Shard {
     /// The log has failed and accepts no more. The outcome of the unsynced batches stays unknown.
     pub fn sync_failed(&mut self, effects: &mut Vec<Effect>) {
         self.log_failed = true;
-        self.cut(self.tail(), ErrorCode::LogFailed, effects);
+        self.truncate(self.tail(), ErrorCode::LogFailed, effects);
     }
 
     /// The log was truncated at `offset`, which is not below the tail, because another leader never saw the batches behind it.
     pub fn truncate_to(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
-        assert!(offset >= self.tail(), "what is safe is never cut");
-        self.cut(offset, ErrorCode::OutcomeUnknown, effects);
+        assert!(offset >= self.tail(), "synced batches are never truncated");
+        self.truncate(offset, ErrorCode::OutcomeUnknown, effects);
     }
 
     /// A new term begins; batches from here on carry it.
@@ -313,7 +313,7 @@ impl Shard {
     /// Changes the ring's budget. Batches beyond it are evicted, now or as soon as they are synced.
     pub fn set_ring_bytes(&mut self, ring_bytes: u64) {
         self.config.ring_bytes = ring_bytes;
-        self.let_go_beyond(ring_bytes);
+        self.evict_beyond(ring_bytes);
     }
 
     /// The offset behind the last readable record (Kafka's high watermark).
@@ -328,7 +328,7 @@ impl Shard {
 
     /// The oldest readable batch of the ring.
     pub fn oldest_in_ring(&self) -> Option<&Batch> {
-        self.history.oldest_safe().map(|oldest| &oldest.batch)
+        self.history.oldest_synced().map(|oldest| &oldest.batch)
     }
 
     /// The incarnation of the stream.
@@ -361,9 +361,9 @@ impl Shard {
     /// The records that they lose are counted and reported as gaps, as under their policies. Subscriptions with the policy `block`
     /// lose nothing.
     pub fn release_memory(&mut self, bytes: u64) {
-        let aim = self.held_bytes().saturating_sub(bytes);
-        self.let_go_beyond(0);
-        let excess = self.held_bytes().saturating_sub(aim);
+        let target = self.held_bytes().saturating_sub(bytes);
+        self.evict_beyond(0);
+        let excess = self.held_bytes().saturating_sub(target);
         if excess > 0 {
             self.cursors.release_memory(excess, &self.history);
         }
@@ -385,7 +385,7 @@ impl Shard {
     }
 
     /// Whether the batch fits into the ring after evicting synced batches.
-    const fn has_room_for(&self, batch_len: usize) -> bool {
+    const fn has_capacity_for(&self, batch_len: usize) -> bool {
         self.history.unsynced_bytes() + cost(batch_len) <= self.config.ring_bytes
     }
 
@@ -397,7 +397,7 @@ impl Shard {
 
     /// Assigns the batch its offsets and appends it to the ring, which may evict older ones.
     fn append(&mut self, batch: IncomingBatch, now: Nanos) -> Batch {
-        self.let_go_beyond(self.config.ring_bytes.saturating_sub(cost(batch.len())));
+        self.evict_beyond(self.config.ring_bytes.saturating_sub(cost(batch.len())));
         self.last_append_time = self.last_append_time.max(now);
         let base_offset = self.end();
         let batch = batch.stamp(&Stamp {
@@ -419,12 +419,12 @@ impl Shard {
     }
 
     /// Evicts the oldest synced batches until the ring holds at most `bytes`.
-    fn let_go_beyond(&mut self, bytes: u64) {
+    fn evict_beyond(&mut self, bytes: u64) {
         while self.ring_bytes() > bytes
-            && let Some(oldest) = self.history.oldest_safe()
+            && let Some(oldest) = self.history.oldest_synced()
         {
-            self.cursors.keep(oldest, &self.history);
-            self.history.let_go_oldest();
+            self.cursors.before_eviction(oldest, &self.history);
+            self.history.evict_oldest();
         }
     }
 
@@ -436,14 +436,14 @@ impl Shard {
     }
 
     /// Queues an ack or refusal. It is released in the order of the batches, once the log is synced up to `until`.
-    fn answer(&mut self, publisher: PublisherId, until: Offset, entry: AckEntry, effects: &mut Vec<Effect>) {
+    fn respond(&mut self, publisher: PublisherId, until: Offset, entry: AckEntry, effects: &mut Vec<Effect>) {
         self.acks.push(publisher, until, entry);
         self.acks.release(self.tail(), effects);
     }
 
     /// Removes everything from `offset` on, and refuses the affected batches with `code`.
-    fn cut(&mut self, offset: Offset, code: ErrorCode, effects: &mut Vec<Effect>) {
-        self.history.cut_behind(offset);
+    fn truncate(&mut self, offset: Offset, code: ErrorCode, effects: &mut Vec<Effect>) {
+        self.history.truncate_after(offset);
         self.last_term = self.history.last_term();
         self.producers.truncate(self.end());
         self.control.truncate(self.end());

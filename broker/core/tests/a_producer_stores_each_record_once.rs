@@ -1,4 +1,4 @@
-//! The rules of producer sequences, one by one.
+//! The rules for producers' epochs and sequence numbers, one by one.
 
 use crate::support::{batch, origin, shard};
 use felix_core::{Effect, Publish, PublisherId, Shard, sync_at_once};
@@ -11,18 +11,18 @@ fn publish(shard: &mut Shard, origin: Origin, records: u32) -> AckEntry {
     publish_batch(shard, batch(origin, records, 10))
 }
 
-/// One record of so many bytes.
+/// Publishes one record with a value of this size.
 fn publish_bytes(shard: &mut Shard, origin: Origin, bytes: usize) -> AckEntry {
     publish_batch(shard, batch(origin, 1, bytes))
 }
 
-/// By a publisher that is there for this batch alone.
+/// Opens a publisher, publishes the batch, and closes the publisher again.
 fn publish_batch(shard: &mut Shard, batch: IncomingBatch) -> AckEntry {
     let origin = batch.header().origin;
     shard.open_publisher(origin.producer, origin.epoch, origin.sequence != Sequence(0));
-    let answer = publish_by_present(shard, batch);
+    let respond = publish_by_present(shard, batch);
     shard.close_publisher(origin.producer, Nanos(0));
-    answer
+    respond
 }
 
 fn publish_by_present(shard: &mut Shard, batch: IncomingBatch) -> AckEntry {
@@ -30,13 +30,13 @@ fn publish_by_present(shard: &mut Shard, batch: IncomingBatch) -> AckEntry {
     let taken = shard.publish(PublisherId(1), batch, Nanos(0), &mut effects);
     assert!(matches!(taken, Publish::Taken | Publish::Known));
     sync_at_once(shard, &mut effects);
-    let answers = effects.iter().filter_map(|effect| match effect {
+    let acks = effects.iter().filter_map(|effect| match effect {
         Effect::Ack { entry, .. } => Some(*entry),
         Effect::Write(_) | Effect::WakeReaders | Effect::WakePublishers => None,
     });
-    let answers: Vec<_> = answers.collect();
-    assert_eq!(answers.len(), 1, "one answer a batch");
-    answers[0]
+    let acks: Vec<_> = acks.collect();
+    assert_eq!(acks.len(), 1, "one ack for each batch");
+    acks[0]
 }
 
 fn stored(offset: u64) -> AckEntry {
@@ -50,13 +50,13 @@ fn refused(code: ErrorCode, detail: u64) -> AckEntry {
     Err(Refusal { code, detail })
 }
 
-/// A producer that has sent nothing in this epoch has a publisher from now on.
+/// Opens a publisher for a producer that has sent nothing in this epoch.
 fn open(shard: &mut Shard, producer: u128, epoch: u32) {
     shard.open_publisher(ProducerId(producer), ProducerEpoch(epoch), false);
 }
 
 #[test]
-fn a_retry_is_answered_with_its_first_offset() {
+fn a_retry_is_acked_with_its_first_offset() {
     let mut shard = shard(1 << 20);
     assert_eq!(publish(&mut shard, origin(1, 0, 0), 3), stored(0));
     assert_eq!(publish(&mut shard, origin(2, 0, 0), 1), stored(3));
@@ -115,7 +115,7 @@ fn every_batch_that_can_be_unacknowledged_is_remembered() {
 }
 
 #[test]
-fn the_most_silent_producer_is_forgotten_first() {
+fn the_producer_that_left_first_is_forgotten_first() {
     let mut shard = shard(1 << 20);
     for producer in 0..1024 {
         publish(&mut shard, origin(producer, 0, 0), 1).unwrap();
@@ -130,13 +130,13 @@ fn the_most_silent_producer_is_forgotten_first() {
 }
 
 #[test]
-fn who_has_a_publisher_is_not_forgotten() {
+fn a_producer_with_a_publisher_is_not_forgotten() {
     const PRODUCERS: u128 = 2048;
     let mut shard = shard(1 << 20);
     for producer in 0..PRODUCERS {
         open(&mut shard, producer, 0);
     }
-    // A second one, as while a client reconnects.
+    // A second publisher, as while a client reconnects.
     open(&mut shard, 0, 0);
     shard.close_publisher(ProducerId(0), Nanos(0));
     for sequence in 0..2 {
@@ -160,7 +160,7 @@ fn who_has_a_publisher_is_not_forgotten() {
 }
 
 #[test]
-fn who_has_left_is_counted_and_forgotten_when_that_is_asked_for() {
+fn absent_producers_are_counted_and_forgotten_on_request() {
     let mut shard = shard(1 << 20);
     let beside_ring = |shard: &Shard| shard.held_bytes() - shard.ring_bytes();
     for producer in 1..4 {
@@ -184,7 +184,7 @@ fn who_has_left_is_counted_and_forgotten_when_that_is_asked_for() {
 }
 
 #[test]
-fn what_follows_a_refused_first_batch_is_told_that_it_is_missing() {
+fn the_batch_after_a_refused_first_batch_gets_a_sequence_gap() {
     let mut shard = shard(2048);
     open(&mut shard, 1, 3);
     publish_bytes(&mut shard, origin(1, 3, 0), 4000).unwrap_err();
@@ -209,12 +209,12 @@ fn a_first_batch_that_may_be_stored_is_not_stored_again() {
     for producer in 1000..2024 {
         publish(&mut shard, origin(producer, 0, 0), 1).unwrap();
     }
-    // Nobody knows producer 1 any more. It has got no answer, and sends again.
+    // Producer 1 is forgotten. It has got no ack, and sends the batch again.
     shard.open_publisher(ProducerId(1), ProducerEpoch(0), true);
     let again = || batch(origin(1, 0, 0), 1, 10);
     let unknown = refused(ErrorCode::UnknownProducer, 0);
     assert_eq!(publish_by_present(&mut shard, again()), unknown);
-    // It goes on in the next epoch; what still comes on the former stream is not taken for new.
+    // It continues in the next epoch. A batch that still arrives on the former QUIC stream is not mistaken for a new one.
     open(&mut shard, 1, 1);
     assert_eq!(
         publish_by_present(&mut shard, again()),
@@ -224,7 +224,7 @@ fn a_first_batch_that_may_be_stored_is_not_stored_again() {
 }
 
 #[test]
-fn what_is_stored_is_not_refused_for_want_of_room() {
+fn a_duplicate_is_not_refused_for_lack_of_capacity() {
     let mut shard = shard(4096);
     assert_eq!(publish_bytes(&mut shard, origin(1, 0, 0), 2000), stored(0));
     shard.set_ring_bytes(1024);
@@ -240,14 +240,14 @@ fn what_is_stored_is_not_refused_for_want_of_room() {
     for (sequence, entry) in [
         (0, stored(0)),
         (1, refused(ErrorCode::Overloaded, 0)),
-        // It misses the one before, which was refused for want of room.
+        // This batch follows one that was refused for lack of capacity.
         (2, refused(ErrorCode::Overloaded, 0)),
     ] {
         let publisher = PublisherId(1);
-        let told = [Effect::Ack { publisher, entry }];
-        assert_eq!(unread(origin(1, 0, sequence)), told);
+        let reported = [Effect::Ack { publisher, entry }];
+        assert_eq!(unread(origin(1, 0, sequence)), reported);
     }
-    // An earlier try may have been stored: it is not for sure that nothing was done.
+    // An earlier attempt may have been stored, so the refusal must not claim that nothing was done.
     let entry = refused(ErrorCode::UnknownProducer, 0);
     let publisher = PublisherId(1);
     assert_eq!(unread(origin(2, 0, 1)), [Effect::Ack { publisher, entry }]);

@@ -1,13 +1,13 @@
-//! A shard against a model that is too simple to be wrong: it keeps the whole history, works out every policy at each step,
-//! and knows no bounds to be clever about. Publishers retry, skip and fence each other; the log answers at once, late, in
-//! pieces, fails and is cut; subscriptions come, read a little, and leave.
+//! Compares a shard with a model that is too simple to be wrong: the model keeps the whole history, evaluates every policy at each
+//! step, and has no optimizations. Publishers retry, skip and fence each other; the log syncs at once, late, in pieces, fails and
+//! is truncated; subscriptions attach, read a little, and detach.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     ops::Range,
 };
 
-use crate::support::{LIFE, batch, cost, origin, shard};
+use crate::support::{INCARNATION, batch, cost, origin, shard};
 use felix_core::{Admission, Attach, CursorId, Delivery, Effect, Publish, PublisherId, Shard, sync_at_once};
 use felix_wire::{
     Ack, AckEntry, Batch, ErrorCode, Gap, GapReason, Incarnation, IncomingBatch, Lost, Nanos, Offset, Origin,
@@ -19,7 +19,7 @@ use proptest::sample::Index;
 /// The ring's budget at first, and the smallest and largest one that it is changed to.
 const RING: u64 = 5_000;
 const RINGS: Range<u64> = 2_500..7_500;
-/// Each has a publisher all the time.
+/// Each of these producers has an open publisher all the time.
 const PRODUCERS: Range<u128> = 0..3;
 /// Three records of 300 bytes, their heads, the batch's header and its cost beside.
 const LARGEST_BATCH: u64 = 1_400;
@@ -112,11 +112,11 @@ struct Kept {
     start_bytes: u64,
     end_bytes: u64,
     origin: Origin,
-    /// As the shard asked to write it.
+    /// The batch from the shard's `Effect::Write`.
     batch: Batch,
 }
 
-/// What a subscription ought to be given.
+/// The model of a subscription: what it ought to be delivered.
 struct Reader {
     id: CursorId,
     policy: SlowPolicy,
@@ -124,12 +124,13 @@ struct Reader {
     /// The next offset, and where its batch begins in bytes.
     next: u64,
     next_bytes: u64,
-    head_start: u64,
-    /// `drop_old` that had to give way, and keeps what others hold anyway: its window until the next gap.
+    initial_backlog: u64,
+    /// For `drop_old` after memory was short: its window until the next gap. It keeps what others pin anyway.
     shrunk_to: Option<u64>,
-    /// Bytes that were not safe yet when it was attached: publishers were not held up for these.
+    /// Bytes that were not synced yet when it was attached: publishers were not blocked for these.
     unsafe_before: u64,
-    /// `drop_new`, and `drop_old` that had to give way: nothing from here on until all before is read.
+    /// For `drop_new`, and for `drop_old` after memory was short: everything from here on is dropped until all earlier batches are
+    /// read.
     full_at: Option<u64>,
     opening_gaps: VecDeque<Gap>,
 }
@@ -139,18 +140,18 @@ struct World {
     memory: bool,
     ring: u64,
     history: Vec<Kept>,
-    /// Batches of the history that are safe.
-    safe: usize,
-    /// Batches of the history that the ring has let go, so that the newest fit.
-    let_go: usize,
+    /// Number of batches of the history that are synced.
+    synced: usize,
+    /// Number of batches of the history that the ring has evicted, so that the newest fit.
+    evicted: usize,
     failed: bool,
     readers: Vec<Reader>,
-    /// Per publisher, in order: from which offset on the answer may come, and what it is.
+    /// Per publisher, in order: the synced offset that each ack needs, and the ack.
     expected: BTreeMap<u64, VecDeque<(u64, AckEntry)>>,
     /// Batches as they were sent, per producer, in its present epoch.
     sent: BTreeMap<u128, Vec<(Origin, u32, usize)>>,
     epochs: BTreeMap<u128, u32>,
-    told: [u64; 2],
+    reported: [u64; 2],
     waiting: bool,
 }
 
@@ -163,14 +164,14 @@ impl World {
             memory,
             ring: RING,
             history: Vec::new(),
-            safe: 0,
-            let_go: 0,
+            synced: 0,
+            evicted: 0,
             failed: false,
             readers: Vec::new(),
             expected: BTreeMap::new(),
             sent: BTreeMap::new(),
             epochs: PRODUCERS.map(|producer| (producer, 1)).collect(),
-            told: [0; 2],
+            reported: [0; 2],
             waiting: false,
         }
     }
@@ -182,7 +183,7 @@ impl World {
     }
 
     fn tail(&self) -> (u64, u64) {
-        self.history[..self.safe]
+        self.history[..self.synced]
             .last()
             .map_or((0, 0), |kept| (kept.next, kept.end_bytes))
     }
@@ -240,7 +241,7 @@ impl World {
         };
         let batch = batch(origin, records, value_len);
         let mut effects = Vec::new();
-        let judged = self.judge(origin, records, next, epoch);
+        let judged = self.check_sequence(origin, records, next, epoch);
         let may_wait = judged == Ok(None);
         let must_wait = may_wait && self.must_wait(&batch);
         let publish = self
@@ -258,8 +259,8 @@ impl World {
             Err(refusal) => (tail, Err(refusal)),
             Ok(Some(base)) => (base + u64::from(records), stored(base)),
             Ok(None) => {
-                self.note_sent(producer, origin, records, value_len);
-                self.note_stored(origin, &mut effects);
+                self.record_sent(producer, origin, records, value_len);
+                self.record_stored(origin, &mut effects);
                 (end + u64::from(records), stored(end))
             }
         };
@@ -269,17 +270,17 @@ impl World {
             .push_back((until, entry));
         if self.memory {
             sync_at_once(&mut self.shard, &mut effects);
-            self.see_safe(self.history.len());
+            self.see_synced(self.history.len());
         }
         self.check_effects(effects);
     }
 
-    /// A batch of which the shard learns nothing but that it has to be refused.
+    /// Has the shard refuse a batch without seeing it.
     fn refuse(&mut self, producer: u128) {
         let refusal = Refusal::from(ErrorCode::InvalidBatch);
         let expected = self.expected.entry(producer as u64).or_default();
         expected.push_back((
-            self.history[..self.safe].last().map_or(0, |kept| kept.next),
+            self.history[..self.synced].last().map_or(0, |kept| kept.next),
             Err(refusal),
         ));
         let mut effects = Vec::new();
@@ -288,8 +289,14 @@ impl World {
         self.check_effects(effects);
     }
 
-    /// What the rules say about a batch: refused, known, or next.
-    fn judge(&self, origin: Origin, records: u32, next: u64, epoch: u32) -> Result<Option<u64>, Refusal> {
+    /// What the rules say about a batch: refused, a duplicate, or the next one.
+    fn check_sequence(
+        &self,
+        origin: Origin,
+        records: u32,
+        next: u64,
+        epoch: u32,
+    ) -> Result<Option<u64>, Refusal> {
         let refuse = |code, detail| Err(Refusal { code, detail });
         if self.failed {
             return refuse(ErrorCode::LogFailed, 0);
@@ -313,7 +320,7 @@ impl World {
         )
     }
 
-    fn note_sent(&mut self, producer: u128, origin: Origin, records: u32, value_len: usize) {
+    fn record_sent(&mut self, producer: u128, origin: Origin, records: u32, value_len: usize) {
         self.epochs.insert(producer, origin.epoch.0);
         let sent = self.sent.entry(producer).or_default();
         if origin.sequence.0 == 0 {
@@ -322,7 +329,7 @@ impl World {
         sent.push((origin, records, value_len));
     }
 
-    fn note_stored(&mut self, origin: Origin, effects: &mut [Effect]) {
+    fn record_stored(&mut self, origin: Origin, effects: &mut [Effect]) {
         let Some(Effect::Write(batch)) = effects.first() else {
             panic!("a batch is to be written")
         };
@@ -339,38 +346,38 @@ impl World {
             origin,
             batch: batch.clone(),
         });
-        self.let_go_beyond();
+        self.evict_beyond();
     }
 
-    /// The ring keeps the newest batches that fit, and those that are not safe.
-    fn let_go_beyond(&mut self) {
+    /// The ring keeps the newest batches that fit, and those that are not synced.
+    fn evict_beyond(&mut self) {
         let end = self.end().1;
         let kept = self
             .history
             .partition_point(|kept| end - kept.start_bytes > self.ring);
-        self.let_go = self.let_go.max(kept.min(self.safe));
+        self.evicted = self.evicted.max(kept.min(self.synced));
     }
 
     fn resize(&mut self, ring: u64) {
         self.ring = ring;
         self.shard.set_ring_bytes(ring);
-        self.let_go_beyond();
-        // Who waits for a ring that has become larger is woken by the log, which has yet to answer.
-        self.waiting &= self.no_room();
+        self.evict_beyond();
+        // A publisher that waits for a ring that has since grown is woken by the next sync.
+        self.waiting &= self.is_not_admitted();
     }
 
-    /// Memory is so short that only what is not safe is kept, and what publishers wait for.
+    /// Memory is so short that only unsynced batches are kept, and those that blocking subscriptions need.
     fn release_memory(&mut self) {
         self.shard.release_memory(u64::MAX);
-        self.let_go = self.safe;
+        self.evicted = self.synced;
         let (tail, tail_bytes) = self.tail();
         let blocks = |reader: &&Reader| reader.policy == SlowPolicy::Block && reader.next < tail;
         let blocking = self.readers.iter().filter(blocks);
-        // What one of these holds is not given up for others to lose it.
+        // Other subscriptions do not lose what a blocking one pins anyway.
         let held = blocking.map(|reader| reader.next_bytes).min();
-        let history = &self.history[..self.safe];
+        let history = &self.history[..self.synced];
         for reader in &mut self.readers {
-            let behind_loss = match reader.open_loss(history) {
+            let behind_loss = match reader.pending_loss(history) {
                 Some((from, to)) if from == reader.next => history.iter().find(|kept| kept.base == to),
                 _ => None,
             };
@@ -389,36 +396,37 @@ impl World {
         assert!(self.shard.pinned_bytes() == 0 || held.is_some());
     }
 
-    /// Whether a batch that has been read has to wait, told from the whole history.
+    /// Whether a batch that has been read has to wait, computed from the whole history.
     fn must_wait(&self, batch: &IncomingBatch) -> bool {
         self.end().1 - self.tail().1 + cost(batch) > self.ring
     }
 
     /// Whether publishers have to wait before they read.
-    fn no_room(&self) -> bool {
+    fn is_not_admitted(&self) -> bool {
         let (end, tail) = (self.end().1, self.tail().1);
         let blocks = |reader: &Reader| {
-            reader.policy == SlowPolicy::Block && end - reader.next_bytes >= reader.window + reader.head_start
+            reader.policy == SlowPolicy::Block
+                && end - reader.next_bytes >= reader.window + reader.initial_backlog
         };
         !self.failed && (self.readers.iter().any(blocks) || end - tail > self.ring / 2)
     }
 
     fn sync(&mut self, index: &Index) {
-        let to = self.safe + index.index(self.history.len() - self.safe + 1);
+        let to = self.synced + index.index(self.history.len() - self.synced + 1);
         let offset = self.history[..to].last().map_or(0, |kept| kept.next);
         let mut effects = Vec::new();
         self.shard.synced_to(Offset(offset), &mut effects);
-        self.see_safe(to);
+        self.see_synced(to);
         self.check_effects(effects);
     }
 
     /// The tail moves, and with it what slow readers have lost.
-    fn see_safe(&mut self, safe: usize) {
-        while self.safe < safe {
-            self.safe += 1;
-            self.let_go_beyond();
+    fn see_synced(&mut self, synced: usize) {
+        while self.synced < synced {
+            self.synced += 1;
+            self.evict_beyond();
             let tail = self.tail().1;
-            let history = &self.history[..self.safe];
+            let history = &self.history[..self.synced];
             for reader in self
                 .readers
                 .iter_mut()
@@ -439,12 +447,12 @@ impl World {
         let mut effects = Vec::new();
         self.shard.sync_failed(&mut effects);
         self.failed = true;
-        self.forget_from(self.safe, ErrorCode::LogFailed);
+        self.forget_from(self.synced, ErrorCode::LogFailed);
         self.check_effects(effects);
     }
 
     fn truncate(&mut self, index: &Index) {
-        let to = self.safe + index.index(self.history.len() - self.safe + 1);
+        let to = self.synced + index.index(self.history.len() - self.synced + 1);
         let offset = self.history[..to].last().map_or(0, |kept| kept.next);
         let mut effects = Vec::new();
         self.shard.truncate_to(Offset(offset), &mut effects);
@@ -469,19 +477,22 @@ impl World {
             .filter(|(until, _)| *until > end)
         {
             *until = end;
-            // A refusal too, because it may rest on what is lost.
+            // This includes refusals, because they may depend on what was truncated.
             *entry = Err(code.into());
         }
     }
 
     fn attach(&mut self, wanted: &Wanted, policy: SlowPolicy, window: u64) {
         let (tail, tail_bytes) = self.tail();
-        let oldest = self.history[..self.safe].get(self.let_go);
+        let oldest = self.history[..self.synced].get(self.evicted);
         let earliest = oldest.map_or((tail, tail_bytes), |kept| (kept.base, kept.start_bytes));
         let (start, incarnation) = match wanted {
             Wanted::Latest => (Start::Latest, Incarnation(0)),
             Wanted::Earliest => (Start::Earliest, Incarnation(0)),
-            Wanted::Offset(index) => (Start::Offset(Offset(index.index(tail as usize + 1) as u64)), LIFE),
+            Wanted::Offset(index) => (
+                Start::Offset(Offset(index.index(tail as usize + 1) as u64)),
+                INCARNATION,
+            ),
             Wanted::FormerLife => (Start::Offset(Offset(tail + 5)), Incarnation(6)),
         };
         let mut opening_gaps = VecDeque::new();
@@ -494,7 +505,7 @@ impl World {
         let (next, next_bytes) = match start {
             Start::Latest => (tail, tail_bytes),
             Start::Earliest | Start::Time(_) => earliest,
-            Start::Offset(from) if incarnation != LIFE => {
+            Start::Offset(from) if incarnation != INCARNATION => {
                 let reason = GapReason::FormerIncarnation;
                 opening_gaps.push_back(Gap {
                     from,
@@ -512,7 +523,7 @@ impl World {
                 earliest
             }
             Start::Offset(from) => {
-                let holder = self.history[..self.safe].iter().find(|kept| kept.next > from.0);
+                let holder = self.history[..self.synced].iter().find(|kept| kept.next > from.0);
                 (from.0, holder.map_or(tail_bytes, |kept| kept.start_bytes))
             }
         };
@@ -525,10 +536,10 @@ impl World {
                 window,
             })
             .unwrap();
-        // What is not kept any more is answered, too: by the gap. Offsets of a former life are none of this one.
+        // Evicted offsets are covered too, by the gap. Offsets of a former incarnation do not count in this one.
         let answered = opening_gaps.iter().find(|gap| gap.to.is_some());
         assert_eq!(from, answered.map_or(Offset(next), |gap| gap.from));
-        let head_start = tail_bytes - next_bytes;
+        let initial_backlog = tail_bytes - next_bytes;
         let window = window.min(self.ring);
         self.readers.push(Reader {
             id,
@@ -536,7 +547,7 @@ impl World {
             window,
             next,
             next_bytes,
-            head_start,
+            initial_backlog,
             shrunk_to: None,
             unsafe_before: self.history.last().map_or(0, |kept| kept.end_bytes) - tail_bytes,
             full_at: None,
@@ -573,15 +584,15 @@ impl World {
         self.check_effects(effects);
     }
 
-    /// What a reader ought to be told next.
+    /// The next delivery that a reader ought to get.
     fn expect_next(&mut self, at: usize) -> Option<Delivery> {
         let (tail, tail_bytes) = self.tail();
         let reader = &mut self.readers[at];
         if let Some(gap) = reader.opening_gaps.pop_front() {
             return Some(Delivery::Gap(gap));
         }
-        let history = &self.history[..self.safe];
-        if let Some((from, to)) = reader.open_loss(history)
+        let history = &self.history[..self.synced];
+        if let Some((from, to)) = reader.pending_loss(history)
             && from == reader.next
         {
             let reason = if reader.policy == SlowPolicy::DropNew {
@@ -589,11 +600,11 @@ impl World {
             } else {
                 GapReason::DropOld
             };
-            self.told[usize::from(reader.policy == SlowPolicy::DropOld)] += to - from;
+            self.reported[usize::from(reader.policy == SlowPolicy::DropOld)] += to - from;
             let holder = history.iter().find(|kept| kept.base == to);
             reader.next = to;
             reader.next_bytes = holder.map_or(tail_bytes, |kept| kept.start_bytes);
-            (reader.full_at, reader.head_start, reader.shrunk_to) = (None, 0, None);
+            (reader.full_at, reader.initial_backlog, reader.shrunk_to) = (None, 0, None);
             let lost = Lost::Exactly(to - from);
             return Some(Delivery::Gap(Gap {
                 from: Offset(from),
@@ -609,7 +620,7 @@ impl World {
         let from = Offset(reader.next);
         reader.next = kept.next;
         reader.next_bytes = kept.end_bytes;
-        reader.head_start = reader.head_start.min(tail_bytes - kept.end_bytes);
+        reader.initial_backlog = reader.initial_backlog.min(tail_bytes - kept.end_bytes);
         Some(Delivery::Batch {
             from,
             to: Offset(kept.next),
@@ -622,15 +633,15 @@ impl World {
             return;
         }
         let reader = self.readers.swap_remove(index.index(self.readers.len()));
-        if let Some((from, to)) = reader.open_loss(&self.history[..self.safe]) {
-            self.told[usize::from(reader.policy == SlowPolicy::DropOld)] += to - from;
+        if let Some((from, to)) = reader.pending_loss(&self.history[..self.synced]) {
+            self.reported[usize::from(reader.policy == SlowPolicy::DropOld)] += to - from;
         }
         let mut effects = Vec::new();
         self.shard.detach(reader.id, &mut effects);
         self.check_effects(effects);
     }
 
-    /// Answers come in order and not before their time; who waits is woken.
+    /// Checks that acks come in order and not before their sync, and that waiting tasks are woken.
     fn check_effects(&mut self, effects: Vec<Effect>) {
         let tail = self.tail().0;
         let mut woken = false;
@@ -638,20 +649,20 @@ impl World {
             match effect {
                 Effect::Ack { publisher, entry } => {
                     let (until, expected) = self.expected.get_mut(&publisher.0).unwrap().pop_front().unwrap();
-                    assert!(until <= tail, "an answer before its batch is safe");
+                    assert!(until <= tail, "an ack before its batch is synced");
                     assert_eq!(entry, expected);
                 }
                 Effect::WakePublishers => woken = true,
                 Effect::Write(_) | Effect::WakeReaders => {}
             }
         }
-        if self.waiting && !self.no_room() {
+        if self.waiting && !self.is_not_admitted() {
             assert!(woken, "a publisher is not left waiting");
             self.waiting = false;
         }
     }
 
-    /// What holds after every step.
+    /// Checks the invariants after every step.
     fn check(&mut self) {
         assert_eq!(
             (self.shard.tail(), self.shard.end()),
@@ -659,16 +670,16 @@ impl World {
         );
         let unsynced_bytes = self.end().1 - self.tail().1;
         assert!(self.shard.ring_bytes() <= self.ring.max(unsynced_bytes));
-        let room = if self.no_room() {
+        let admission = if self.is_not_admitted() {
             Admission::Wait
         } else {
             Admission::Open
         };
-        assert_eq!(self.shard.admit(), room);
-        self.waiting |= room == Admission::Wait;
-        let mut dropped = self.told;
+        assert_eq!(self.shard.admit(), admission);
+        self.waiting |= admission == Admission::Wait;
+        let mut dropped = self.reported;
         for reader in &self.readers {
-            let loss = reader.open_loss(&self.history[..self.safe]);
+            let loss = reader.pending_loss(&self.history[..self.synced]);
             let gap = self.shard.pending_gap(reader.id);
             assert_eq!(gap.map(|gap| (gap.from.0, gap.to.unwrap().0)), loss);
             dropped[usize::from(reader.policy == SlowPolicy::DropOld)] +=
@@ -676,20 +687,20 @@ impl World {
         }
         let counted = self.shard.dropped();
         assert_eq!([counted.drop_new, counted.drop_old], dropped);
-        // Beside what it may lag, a cursor may hold the batch that overflows it and the one that the ring let go for that.
+        // Beside its allowed lag, a cursor may pin the batch that overflows its window and the one that the ring evicted for it.
         let allowed = self
             .readers
             .iter()
-            .map(|reader| reader.window + reader.head_start + reader.unsafe_before + 2 * LARGEST_BATCH);
+            .map(|reader| reader.window + reader.initial_backlog + reader.unsafe_before + 2 * LARGEST_BATCH);
         let windows: u64 = allowed.sum();
         assert!(
             self.shard.pinned_bytes() <= windows,
             "cursors hold their windows and no more"
         );
-        if self.safe == self.history.len() {
+        if self.synced == self.history.len() {
             assert!(
                 self.expected.values().all(VecDeque::is_empty),
-                "all answers are given"
+                "all acks are released"
             );
         }
     }
@@ -697,11 +708,11 @@ impl World {
 
 impl Reader {
     fn lags(&self, tail_bytes: u64) -> bool {
-        let allowed = self.shrunk_to.unwrap_or(self.window + self.head_start);
+        let allowed = self.shrunk_to.unwrap_or(self.window + self.initial_backlog);
         tail_bytes - self.next_bytes > allowed
     }
 
-    fn open_loss(&self, history: &[Kept]) -> Option<(u64, u64)> {
+    fn pending_loss(&self, history: &[Kept]) -> Option<(u64, u64)> {
         let last = history.last()?;
         if let Some(from) = self.full_at {
             return Some((from, last.next));
@@ -725,13 +736,13 @@ fn stored(base: u64) -> AckEntry {
 
 proptest! {
     #[test]
-    fn a_log_that_answers_at_once(steps in prop::collection::vec(step(), 1..150)) {
+    fn a_log_that_syncs_at_once(steps in prop::collection::vec(step(), 1..150)) {
         let mut world = World::new(true);
         steps.iter().for_each(|step| world.take(step));
     }
 
     #[test]
-    fn a_log_that_answers_late_and_fails(
+    fn a_log_that_syncs_late_and_fails(
         steps in prop::collection::vec(step(), 1..150),
         after in prop::collection::vec(step(), 0..20),
         fails in any::<bool>(),

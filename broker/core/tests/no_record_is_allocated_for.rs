@@ -8,7 +8,7 @@ use felix_wire::{Incarnation, Nanos, SlowPolicy, Start};
 
 const BATCHES: u64 = 1000;
 
-/// Allocations while batches of so many records are published and read.
+/// Counts the allocations while batches of `records` records are published and read.
 fn allocations(records: u32) -> u64 {
     let mut shard = shard_with_publishers(256 << 10);
     let attach = Attach {

@@ -4,33 +4,35 @@ use alloc::vec::Vec;
 
 use felix_wire::{Batch, Generation, Offset, SubscriptionName};
 
-use super::{Claim, Entry, NamedSubscriptions, Standing};
+use super::{Claim, Entry, NamedSubscriptions, SubscriptionState};
 
 /// The key of the control record for named subscriptions.
 pub(super) const KEY: &[u8] = b"names";
 
 /// What is written for a name that is deleted. No subscription has this generation.
-const DELETED: Standing = Standing {
+const DELETED: SubscriptionState = SubscriptionState {
     claim: Claim {
         created: Generation::NEW,
         generation: Generation::NEW,
     },
-    position: Offset::ZERO,
+    committed: Offset::ZERO,
 };
 
 /// The value of a control record with these changes. `None` deletes a name.
 pub(super) fn encode_changes<'a>(
-    changes: impl Iterator<Item = (&'a SubscriptionName, Option<Standing>)>,
+    changes: impl Iterator<Item = (&'a SubscriptionName, Option<SubscriptionState>)>,
 ) -> Vec<u8> {
     let mut value = Vec::new();
-    for (name, standing) in changes {
-        put_name(&mut value, name, standing.unwrap_or(DELETED));
+    for (name, state) in changes {
+        put_name(&mut value, name, state.unwrap_or(DELETED));
     }
     value
 }
 
 /// The changes in a control batch, in their order. `None` deletes a name.
-pub(super) fn decode_changes(batch: &Batch) -> impl Iterator<Item = (SubscriptionName, Option<Standing>)> {
+pub(super) fn decode_changes(
+    batch: &Batch,
+) -> impl Iterator<Item = (SubscriptionName, Option<SubscriptionState>)> {
     let records = batch.records().map_while(Result::ok);
     records
         .filter(|record| record.key == Some(KEY))
@@ -38,7 +40,7 @@ pub(super) fn decode_changes(batch: &Batch) -> impl Iterator<Item = (Subscriptio
             let mut rest = record.value;
             core::iter::from_fn(move || take_name(&mut rest))
         })
-        .map(|(name, standing)| (name, (standing != DELETED).then_some(standing)))
+        .map(|(name, state)| (name, (state != DELETED).then_some(state)))
 }
 
 /// Appends the table as it is valid if a crash truncates the log at `tail`.
@@ -48,7 +50,7 @@ pub(super) fn encode_snapshot(table: &NamedSubscriptions, tail: Offset, out: &mu
     }
     for (name, entry) in &table.entries {
         let entry = entry.cut(tail);
-        put_name(out, name, entry.standing);
+        put_name(out, name, entry.state);
         out.extend(entry.written_at.0.to_le_bytes());
         out.push(entry.due.into());
     }
@@ -62,10 +64,10 @@ pub(super) fn decode_snapshot(mut bytes: &[u8]) -> Option<NamedSubscriptions> {
         ..NamedSubscriptions::default()
     };
     while !rest.is_empty() {
-        let (name, standing) = take_name(rest)?;
+        let (name, state) = take_name(rest)?;
         let written_at = Offset(take_u64(rest)?);
         let entry = Entry {
-            standing,
+            state,
             written_at,
             fallback: written_at,
             due: *rest.split_off_first()? != 0,
@@ -75,23 +77,27 @@ pub(super) fn decode_snapshot(mut bytes: &[u8]) -> Option<NamedSubscriptions> {
     Some(names)
 }
 
-fn put_name(out: &mut Vec<u8>, name: &SubscriptionName, Standing { claim, position }: Standing) {
+fn put_name(
+    out: &mut Vec<u8>,
+    name: &SubscriptionName,
+    SubscriptionState { claim, committed }: SubscriptionState,
+) {
     out.push(name.as_str().len() as u8);
     out.extend(name.as_str().bytes());
-    for number in [claim.created.0, claim.generation.0, position.0] {
+    for number in [claim.created.0, claim.generation.0, committed.0] {
         out.extend(number.to_le_bytes());
     }
 }
 
-fn take_name(rest: &mut &[u8]) -> Option<(SubscriptionName, Standing)> {
+fn take_name(rest: &mut &[u8]) -> Option<(SubscriptionName, SubscriptionState)> {
     let length = usize::from(*rest.split_off_first()?);
     let name = SubscriptionName::new(str::from_utf8(rest.split_off(..length)?).ok()?).ok()?;
     let claim = Claim {
         created: Generation(take_u64(rest)?),
         generation: Generation(take_u64(rest)?),
     };
-    let position = Offset(take_u64(rest)?);
-    Some((name, Standing { claim, position }))
+    let committed = Offset(take_u64(rest)?);
+    Some((name, SubscriptionState { claim, committed }))
 }
 
 fn take_u64(rest: &mut &[u8]) -> Option<u64> {

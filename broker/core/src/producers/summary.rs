@@ -10,7 +10,7 @@ use super::{Producer, Producers, Run};
 impl Producers {
     /// Writes what is known from the batches below `synced`, in the order in which producers are to be forgotten. Present producers
     /// count as having left at `now`.
-    pub(crate) fn write_summary(&self, safe: Offset, now: Nanos, out: &mut Vec<u8>) {
+    pub(crate) fn write_summary(&self, synced: Offset, now: Nanos, out: &mut Vec<u8>) {
         let absent = self.departures.values().filter_map(|id| {
             let absent = self.absent.get(id)?;
             Some((id, &absent.producer, absent.since))
@@ -19,7 +19,7 @@ impl Producers {
         let present = present.filter_map(|(id, present)| Some((id, present.known.as_ref()?, now)));
         for (id, producer, since) in absent.chain(present) {
             let mut producer = producer.clone();
-            producer.truncate(safe);
+            producer.truncate(synced);
             out.put_u128_le(id.0);
             out.put_u64_le(since.0);
             out.put_u32_le(producer.epoch.0);

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use felix_wire::{Gap, Incarnation, Nanos, Offset, Start};
 
 use super::Shard;
-use crate::attach::{AttachError, former_life};
+use crate::attach::{AttachError, former_incarnation};
 use crate::cursor::Delivery;
 use crate::limits::MAX_BATCHES_PER_POLL;
 
@@ -40,7 +40,7 @@ impl Shard {
         incarnation: Incarnation,
         first: Offset,
     ) -> Result<LogStart, AttachError> {
-        if let Some(gap) = former_life(start, incarnation, self.incarnation()) {
+        if let Some(gap) = former_incarnation(start, incarnation, self.incarnation()) {
             return Ok(LogStart::AfterFormerIncarnation(gap));
         }
         match start {
@@ -79,6 +79,6 @@ impl Shard {
     /// Retention has removed the records below `offset` from the log, so the ring evicts them too.
     pub fn remove_below(&mut self, offset: Offset) {
         let kept = self.history.ring().first_where(|entry| entry.end.offset > offset);
-        self.let_go_beyond(kept.map_or(0, |first| self.history.end().bytes - first.start.bytes));
+        self.evict_beyond(kept.map_or(0, |first| self.history.end().bytes - first.start.bytes));
     }
 }

@@ -82,8 +82,8 @@ impl ReplicatedState {
     }
 
     /// Applies the next committed batch.
-    pub fn apply(&mut self, fact: &StateUpdate) {
-        match fact {
+    pub fn apply(&mut self, update: &StateUpdate) {
+        match update {
             &StateUpdate::Stored {
                 origin,
                 records,
@@ -152,20 +152,20 @@ mod tests {
             max_producers: 1,
             ..Limits::default()
         };
-        let (mut tables, mut summary) = (ReplicatedState::from_summary(&[], limits), Vec::new());
+        let (mut state, mut summary) = (ReplicatedState::from_summary(&[], limits), Vec::new());
         for id in [1, 2] {
-            tables.apply(&StateUpdate::Stored {
+            state.apply(&StateUpdate::Stored {
                 origin: origin(id),
                 records: 1,
                 offset: Offset(id as u64),
                 time: Nanos(1),
             });
         }
-        tables.summarize(&mut summary);
+        state.summarize(&mut summary);
         let mut producers = ReplicatedState::from_summary(&summary, limits).producers;
         let verdicts = [1, 2, 3].map(origin).map(|origin| {
             producers.enter(origin.producer, origin.epoch, true);
-            producers.judge(origin, 1)
+            producers.check_sequence(origin, 1)
         });
         assert_eq!(
             verdicts,

@@ -7,13 +7,13 @@ use felix_wire::{
     ShardId, Term,
 };
 
-/// The life of the streams that [`shard`] makes.
-pub(crate) const LIFE: Incarnation = Incarnation(7);
+/// The incarnation of the streams that [`shard`] makes.
+pub(crate) const INCARNATION: Incarnation = Incarnation(7);
 
-/// That of a memory shard with a ring of this many bytes.
+/// The configuration of a memory shard with a ring of this many bytes.
 pub(crate) fn config(ring_bytes: u64) -> ShardConfig {
     ShardConfig {
-        incarnation: LIFE,
+        incarnation: INCARNATION,
         shard: ShardId(0),
         term: Term(1),
         reached: Reached::InMemory,

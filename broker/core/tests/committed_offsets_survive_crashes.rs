@@ -1,4 +1,5 @@
-//! Names and their positions go through the log: no crash skips a record or lowers a generation, and idle shards write nothing.
+//! Named subscriptions and their committed offsets are stored in the log: no crash skips a record or lowers a generation, and idle
+//! shards write nothing.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ fn name(number: usize) -> SubscriptionName {
 struct World {
     shard: Shard,
     log: Vec<Batch>,
-    /// A summary, and the offset up to which it stands for the log.
+    /// A summary, and the offset up to which it covers the log.
     saved: Option<(Vec<u8>, Offset)>,
     producers: u128,
 }
@@ -68,7 +69,7 @@ impl World {
         self.shard.synced_to(self.shard.end(), &mut Vec::new());
     }
 
-    /// Removes all that is safe, if the names allow it.
+    /// Removes all synced batches, if the named subscriptions allow it.
     fn retain(&mut self) {
         let tail = self.shard.tail();
         if self.shard.prepare_removal_below(tail) {
@@ -102,8 +103,8 @@ proptest! {
     #[test]
     fn no_crash_skips_a_record_or_loses_a_name(steps in vec((0..9, 0..2_usize), 0..120)) {
         let mut world = World::new();
-        // For each name, the claim that a client was told, and the offset below which it is done.
-        let mut told = BTreeMap::<SubscriptionName, (Claim, Offset)>::new();
+        // For each name, the claim that a client has received, and the offset below which it has processed everything.
+        let mut reported = BTreeMap::<SubscriptionName, (Claim, Offset)>::new();
         for (step, number) in steps {
             let (name, tail) = (name(number), world.shard.tail());
             match step {
@@ -117,16 +118,16 @@ proptest! {
                 7 => {
                     let claim = world.take_over(&name).unwrap();
                     world.sync();
-                    prop_assert!(told.values().all(|(former, _)| former.generation < claim.generation));
-                    told.entry(name).or_insert((claim, tail)).0 = claim;
+                    prop_assert!(reported.values().all(|(former, _)| former.generation < claim.generation));
+                    reported.entry(name).or_insert((claim, tail)).0 = claim;
                 }
-                _ => if let Some((claim, done)) = told.get_mut(&name)
+                _ => if let Some((claim, done)) = reported.get_mut(&name)
                     && world.shard.commit_offset(&name, claim.generation, tail).is_ok()
                 {
                     *done = tail;
                 },
             }
-            for (name, (claim, done)) in &told {
+            for (name, (claim, done)) in &reported {
                 let names = world.shard.names();
                 prop_assert!(names.claim(name).unwrap().generation >= claim.generation);
                 let position = names.position(name, *claim).unwrap();
@@ -159,7 +160,7 @@ fn subscribers_that_commit_control_batches_cause_no_more_of_them() {
 }
 
 #[test]
-fn retention_waits_until_the_names_are_safe_further_on() {
+fn retention_waits_until_committed_offsets_are_synced_further_on() {
     let mut world = World::new();
     let claim = world.take_over(&name(0)).unwrap();
     world.sync();

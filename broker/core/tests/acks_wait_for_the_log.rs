@@ -1,4 +1,4 @@
-//! A log that answers late, fails, or is cut: what publishers are told and readers see.
+//! A log that syncs late, fails, or is truncated: which acks publishers get, and what readers see.
 
 use crate::support::{batch, config, cost, origin, shard_with_publishers};
 use felix_core::{Admission, Attach, Effect, Publish, PublisherId, Shard, ShardConfig};
@@ -24,7 +24,7 @@ fn synced_to(shard: &mut Shard, offset: u64) -> Vec<Effect> {
     effects
 }
 
-fn answer(publisher: u64, entry: AckEntry) -> Effect {
+fn ack(publisher: u64, entry: AckEntry) -> Effect {
     Effect::Ack {
         publisher: PublisherId(publisher),
         entry,
@@ -49,13 +49,13 @@ fn in_the_order_of_the_batches() {
         publish(&mut shard, 2, origin(2, 0, 0))[..],
         [Effect::Write(_)]
     ));
-    // A refusal waits its turn.
+    // A refusal is queued behind the earlier acks.
     assert_eq!(publish(&mut shard, 1, origin(1, 0, 5)), []);
     assert!(matches!(
         publish(&mut shard, 3, origin(1, 0, 1))[..],
         [Effect::Write(_)]
     ));
-    // A retry over another connection, before the original is safe.
+    // A retry over another connection, before the original is synced.
     assert_eq!(publish(&mut shard, 4, origin(1, 0, 1)), []);
 
     assert_eq!(synced_to(&mut shard, 0), []);
@@ -66,20 +66,20 @@ fn in_the_order_of_the_batches() {
     assert_eq!(
         synced_to(&mut shard, 2),
         [
-            answer(1, stored(0)),
-            answer(2, stored(1)),
-            answer(1, gap),
+            ack(1, stored(0)),
+            ack(2, stored(1)),
+            ack(1, gap),
             Effect::WakeReaders
         ]
     );
     assert_eq!(
         synced_to(&mut shard, 3),
-        [answer(3, stored(2)), answer(4, stored(2)), Effect::WakeReaders]
+        [ack(3, stored(2)), ack(4, stored(2)), Effect::WakeReaders]
     );
 }
 
 #[test]
-fn readers_do_not_see_what_is_not_safe() {
+fn readers_do_not_see_unsynced_batches() {
     let mut shard = shard_with_publishers(1 << 20);
     let attach = |start| Attach {
         start,
@@ -108,13 +108,13 @@ fn after_a_failed_sync_nothing_is_acknowledged_any_more() {
     let mut effects = Vec::new();
     shard.sync_failed(&mut effects);
     let failed = Err(ErrorCode::LogFailed.into());
-    assert_eq!(effects, [answer(1, failed)]);
+    assert_eq!(effects, [ack(1, failed)]);
     assert_eq!(shard.end(), Offset(1));
-    assert_eq!(publish(&mut shard, 1, origin(1, 0, 1)), [answer(1, failed)]);
+    assert_eq!(publish(&mut shard, 1, origin(1, 0, 1)), [ack(1, failed)]);
 }
 
 #[test]
-fn what_was_cut_may_be_sent_again() {
+fn a_truncated_batch_may_be_sent_again() {
     let mut shard = shard_with_publishers(1 << 20);
     for n in 0..3 {
         publish(&mut shard, 1, origin(1, 0, n));
@@ -129,14 +129,11 @@ fn what_was_cut_may_be_sent_again() {
         "the kept one, the unknown one, and readers are woken"
     );
     publish(&mut shard, 1, origin(1, 0, 2));
-    assert_eq!(
-        synced_to(&mut shard, 3),
-        [answer(1, stored(2)), Effect::WakeReaders]
-    );
+    assert_eq!(synced_to(&mut shard, 3), [ack(1, stored(2)), Effect::WakeReaders]);
 }
 
 #[test]
-fn publishers_wait_while_half_of_the_ring_is_not_safe() {
+fn publishers_wait_while_half_of_the_ring_is_unsynced() {
     let one = cost(&batch(origin(1, 0, 0), 1, 10));
     let mut shard = shard_with_publishers(4 * one);
     let mut taken = 0;
@@ -164,7 +161,7 @@ fn whoever_has_a_batch_in_memory_is_woken_as_soon_as_it_fits() {
         &mut effects,
     );
     assert!(matches!(waiting, Publish::Wait(_)));
-    // Three quarters of the ring are not safe yet, so nothing more is read.
+    // Three quarters of the ring are not synced yet, so nothing more is read.
     assert_eq!(synced_to(&mut shard, 1).last(), Some(&Effect::WakePublishers));
     assert_eq!(shard.admit(), Admission::Wait);
     assert!(matches!(
@@ -174,7 +171,7 @@ fn whoever_has_a_batch_in_memory_is_woken_as_soon_as_it_fits() {
 }
 
 #[test]
-fn behind_a_cut_the_next_batch_names_the_term_of_the_last_one_that_stayed() {
+fn after_a_truncation_the_next_batch_names_the_term_of_the_last_remaining_one() {
     let previous_term = |shard: &mut Shard, sequence| match &publish(shard, 1, origin(1, 0, sequence))[..] {
         [Effect::Write(batch)] => batch.stamp().previous_term,
         other => panic!("{other:?}"),
@@ -186,7 +183,7 @@ fn behind_a_cut_the_next_batch_names_the_term_of_the_last_one_that_stayed() {
         assert_eq!(previous_term(&mut shard, sequence), Term(1));
         shard.truncate_to(Offset(1), &mut Vec::new());
     }
-    // Also where the ring has let that one go, and where nothing stayed.
+    // This also holds if the ring has evicted that batch, and if no batch is left.
     synced_to(&mut shard, 1);
     shard.release_memory(u64::MAX);
     assert_eq!(previous_term(&mut shard, 1), Term(1));
@@ -198,7 +195,7 @@ fn behind_a_cut_the_next_batch_names_the_term_of_the_last_one_that_stayed() {
 }
 
 #[test]
-fn a_quorum_leader_tells_a_sequence_gap_only_after_a_later_commit() {
+fn a_quorum_leader_reports_a_sequence_gap_only_after_a_later_raft_commit() {
     let mut shard = Shard::new(ShardConfig {
         reached: Reached::Quorum,
         ..config(1 << 20)
@@ -213,7 +210,7 @@ fn a_quorum_leader_tells_a_sequence_gap_only_after_a_later_commit() {
             |effect| matches!(effect, Effect::Ack { entry: Err(refusal), .. } if refusal.code == ErrorCode::SequenceGap),
         )
     };
-    // The followers may have answered for the first batch before they elected another leader.
+    // The followers may have acknowledged the first batch before they elected another leader.
     assert!(!is_told(synced_to(&mut shard, 1)));
     assert!(is_told(synced_to(&mut shard, 2)));
 }

@@ -1,10 +1,10 @@
-//! A shard that begins with what its log has kept is the one that it was: it knows its producers, its readers and its terms.
+//! A shard that is recovered from its log has the same producers, readable records and terms as before.
 
 use crate::support::{batch, config, origin, shard_with_publishers};
 use felix_core::{Delivery, Effect, Publish, PublisherId, Shard, ShardConfig, Source, sync_at_once};
 use felix_wire::{Batch, ErrorCode, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Term};
 
-/// Publishes three records, and gives the batch that is to be written, if there is one, and the answer.
+/// Publishes three records. Returns the batch that is to be written, if there is one, and the ack.
 fn publish(shard: &mut Shard, origin: Origin, now: u64) -> (Option<Batch>, Result<u64, ErrorCode>) {
     let mut effects = Vec::new();
     let published = shard.publish(PublisherId(1), batch(origin, 3, 10), Nanos(now), &mut effects);
@@ -15,7 +15,7 @@ fn publish(shard: &mut Shard, origin: Origin, now: u64) -> (Option<Batch>, Resul
     });
     sync_at_once(shard, &mut effects);
     let Some(Effect::Ack { entry, .. }) = effects.first() else {
-        panic!("no answer")
+        panic!("no ack")
     };
     (
         written,
@@ -23,7 +23,7 @@ fn publish(shard: &mut Shard, origin: Origin, now: u64) -> (Option<Batch>, Resul
     )
 }
 
-/// What the log has of a shard with four batches of two producers.
+/// The log of a shard with four batches of two producers.
 fn log() -> Vec<Batch> {
     let mut shard = shard_with_publishers(1 << 20);
     let sent = [origin(1, 0, 0), origin(2, 0, 0), origin(1, 0, 3), origin(1, 1, 0)];
@@ -37,7 +37,7 @@ fn enter(shard: &mut Shard, producer: u128) {
     shard.open_publisher(ProducerId(producer), ProducerEpoch(0), true);
 }
 
-/// A shard of this term that has recalled the whole log.
+/// A shard of this term that has replayed the whole log.
 fn resumed(term: u64) -> Shard {
     let mut shard = Shard::new(ShardConfig {
         term: Term(term),
@@ -48,7 +48,7 @@ fn resumed(term: u64) -> Shard {
     shard
 }
 
-/// The ranges of offsets that the ring hands out, or `None` if the log has to be read.
+/// The ranges of offsets that the ring returns, or `None` if the log has to be read.
 fn read(shard: &Shard, from: u64, credit: u64) -> Option<Vec<(u64, u64)>> {
     let mut out = Vec::new();
     let source = shard.read(Offset(from), credit, &mut out);
@@ -86,7 +86,7 @@ fn producers_are_known_again() {
 }
 
 #[test]
-fn a_summary_stands_for_the_safe_batches_and_no_others() {
+fn a_summary_covers_the_synced_batches_and_no_others() {
     let mut former = resumed(2);
     enter(&mut former, 2);
     publish_without_sync(&mut former, origin(2, 0, 3));
@@ -116,7 +116,7 @@ fn a_producer_that_may_have_stored_something_in_a_hole_is_unknown() {
 }
 
 #[test]
-fn readers_get_what_is_safe_from_the_ring_and_what_is_older_from_the_log() {
+fn readers_get_synced_batches_from_the_ring_and_older_ones_from_the_log() {
     let mut shard = resumed(2);
     assert_eq!((read(&shard, 11, 1), read(&shard, 12, 1)), (None, Some(vec![])));
     enter(&mut shard, 2);

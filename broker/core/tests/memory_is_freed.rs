@@ -1,4 +1,4 @@
-//! What a shard no longer holds takes no memory either: budgets count what it holds.
+//! A shard frees the memory of batches that it no longer holds, because budgets count only what it holds.
 
 use crate::support::{batch, origin, shard_with_publishers};
 use allocation_counter::measure;
@@ -6,7 +6,7 @@ use felix_core::{Attach, CursorId, Publish, PublisherId, Shard, sync_at_once};
 use felix_wire::{Incarnation, Nanos, SlowPolicy, Start};
 
 const BATCHES: u64 = 1000;
-/// What queues may keep that are empty.
+/// Bytes that empty queues may keep.
 const LITTLE: i64 = 4 << 10;
 
 /// A shard whose ring holds all that [`fill`] stores, and a subscription that may lag as far.
@@ -42,7 +42,7 @@ fn read_all(shard: &mut Shard, cursor: CursorId) {
 }
 
 #[test]
-fn by_a_ring_that_gave_way() {
+fn by_a_ring_that_released_its_memory() {
     let (mut shard, cursor) = reader_of_all();
     let kept = measure(|| {
         fill(&mut shard);
@@ -63,7 +63,7 @@ fn by_a_subscription_that_caught_up() {
     let kept = measure(|| {
         fill(&mut shard);
         shard.release_memory(u64::MAX);
-        assert!(shard.pinned_bytes() > 0, "it holds what the ring let go");
+        assert!(shard.pinned_bytes() > 0, "it pins what the ring has evicted");
         read_all(&mut shard, cursor);
     });
     assert_eq!(shard.ring_bytes() + shard.pinned_bytes(), 0);
