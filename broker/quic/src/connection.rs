@@ -1,4 +1,4 @@
-//! A connection as its users see it.
+//! The public handles of a QUIC connection: during the handshake, and once it is established.
 
 mod backlog;
 mod state;
@@ -12,9 +12,9 @@ use bytes::Bytes;
 use quinn_proto::{ConnectionError, ConnectionStats, Dir, StreamId, VarInt};
 use tokio::sync::Notify;
 
-use crate::agenda::Line;
+use crate::run_queue::Priority;
 use crate::{RecvStream, SendStream};
-pub(crate) use state::{Place, Shared, State};
+pub(crate) use state::{Shared, State, Status};
 
 /// A connection whose handshake is under way. Dropping it closes the connection.
 #[derive(Debug)]
@@ -108,7 +108,7 @@ impl Connection {
         self.shared().lock().protocol.remote_address()
     }
 
-    /// The address to which the peer has sent its first packet, where the system tells that.
+    /// The local address to which the peer has sent its first packet, if the system reports it.
     pub fn local_ip(&self) -> Option<IpAddr> {
         self.shared().lock().protocol.local_ip()
     }
@@ -125,7 +125,7 @@ impl Connection {
 
     /// Lets this connection send before the others of its endpoint, however many of them wait.
     pub fn prefer(&self) {
-        self.shared().lock().line = Line::Preferred;
+        self.shared().lock().priority = Priority::High;
     }
 
     /// Sets how many streams the peer may have open.
@@ -146,14 +146,14 @@ impl Connection {
             .change(|state| state.protocol.set_receive_window(bytes));
     }
 
-    /// Repeats `attempt` after each piece of `news`, until it gives something or the connection has ended.
+    /// Repeats `attempt` after each notification of `changed`, until it returns a value or the connection has ended.
     async fn wait_for<T>(
         &self,
-        news: &Notify,
+        changed: &Notify,
         attempt: impl Fn(&mut State) -> Option<T>,
     ) -> Result<T, ConnectionError> {
         loop {
-            let next = news.notified();
+            let next = changed.notified();
             {
                 let mut state = self.shared().lock();
                 if let Some(found) = attempt(&mut state) {

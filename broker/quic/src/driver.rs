@@ -1,6 +1,6 @@
-//! The task of an endpoint. In each turn it sends for the connections on its agenda, receives, and looks at the deadlines. On a
-//! runtime of one thread the other tasks run next, so that what they answer leaves together with QUIC's acknowledgements. Sending and
-//! receiving are both limited in bytes, so that neither keeps the other, or the other tasks, waiting.
+//! The driver: the event loop of an endpoint. In each iteration it sends for the connections in its run queue, receives, and
+//! handles expired timers. On a single-threaded runtime the other tasks run next, so that their responses leave together with
+//! QUIC's acknowledgements. Sending and receiving are both limited in bytes, so that neither starves the other, or the other tasks.
 
 mod deadlines;
 
@@ -11,44 +11,45 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use felix_udp::{Alarm, GroBatch, MAX_TRAIN_BYTES, Socket};
+use felix_udp::{Alarm, GroBatch, MAX_GSO_BYTES, Socket};
 use quinn_proto::{ConnectionEvent, ConnectionHandle, VarInt};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use crate::agenda::{Line, Lines};
-use crate::connection::{Place, Shared};
+use crate::connection::{Shared, Status};
 use crate::endpoint::Router;
-use crate::outlet::{Unsent, send_train, with_buffer};
+use crate::run_queue::{Priority, Queues};
+use crate::transmit::{Unsent, send_gso_batch, with_buffer};
 use deadlines::Deadlines;
 
-/// Bytes after which a connection lets the next one send.
-const SENT_FOR_ONE: usize = 240 << 10;
-/// Bytes after which a turn stops sending.
-const SENT_IN_A_TURN: usize = 1 << 20;
-/// Bytes after which a turn stops receiving.
-const RECEIVED_IN_A_TURN: usize = 240 << 10;
-/// What a train counts at least when it is sent: the system call costs about as much as these bytes.
-const LEAST_SENT: usize = 16 << 10;
-/// What a datagram counts at least when it is received. A turn can so receive more acknowledgements than it can cause.
-const LEAST_RECEIVED: usize = 512;
-/// How soon a full socket is tried again if the system refuses to watch it.
+/// Bytes after which a connection yields to the next one.
+const MAX_SENT_PER_CONNECTION: usize = 240 << 10;
+/// Bytes after which an iteration stops sending.
+const MAX_SENT_PER_ITERATION: usize = 1 << 20;
+/// Bytes after which an iteration stops receiving.
+const MAX_RECEIVED_PER_ITERATION: usize = 240 << 10;
+/// Minimum number of bytes that a sent GSO batch counts as: the system call costs about as much as sending them.
+const MIN_SEND_COST: usize = 16 << 10;
+/// Minimum number of bytes that a received datagram counts as. With it, an iteration can receive more acknowledgements than it can
+/// cause.
+const MIN_RECEIVE_COST: usize = 512;
+/// Delay before a full socket is tried again, if the system refuses to watch it.
 const RETRY_AFTER: Duration = Duration::from_millis(1);
 
-/// See the module.
+/// The task that owns an endpoint's socket and timers.
 pub(crate) struct Driver {
     socket: Socket,
     router: Arc<Router>,
     /// The connections that may have something to send, in the order in which they are served.
-    queue: Lines,
-    /// A train for which the socket had no room. No other is built until it has left.
+    queue: Queues,
+    /// A GSO batch that did not fit into the socket's send buffer. No other is built until it is sent.
     held_back: Option<Unsent>,
     deadlines: Deadlines,
     alarm: Alarm,
-    /// Whether the runtime has other threads. Then a turn answers at once what it has received: a task that lets others run first
-    /// wakes one of these threads, which costs more than it saves.
+    /// Whether the runtime has other threads. Then an iteration responds at once to what it has received, because a task that
+    /// yields wakes one of these threads, which costs more than it saves.
     has_other_threads: bool,
-    /// These two are empty between turns, and kept for their memory.
-    trains: Vec<GroBatch>,
+    /// This and `events` are empty between iterations, and kept to reuse their memory.
+    gro_batches: Vec<GroBatch>,
     events: Vec<(ConnectionHandle, ConnectionEvent)>,
 }
 
@@ -57,37 +58,37 @@ impl Driver {
         Ok(Self {
             socket,
             router,
-            queue: Lines::default(),
+            queue: Queues::default(),
             held_back: None,
             deadlines: Deadlines::default(),
             alarm: Alarm::new()?,
             has_other_threads: Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread,
-            trains: Vec::new(),
+            gro_batches: Vec::new(),
             events: Vec::new(),
         })
     }
 
-    /// Runs one turn, and returns whether work is left.
-    fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+    /// Runs one iteration, and returns whether work is left.
+    fn iterate(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let sent = self.send();
-        // A busy runtime looks at its sockets only now and then, and acknowledgements must not wait for that.
-        let received = self.receive(cx, sent > MAX_TRAIN_BYTES)?;
+        // A busy runtime polls its sockets only now and then, and acknowledgements must not wait for that.
+        let received = self.receive(cx, sent > MAX_GSO_BYTES)?;
         self.expire();
         if self.has_other_threads && sent == 0 {
             self.send();
         }
         let mut wake_at = self.deadlines.earliest();
         let has_more_to_send = if self.held_back.is_none() {
-            self.socket.stop_waiting_for_room();
+            self.socket.stop_waiting_until_writable();
             !self.queue.is_empty()
         } else {
-            let room = self.socket.poll_room(cx);
-            if let Poll::Ready(Err(_)) = room {
+            let writable = self.socket.poll_writable(cx);
+            if let Poll::Ready(Err(_)) = writable {
                 wake_at = Some(Instant::now() + RETRY_AFTER);
             }
-            matches!(room, Poll::Ready(Ok(())))
+            matches!(writable, Poll::Ready(Ok(())))
         };
-        if received >= RECEIVED_IN_A_TURN || has_more_to_send {
+        if received >= MAX_RECEIVED_PER_ITERATION || has_more_to_send {
             return Ok(true);
         }
         Ok(wake_at
@@ -95,25 +96,25 @@ impl Driver {
             .is_ready())
     }
 
-    /// Serves each waiting connection once at most, and returns the bytes that count for this.
+    /// Serves each waiting connection at most once, and returns the bytes that count against the budget.
     fn send(&mut self) -> usize {
         let router = Arc::clone(&self.router);
-        router.agenda.take_into(&mut self.queue);
+        router.run_queue.take_into(&mut self.queue);
         self.held_back
-            .take_if(|(transmit, bytes)| send_train(self.socket.sender(), transmit, bytes));
-        self.send_line(&router, Line::Preferred) + self.send_line(&router, Line::Usual)
+            .take_if(|(transmit, bytes)| send_gso_batch(self.socket.sender(), transmit, bytes));
+        self.send_queue(&router, Priority::High) + self.send_queue(&router, Priority::Normal)
     }
 
-    fn send_line(&mut self, router: &Arc<Router>, line: Line) -> usize {
+    fn send_queue(&mut self, router: &Arc<Router>, priority: Priority) -> usize {
         let mut sent = 0;
-        for _ in 0..self.queue.of(line).len() {
-            if sent >= SENT_IN_A_TURN || self.held_back.is_some() {
+        for _ in 0..self.queue.of(priority).len() {
+            if sent >= MAX_SENT_PER_ITERATION || self.held_back.is_some() {
                 break;
             }
-            if let Some(connection) = self.queue.of(line).pop_front() {
+            if let Some(connection) = self.queue.of(priority).pop_front() {
                 sent += router
                     .isolated(&connection, || {
-                        with_buffer(|train| self.serve(&connection, train))
+                        with_buffer(|gso_batch| self.serve(&connection, gso_batch))
                     })
                     .unwrap_or(0);
             }
@@ -121,74 +122,80 @@ impl Driver {
         sent
     }
 
-    /// Sends for one connection, and returns the bytes that count for this. It goes to the end of the queue if it may have more.
-    fn serve(&mut self, connection: &Arc<Shared>, train: &mut Vec<u8>) -> usize {
+    /// Sends for one connection, and returns the bytes that count against the budget. If the connection may have more to send, it
+    /// goes to the end of the queue.
+    fn serve(&mut self, connection: &Arc<Shared>, gso_batch: &mut Vec<u8>) -> usize {
         let mut sent = 0;
         loop {
             let mut state = connection.lock();
-            if state.place == Place::Gone {
+            if state.status == Status::Gone {
                 return sent;
             }
-            state.place = Place::Sending;
+            state.status = Status::Sending;
             connection.wake_users(&mut state);
             if let Some(request) = state.protocol.poll_endpoint_events() {
                 drop(state);
                 self.router.serve(connection, request);
                 continue;
             }
-            state.writes.note_turn();
+            state.writes.record_iteration();
             self.held_back = self.held_back.take().or_else(|| state.unsent.take());
-            let may_send = sent < SENT_FOR_ONE && self.held_back.is_none();
-            let fit = MAX_TRAIN_BYTES / usize::from(state.protocol.current_mtu());
+            let may_send = sent < MAX_SENT_PER_CONNECTION && self.held_back.is_none();
+            let fit = MAX_GSO_BYTES / usize::from(state.protocol.current_mtu());
             let datagrams = fit.clamp(1, self.socket.sender().max_datagrams());
-            train.clear();
-            if may_send && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), datagrams, train)
+            gso_batch.clear();
+            if may_send
+                && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), datagrams, gso_batch)
             {
                 drop(state);
-                sent += transmit.size.max(LEAST_SENT);
-                if !send_train(self.socket.sender(), &transmit, train) {
-                    self.held_back = Some((transmit, train.clone()));
+                sent += transmit.size.max(MIN_SEND_COST);
+                if !send_gso_batch(self.socket.sender(), &transmit, gso_batch) {
+                    self.held_back = Some((transmit, gso_batch.clone()));
                 }
                 continue;
             }
             if let Some(at) = state.protocol.poll_timeout() {
                 self.deadlines.no_later_than(connection.handle, at);
             }
-            // `expire` leaves this out while a closed connection is queued, which a peer that goes on sending could keep up.
+            // `expire` skips this while a closed connection is queued, and a peer that keeps sending could keep it queued for ever.
             if may_send && state.protocol.is_closed() {
                 state.protocol.handle_timeout(Instant::now());
             }
             // A connection that has just drained needs one more round, in which the endpoint forgets it.
             if may_send && !state.protocol.is_drained() {
-                state.place = Place::Idle;
+                state.status = Status::Idle;
             } else {
-                self.queue.of(state.line).push_back(Arc::clone(connection));
+                self.queue.of(state.priority).push_back(Arc::clone(connection));
             }
             return sent;
         }
     }
 
-    /// Receives up to the limit of a turn, and returns the bytes that count for this.
-    /// If `unasked`, it reads although the runtime has seen nothing arrive.
-    fn receive(&mut self, cx: &mut Context<'_>, mut unasked: bool) -> io::Result<usize> {
+    /// Receives up to the limit of an iteration, and returns the bytes that count against it. With `eagerly`, it reads although the
+    /// runtime has not reported the socket as readable.
+    fn receive(&mut self, cx: &mut Context<'_>, mut eagerly: bool) -> io::Result<usize> {
         let mut received = 0;
-        while received < RECEIVED_IN_A_TURN {
-            if unasked {
-                unasked = !self.socket.receive(&mut self.trains) && !self.trains.is_empty();
-            } else if self.socket.poll_receive(cx, &mut self.trains)?.is_pending() {
-                // Each call uses up some of the task's budget, so this also comes if nothing but errors is read.
+        while received < MAX_RECEIVED_PER_ITERATION {
+            if eagerly {
+                eagerly = !self.socket.receive(&mut self.gro_batches) && !self.gro_batches.is_empty();
+            } else if self.socket.poll_receive(cx, &mut self.gro_batches)?.is_pending() {
+                // Each call uses some of tokio's cooperative budget, so the loop also ends if only errors are read.
                 break;
             }
-            for train in self.trains.drain(..) {
-                let datagrams = train.bytes.len().checked_div(train.meta.stride).unwrap_or(1);
-                received += train.bytes.len().max(datagrams.max(1) * LEAST_RECEIVED);
-                self.router.deliver(Instant::now(), train, &mut self.events);
+            for gro_batch in self.gro_batches.drain(..) {
+                let datagrams = gro_batch
+                    .bytes
+                    .len()
+                    .checked_div(gro_batch.meta.stride)
+                    .unwrap_or(1);
+                received += gro_batch.bytes.len().max(datagrams.max(1) * MIN_RECEIVE_COST);
+                self.router.deliver(Instant::now(), gro_batch, &mut self.events);
             }
         }
         Ok(received)
     }
 
-    /// Tells the time to the connections whose deadline has come.
+    /// Handles the timeouts of the connections whose deadline has come.
     fn expire(&mut self) {
         let now = Instant::now();
         while let Some(handle) = self.deadlines.pop_due(now) {
@@ -197,12 +204,12 @@ impl Driver {
             };
             self.router.isolated(&connection, || {
                 connection.change(|state| {
-                    // The peer is yet to be told of the end. The connection's turn does that, and sets the deadline again.
-                    if state.protocol.is_closed() && state.place != Place::Idle {
+                    // The peer has not been sent the close yet. `serve` does that, and sets the deadline again.
+                    if state.protocol.is_closed() && state.status != Status::Idle {
                         return;
                     }
                     state.protocol.handle_timeout(now);
-                    // A full socket may hold up the connection's turn for long, and its users must still learn of a time-out.
+                    // A full socket may delay `serve` for long, and the connection's users must still learn of a timeout.
                     connection.wake_users(state);
                     if let Some(at) = state.protocol.poll_timeout() {
                         self.deadlines
@@ -220,8 +227,8 @@ impl Driver {
         let is_needed = routes.is_held || !routes.connections.is_empty();
         drop(routes);
         for (transmit, bytes) in replies {
-            // If the socket is full, the peer asks again.
-            send_train(self.socket.sender(), &transmit, &bytes);
+            // If the socket is full, the reply is dropped and the peer retries.
+            send_gso_batch(self.socket.sender(), &transmit, &bytes);
         }
         is_needed
     }
@@ -231,14 +238,14 @@ impl Future for Driver {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        // A turn fails only when the runtime ends.
-        let Ok(has_more) = self.turn(cx) else {
+        // An iteration fails only when the runtime shuts down.
+        let Ok(has_more) = self.iterate(cx) else {
             return Poll::Ready(());
         };
         if !self.serve_endpoint() {
             return Poll::Ready(());
         }
-        if has_more || !self.router.agenda.try_sleep(cx.waker()) {
+        if has_more || !self.router.run_queue.try_sleep(cx.waker()) {
             cx.waker().wake_by_ref();
         }
         Poll::Pending
@@ -246,8 +253,8 @@ impl Future for Driver {
 }
 
 impl Drop for Driver {
-    /// A runtime that ends drops its tasks, as where `main` returns. Users of the connections on other runtimes are told. So are
-    /// servers, which would otherwise keep a client's place until they gave the silent connection up.
+    /// A runtime that shuts down drops its tasks, for example when `main` returns. Users of the connections on other runtimes are
+    /// woken. Servers are sent a close; otherwise they would keep the client's connection until their idle timeout.
     fn drop(&mut self) {
         self.router.close(
             VarInt::from_u32(0),
@@ -262,10 +269,10 @@ impl Drop for Driver {
                 && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), 1, &mut bytes)
             {
                 drop(state);
-                send_train(self.socket.sender(), &transmit, &bytes);
+                send_gso_batch(self.socket.sender(), &transmit, &bytes);
             }
         }
-        // The agenda and its connections hold each other.
-        self.router.agenda.take_into(&mut self.queue);
+        // The run queue and its connections form a reference cycle, which this breaks.
+        self.router.run_queue.take_into(&mut self.queue);
     }
 }

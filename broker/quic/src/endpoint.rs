@@ -1,4 +1,4 @@
-//! An endpoint as its users see it.
+//! The public handle of a QUIC endpoint: connects, accepts and closes.
 
 mod incoming;
 mod router;
@@ -36,7 +36,7 @@ impl Endpoint {
     /// Starts an endpoint on the current runtime. It accepts connections if it has a `server` configuration.
     ///
     /// # Errors
-    /// What the system says about the socket.
+    /// The system refuses an operation on the socket.
     pub fn new(config: EndpointConfig, server: Option<ServerConfig>, socket: UdpSocket) -> io::Result<Self> {
         let address = socket.local_addr()?;
         let socket = Socket::new(socket)?;

@@ -1,18 +1,19 @@
-//! Runs the QUIC of quinn-proto on tokio. quinn-proto makes all decisions of the protocol; this crate brings it datagrams and the
-//! time, and wakes the tasks that wait for streams.
+//! Runs the QUIC of quinn-proto on tokio. quinn-proto makes all decisions of the protocol; this crate feeds it datagrams and the
+//! time, and wakes the tasks that wait for streams. In this crate, "stream" always means a QUIC stream.
 //!
 //! Each [`Endpoint`] has one task, the driver, which owns the socket and the timers of all connections. Other tasks, on any thread,
-//! read and write a stream under the lock of its connection, and put the connection on the driver's agenda if there is something to
-//! send. Only a small write that comes alone is sent by its own task. Locks are taken in this order: endpoint, connection, agenda.
+//! read and write a stream under the lock of its connection, and put the connection into the driver's run queue if there is
+//! something to send. Only a small write that comes alone is sent by its own task. Locks are taken in this order: endpoint,
+//! connection, run queue.
 
-mod agenda;
 mod connection;
 mod driver;
 mod endpoint;
-mod outlet;
 mod recv_stream;
+mod run_queue;
 mod send_stream;
 mod settings;
+mod transmit;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -27,7 +28,7 @@ pub use recv_stream::{ReadError, RecvStream};
 pub use send_stream::{SendStream, WriteError};
 pub use settings::{IDLE_TIMEOUT, congestion_control, first_round_trip};
 
-/// Locks also after a panic, because those who wait still have to be told of the end.
+/// Locks even a poisoned mutex, because waiting tasks still have to learn that their connection has ended.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

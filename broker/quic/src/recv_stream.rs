@@ -1,4 +1,4 @@
-//! The half of a stream that is read.
+//! The receiving half of a QUIC stream.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
@@ -11,7 +11,7 @@ use crate::Connection;
 /// Why nothing more can be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// The peer has given the stream up, with this code.
+    /// The peer has reset the stream with this code.
     #[error("the peer has reset the stream with code {0}")]
     Reset(VarInt),
     /// The connection has ended, and all was read that came before that.
@@ -19,18 +19,18 @@ pub enum ReadError {
     ConnectionLost(ConnectionError),
 }
 
-/// The half of a stream that is read. Dropping it stops the stream with code 0. No read loses anything when its future is dropped.
+/// The receiving half of a stream. Dropping it stops the stream with code 0. All reads are cancel safe.
 #[derive(Debug)]
 pub struct RecvStream {
     connection: Connection,
     id: StreamId,
-    /// The code of the peer's reset, which the protocol tells only once.
+    /// The code of the peer's reset, which quinn-proto reports only once.
     reset: Option<VarInt>,
 }
 
 impl RecvStream {
     pub(crate) fn new(connection: Connection, id: StreamId) -> Self {
-        connection.shared().lock().backlog.note_empty(id);
+        connection.shared().lock().backlog.record_empty(id);
         Self {
             connection,
             id,
@@ -38,9 +38,9 @@ impl RecvStream {
         }
     }
 
-    /// Hands chunks to `take` in order, and returns how many bytes they had, or `None` at the end of the stream. The first chunk
-    /// has at most `wanted` bytes. `take` returns the limit for the next one, or 0 if it has enough. It runs under the connection's
-    /// lock. A chunk keeps the whole train in memory that it came in.
+    /// Passes chunks to `take` in order, and returns their total length, or `None` at the end of the stream. The first chunk has at
+    /// most `wanted` bytes. `take` returns the limit for the next one, or 0 if it has enough. It runs under the connection's lock.
+    /// A chunk keeps the whole GRO batch in memory that it came in.
     ///
     /// # Errors
     /// The stream was reset, or the connection has ended.
@@ -69,10 +69,10 @@ impl RecvStream {
             }
         }
         if chunks.finalize().should_transmit() {
-            shared.ask_for_turn(&mut state);
+            shared.schedule(&mut state);
         }
         if wanted > 0 {
-            state.backlog.note_empty(self.id);
+            state.backlog.record_empty(self.id);
         }
         if read > 0 || wanted == 0 {
             Poll::Ready(Ok(Some(read)))

@@ -1,4 +1,4 @@
-//! The half of a stream that is written.
+//! The sending half of a QUIC stream.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
@@ -22,7 +22,7 @@ pub enum WriteError {
     ClosedStream,
 }
 
-/// The half of a stream that is written. Dropping it finishes the stream.
+/// The sending half of a stream. Dropping it finishes the stream.
 #[derive(Debug)]
 pub struct SendStream {
     connection: Connection,
@@ -34,7 +34,7 @@ impl SendStream {
         Self { connection, id }
     }
 
-    /// Takes as much of the chunks as there is room for, without a copy. What was taken is cut off them.
+    /// Takes as much of the chunks as flow control allows, without a copy, and removes that part from them.
     ///
     /// # Errors
     /// The stream or the connection has ended.
@@ -43,7 +43,7 @@ impl SendStream {
         cx: &Context<'_>,
         chunks: &mut [Bytes],
     ) -> Poll<Result<Written, WriteError>> {
-        // A write that finds no room needs a turn too, because the peer is told of that.
+        // A blocked write has to schedule the connection too, because QUIC reports the blocking to the peer.
         self.connection.shared().change(|state| {
             if let Some(reason) = &state.end {
                 return Poll::Ready(Err(WriteError::ConnectionLost(reason.clone())));
@@ -56,7 +56,7 @@ impl SendStream {
                 }
                 Err(quinn_proto::WriteError::Stopped(code)) => Err(WriteError::Stopped(code)),
                 Err(quinn_proto::WriteError::ClosedStream) => Err(WriteError::ClosedStream),
-                // While the connection's window is full, the protocol says this also of a stream that was stopped.
+                // While the connection's window is full, quinn-proto reports even a stopped stream as blocked.
                 Err(quinn_proto::WriteError::Blocked) => match stream.stopped() {
                     Ok(Some(code)) => Err(WriteError::Stopped(code)),
                     Ok(None) | Err(_) => {

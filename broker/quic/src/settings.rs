@@ -5,26 +5,25 @@ use std::time::Duration;
 
 use quinn_proto::congestion::{ControllerFactory, CubicConfig};
 
-/// Datagrams that a connection may send before the first acknowledgement. Peers acknowledge each 20th packet or after 2 ms,
-/// so with fewer a new connection stands still for 2 ms after each handful of records. Chromium's QUIC begins with 32 as well
-/// (`kInitialCongestionWindow`).
-const FIRST_DATAGRAMS: u64 = 32;
+/// The initial congestion window, in datagrams. Peers acknowledge every 20th packet or after 2 ms, so with a smaller window a new
+/// connection stalls for 2 ms after each handful of records. Chromium's QUIC begins with 32 as well (`kInitialCongestionWindow`).
+const INITIAL_WINDOW_DATAGRAMS: u64 = 32;
 
-/// Silence after which a peer is given up, counted by QUIC from the last packet that came from it, or from the first ping after
-/// that. A broker pings after 20 s, so it gives up a client that vanished 50 s after its last packet.
+/// QUIC's idle timeout, counted from the last packet of the peer, or from the first ping after that. A broker pings after 20 s, so
+/// it drops a vanished client 50 s after its last packet.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Round trip that a new connection expects of its path, until it has measured one: three of them pass until a lost first
-/// packet is sent again. quinn's own figure of 333 ms is meant for all of the internet.
+/// The round-trip time that a new connection assumes until it has measured one. A lost first packet is sent again after three times
+/// this. quinn's default of 333 ms is meant for the whole internet.
 pub const fn first_round_trip(loopback: bool) -> Duration {
     Duration::from_millis(if loopback { 5 } else { 50 })
 }
 
-/// Congestion control of a connection whose first datagrams have so many bytes. quinn's own first window, 12,000 bytes, is
-/// less than two datagrams of 6,500, with which a handshake can stand still for good.
+/// Congestion control for a connection whose first datagrams have `datagram_bytes`. quinn's initial window of 12,000 bytes is less
+/// than two datagrams of 6,500, with which a handshake can stall for ever.
 pub fn congestion_control(datagram_bytes: u16) -> Arc<dyn ControllerFactory + Send + Sync> {
     let mut cubic = CubicConfig::default();
-    cubic.initial_window(FIRST_DATAGRAMS * u64::from(datagram_bytes));
+    cubic.initial_window(INITIAL_WINDOW_DATAGRAMS * u64::from(datagram_bytes));
     Arc::new(cubic)
 }
 

@@ -132,7 +132,7 @@ async fn a_reset_is_never_taken_for_the_end() {
 }
 
 #[tokio::test]
-async fn a_writer_hears_of_a_stop_while_another_stream_fills_the_window() {
+async fn a_writer_sees_a_stop_while_another_stream_fills_the_window() {
     let (near, far) = Server::start(|config| config.receive_window(10_000_u32.into()))
         .connect(endpoint(None))
         .await;
@@ -144,7 +144,7 @@ async fn a_writer_hears_of_a_stop_while_another_stream_fills_the_window() {
 }
 
 #[tokio::test]
-async fn dropped_streams_make_room_for_new_ones() {
+async fn dropped_streams_allow_new_ones() {
     let (near, far) = Server::start(|config| config.max_concurrent_bidi_streams(1_u32.into()))
         .connect(endpoint(None))
         .await;
@@ -191,7 +191,7 @@ async fn the_end_of_a_connection_wakes_all_who_wait_and_leaves_what_has_arrived(
 async fn all_peers_learn_why_an_endpoint_closes_even_if_its_thread_is_late() {
     let server = Server::start(|config| config);
     let mut pairs = Vec::new();
-    // These are more than one turn serves.
+    // These are more connections than one iteration of the driver serves.
     for _ in 0..150 {
         pairs.push(server.connect(endpoint(None)).await);
     }
@@ -223,14 +223,14 @@ async fn drivers_end_with_the_last_handle() {
 }
 
 #[tokio::test]
-async fn a_silent_peer_is_given_up() {
+async fn a_silent_peer_times_out() {
     let server = Server::start(|config| config.max_idle_timeout(Some(VarInt::from_u32(2000).into())));
     let (_near, far) = server.connect(endpoint(None)).await;
     assert_eq!(within(far.closed()).await, ConnectionError::TimedOut);
 }
 
 #[tokio::test]
-async fn both_sides_hear_that_the_runtime_of_a_client_has_ended() {
+async fn both_sides_notice_that_the_runtime_of_a_client_has_ended() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let client = runtime.spawn(async { endpoint(None) }).await.unwrap();
     let (near, far) = Server::start(|config| config).connect(client).await;

@@ -17,8 +17,8 @@ use tokio::io::Interest;
 
 use crate::epoll::{Registration, register};
 
-/// The alarm rings so much later than asked, about as late as tokio's timers do. On a busy connection a packet comes first, and saves
-/// a wake-up. It must not be zero, which would switch the timer off.
+/// The alarm fires this much later than requested, about as late as tokio's timers do. On a busy connection a packet comes first,
+/// and saves a wake-up. It must not be zero, which would switch the timer off.
 const SLACK: Duration = Duration::from_micros(900);
 
 /// Wakes a task at a time that may change.
@@ -32,7 +32,7 @@ impl Alarm {
     /// Makes an alarm on the current runtime.
     ///
     /// # Errors
-    /// What the system says.
+    /// The system refuses to create or register the timer.
     pub fn new() -> io::Result<Self> {
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
         Ok(Self {
@@ -41,7 +41,7 @@ impl Alarm {
         })
     }
 
-    /// Waits until `at`. It may also be ready because a time has come that was named before.
+    /// Waits until `at`. It may also become ready at a time that an earlier call has set.
     ///
     /// # Errors
     /// The runtime ends.

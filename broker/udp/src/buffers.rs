@@ -1,22 +1,22 @@
-//! The memory that trains are received into. A long train keeps the buffer that it came in, which is used again once the train is
-//! dropped. A short one is copied, so that it does not hold much more memory than its length.
+//! The receive buffers for GRO batches. A large batch keeps the buffer that it came in, which is reused once the batch is dropped.
+//! A small one is copied, so that it does not hold much more memory than its length.
 
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
 
-/// Bytes of a buffer. The kernel joins no more than this.
+/// Size of a buffer. The kernel makes no larger GRO batch.
 const BUFFER_BYTES: usize = 64 << 10;
-/// Trains of fewer bytes are copied.
+/// GRO batches of fewer bytes are copied.
 const COPIED_BELOW: usize = BUFFER_BYTES / 8 * 7;
-/// How many buffers of trains are remembered. Older ones go back to the allocator with their trains.
+/// Maximum number of lent buffers that are tracked for reuse. Older ones are freed together with their batches.
 const MAX_LENT: usize = 16;
 
 /// The buffers of one thread.
 #[derive(Default)]
 pub(crate) struct Buffers {
     free: Vec<BytesMut>,
-    /// An empty handle to each buffer that went out with a train, the newest last.
+    /// An empty handle to each buffer that was lent with a GRO batch, the newest last.
     lent: VecDeque<BytesMut>,
 }
 
@@ -34,23 +34,23 @@ impl Buffers {
         if length < COPIED_BELOW {
             return BytesMut::from(&self.free[index][..length]);
         }
-        let next = self.take_back().unwrap_or_else(|| BytesMut::zeroed(BUFFER_BYTES));
+        let next = self.reclaim().unwrap_or_else(|| BytesMut::zeroed(BUFFER_BYTES));
         let mut buffer = std::mem::replace(&mut self.free[index], next);
-        let train = buffer.split_to(length);
+        let gro_batch = buffer.split_to(length);
         buffer.clear();
         if self.lent.len() == MAX_LENT {
             self.lent.pop_front();
         }
         self.lent.push_back(buffer);
-        train
+        gro_batch
     }
 
-    /// The newest buffer whose train is gone. It is the likeliest to be in the processor's cache.
+    /// Reclaims the newest buffer whose batch was dropped. It is the likeliest to be in the processor's cache.
     #[allow(
         unsafe_code,
         reason = "filling the buffer anew would cost what the saved copy does"
     )]
-    fn take_back(&mut self) -> Option<BytesMut> {
+    fn reclaim(&mut self) -> Option<BytesMut> {
         let index = self
             .lent
             .iter_mut()
@@ -75,28 +75,28 @@ mod tests {
     }
 
     #[test]
-    fn a_train_that_is_kept_is_never_overwritten() {
+    fn a_gro_batch_that_is_kept_is_never_overwritten() {
         let mut buffers = Buffers::default();
         let lengths = [1, COPIED_BELOW - 1, COPIED_BELOW, BUFFER_BYTES];
-        let trains = (0..200).zip(lengths.into_iter().cycle());
-        let last_bytes =
-            trains.map(|(byte, length)| (byte, receive(&mut buffers, byte, length).split_off(length - 1)));
+        let gro_batches = (0..200).zip(lengths.into_iter().cycle());
+        let last_bytes = gro_batches
+            .map(|(byte, length)| (byte, receive(&mut buffers, byte, length).split_off(length - 1)));
         let kept: Vec<_> = last_bytes.filter(|(byte, _)| byte % 3 == 0).collect();
         assert!(kept.iter().all(|(byte, rest)| rest[..] == [*byte]));
         assert!(buffers.lent.len() <= MAX_LENT);
     }
 
     #[test]
-    fn the_buffers_of_dropped_trains_are_used_again() {
+    fn the_buffers_of_dropped_gro_batches_are_reused() {
         let mut buffers = Buffers::default();
-        let places: HashSet<_> = (0..50)
+        let addresses: HashSet<_> = (0..50)
             .map(|byte| receive(&mut buffers, byte, COPIED_BELOW).as_ptr())
             .collect();
-        assert_eq!(places.len(), 2);
+        assert_eq!(addresses.len(), 2);
     }
 
     #[test]
-    fn a_short_train_holds_no_buffer() {
+    fn a_small_gro_batch_holds_no_buffer() {
         let mut buffers = Buffers::default();
         assert_eq!(receive(&mut buffers, 7, 3), [7; 3][..]);
         assert!(buffers.lent.is_empty());

@@ -1,7 +1,7 @@
-//! Waits for a socket on Linux.
+//! Waits until a UDP socket is readable or writable, on Linux.
 //!
-//! Tokio registers its sockets for reading and writing, so each datagram that was sent wakes the thread: there is room in the send
-//! buffer again, which nobody waits for. This socket is registered for writing only while the send buffer is full.
+//! Tokio registers its sockets for reading and writing. So each datagram that was sent wakes the thread, because the send buffer
+//! has free space again, although nobody waits for that. This socket is registered for writing only while the send buffer is full.
 
 use std::io;
 use std::net::UdpSocket;
@@ -43,8 +43,8 @@ impl Watched {
         Poll::Ready(Ok(()))
     }
 
-    /// Waits until the send buffer, which was found full, may have room.
-    pub(crate) fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    /// Waits until the send buffer, which was found full, may have free space.
+    pub(crate) fn poll_writable(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let writing = match &mut self.writing {
             Some(writing) => writing,
             none => none.insert(register(
@@ -52,12 +52,12 @@ impl Watched {
                 Interest::WRITABLE,
             )?),
         };
-        let room = ready!(writing.poll_write_ready(cx)).map(drop);
+        let writable = ready!(writing.poll_write_ready(cx)).map(drop);
         self.writing = None;
-        Poll::Ready(room)
+        Poll::Ready(writable)
     }
 
-    pub(crate) fn stop_waiting_for_room(&mut self) {
+    pub(crate) fn stop_waiting_until_writable(&mut self) {
         self.writing = None;
     }
 }
@@ -82,7 +82,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether any epoll of this process is asked to tell that the descriptor may be written.
+    /// Whether any epoll instance of this process watches the descriptor for writing.
     fn is_watched_for_writing(socket: &UdpSocket) -> bool {
         const EPOLLOUT: u64 = 4;
         let descriptor = socket.as_raw_fd().to_string();
@@ -98,23 +98,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_socket_is_watched_for_writing_only_while_room_is_waited_for() {
+    async fn a_socket_is_watched_for_writing_only_while_a_sender_waits() {
         let mut watched = Watched::new(&UdpSocket::bind("127.0.0.1:0").unwrap().into()).unwrap();
         for gives_up in [false, true, false] {
             assert!(!is_watched_for_writing(watched.reading.get_ref()));
             assert!(watched.writing.is_none());
             assert!(
                 watched
-                    .poll_room(&mut Context::from_waker(Waker::noop()))
+                    .poll_writable(&mut Context::from_waker(Waker::noop()))
                     .is_pending()
             );
             assert!(is_watched_for_writing(
                 watched.writing.as_ref().unwrap().get_ref()
             ));
             if gives_up {
-                watched.stop_waiting_for_room();
+                watched.stop_waiting_until_writable();
             } else {
-                poll_fn(|cx| watched.poll_room(cx)).await.unwrap();
+                poll_fn(|cx| watched.poll_writable(cx)).await.unwrap();
             }
         }
     }

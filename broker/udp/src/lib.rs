@@ -1,7 +1,8 @@
-//! A UDP socket that sends and receives whole trains with as few system calls and copies as it can, and a timer for its task.
+//! A UDP socket that sends and receives batches of datagrams with as few system calls and copies as it can, and a timer for its
+//! task.
 //!
-//! A train is a row of datagrams of one size, of which only the last may be shorter. The kernel takes it in one piece (segmentation
-//! offload) and hands it out in one piece (receive offload). A single datagram is the shortest train.
+//! A batch is a row of datagrams of one size, of which only the last may be shorter. The kernel takes it in one piece (generic
+//! segmentation offload, GSO) and returns it in one piece (generic receive offload, GRO). A single datagram is the smallest batch.
 
 #[cfg(target_os = "linux")]
 mod alarm;
@@ -19,5 +20,5 @@ pub use alarm::Alarm;
 #[cfg(not(target_os = "linux"))]
 pub use portable::Alarm;
 pub use quinn_udp::{EcnCodepoint, RecvMeta, Transmit};
-pub use sender::{MAX_TRAIN_BYTES, Sender};
+pub use sender::{MAX_GSO_BYTES, Sender};
 pub use socket::{GroBatch, Socket};

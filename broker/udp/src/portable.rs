@@ -28,7 +28,7 @@ impl Watched {
         Poll::Ready(Ok(()))
     }
 
-    pub(crate) fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(crate) fn poll_writable(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.0.poll_send_ready(cx))?;
         self.forget_readiness_if(Interest::WRITABLE, || true);
         Poll::Ready(Ok(()))
@@ -85,7 +85,7 @@ mod tests {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.set_nonblocking(true).unwrap();
         let mut watched = Watched::new(&socket).unwrap();
-        poll_fn(|cx| watched.poll_room(cx)).await.unwrap();
+        poll_fn(|cx| watched.poll_writable(cx)).await.unwrap();
         for _ in 0..3 {
             assert!(
                 watched

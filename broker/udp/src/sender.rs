@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use quinn_udp::{Transmit, UdpSocketState};
 
-/// Most bytes of a train. The kernel handles it as one UDP datagram before it cuts it up.
-pub const MAX_TRAIN_BYTES: usize = 65_507;
+/// Maximum size of a GSO batch. The kernel handles it as one UDP datagram before it segments it.
+pub const MAX_GSO_BYTES: usize = 65_507;
 
-/// Sends trains without waiting. The socket stays open while this is held.
+/// Sends GSO batches without waiting. The socket stays open while this is held.
 #[derive(Debug)]
 pub struct Sender {
     pub(crate) socket: Arc<UdpSocket>,
@@ -29,13 +29,13 @@ impl Sender {
         self.state.may_fragment()
     }
 
-    /// Most datagrams of a train. It falls to 1 when the network device turns out not to take trains.
+    /// Maximum number of datagrams in a GSO batch. It falls to 1 when the network device turns out not to support GSO.
     pub fn max_datagrams(&self) -> usize {
         self.state.max_gso_segments()
     }
 
-    /// Sends a train, and returns `false` if the send buffer is full. Other errors are logged, and count as a loss on the path.
-    pub fn try_send(&self, train: &Transmit<'_>) -> bool {
-        self.state.send((&*self.socket).into(), train).is_ok()
+    /// Sends a GSO batch, and returns `false` if the send buffer is full. Other errors are logged, and count as packet loss.
+    pub fn try_send(&self, gso_batch: &Transmit<'_>) -> bool {
+        self.state.send((&*self.socket).into(), gso_batch).is_ok()
     }
 }

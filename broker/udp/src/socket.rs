@@ -1,4 +1,4 @@
-//! Receives trains, and waits for the socket.
+//! The receiving side of a UDP socket: reads GRO batches, and waits until the socket is ready.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, ErrorKind, IoSliceMut};
@@ -17,9 +17,9 @@ use crate::epoll::Watched;
 #[cfg(not(target_os = "linux"))]
 use crate::portable::Watched;
 
-/// About so many bytes are read at once: they should still be in the processor's cache when they are decrypted.
+/// Target size of one read, in bytes. They should still be in the processor's cache when they are decrypted.
 const READ_AT_ONCE: usize = 128 << 10;
-/// Receive errors are logged at most so often.
+/// Minimum time between two logged receive errors.
 const ERROR_INTERVAL: Duration = Duration::from_secs(1);
 
 thread_local! {
@@ -27,7 +27,7 @@ thread_local! {
     static BUFFERS: RefCell<Buffers> = RefCell::default();
 }
 
-/// A train that was received.
+/// Datagrams from one sender that the kernel has returned in one piece.
 #[derive(Debug)]
 pub struct GroBatch {
     /// Where it came from, and the size of its datagrams.
@@ -41,7 +41,7 @@ pub struct GroBatch {
 pub struct Socket {
     sender: Arc<Sender>,
     watched: Watched,
-    /// How many trains the next read asks for.
+    /// How many GRO batches the next read asks for.
     asks_for: Cell<usize>,
     error_logged: Cell<Option<Instant>>,
 }
@@ -50,7 +50,7 @@ impl Socket {
     /// Registers a socket with the current runtime.
     ///
     /// # Errors
-    /// What the system says.
+    /// The system refuses to configure or register the socket.
     pub fn new(socket: UdpSocket) -> io::Result<Self> {
         let sender = Arc::new(Sender::new(socket)?);
         Ok(Self {
@@ -66,36 +66,40 @@ impl Socket {
         &self.sender
     }
 
-    /// Waits until the send buffer, which was found full, may have room.
+    /// Waits until the send buffer, which was found full, may have free space.
     ///
     /// # Errors
     /// The system refuses to watch the socket.
-    pub fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.watched.poll_room(cx)
+    pub fn poll_writable(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.watched.poll_writable(cx)
     }
 
-    /// Ends a wait for room that has not become ready.
-    pub fn stop_waiting_for_room(&mut self) {
+    /// Cancels a pending [`Self::poll_writable`].
+    pub fn stop_waiting_until_writable(&mut self) {
         #[cfg(target_os = "linux")]
-        self.watched.stop_waiting_for_room();
+        self.watched.stop_waiting_until_writable();
     }
 
-    /// Reads once, as soon as the runtime has seen something arrive. This may add no train at all.
+    /// Reads once, as soon as the runtime reports the socket as readable. This may add no batch at all.
     ///
     /// # Errors
     /// The runtime ends.
-    pub fn poll_receive(&self, cx: &mut Context<'_>, trains: &mut Vec<GroBatch>) -> Poll<io::Result<()>> {
-        self.watched.poll_read(cx, || self.receive(trains))
+    pub fn poll_receive(
+        &self,
+        cx: &mut Context<'_>,
+        gro_batches: &mut Vec<GroBatch>,
+    ) -> Poll<io::Result<()>> {
+        self.watched.poll_read(cx, || self.receive(gro_batches))
     }
 
     /// Reads once without asking the runtime, and returns whether that has left the socket empty.
-    pub fn receive(&self, trains: &mut Vec<GroBatch>) -> bool {
+    pub fn receive(&self, gro_batches: &mut Vec<GroBatch>) -> bool {
         let asked = self.asks_for.get();
-        match BUFFERS.with_borrow_mut(|buffers| self.read(buffers, asked, trains)) {
+        match BUFFERS.with_borrow_mut(|buffers| self.read(buffers, asked, gro_batches)) {
             // This saves the further call that would only say that nothing is left.
             Ok(count) => count < asked,
             Err(error) if error.kind() == ErrorKind::WouldBlock => true,
-            // What has arrived meanwhile is behind the error.
+            // Datagrams may be queued behind the error.
             Err(error) => {
                 self.log(&error);
                 false
@@ -103,7 +107,12 @@ impl Socket {
         }
     }
 
-    fn read(&self, buffers: &mut Buffers, asked: usize, trains: &mut Vec<GroBatch>) -> io::Result<usize> {
+    fn read(
+        &self,
+        buffers: &mut Buffers,
+        asked: usize,
+        gro_batches: &mut Vec<GroBatch>,
+    ) -> io::Result<usize> {
         let mut free = buffers.first(asked).iter_mut();
         let mut slices: [_; BATCH_SIZE] =
             std::array::from_fn(|_| IoSliceMut::new(free.next().map_or(&mut [], |buffer| &mut buffer[..])));
@@ -111,7 +120,7 @@ impl Socket {
         let Sender { socket, state } = &*self.sender;
         let count = state.recv((&**socket).into(), &mut slices[..asked], &mut metas)?;
         self.asks_for.set(next_read(&metas[..count]));
-        trains.extend(metas[..count].iter().enumerate().map(|(index, &meta)| GroBatch {
+        gro_batches.extend(metas[..count].iter().enumerate().map(|(index, &meta)| GroBatch {
             meta,
             bytes: buffers.take(index, meta.len),
         }));
@@ -130,7 +139,7 @@ impl Socket {
     }
 }
 
-/// How many trains to ask for after these. It is two at least, because only a read that gets less than it asked for shows that
+/// How many GRO batches to ask for after these. It is at least two, because only a read that gets less than it asked for shows that
 /// the socket is empty.
 fn next_read(read: &[RecvMeta]) -> usize {
     let bytes: usize = read.iter().map(|meta| meta.len).sum();
@@ -151,15 +160,15 @@ mod tests {
     }
 
     async fn receive(socket: &Socket, count: usize) -> Vec<GroBatch> {
-        let mut trains = Vec::new();
-        while trains.len() < count {
-            let read = poll_fn(|cx| socket.poll_receive(cx, &mut trains));
+        let mut gro_batches = Vec::new();
+        while gro_batches.len() < count {
+            let read = poll_fn(|cx| socket.poll_receive(cx, &mut gro_batches));
             tokio::time::timeout(Duration::from_secs(10), read)
                 .await
                 .unwrap()
                 .unwrap();
         }
-        trains
+        gro_batches
     }
 
     #[test]
@@ -192,7 +201,7 @@ mod tests {
             let mut numbers: Vec<u8> = receive(&socket, count.into())
                 .await
                 .iter()
-                .map(|train| train.bytes[0])
+                .map(|gro_batch| gro_batch.bytes[0])
                 .collect();
             numbers.sort_unstable();
             assert!(numbers.into_iter().eq(0..count));

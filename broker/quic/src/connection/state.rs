@@ -1,4 +1,4 @@
-//! What the driver and the users of a connection share: the state of the protocol, and who waits for what.
+//! The state that the driver and the users of a connection share: quinn-proto's connection, and the wakers of waiting tasks.
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::Waker;
@@ -12,32 +12,32 @@ use tokio::sync::Notify;
 
 use super::backlog::Backlog;
 use super::writes::Writes;
-use crate::agenda::{Agenda, Line};
 use crate::lock;
-use crate::outlet::{Unsent, send_train, with_buffer};
+use crate::run_queue::{Priority, RunQueue};
+use crate::transmit::{Unsent, send_gso_batch, with_buffer};
 
-/// One connection.
+/// The shared state of one connection.
 pub(crate) struct Shared {
-    /// Its number at the endpoint. Another connection may get it once this one is [`Place::Gone`].
+    /// Its handle at the endpoint. Another connection may get it once this one is [`Status::Gone`].
     pub(crate) handle: ConnectionHandle,
     state: Mutex<State>,
-    agenda: Arc<Agenda>,
+    run_queue: Arc<RunQueue>,
     /// A connection that outlives its driver does not keep the socket open.
     sender: Weak<Sender>,
-    /// Tells that the handshake is complete, that the peer has opened a stream, or that the connection has ended.
+    /// Notified when the handshake is complete, the peer has opened a stream, or the connection has ended.
     pub(super) changed: Notify,
-    /// Tells that the peer allows more streams, or that the connection has ended.
+    /// Notified when the peer allows more streams, or the connection has ended.
     pub(super) more_streams: Notify,
 }
 
-/// Where a connection is for its driver.
+/// The scheduling status of a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Status {
     /// It has nothing to send.
     Idle,
-    /// It is on the agenda or in the driver's queue.
+    /// It is in the run queue or in the driver's own queue.
     Queued,
-    /// The driver sends for it, or has had to break off and has queued it again.
+    /// The driver is sending for it, or had to stop early and has queued it again.
     Sending,
     /// The driver has forgotten it. What was received can still be read.
     Gone,
@@ -46,35 +46,35 @@ pub(crate) enum Place {
 /// What the lock of a connection guards.
 pub(crate) struct State {
     pub(crate) protocol: quinn_proto::Connection,
-    pub(crate) place: Place,
-    pub(crate) line: Line,
+    pub(crate) status: Status,
+    pub(crate) priority: Priority,
     pub(crate) backlog: Backlog,
     pub(crate) writes: Writes,
-    /// A packet that a writer has built, and for which the socket had no room.
+    /// A packet that a writer has built while the socket's send buffer was full.
     pub(crate) unsent: Option<Unsent>,
     pub(crate) is_connected: bool,
     /// Why the connection has ended.
     pub(crate) end: Option<ConnectionError>,
     /// The tasks that wait for data.
     pub(crate) readers: FxHashMap<StreamId, Waker>,
-    /// The tasks that wait for room on a stream, or for its end.
+    /// The tasks that wait for flow control credit on a stream, or for its end.
     pub(crate) writers: FxHashMap<StreamId, Waker>,
 }
 
 impl Shared {
-    /// Makes a connection and asks for its first turn.
+    /// Creates a connection and schedules it.
     pub(crate) fn start(
         handle: ConnectionHandle,
         protocol: quinn_proto::Connection,
-        agenda: &Arc<Agenda>,
+        run_queue: &Arc<RunQueue>,
         sender: Weak<Sender>,
     ) -> Arc<Self> {
         let shared = Arc::new(Self {
             handle,
             state: Mutex::new(State {
                 protocol,
-                place: Place::Idle,
-                line: Line::Usual,
+                status: Status::Idle,
+                priority: Priority::Normal,
                 backlog: Backlog::default(),
                 writes: Writes::default(),
                 unsent: None,
@@ -83,12 +83,12 @@ impl Shared {
                 readers: FxHashMap::default(),
                 writers: FxHashMap::default(),
             }),
-            agenda: Arc::clone(agenda),
+            run_queue: Arc::clone(run_queue),
             sender,
             changed: Notify::new(),
             more_streams: Notify::new(),
         });
-        shared.ask_for_turn(&mut shared.lock());
+        shared.schedule(&mut shared.lock());
         shared
     }
 
@@ -101,19 +101,19 @@ impl Shared {
         self.state.is_poisoned()
     }
 
-    /// Has the driver look at the connection, which may have something to send or a new deadline.
-    pub(crate) fn ask_for_turn(self: &Arc<Self>, state: &mut State) {
-        if state.place == Place::Idle {
-            state.place = Place::Queued;
-            self.agenda.add(Arc::clone(self), state.line);
+    /// Schedules the connection with the driver, because it may have something to send or a new deadline.
+    pub(crate) fn schedule(self: &Arc<Self>, state: &mut State) {
+        if state.status == Status::Idle {
+            state.status = Status::Queued;
+            self.run_queue.add(Arc::clone(self), state.priority);
         }
     }
 
-    /// Changes the protocol's state and has the driver look at it.
+    /// Changes the protocol's state and schedules the connection.
     pub(crate) fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.lock();
         let result = change(&mut state);
-        self.ask_for_turn(&mut state);
+        self.schedule(&mut state);
         result
     }
 
@@ -121,14 +121,14 @@ impl Shared {
     /// driver, which may be on another thread or behind many tasks.
     pub(crate) fn send_if_alone(&self, state: &mut State, bytes: usize) {
         // This packet must not overtake one that is built already.
-        let is_alone = state.writes.add() && state.place != Place::Sending && state.unsent.is_none();
+        let is_alone = state.writes.add() && state.status != Status::Sending && state.unsent.is_none();
         if is_alone
             && bytes < usize::from(state.protocol.current_mtu())
             && let Some(sender) = self.sender.upgrade()
         {
             state.unsent = with_buffer(|packet| {
                 let transmit = state.protocol.poll_transmit(Instant::now(), 1, packet)?;
-                (!send_train(&sender, &transmit, packet)).then(|| (transmit, packet.clone()))
+                (!send_gso_batch(&sender, &transmit, packet)).then(|| (transmit, packet.clone()))
             });
         }
     }
@@ -143,7 +143,7 @@ impl Shared {
         });
     }
 
-    /// Tells everybody that the connection has ended. The first reason stays.
+    /// Marks the connection as ended and wakes all waiting tasks. The first reason is kept.
     pub(crate) fn end(&self, state: &mut State, reason: ConnectionError) {
         state.end.get_or_insert(reason);
         for (_, task) in state.readers.drain().chain(state.writers.drain()) {
@@ -153,12 +153,12 @@ impl Shared {
         self.more_streams.notify_waiters();
     }
 
-    /// Wakes the tasks for which the protocol has news.
+    /// Wakes the tasks for which the protocol has events.
     pub(crate) fn wake_users(&self, state: &mut State) {
         while let Some(event) = state.protocol.poll() {
             match event {
                 Event::Stream(StreamEvent::Readable { id }) => {
-                    state.backlog.note_data(id);
+                    state.backlog.record_data(id);
                     wake(&mut state.readers, id);
                 }
                 Event::Stream(

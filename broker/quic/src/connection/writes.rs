@@ -1,23 +1,24 @@
-//! Decides whether a write is sent at once or waits for the driver's turn, where it may share a packet with others. Pure.
+//! Decides whether a write is sent at once or waits for the driver, where it may share a packet with others. It has no IO and no
+//! clock.
 
-/// How the writes of a connection have come lately.
+/// The recent pattern of a connection's writes.
 #[derive(Default)]
 pub(crate) struct Writes {
-    since_turn: u8,
-    /// Whether the last turn that found writes found several.
+    since_iteration: u8,
+    /// Whether the last iteration of the driver that found writes found several.
     come_together: bool,
 }
 
 impl Writes {
-    /// Counts a write, and returns whether it will probably be the only one before the next turn.
+    /// Counts a write, and returns whether it will probably be the only one before the driver's next iteration.
     pub(crate) const fn add(&mut self) -> bool {
-        self.since_turn = self.since_turn.saturating_add(1);
-        self.since_turn == 1 && !self.come_together
+        self.since_iteration = self.since_iteration.saturating_add(1);
+        self.since_iteration == 1 && !self.come_together
     }
 
-    pub(crate) const fn note_turn(&mut self) {
-        if self.since_turn > 0 {
-            (self.come_together, self.since_turn) = (self.since_turn > 1, 0);
+    pub(crate) const fn record_iteration(&mut self) {
+        if self.since_iteration > 0 {
+            (self.come_together, self.since_iteration) = (self.since_iteration > 1, 0);
         }
     }
 }
@@ -30,7 +31,7 @@ mod tests {
     fn writes_leave_at_once_while_they_come_one_by_one() {
         let mut writes = Writes::default();
         let sent_at_once = [1, 1, 300, 0, 3, 1, 1].map(|count| {
-            writes.note_turn();
+            writes.record_iteration();
             (0..count).filter(|_| writes.add()).count()
         });
         assert_eq!(sent_at_once, [1, 1, 1, 0, 0, 0, 1]);

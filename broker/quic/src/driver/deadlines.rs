@@ -1,7 +1,7 @@
-//! When each connection has to be looked at again. Pure.
+//! The timer queue of a driver: the next deadline of each connection. It has no IO and no clock.
 //!
-//! Nearly every packet moves the deadline of its connection. So a deadline is only ever made earlier here, and a connection that
-//! is looked at too early names its real deadline then.
+//! Nearly every packet moves the deadline of its connection. To save that work, a deadline here only ever moves earlier. A
+//! connection that is woken too early then sets its real deadline.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -32,7 +32,7 @@ impl Deadlines {
         self.in_order.first().map(|(at, _)| *at)
     }
 
-    /// Takes out a connection whose time has come.
+    /// Removes and returns a connection whose deadline has come.
     pub(super) fn pop_due(&mut self, now: Instant) -> Option<ConnectionHandle> {
         self.earliest().filter(|at| *at <= now)?;
         let (_, connection) = self.in_order.pop_first()?;

@@ -1,4 +1,4 @@
-//! A peer that wants to connect, and the four answers to it.
+//! An incoming connection attempt, and the four responses to it: accept, retry, refuse and ignore.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::Connecting;
 pub struct Incoming {
     endpoint: Endpoint,
     peer: SocketAddr,
-    /// `None` once it is answered.
+    /// `None` after the response.
     first_packet: Option<quinn_proto::Incoming>,
 }
 
@@ -44,7 +44,7 @@ impl Incoming {
     /// # Errors
     /// The first packet is not valid, or the endpoint is closed.
     pub fn accept(mut self, config: Option<Arc<ServerConfig>>) -> Result<Connecting, ConnectionError> {
-        let accepted = self.answer(|router, routes, packet| {
+        let accepted = self.respond(|router, routes, packet| {
             if routes.is_closed {
                 routes.refuse(packet);
                 return Err(ConnectionError::LocallyClosed);
@@ -63,9 +63,9 @@ impl Incoming {
         accepted.unwrap_or(Err(ConnectionError::LocallyClosed))
     }
 
-    /// Asks the peer to prove its address and come again. A peer that has done so already is refused.
+    /// Sends a QUIC Retry, so that the peer proves its address. A peer that has done so already is refused.
     pub fn retry(mut self) {
-        self.answer(|_, routes, packet| {
+        self.respond(|_, routes, packet| {
             let mut bytes = Vec::new();
             match routes.protocol.retry(packet, &mut bytes) {
                 Ok(transmit) => routes.reply(transmit, bytes),
@@ -74,28 +74,28 @@ impl Incoming {
         });
     }
 
-    /// Tells the peer that it is not let in.
+    /// Refuses the connection.
     pub fn refuse(self) {
         drop(self);
     }
 
-    /// Drops the packet without an answer.
+    /// Drops the packet without a response.
     pub fn ignore(mut self) {
-        self.answer(|_, routes, packet| routes.protocol.ignore(packet));
+        self.respond(|_, routes, packet| routes.protocol.ignore(packet));
     }
 
-    fn answer<T>(
+    fn respond<T>(
         &mut self,
-        answer: impl FnOnce(&Router, &mut Routes, quinn_proto::Incoming) -> T,
+        respond: impl FnOnce(&Router, &mut Routes, quinn_proto::Incoming) -> T,
     ) -> Option<T> {
         let packet = self.first_packet.take()?;
         let router = &self.endpoint.0.router;
-        Some(router.change(|routes| answer(router, routes, packet)))
+        Some(router.change(|routes| respond(router, routes, packet)))
     }
 }
 
 impl Drop for Incoming {
     fn drop(&mut self) {
-        self.answer(|_, routes, packet| routes.refuse(packet));
+        self.respond(|_, routes, packet| routes.refuse(packet));
     }
 }

@@ -1,4 +1,4 @@
-//! What the driver and the users of an endpoint share: its connections, and the way from a datagram to one of them.
+//! The state that the driver and the users of an endpoint share: its connections, and the routing of datagrams to them.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,20 +14,20 @@ use quinn_proto::{
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
-use crate::agenda::Agenda;
-use crate::connection::{Connecting, Place, Shared};
+use crate::connection::{Connecting, Shared, Status};
 use crate::lock;
-use crate::outlet::Unsent;
+use crate::run_queue::RunQueue;
+use crate::transmit::Unsent;
 
-/// Most replies that wait for the driver. Further ones are dropped, and their peers ask again.
+/// Maximum number of replies that wait for the driver. Further ones are dropped, and their peers retry.
 const MAX_REPLIES: usize = 1024;
 
-/// One endpoint.
+/// The shared state of one endpoint.
 pub(crate) struct Router {
     routes: Mutex<Routes>,
-    pub(crate) agenda: Arc<Agenda>,
+    pub(crate) run_queue: Arc<RunQueue>,
     sender: Weak<Sender>,
-    /// Tells that a peer wants to connect, that the last connection is gone, or that the endpoint is closed.
+    /// Notified when a peer wants to connect, the last connection is gone, or the endpoint is closed.
     pub(super) changed: Notify,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    /// Leaves a datagram for the driver to send.
+    /// Queues a datagram for the driver to send.
     pub(super) fn reply(&mut self, transmit: Transmit, bytes: Vec<u8>) {
         if self.replies.len() < MAX_REPLIES {
             self.replies.push((transmit, bytes));
@@ -70,7 +70,7 @@ impl Router {
                 is_closed: false,
                 is_held: true,
             }),
-            agenda: Arc::default(),
+            run_queue: Arc::default(),
             sender,
             changed: Notify::new(),
         }
@@ -80,10 +80,10 @@ impl Router {
         lock(&self.routes)
     }
 
-    /// Changes the endpoint and has the driver look at it.
+    /// Changes the endpoint and wakes the driver.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut Routes) -> T) -> T {
         let result = change(&mut self.lock());
-        self.agenda.wake_driver();
+        self.run_queue.wake_driver();
         result
     }
 
@@ -92,7 +92,7 @@ impl Router {
         routes: &mut Routes,
         (handle, protocol): (ConnectionHandle, quinn_proto::Connection),
     ) -> Connecting {
-        let connection = Shared::start(handle, protocol, &self.agenda, self.sender.clone());
+        let connection = Shared::start(handle, protocol, &self.run_queue, self.sender.clone());
         routes.connections.insert(handle, Arc::clone(&connection));
         Connecting::new(connection)
     }
@@ -111,7 +111,7 @@ impl Router {
         self.changed.notify_waiters();
     }
 
-    /// Takes datagrams off a train and adds them to `events`, with the numbers of their connections.
+    /// Splits a GRO batch into datagrams and adds them to `events`, with the handles of their connections.
     fn route(
         &self,
         now: Instant,
@@ -120,7 +120,7 @@ impl Router {
     ) {
         let mut routes = self.lock();
         let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
-        // Whether datagrams get memory of their own depends on their connection, which only the first of them tells.
+        // Whether datagrams are copied into memory of their own depends on their connection, which is known only after the first.
         let mut is_behind = None;
         let is_single = meta.stride >= bytes.len();
         while !bytes.is_empty() {
@@ -159,16 +159,16 @@ impl Router {
         }
     }
 
-    /// Hands the datagrams of a train to their connections, and wakes the tasks that have waited for them. `events` is empty memory
-    /// to work in.
+    /// Passes the datagrams of a GRO batch to their connections, and wakes the tasks that wait for them. `events` is empty scratch
+    /// space.
     pub(crate) fn deliver(
         &self,
         now: Instant,
-        train: GroBatch,
+        gro_batch: GroBatch,
         events: &mut Vec<(ConnectionHandle, ConnectionEvent)>,
     ) {
-        self.route(now, train, events);
-        // A train nearly always belongs to one connection.
+        self.route(now, gro_batch, events);
+        // A GRO batch nearly always belongs to one connection.
         while let Some(&(handle, _)) = events.first() {
             let count = events.iter().take_while(|(other, _)| *other == handle).count();
             let events = events.drain(..count);
@@ -177,7 +177,7 @@ impl Router {
             };
             self.isolated(&connection, || {
                 connection.change(|state| {
-                    state.backlog.note_train();
+                    state.backlog.record_gro_batch();
                     events.for_each(|(_, event)| state.protocol.handle_event(event));
                     connection.wake_users(state);
                 });
@@ -199,14 +199,14 @@ impl Router {
         done
     }
 
-    /// Does what a connection asks of its endpoint, such as making connection ids.
+    /// Handles a connection's request to its endpoint, such as for new connection IDs.
     pub(crate) fn serve(&self, connection: &Shared, request: EndpointEvent) {
         if request.is_drained() {
             return self.forget(connection);
         }
-        let answer = self.lock().protocol.handle_event(connection.handle, request);
-        if let Some(answer) = answer {
-            connection.lock().protocol.handle_event(answer);
+        let response = self.lock().protocol.handle_event(connection.handle, request);
+        if let Some(response) = response {
+            connection.lock().protocol.handle_event(response);
         }
     }
 
@@ -214,7 +214,7 @@ impl Router {
     pub(crate) fn forget(&self, connection: &Shared) {
         let mut routes = self.lock();
         let mut state = connection.lock();
-        if std::mem::replace(&mut state.place, Place::Gone) == Place::Gone {
+        if std::mem::replace(&mut state.status, Status::Gone) == Status::Gone {
             return;
         }
         connection.end(

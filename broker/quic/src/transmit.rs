@@ -1,14 +1,14 @@
-//! The way of a train from the protocol to the socket.
+//! Sends what quinn-proto has built to the socket, as GSO batches: datagrams of one size that the kernel takes in one call.
 
 use std::cell::Cell;
 
 use felix_udp::{EcnCodepoint, Sender};
 use quinn_proto::Transmit;
 
-/// A train that is built and waits to be sent.
+/// A GSO batch that is built and waits to be sent.
 pub(crate) type Unsent = (Transmit, Vec<u8>);
 
-/// Lends the empty buffer in which this thread builds its trains.
+/// Lends the empty buffer in which this thread builds its GSO batches.
 pub(crate) fn with_buffer<T>(work: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     thread_local! {
         static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
@@ -21,8 +21,8 @@ pub(crate) fn with_buffer<T>(work: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     result
 }
 
-/// Sends a train, and returns `false` if the socket has no room for it.
-pub(crate) fn send_train(sender: &Sender, transmit: &Transmit, bytes: &[u8]) -> bool {
+/// Sends a GSO batch, and returns `false` if the socket's send buffer is full.
+pub(crate) fn send_gso_batch(sender: &Sender, transmit: &Transmit, bytes: &[u8]) -> bool {
     sender.try_send(&felix_udp::Transmit {
         destination: transmit.destination,
         ecn: transmit.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
