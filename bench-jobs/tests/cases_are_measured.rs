@@ -1,11 +1,7 @@
 //! `felix-bench case` as it is run by hand: every target in every layout that needs no more than this workspace, and NATS
-//! where `FELIX_BENCH_NATS_SERVER` names a server and the client is built in.
+//! where its client is built in.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod support;
-
-use support::{SECONDS, broker, case, measured};
+use crate::support::{SECONDS, broker, case, measured};
 
 #[test]
 fn felix_in_one_process() {
@@ -96,10 +92,8 @@ fn behind_a_path_that_loses_reorders_and_doubles() {
 #[cfg(feature = "nats")]
 #[test]
 fn nats_with_and_without_tls() {
-    let Some(server) = std::env::var_os("FELIX_BENCH_NATS_SERVER") else {
-        eprintln!("FELIX_BENCH_NATS_SERVER names no server: nothing to measure");
-        return;
-    };
+    let server = std::env::var_os("FELIX_BENCH_NATS_SERVER")
+        .expect("set FELIX_BENCH_NATS_SERVER to what dev/nats/build prints");
     assert!(std::path::Path::new(&server).is_file(), "{server:?} is no file");
     for target in ["nats", "nats-plain"] {
         measured(&format!("--target {target} --batch 64 --fanout 2"));

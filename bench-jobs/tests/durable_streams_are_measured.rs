@@ -1,15 +1,11 @@
 //! The commands that measure durable and quorum streams, as they are run by hand.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 #[allow(dead_code, reason = "other tests use the rest")]
-mod support;
-
 use std::process::Command;
 
+use crate::support::broker;
 use felix_broker::{EmbeddedConfig, StreamClass, StreamSpec, embedded};
 use serde_json::Value;
-use support::broker;
 
 /// Runs a command with a folder for its data, which it must leave empty. Returns the object that it prints.
 #[track_caller]
@@ -136,9 +132,5 @@ fn the_sink_acknowledges() {
 #[cfg(feature = "nats")]
 #[test]
 fn jetstream_acknowledges_with_three_replicas() {
-    if std::env::var_os("FELIX_BENCH_NATS_SERVER").is_none() {
-        eprintln!("FELIX_BENCH_NATS_SERVER names no server: nothing to measure");
-        return;
-    }
     three_copies_acknowledge("jetstream --publishers 2");
 }

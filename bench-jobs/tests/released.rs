@@ -1,11 +1,5 @@
 //! Command lines and results of released versions: `felix-bench` takes them, and results keep what others read from them.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a failed expectation is how a test fails"
-)]
-
 use std::{fs, path::Path, process::Command};
 
 use clap::{CommandFactory, Parser};

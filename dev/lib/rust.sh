@@ -5,6 +5,16 @@
 . "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
 
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$cache/target}
+# Incremental builds are slower from nothing, and write several gigabytes.
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+
+# What every debug build passes to cargo. A dependency's features follow from the chosen packages and features, and from whether a
+# test is among the targets. Any other choice compiles tokio and all above it again. Targets such as --bin choose what is built.
+debug_build=(--locked --workspace --features 'felix-broker/small-pod,felix-bench/small-packets,felix-e2e/cluster')
+# Go builds the NATS server.
+nats_feature=()
+! command -v go >/dev/null || nats_feature=(--features felix-bench/nats)
+debug_build+=("${nats_feature[@]}")
 
 cargo_auditable_version=0.7.7
 
@@ -22,13 +32,22 @@ commit_of_checkout() {
 
 # Programs that tell their commit read it from FELIX_COMMIT; only their own crates are built again for another one.
 # cargo-auditable writes the list of its crates into each program, where scanners find it. It wraps the compiler only for this
-# workspace, so dependencies are shared with other builds.
+# workspace, so dependencies are shared with other builds. All shipped packages are named, so that the features are always the same.
 build_release() { # package...
   need_rust
-  local package packages=() auditable=$cache/programs/cargo-auditable-$cargo_auditable_version
-  for package; do packages+=(-p "$package"); done
+  local package crates packages=() targets=() auditable=$cache/programs/cargo-auditable-$cargo_auditable_version
+  for package; do
+    packages+=(-p "$package")
+    if [ "$package" = felix-cli ]; then targets+=(--bin felix --bin kubectl-felix); else targets+=(--bin "$package"); fi
+  done
   cached "$auditable" install_cargo_auditable
-  (cd "$root" && PATH=$auditable/bin:$PATH FELIX_COMMIT=$(commit_of_checkout) cargo_build --release "${packages[@]}")
+  (
+    cd "$root" || exit
+    crates=$(cargo tree --quiet --locked --edges normal,build --prefix none --no-dedupe "${packages[@]}" | sort -u | grep -c .)
+    PATH=$auditable/bin:$PATH FELIX_COMMIT=$(commit_of_checkout) cargo auditable build --quiet --locked --release \
+      -p felix-operator -p felix-broker -p felix-cli -p felix-bench "${targets[@]}" --message-format json-render-diagnostics |
+      finished_crates | progress "crates built" "$crates"
+  )
 }
 
 # Without optimisation, which would take longer than it ever saves.
@@ -39,18 +58,10 @@ install_cargo_auditable() { # folder
   rm -r "$1/target"
 }
 
-# Quickly rather than for speed, as for a program that somebody works on.
-build_hello() { (cd "$root" && cargo_build -p hello); }
+# build_debug TARGET...: `wire` is the smallest test program, and is named only for the features that a test brings.
+build_debug() { (cd "$root" && cargo build --quiet "${debug_build[@]}" --test wire "$@"); }
 
-# cargo_build ARGUMENT...: `cargo build`, which shows how many crates are done. A release needs cargo-auditable on the PATH.
-cargo_build() {
-  local crates argument packages=() build=(build)
-  for argument; do
-    if [ "$argument" = --release ]; then build=(auditable build); else packages+=("$argument"); fi
-  done
-  crates=$(cargo tree --quiet --locked --edges normal,build --prefix none --no-dedupe "${packages[@]}" | sort -u | grep -c .)
-  cargo "${build[@]}" --quiet --locked --message-format json-render-diagnostics "$@" | finished_crates | progress "crates built" "$crates"
-}
+build_hello() { build_debug --bin hello; }
 
 # A line for each crate that cargo has finished, once where it was built for two purposes.
 finished_crates() {

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Running tests and counting them: by the closing lines of cargo, and of the scripts here ("N passed, M failed").
+# Running tests and counting them: by the closing lines of cargo and nextest, and of the scripts here ("N passed, M failed").
 
 # run_tests COMMAND...: shows its output and adds its numbers to $FELIX_COUNTS. Fails if it fails or ran no test.
 run_tests() {
@@ -16,16 +16,36 @@ run_tests() {
   case $count in 0\ *) fail "no test was run by: $*" ;; esac
 }
 
-# root_test_program NAME: builds those tests of the broker that need root, with optimisation, and prints the path of their program.
-root_test_program() {
-  cargo test --quiet --locked --release -p felix-broker --features small-pod --test "$1" --no-run --message-format json |
-    sed -n 's/.*"name":"'"$1"'".*"executable":"\([^"]*\)".*/\1/p'
+# test_program NAME: builds a test program, and prints its path, so that another user can run it.
+test_program() {
+  local program
+  # shellcheck disable=SC2154 # from lib/rust.sh
+  program=$(cargo test --quiet "${debug_build[@]}" --test "$1" --no-run --message-format json-render-diagnostics |
+    sed -n 's/.*"name":"'"$1"'".*"executable":"\([^"]*\)".*/\1/p')
+  [ -x "$program" ] || fail "the test program $1 was not built"
+  echo "$program"
+}
+
+# Tests that compare with NATS find its server in a variable.
+need_nats_server() {
+  if command -v go >/dev/null; then
+    FELIX_BENCH_NATS_SERVER=$(dev/nats/build)
+    export FELIX_BENCH_NATS_SERVER
+  else
+    say "SKIPPED: the tests with NATS, since Go is missing"
+  fi
 }
 
 # Sums the closing lines on standard input: "PASSED FAILED".
 count_tests() {
   awk '
     /^test result: / { passed += $4; failed += $6 }
+    /^ *Summary .* run: / {
+      for (i = 2; i <= NF; i++) {
+        if ($i ~ /^passed/) passed += $(i - 1)
+        if ($i ~ /^(failed|timed)/) failed += $(i - 1)
+      }
+    }
     /^[0-9]+ passed, [0-9]+ failed$/ { passed += $1; failed += $3 }
     END { print passed + 0, failed + 0 }'
 }

@@ -20,6 +20,10 @@ prometheus_build=2.34.0
 mdbook_build=0.5.2
 lychee_build=0.23.0
 
+# Tools for the checks of Rust code, from conda-forge or else from crates.io.
+cargo_nextest_version=0.9.132
+cargo_deny_version=0.19.0
+
 kubernetes_minors() { awk 'NF { print $1 }' <<<"$kubernetes_versions"; }
 
 # kubernetes_minor: the one that KUBERNETES names (1.33, v1.33 and 1.33.4 are the same), or the default.

@@ -99,21 +99,18 @@ pub(crate) fn is_optimised() -> bool {
     std::env::var_os("BROKER").is_some()
 }
 
-/// Waits until each of three brokers has stayed below `bound` percent of a core for 5 s. That may be luck, so optimised brokers also
-/// have to keep the bound in the next 20 s, which cover all of a group's heartbeat interval.
+/// Waits until three brokers have finished their start-up work. Then each has to stay below `bound` percent of a core for 20 s,
+/// which cover the heartbeat interval of an idle group.
 pub(crate) async fn check_idle_cost(site: &Site, shards: &str, bound: f64) {
     let is_quiet = |percent: &[f64; 3]| percent.iter().all(|percent| *percent < bound);
-    let percent = until(
+    until(
         async || percent_used(site, Duration::from_secs(5)).await,
         is_quiet,
     )
     .await;
+    let percent = percent_used(site, Duration::from_secs(20)).await;
     println!("{shards}: the brokers take {percent:.1?} % of a core");
-    if is_optimised() {
-        let means = percent_used(site, Duration::from_secs(20)).await;
-        println!("in the next 20 s they take {means:.1?} %");
-        assert!(is_quiet(&means));
-    }
+    assert!(is_quiet(&percent), "the bound is {bound} %");
 }
 
 /// How much of a core each of three brokers takes from now on.

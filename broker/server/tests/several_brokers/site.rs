@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    env, fs,
+    fs,
     net::{Ipv4Addr, SocketAddr},
     ops::Index,
     path::{Path, PathBuf},
@@ -37,7 +37,7 @@ pub(crate) struct Site {
     pub(crate) flags: BTreeMap<&'static str, String>,
     /// Their environment variables.
     pub(crate) variables: BTreeMap<&'static str, &'static str>,
-    /// Their program. The variable `BROKER` can name an optimised one.
+    /// Their program.
     pub(crate) program: PathBuf,
     faulty_disks: Option<PathBuf>,
 }
@@ -67,8 +67,7 @@ impl Site {
             network,
             flags: BTreeMap::new(),
             variables: BTreeMap::new(),
-            program: env::var_os("BROKER")
-                .map_or_else(|| env!("CARGO_BIN_EXE_felix-broker").into(), PathBuf::from),
+            program: process::program(),
             faulty_disks: None,
         };
         let (certificate, key) = site.certificate(PEER_NAME);

@@ -33,9 +33,14 @@ pub(crate) struct Process {
     data_dir: PathBuf,
 }
 
+/// The broker's program. The variable `BROKER` can name an optimised one.
+pub(crate) fn program() -> PathBuf {
+    std::env::var_os("BROKER").map_or_else(|| env!("CARGO_BIN_EXE_felix-broker").into(), PathBuf::from)
+}
+
 /// A command without any variable of the caller's.
 pub(crate) fn command(arguments: &[&OsStr]) -> Command {
-    let mut command = command_of(env!("CARGO_BIN_EXE_felix-broker").as_ref());
+    let mut command = command_of(&program());
     command.args(arguments);
     command
 }
@@ -80,7 +85,7 @@ pub(crate) async fn start_in(members: &Path, data_dir: &Path, more: &[&str]) -> 
     command
         .args(["-c", "echo $$ >\"$0\" && exec \"$@\""])
         .arg(members)
-        .arg(env!("CARGO_BIN_EXE_felix-broker"))
+        .arg(program())
         .env_clear()
         .env("PATH", "/usr/bin:/bin")
         .stdin(Stdio::null())

@@ -1,0 +1,7 @@
+//! The tests of the program `felix-bench`.
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod cases_are_measured;
+mod durable_streams_are_measured;
+mod released;
+mod support;
