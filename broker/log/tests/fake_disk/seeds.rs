@@ -26,8 +26,8 @@ use crate::{
     shard::{PRODUCERS, Served},
 };
 
-/// How long seeds are run unless a range is given.
-const DEFAULT_TIME: Duration = Duration::from_secs(20);
+/// Number of seeds that are run unless a range is given.
+const DEFAULT_SEEDS: u64 = 500;
 const ACTIONS: usize = 200;
 
 #[test]
@@ -36,21 +36,23 @@ fn core_and_log_agree_with_the_model() {
         text.parse()
             .expect("FELIX_SEEDS is a seed such as 7 or a range such as 0..20000")
     };
-    let (seeds, time) = match env::var("FELIX_SEEDS") {
+    let seeds = match env::var("FELIX_SEEDS") {
         Ok(text) => match text.split_once("..") {
-            Some((from, to)) => (number(from)..number(to), Duration::MAX),
-            None => (number(&text)..number(&text) + 1, Duration::MAX),
+            Some((from, to)) => number(from)..number(to),
+            None => number(&text)..number(&text) + 1,
         },
-        Err(_) => (0..u64::MAX, DEFAULT_TIME),
+        Err(_) => 0..DEFAULT_SEEDS,
     };
-    let (began, traces) = (Instant::now(), seeds.end == seeds.start + 1);
-    let (mut runs, mut counts) = (0, Counts::default());
-    for seed in seeds.take_while(|_| began.elapsed() < time) {
-        counts = panic::catch_unwind(|| Run::new(seed, traces, counts).run())
+    let (began, runs) = (Instant::now(), seeds.end - seeds.start);
+    let mut counts = Counts::default();
+    for seed in seeds {
+        counts = panic::catch_unwind(|| Run::new(seed, runs == 1, counts).run())
             .unwrap_or_else(|_| panic!("seed {seed} fails; FELIX_SEEDS={seed} runs it alone"));
-        runs += 1;
     }
     println!("{runs} seeds in {:.1?}: {counts:?}", began.elapsed());
+    if runs >= DEFAULT_SEEDS {
+        counts.assert_that_every_case_occurred();
+    }
 }
 
 /// What the runs have come across. The states of logs are counted when a process ends.
@@ -65,6 +67,23 @@ struct Counts {
     shortened: usize,
     harmed_files: usize,
     named_by_check: usize,
+}
+
+impl Counts {
+    fn assert_that_every_case_occurred(self) {
+        let counts = [
+            self.batches,
+            self.restarts,
+            self.full,
+            self.failed,
+            self.unreadable,
+            self.damaged,
+            self.shortened,
+            self.harmed_files,
+            self.named_by_check,
+        ];
+        assert!(!counts.contains(&0), "the seeds miss a case: {self:?}");
+    }
 }
 
 type Action = fn(&mut Run);
