@@ -10,6 +10,8 @@ use felix_wire::{Batch, HEADER_LEN, MAX_BATCH_BYTES, Offset};
 pub(crate) const FRAME_LEN: usize = CHECKSUM_AT + 4;
 /// So many bytes are needed to check a frame, because its checksum also covers the header of its batch.
 pub(crate) const CHECKED_LEN: usize = FRAME_LEN + HEADER_LEN;
+/// No log gets this far. A stored log index above it is damage, because counting on from it could overflow.
+pub(crate) const MAX_INDEX: u64 = u64::MAX / 2;
 const CHECKSUM_AT: usize = 4 + 4 + 8;
 const KIND_BATCH: u32 = 1;
 /// Only the journal has frames of this kind.
@@ -114,8 +116,7 @@ pub(crate) fn decode(place: Place, bytes: &[u8]) -> io::Result<Option<(u64, usiz
             format!("a frame of kind {kind} was written by a later version of the broker; use that version");
         return Err(io::Error::new(io::ErrorKind::Unsupported, message));
     }
-    // No log gets this far, and counting on from such a number would overflow.
-    Ok((index <= u64::MAX / 2).then_some((index, length)))
+    Ok((index <= MAX_INDEX).then_some((index, length)))
 }
 
 /// The place is covered so that a copy of a frame, in a record or after a misdirected write, is not taken for the frame itself.

@@ -2,6 +2,8 @@
 
 use felix_wire::{Batch, Nanos, Offset, Term};
 
+use crate::frame::MAX_INDEX;
+
 /// The shard that a log belongs to. It is called from the log's threads, and may use the log meanwhile.
 pub trait LogListener: Send + Sync {
     /// Recovery has found something that the shard has to know again. The oldest comes first.
@@ -68,8 +70,10 @@ impl End {
     }
 
     /// Moves over missing batches. Each took an offset at least, so no number is used twice.
-    pub(crate) const fn skip_to(&mut self, offset: Offset) {
-        self.index += self.offset.distance_to(offset);
+    /// An absurd offset in a file cannot push the index so far that later batches would count as damaged.
+    pub(crate) fn skip_to(&mut self, offset: Offset) {
+        let headroom = (MAX_INDEX / 2).saturating_sub(self.index);
+        self.index += self.offset.distance_to(offset).min(headroom);
         self.offset = offset;
     }
 }

@@ -12,7 +12,7 @@ use felix_wire::{Nanos, Offset, Term};
 
 use crate::{
     disk::Disk,
-    frame::{Place, checksum},
+    frame::{MAX_INDEX, Place, checksum},
     machine::{Access, Machine, if_found},
     markers,
     owner::End,
@@ -95,7 +95,7 @@ impl StateFile {
         Some(Self {
             end: End {
                 offset: Offset(field(rest)?),
-                index: field(rest)?,
+                index: field(rest).filter(|index| *index <= MAX_INDEX)?,
                 term: Term(field(rest)?),
                 time: Nanos(field(rest)?),
             },
