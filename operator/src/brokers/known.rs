@@ -8,10 +8,10 @@ use std::{
     time::Duration,
 };
 
+use felix_admin::Stream;
 use felix_crds::AuthenticationSpec;
 use tokio::{sync::Mutex, time::Instant};
 
-use super::document::{HeldStream, StreamsAnswer};
 use crate::{broker_api::BrokerApi, k8s::names::ClusterNames};
 
 /// How long a broker that was found is taken without another look. What changes is told by watches; this is for what they
@@ -58,7 +58,7 @@ pub(crate) struct SharedBroker {
 pub(crate) struct List {
     listed_at: Instant,
     /// Empty where they could not be listed: each is asked for by name then.
-    streams: BTreeMap<String, HeldStream>,
+    streams: BTreeMap<String, Stream>,
 }
 
 /// How fresh a look at a cluster must be.
@@ -169,15 +169,19 @@ impl Seen {
 impl SharedBroker {
     /// A stream as it was listed a short while ago. `None`: it was not there, or could not be listed; only asking for it
     /// tells.
-    pub(crate) async fn listed(&self, name: &str) -> Option<HeldStream> {
+    pub(crate) async fn listed(&self, name: &str) -> Option<Stream> {
         let mut list = self.list.lock().await;
         let fresh = list
             .as_ref()
             .is_some_and(|list| list.listed_at.elapsed() < self.list_age);
         if !fresh {
             let listed_at = Instant::now();
-            let streams = match self.api.streams::<StreamsAnswer>().await {
-                Ok(answer) => answer.by_name(),
+            let streams = match self.api.streams().await {
+                Ok(list) => list
+                    .streams
+                    .into_iter()
+                    .map(|stream| (stream.name.clone(), stream))
+                    .collect(),
                 Err(error) => {
                     tracing::debug!(%error, "the streams were not listed; each is asked for by name");
                     BTreeMap::new()

@@ -51,7 +51,7 @@ impl Silences {
     pub(crate) fn heed(&self, pod: &str, error: Option<&BrokerApiError>) {
         let mut all = self.lock();
         let before = all.remove(pod);
-        let Some(error @ BrokerApiError::Silent { .. }) = error else {
+        let Some(error @ BrokerApiError::Timeout { .. }) = error else {
             return;
         };
         // Those that were not asked again for so long are gone.

@@ -1,100 +1,27 @@
-//! A cluster of several brokers as one of them sees it, in the form of the admin API.
+//! What the operator concludes from one broker's report about its cluster. Pure.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Deref};
 
-use serde::Deserialize;
+use felix_admin::{ClusterStatus, Member, MemberState};
 
 /// The fewest brokers of which one may be away.
 pub(crate) const SMALLEST_CLUSTER: i32 = 3;
 
-/// What a broker says about its cluster.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ClusterView {
-    /// The identity of the broker that answers.
-    #[serde(default)]
-    pub(crate) broker_id: String,
-    /// How far this broker has come.
-    pub(crate) state: MemberState,
-    /// Why it does not serve, with the remedy.
-    pub(crate) problem: Option<String>,
-    /// The leader of the catalogue. There is none without a majority.
-    leader: Option<String>,
-    /// All members, also those that are down.
-    #[serde(default)]
-    pub(crate) brokers: Vec<Member>,
-    /// How recent this list of members is.
-    #[serde(default)]
-    pub(crate) catalogue_version: u64,
-    /// What the oldest of the brokers can do.
-    #[serde(default)]
-    level: u32,
-    /// Number of quorum streams.
-    #[serde(default)]
-    pub(crate) quorum_streams: u32,
-    /// Number of quorum shards with fewer than three copies that have caught up.
-    #[serde(default)]
-    pub(crate) shards_short_of_copies: u32,
-    /// Number of quorum shards that nobody leads.
-    #[serde(default)]
-    pub(crate) shards_without_leader: u32,
-    /// Number of shards that are on their way to another broker.
-    #[serde(default)]
-    pub(crate) shards_moving: u32,
+/// A cluster as one broker sees it. The name of each member is the name of its pod.
+#[derive(Clone, Debug)]
+pub(crate) struct ClusterView(ClusterStatus);
+
+impl From<ClusterStatus> for ClusterView {
+    fn from(status: ClusterStatus) -> Self {
+        Self(status)
+    }
 }
 
-/// Whether the catalogue and all quorum shards keep a majority without the broker that answers.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct MayStop {
-    /// The answer.
-    pub(crate) may_stop: bool,
-    /// Why not.
-    pub(crate) reason: Option<String>,
-}
+impl Deref for ClusterView {
+    type Target = ClusterStatus;
 
-/// How far a broker with peers has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum MemberState {
-    /// Its volume belongs to no member yet.
-    Waiting,
-    /// The others do not accept its volume.
-    Refused,
-    /// It was drained and has left the cluster.
-    Removed,
-    /// It starts or serves. States of later versions count as this, because they must not lead to a second founding.
-    #[serde(other)]
-    Joined,
-}
-
-/// A broker that has joined.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Member {
-    /// Its identity, from its volume.
-    pub(crate) id: String,
-    /// The name of its pod.
-    pub(crate) name: String,
-    voter: bool,
-    /// Whether it answers its peers.
-    pub(crate) up: bool,
-    /// Number of shards whose only log is on its volume.
-    pub(crate) durable_shards: u32,
-    #[serde(default)]
-    copies: u32,
-    /// Whether its shards are being moved to the others.
-    #[serde(default)]
-    pub(crate) draining: bool,
-    /// Whether it has neither logs nor a vote.
-    #[serde(default)]
-    pub(crate) empty: bool,
-}
-
-impl Member {
-    /// Whether records are stored on its volume.
-    pub(crate) fn has_logs(&self) -> bool {
-        self.durable_shards > 0 || self.copies > 0
+    fn deref(&self) -> &ClusterStatus {
+        &self.0
     }
 }
 
@@ -112,7 +39,11 @@ impl ClusterView {
 
     /// Whether this broker can change the catalogue, and reads all changes of it.
     pub(crate) fn has_majority(&self) -> bool {
-        self.state == MemberState::Joined && self.leader.is_some()
+        let is_member = match self.state {
+            MemberState::Waiting | MemberState::Refused | MemberState::Removed => false,
+            MemberState::Starting | MemberState::Serving | MemberState::Unknown => true,
+        };
+        is_member && self.leader.is_some()
     }
 
     /// The pods of all members.

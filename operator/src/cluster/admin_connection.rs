@@ -9,7 +9,6 @@ use kube::{ResourceExt, api::ListParams};
 use super::{observed::secret_text, restart::is_ready};
 use crate::{
     broker_api::{BrokerApi, Endpoint},
-    brokers::ClusterView,
     k8s::names::{ClusterNames, selector_text},
     runtime::{context::Context, retry::ReconcileError},
 };
@@ -69,7 +68,7 @@ async fn best_of(brokers: &[BrokerApi]) -> Option<&BrokerApi> {
     }
     let mut answers = FuturesUnordered::new();
     for (index, broker) in brokers.iter().enumerate() {
-        answers.push(async move { (index, broker.cluster::<ClusterView>().await) });
+        answers.push(async move { (index, broker.view().await) });
     }
     let mut answering = Vec::new();
     while let Some((index, view)) = answers.next().await {

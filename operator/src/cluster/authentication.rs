@@ -4,7 +4,8 @@ mod document;
 
 use std::collections::BTreeMap;
 
-use felix_crds::{AccessRule, FelixStream};
+use felix_admin::{Authentication, Mode, PutAuthentication, Rule};
+use felix_crds::FelixStream;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Api, ResourceExt, api::ListParams};
 use rustls::{
@@ -12,11 +13,11 @@ use rustls::{
     pki_types::{CertificateDer, pem::PemObject as _},
 };
 
-use self::document::{Body, Document, Sources};
+use self::document::Sources;
 use super::{reports::Reached, validated::ValidatedCluster};
 use crate::{
-    broker_api::{BrokerApi, Mode},
-    brokers::StreamsAnswer,
+    broker_api::BrokerApi,
+    brokers::convert,
     k8s::{
         names::{ClusterNames, owner_of, stream_name},
         stores::Guarded,
@@ -69,7 +70,7 @@ pub(super) async fn keep(
     broker: &Reached,
     limits: Limits,
 ) -> Applied {
-    let asked = Mode::from(cluster.authentication.kind);
+    let asked = convert::mode(cluster.authentication.kind);
     let mode = broker.mode.unwrap_or_default();
     let unchanged = |trouble| Applied { mode, trouble };
     if asked == Mode::None && mode == Mode::None {
@@ -97,10 +98,10 @@ async fn hand_over(
     mode: Mode,
     limits: Limits,
 ) -> Result<Applied, ReconcileError> {
-    let held = broker.authentication::<Body>().await?.spec;
+    let held = broker.authentication().await?.spec;
     let (spec, trouble) = match mode {
-        Mode::None => (Document::default(), None),
-        Mode::Audit | Mode::Token => wanted(context, cluster, mode, &held).await?,
+        Mode::None => (Authentication::default(), None),
+        Mode::Audit | Mode::Token | Mode::Unknown => wanted(context, cluster, mode, &held).await?,
     };
     if spec == held {
         return Ok(Applied { mode, trouble });
@@ -118,7 +119,12 @@ async fn hand_over(
         rules_of_streams(context, &cluster.names, broker).await?
     };
     tracing::info!(cluster = cluster.names.cluster(), ?mode, "putting keys and rules");
-    let answer: Body = broker.put_authentication(&Body { spec, streams }).await?;
+    let request = PutAuthentication {
+        catalogue_version: None,
+        spec,
+        streams,
+    };
+    let answer = broker.put_authentication(&request).await?;
     Ok(Applied {
         mode: answer.spec.mode,
         trouble,
@@ -130,8 +136,8 @@ async fn wanted(
     context: &Context,
     cluster: &ValidatedCluster,
     mode: Mode,
-    held: &Document,
-) -> Result<(Document, Option<Trouble>), kube::Error> {
+    held: &Authentication,
+) -> Result<(Authentication, Option<Trouble>), kube::Error> {
     let spec = &cluster.authentication;
     let config_maps: Api<ConfigMap> = context.api(cluster.names.namespace());
     let (mut cas, mut missing_ca) = (BTreeMap::new(), None);
@@ -151,10 +157,10 @@ async fn wanted(
         signer: reading.last_good,
         cas,
     };
-    let document = Document::new(mode, spec, sources, held);
+    let document = document::document(mode, spec, sources, held);
     let missing_keys = reading.failure.map(|failure| Trouble::KeysUnreadable {
         failure,
-        refuses_all_pods: document.refuses_all_pods(),
+        refuses_all_pods: document::refuses_all_pods(&document),
     });
     Ok((document, missing_keys.or(missing_ca)))
 }
@@ -174,16 +180,17 @@ async fn rules_of_streams(
     context: &Context,
     names: &ClusterNames,
     broker: &BrokerApi,
-) -> Result<BTreeMap<String, Vec<AccessRule>>, ReconcileError> {
-    let held = broker.streams::<StreamsAnswer>().await?.by_name();
+) -> Result<BTreeMap<String, Vec<Rule>>, ReconcileError> {
+    let streams = broker.streams().await?.streams.into_iter();
+    let owners: BTreeMap<_, _> = streams.map(|stream| (stream.name, stream.owner)).collect();
     let api: Api<Guarded<FelixStream>> = context.api(names.namespace());
     let objects = api.list(&ListParams::default()).await?.items;
     let rules = objects.into_iter().filter_map(|object| {
         let stream = object.0.ok()?;
         let name = stream_name(&stream);
         let owner = owner_of(names.namespace(), &stream.name_any());
-        let owns = stream.spec.cluster_ref.name == names.cluster() && held.get(&name)?.owner == Some(owner);
-        owns.then(|| (name, stream.rules()))
+        let owns = stream.spec.cluster_ref.name == names.cluster() && *owners.get(&name)? == Some(owner);
+        owns.then(|| (name, convert::rules(stream.rules())))
     });
     Ok(rules.collect())
 }

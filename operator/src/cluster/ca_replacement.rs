@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use felix_admin::BrokerInfo;
 use felix_crds::{Condition, ConditionStatus, Finding};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
@@ -16,7 +17,7 @@ use super::{
     restart,
 };
 use crate::{
-    broker_api::{BrokerApi, BrokerApiError, BrokerInfo, Endpoint},
+    broker_api::{BrokerApi, BrokerApiError, Endpoint},
     k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
     runtime::context::Context,
 };

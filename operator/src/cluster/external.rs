@@ -1,13 +1,14 @@
 //! The Service for clients outside of Kubernetes. It is made only after a broker has said that it asks for tokens, and it is
 //! gone before that broker is opened again.
 
+use felix_admin::Mode;
 use felix_crds::{ExternalKind, ExternalSpec, Finding};
 use k8s_openapi::api::core::v1::Service;
 use kube::{Api, ResourceExt, api::PropagationPolicy};
 
 use super::{authentication::Applied, build, observed::Observed, validated::ValidatedCluster};
 use crate::{
-    broker_api::{BrokerApi, Endpoint, Mode},
+    broker_api::{BrokerApi, Endpoint},
     k8s::{
         apply::{Desired, apply, delete_same},
         names::{QUIC_PORT, REQUESTED_CLASS},

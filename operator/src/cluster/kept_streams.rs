@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use felix_admin::StreamList;
 use felix_crds::{FelixCluster, FelixClusterStatus, FelixStream};
 use kube::{
     Api, ResourceExt,
     api::{ListParams, Patch, PatchParams},
 };
-use serde::Deserialize;
 use serde_json::json;
 
 use super::admin_connection::any_broker;
@@ -26,31 +26,6 @@ use crate::{
 const MOST_NAMES: usize = 100;
 /// Most bytes of names in an event, which has room for 1,000 bytes.
 const NAMES_IN_EVENT: usize = 250;
-
-/// What a broker says about all its streams.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-pub(crate) struct Held {
-    streams: Vec<HeldStream>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-struct HeldStream {
-    name: String,
-    owner: Option<String>,
-}
-
-/// What a broker says about one stream.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct One {
-    catalogue_version: u64,
-    stream: OneStream,
-}
-
-#[derive(Deserialize)]
-struct OneStream {
-    owner: Option<String>,
-}
 
 /// The FelixStreams of a cluster.
 struct Objects {
@@ -87,7 +62,7 @@ impl Objects {
 }
 
 /// The names of the streams that no object stands for. One whose owner is no FelixStream belongs to somebody who uses the admin API.
-fn without_object(held: &Held, objects: &Objects) -> Vec<String> {
+fn without_object(held: &StreamList, objects: &Objects) -> Vec<String> {
     let left = held.streams.iter().filter(|stream| {
         let of_an_object = stream
             .owner
@@ -104,7 +79,7 @@ fn without_object(held: &Held, objects: &Objects) -> Vec<String> {
 pub(crate) async fn list(
     context: &Context,
     names: &ClusterNames,
-    held: &Held,
+    held: &StreamList,
     status: &mut FelixClusterStatus,
 ) -> Result<(), kube::Error> {
     let kept = if held.streams.is_empty() {
@@ -229,7 +204,7 @@ async fn delete(
     stream: &str,
 ) -> Result<(), ReconcileError> {
     let events = &context.events;
-    let Some(found) = broker.stream::<One>(stream).await? else {
+    let Some(found) = broker.stream(stream).await? else {
         let note = format!("{DELETE_STREAMS}: the brokers hold no stream {stream}");
         events.warning(cluster, "NoSuchStream", note).await;
         return Ok(());
@@ -248,8 +223,11 @@ async fn delete(
     }
     let owner = found.stream.owner.as_deref().unwrap_or(FIELD_MANAGER);
     tracing::info!(stream, cluster = %cluster.name_any(), "deleting a stream as its cluster's annotation asks");
-    match broker.delete_stream(stream, owner, found.catalogue_version).await {
-        Ok(_) | Err(BrokerApiError::Refused { status: 404, .. }) => {}
+    match broker
+        .delete_stream(stream, owner, Some(found.catalogue_version))
+        .await
+    {
+        Ok(_) | Err(BrokerApiError::Rejected { status: 404, .. }) => {}
         Err(error) => return Err(error.into()),
     }
     let note = format!("deleted stream {stream} with its records");
@@ -263,7 +241,7 @@ mod tests {
 
     #[test]
     fn kept_is_what_no_object_stands_for_whoever_is_recorded_as_its_owner() {
-        let held: Held = serde_json::from_value(json!({ "catalogueVersion": 1, "streams": [
+        let held: StreamList = serde_json::from_value(json!({ "catalogueVersion": 1, "streams": [
             { "name": "released", "owner": null, "incarnation": "1" },
             { "name": "gone", "owner": "FelixStream/ns/gone" },
             { "name": "used", "owner": "FelixStream/ns/used" },

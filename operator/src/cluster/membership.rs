@@ -4,6 +4,7 @@
 mod change;
 mod views;
 
+use felix_admin::{MayStop, Member};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -21,7 +22,7 @@ use super::{
 };
 use crate::{
     broker_api::{BrokerApi, BrokerApiError},
-    brokers::{ClusterView, MayStop, Member},
+    brokers::ClusterView,
     k8s::names::ClusterNames,
     runtime::context::Context,
 };
@@ -69,7 +70,7 @@ pub(super) async fn keep(
     if let Some(pod) = views.founder(cluster)
         && let Some(api) = broker_in(&pod)
     {
-        match api.found_cluster().await {
+        match api.bootstrap_cluster().await.map(ClusterView::from) {
             Ok(view) => {
                 views.by_pod.insert(pod.clone(), view);
                 let note = format!("pod {pod} has founded the cluster");
@@ -104,7 +105,7 @@ async fn ask(
         return Err(error);
     }
     let api = BrokerApi::new(endpoint).map_err(|error| error.to_string())?;
-    let view = api.cluster().await;
+    let view = api.view().await;
     context.silences.heed(&api.endpoint().pod, view.as_ref().err());
     Ok((api, view.map_err(|error| error.to_string())?))
 }
@@ -116,7 +117,7 @@ async fn consent(pod: &Pod, broker: &BrokerApi) -> Option<String> {
     }
     let reason = match broker.may_stop().await {
         // A broker that does not know the question has no quorum shards.
-        Ok(MayStop { may_stop: true, .. }) | Err(BrokerApiError::Refused { status: 404, .. }) => {
+        Ok(MayStop { may_stop: true, .. }) | Err(BrokerApiError::Rejected { status: 404, .. }) => {
             return Some(pod.name_any());
         }
         Ok(MayStop { reason, .. }) => reason.unwrap_or_default(),
@@ -143,8 +144,10 @@ async fn change_members(
             Change::Replace => broker.remove_lost_member(&member.id).await,
         };
         match answer {
-            Err(BrokerApiError::Refused {
-                status: 422, refusal, ..
+            Err(BrokerApiError::Rejected {
+                status: 422,
+                body: refusal,
+                ..
             }) => {
                 refusals.push((change, refusal.message));
                 continue;

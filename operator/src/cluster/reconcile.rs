@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use felix_admin::Mode;
 use felix_crds::{AuthenticationKind, Condition, ConditionStatus, FelixCluster, FelixClusterStatus};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt, api::PropagationPolicy, runtime::controller::Action};
@@ -21,7 +22,6 @@ use super::{
     validated::ValidatedCluster,
 };
 use crate::{
-    broker_api::Mode,
     k8s::{apply::delete_same, names::ClusterNames},
     runtime::{
         context::Context,

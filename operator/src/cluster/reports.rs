@@ -1,20 +1,16 @@
 //! Asks the ready brokers for their version, UDP buffers, log health and streams. It only reads.
 
+use felix_admin::{Mode, Storage, StreamList};
 use felix_crds::{BrokerStatus, FelixCluster};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
 use super::{
     admin_connection::{Credentials, credentials, endpoint},
-    kept_streams::Held,
     membership::Views,
     restart::is_ready,
 };
-use crate::{
-    broker_api::{BrokerApi, BrokerStorage, Mode},
-    k8s::names::ClusterNames,
-    runtime::context::Context,
-};
+use crate::{broker_api::BrokerApi, brokers::convert, k8s::names::ClusterNames, runtime::context::Context};
 
 /// What the ready brokers say of themselves.
 #[derive(Clone, Debug, Default)]
@@ -22,11 +18,11 @@ pub(crate) struct Answers {
     /// Of one that is ready and does not answer, what it said before stays.
     pub(crate) brokers: Vec<BrokerStatus>,
     /// The state of the logs, from each broker that has answered and has any.
-    pub(crate) storage: Vec<BrokerStorage>,
+    pub(crate) storage: Vec<Storage<u64>>,
     /// Why one does not answer.
     pub(crate) failure: Option<String>,
     /// All streams, where they could be listed.
-    pub(crate) streams: Option<Held>,
+    pub(crate) streams: Option<StreamList>,
     /// A broker that has answered, if possible on the side of the majority.
     pub(crate) reached: Option<Reached>,
 }
@@ -101,7 +97,7 @@ async fn ask(
     pod: &Pod,
     names: &ClusterNames,
     credentials: &Credentials,
-) -> Option<Result<(BrokerStatus, Option<BrokerStorage>, Reached), String>> {
+) -> Option<Result<(BrokerStatus, Option<Storage<u64>>, Reached), String>> {
     let endpoint = endpoint(pod, context.admin_port, names, credentials)?;
     let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
     if let Some(error) = context.silences.of(&uid) {
@@ -117,7 +113,7 @@ async fn ask(
             id: info.broker_id,
             pod: name.clone(),
             version: info.version,
-            udp_buffers: info.udp_buffers,
+            udp_buffers: convert::udp_buffers(info.udp_buffers),
         };
         let mode = info.authentication;
         (status, info.storage, Reached { api, mode })

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use felix_admin::{ErrorBody, Mode, Stream, StreamResponse, StreamSpec};
 use felix_crds::{AuthenticationKind, FelixStream, StreamClass};
 use kube::{ResourceExt, runtime::controller::Action};
 use serde_json::json;
@@ -16,8 +17,8 @@ use super::{
     status::{self, NOT_YET, Outcome},
 };
 use crate::{
-    broker_api::{BrokerApiError, Mode, Refusal},
-    brokers::{Broker, ClusterView, HeldStream, Look, SharedBroker, StreamAnswer, StreamSettings},
+    broker_api::BrokerApiError,
+    brokers::{Broker, Look, SharedBroker},
     cluster::how_to_delete_streams,
     k8s::{
         api_error::{is_conflict, is_not_found},
@@ -100,7 +101,7 @@ impl StreamReconciler {
             Ok(found) => found,
             Err(outcome) => return Ok(outcome),
         };
-        if matches!(error, BrokerApiError::Silent { .. }) && found.api.endpoint() == broker.api.endpoint() {
+        if matches!(error, BrokerApiError::Timeout { .. }) && found.api.endpoint() == broker.api.endpoint() {
             return self.given_up(stream, wanted, &found, error);
         }
         match self.carry_out(stream, wanted, &found).await {
@@ -133,7 +134,7 @@ impl StreamReconciler {
     ) -> Result<Outcome, ReconcileError> {
         for _ in 0..CONFLICTS {
             match self.try_once(stream, wanted, shared).await {
-                Err(ReconcileError::Broker(BrokerApiError::Refused { refusal, .. }))
+                Err(ReconcileError::Broker(BrokerApiError::Rejected { body: refusal, .. }))
                     if refusal.code == "VersionConflict" => {}
                 result => return result,
             }
@@ -149,7 +150,7 @@ impl StreamReconciler {
         shared: &SharedBroker,
     ) -> Result<Outcome, ReconcileError> {
         let broker = &shared.api;
-        let found: Option<StreamAnswer> = broker.stream(&wanted.name).await?;
+        let found: Option<StreamResponse> = broker.stream(&wanted.name).await?;
         self.context.silences.heed(&broker.endpoint().pod, None);
         let checks = checks_rights(shared, found.as_ref()).await?;
         if found.is_none() && !checks && shared.authentication.kind != AuthenticationKind::None {
@@ -171,7 +172,7 @@ impl StreamReconciler {
                     kept?;
                 }
                 tracing::info!(stream = %wanted.name, owner = %wanted.owner, "putting the stream");
-                let answer = broker.put_stream::<_, StreamAnswer>(&wanted.name, &request).await;
+                let answer = broker.put_stream(&wanted.name, &request).await;
                 match (answer, found) {
                     (Ok(answer), found) => {
                         if found.is_some_and(|found| found.stream.owner.is_none()) {
@@ -179,16 +180,14 @@ impl StreamReconciler {
                         }
                         Ok(ready(stream, wanted, answer.stream, shared))
                     }
-                    (Err(BrokerApiError::Refused { refusal, .. }), Some(found))
+                    (Err(BrokerApiError::Rejected { body: refusal, .. }), Some(found))
                         if refusal.code == "Immutable" =>
                     {
                         Ok(let_go(stream, shared, &found, &refusal).await?)
                     }
-                    (Err(error @ BrokerApiError::Refused { status: 422, .. }), Some(found)) => {
+                    (Err(error @ BrokerApiError::Rejected { status: 422, .. }), Some(found)) => {
                         if let Some(request) = plan::rules_alone(wanted, &found) {
-                            broker
-                                .put_stream::<_, StreamAnswer>(&wanted.name, &request)
-                                .await?;
+                            broker.put_stream(&wanted.name, &request).await?;
                         }
                         Err(error.into())
                     }
@@ -224,7 +223,7 @@ impl StreamReconciler {
     ) -> Result<Outcome, ReconcileError> {
         let pod = &broker.api.endpoint().pod;
         self.context.silences.heed(pod, Some(&error));
-        if matches!(error, BrokerApiError::Silent { .. }) {
+        if matches!(error, BrokerApiError::Timeout { .. }) {
             return Ok(not_ready(stream, &error.to_string()));
         }
         refused(wanted, error)
@@ -275,13 +274,13 @@ impl StreamReconciler {
 async fn let_go(
     stream: &FelixStream,
     broker: &SharedBroker,
-    found: &StreamAnswer,
-    refusal: &Refusal,
+    found: &StreamResponse,
+    refusal: &ErrorBody,
 ) -> Result<Outcome, BrokerApiError> {
     if let Some(owner) = &found.stream.owner {
         broker
             .api
-            .release_stream(&stream_name(stream), owner, found.catalogue_version)
+            .release_stream(&stream_name(stream), owner, Some(found.catalogue_version))
             .await?;
     }
     Ok(Outcome::Refused(cannot_change(
@@ -293,7 +292,10 @@ async fn let_go(
 
 /// Whether the broker takes rules. Its own word decides, because it may be ahead of what is known of its cluster, or behind:
 /// a stream that is put without rules at the wrong moment would lose all its clients.
-async fn checks_rights(broker: &SharedBroker, found: Option<&StreamAnswer>) -> Result<bool, BrokerApiError> {
+async fn checks_rights(
+    broker: &SharedBroker,
+    found: Option<&StreamResponse>,
+) -> Result<bool, BrokerApiError> {
     let has_rules = found.is_some_and(|found| found.stream.spec.access.is_some());
     if has_rules || broker.is_open {
         return Ok(has_rules);
@@ -310,11 +312,11 @@ async fn not_placeable(
     if broker.replicas <= 1 {
         return Ok(is_quorum.then_some(Outcome::TooFewBrokers));
     }
-    match broker.api.cluster::<ClusterView>().await {
+    match broker.api.view().await {
         Ok(view) if view.pods().len() >= broker.replicas as usize => {
             Ok((is_quorum && !view.can_move_shards()).then_some(Outcome::BrokerTooOld))
         }
-        Ok(_) | Err(BrokerApiError::Refused { status: 404, .. }) => {
+        Ok(_) | Err(BrokerApiError::Rejected { status: 404, .. }) => {
             let why = "new streams wait until all its brokers have joined, so that each gets its part of the shards";
             Ok(Some(not_ready(stream, why)))
         }
@@ -344,15 +346,23 @@ fn not_ready(stream: &FelixStream, why: &str) -> Outcome {
 /// Whether another broker, address, CA or token may be right by now.
 fn may_have_moved(error: &BrokerApiError) -> bool {
     match error {
-        BrokerApiError::Unreachable { .. } | BrokerApiError::Silent { .. } => true,
-        BrokerApiError::Refused { status, .. } => matches!(status, 401 | 503),
-        BrokerApiError::Unusable { .. } => false,
+        BrokerApiError::Unreachable { .. }
+        | BrokerApiError::Tls { .. }
+        | BrokerApiError::BadResponse { .. }
+        | BrokerApiError::Timeout { .. } => true,
+        BrokerApiError::Rejected { status, .. } => matches!(status, 401 | 503),
+        BrokerApiError::Config { .. } | BrokerApiError::BadRequest { .. } => false,
     }
 }
 
 /// What a broker's refusal means for the stream; a conflict is tried again at once, with a fresh look.
 fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, ReconcileError> {
-    let BrokerApiError::Refused { status, refusal, .. } = &error else {
+    let BrokerApiError::Rejected {
+        status,
+        body: refusal,
+        ..
+    } = &error
+    else {
         return Ok(Outcome::ClusterNotReady(error.to_string()));
     };
     match (refusal.code.as_str(), &refusal.owner) {
@@ -369,7 +379,7 @@ fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, R
 }
 
 /// How to replace a stream that has another value in a field that cannot change.
-fn cannot_change(stream: &FelixStream, refusal: &Refusal, held: &StreamSettings) -> String {
+fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &StreamSpec) -> String {
     let field = refusal.field.as_deref().unwrap_or_default();
     let field = field.trim_start_matches("spec.");
     let value = &json!(held)[field];
@@ -385,11 +395,10 @@ fn cannot_change(stream: &FelixStream, refusal: &Refusal, held: &StreamSettings)
 }
 
 /// A stream that the broker holds as it is written, and whether it can hold as much as that allows.
-fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: HeldStream, broker: &SharedBroker) -> Outcome {
-    let settings = &wanted.settings;
+fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: Stream, broker: &SharedBroker) -> Outcome {
     let brokers = i64::from(broker.replicas.max(1));
-    let shards_each = (settings.shards + brokers - 1) / brokers;
-    let asked = shards_each.saturating_mul(settings.ring_bytes);
+    let shards_each = (i64::from(stream.spec.shards) + brokers - 1) / brokers;
+    let asked = shards_each.saturating_mul(stream.spec.ring_bytes);
     // A durable stream loses nothing with a smaller ring.
     let memory = broker.memory.filter(|_| wanted.class == StreamClass::Memory);
     let too_much = memory.filter(|memory| asked > *memory).map(|memory| {
@@ -397,7 +406,7 @@ fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: HeldStream, broke
             "{} shards that keep {} bytes each are more than the {memory} bytes of memory that a broker of this cluster has for \
              everything: records go earlier. Lower spec.ringBytes to at most {}, or raise resources.limits.memory of the FelixCluster",
             shards_each,
-            settings.ring_bytes,
+            stream.spec.ring_bytes,
             memory / shards_each.max(1),
         )
     });
@@ -407,14 +416,14 @@ fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: HeldStream, broke
         unchecked: rules::unchecked(stream, &held),
         incarnation: held.incarnation,
         losses: held.losses,
-        storage: Box::new(held.storage),
+        storage: Box::new(held.storage.unwrap_or_default()),
         waiting: logs::waiting(stream, &held.waiting_shards),
         too_much,
     }
 }
 
 /// The broker's words, with the field that they are about.
-fn said(refusal: &Refusal) -> String {
+fn said(refusal: &ErrorBody) -> String {
     match &refusal.field {
         Some(field) if !refusal.message.contains(field) => {
             format!("the broker refused {field}: {}", refusal.message)
@@ -438,17 +447,17 @@ mod tests {
     }
 
     fn refusal(status: u16, code: &str) -> BrokerApiError {
-        let refusal = Refusal {
+        let refusal = ErrorBody {
             code: code.to_owned(),
             message: "shards cannot change".to_owned(),
             field: Some("spec.shards".to_owned()),
             owner: Some("FelixStream/team-a/first".to_owned()),
-            ..Refusal::default()
+            ..ErrorBody::default()
         };
-        BrokerApiError::Refused {
+        BrokerApiError::Rejected {
             host: "h".to_owned(),
             status,
-            refusal: Box::new(refusal),
+            body: Box::new(refusal),
         }
     }
 
@@ -479,10 +488,10 @@ mod tests {
             "code": "Invalid", "field": "body",
             "message": "Failed to deserialize the JSON body into the target type: spec.class: unknown variant `durable`, expected `memory`",
         });
-        let error = BrokerApiError::Refused {
+        let error = BrokerApiError::Rejected {
             host: "h".to_owned(),
             status: 422,
-            refusal: serde_json::from_value(answer).unwrap(),
+            body: serde_json::from_value(answer).unwrap(),
         };
         assert_eq!(refused(&wanted(), error).unwrap(), Outcome::BrokerTooOld);
     }

@@ -4,6 +4,7 @@
 //! Only with Delete does the object carry our finalizer. Under Retain nobody has to be there when it goes: its owner is
 //! released when the deletion is seen, or later, when another object wants the name.
 
+use felix_admin::StreamResponse;
 use felix_crds::{DeletionPolicy, FelixCluster, FelixStream};
 use kube::ResourceExt;
 use tokio::time::Instant;
@@ -14,7 +15,7 @@ use super::{
 };
 use crate::{
     broker_api::{BrokerApi, BrokerApiError},
-    brokers::{Broker, Look, StreamAnswer},
+    brokers::{Broker, Look},
     cluster::refresh_kept_streams,
     k8s::names::ClusterNames,
     runtime::{context::Context, finalizer, retry::ReconcileError},
@@ -100,7 +101,7 @@ pub(crate) async fn release_what_it_owned(
         return Ok(());
     };
     let gone_stream = plan::identify(gone);
-    let found = broker.api.stream::<StreamAnswer>(&gone_stream.name).await;
+    let found = broker.api.stream(&gone_stream.name).await;
     if let Err(error) = &found {
         context.silences.heed(&broker.api.endpoint().pod, Some(error));
     }
@@ -146,7 +147,7 @@ pub(crate) async fn release_if_orphaned(
         let Claim { stream, owner, .. } = claim;
         tracing::info!(stream, owner, "releasing the stream of an owner that is no more");
         broker
-            .release_stream(stream, owner, claim.catalogue_version)
+            .release_stream(stream, owner, Some(claim.catalogue_version))
             .await?;
     }
     Ok(())
@@ -154,21 +155,21 @@ pub(crate) async fn release_if_orphaned(
 
 /// Asks the broker to delete or release the stream, where it is this owner's.
 async fn say_farewell(stream: &ValidatedStream, broker: &BrokerApi) -> Result<(), BrokerApiError> {
-    let found: Option<StreamAnswer> = broker.stream(&stream.name).await?;
+    let found: Option<StreamResponse> = broker.stream(&stream.name).await?;
     let (name, owner) = (&stream.name, &stream.owner);
     let asked = match plan::farewell(stream, found.as_ref()) {
         Farewell::Nothing => return Ok(()),
         Farewell::Delete { catalogue_version } => {
             tracing::info!(stream = name, owner, "deleting the stream");
-            broker.delete_stream(name, owner, catalogue_version).await
+            broker.delete_stream(name, owner, Some(catalogue_version)).await
         }
         Farewell::Release { catalogue_version } => {
             tracing::info!(stream = name, owner, "releasing the stream");
-            broker.release_stream(name, owner, catalogue_version).await
+            broker.release_stream(name, owner, Some(catalogue_version)).await
         }
     };
     match asked {
-        Err(BrokerApiError::Refused { status: 404, .. }) => Ok(()),
+        Err(BrokerApiError::Rejected { status: 404, .. }) => Ok(()),
         result => result.map(drop),
     }
 }

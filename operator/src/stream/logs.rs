@@ -1,10 +1,11 @@
 //! What the status of a durable stream says about its logs and about records that are gone. Pure.
 
+use felix_admin::Storage;
 use felix_crds::{ConditionStatus, FelixStream, Finding, StreamClass};
 use kube::ResourceExt;
 
 use crate::{
-    brokers::{StreamStorage, log_conditions::Troubles},
+    brokers::log_conditions::Troubles,
     k8s::names::{ACCEPT_LOSS, ClusterNames},
 };
 
@@ -12,7 +13,7 @@ use crate::{
 pub(super) const IN_PART: char = '@';
 
 /// Only the conditions that do not hold: thousands of sound streams should not cost thousands of events.
-pub(super) fn troubles(stream: &FelixStream, storage: &StreamStorage) -> Vec<Finding> {
+pub(super) fn troubles(stream: &FelixStream, storage: &Storage<Vec<usize>>) -> Vec<Finding> {
     let troubles = Troubles {
         full: storage.full,
         failed: shards(&storage.failed_shards),
@@ -30,7 +31,7 @@ pub(super) fn troubles(stream: &FelixStream, storage: &StreamStorage) -> Vec<Fin
 }
 
 /// Says which shards wait for a broker that is down, if any do.
-pub(super) fn waiting(stream: &FelixStream, numbers: &[u32]) -> Option<String> {
+pub(super) fn waiting(stream: &FelixStream, numbers: &[usize]) -> Option<String> {
     let until = match stream.spec.class {
         StreamClass::Memory => "it is back, or a majority of the brokers has begun them anew elsewhere",
         StreamClass::Durable => "it is back",
@@ -45,8 +46,8 @@ pub(super) fn waiting(stream: &FelixStream, numbers: &[u32]) -> Option<String> {
     ))
 }
 
-fn shards(numbers: &[u32]) -> Option<String> {
-    let numbers: Vec<String> = numbers.iter().map(u32::to_string).collect();
+fn shards(numbers: &[usize]) -> Option<String> {
+    let numbers: Vec<String> = numbers.iter().map(usize::to_string).collect();
     match numbers.as_slice() {
         [] => None,
         [one] => Some(format!("shard {one}")),

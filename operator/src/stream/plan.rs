@@ -1,10 +1,11 @@
 //! What to ask of the broker for a stream: decided from the checked stream and what the broker holds. Pure.
 
+use felix_admin::{PutStream, Stream, StreamResponse, StreamSpec};
 use felix_crds::{DeletionPolicy, FelixStream, StreamClass};
 use kube::ResourceExt;
 
 use crate::{
-    brokers::{HeldStream, PutStream, StreamAnswer, StreamSettings},
+    brokers::convert,
     k8s::names::{owner_of, stream_name},
 };
 
@@ -18,7 +19,7 @@ pub(crate) struct ValidatedStream {
     /// What an ack means.
     pub(crate) class: StreamClass,
     /// What it should be.
-    pub(crate) settings: StreamSettings,
+    pub(crate) settings: StreamSpec,
     /// What becomes of it when the object is deleted.
     pub(crate) deletion_policy: DeletionPolicy,
 }
@@ -27,7 +28,7 @@ impl ValidatedStream {
     /// The same with the rules of its object, if the broker `checks` rights.
     pub(crate) fn with_rules(&self, stream: &FelixStream, checks: bool) -> Self {
         let mut wanted = self.clone();
-        wanted.settings.access = checks.then(|| stream.rules());
+        wanted.settings.access = checks.then(|| convert::rules(stream.rules()));
         wanted
     }
 }
@@ -38,7 +39,7 @@ pub(crate) enum Plan {
     /// Ask the broker to create or change it.
     Put(PutStream),
     /// It is as it should be.
-    Keep(HeldStream),
+    Keep(Stream),
     /// Another owner was there first, by what the broker recorded.
     Taken {
         /// That owner.
@@ -87,13 +88,13 @@ pub(crate) fn identify(stream: &FelixStream) -> ValidatedStream {
         owner: owner_of(&stream.namespace().unwrap_or_default(), &stream.name_any()),
         name: stream_name(stream),
         class: stream.spec.class,
-        settings: StreamSettings::from(&stream.spec),
+        settings: convert::stream_spec(&stream.spec),
         deletion_policy: stream.spec.deletion_policy,
     }
 }
 
 /// Decides about a stream that should exist. `found` is what the broker holds under its name.
-pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamAnswer>) -> Plan {
+pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamResponse>) -> Plan {
     if let Some(found) = found {
         match &found.stream.owner {
             Some(owner) if *owner != stream.owner => {
@@ -117,9 +118,9 @@ pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamAnswer>) -> Pl
 }
 
 /// The change of the rules alone, if there is one, so that another field that the broker refuses holds up no revocation.
-pub(crate) fn rules_alone(stream: &ValidatedStream, found: &StreamAnswer) -> Option<PutStream> {
+pub(crate) fn rules_alone(stream: &ValidatedStream, found: &StreamResponse) -> Option<PutStream> {
     let held = &found.stream;
-    let spec = StreamSettings {
+    let spec = StreamSpec {
         access: stream.settings.access.clone(),
         ..held.spec.clone()
     };
@@ -131,12 +132,12 @@ pub(crate) fn rules_alone(stream: &ValidatedStream, found: &StreamAnswer) -> Opt
 }
 
 /// Whether what the broker holds is this owner's and as it should be.
-pub(crate) fn is_kept(stream: &ValidatedStream, held: &HeldStream) -> bool {
+pub(crate) fn is_kept(stream: &ValidatedStream, held: &Stream) -> bool {
     held.owner.as_ref() == Some(&stream.owner) && held.spec == stream.settings
 }
 
 /// Decides about a stream whose object goes.
-pub(crate) fn farewell(stream: &ValidatedStream, found: Option<&StreamAnswer>) -> Farewell {
+pub(crate) fn farewell(stream: &ValidatedStream, found: Option<&StreamResponse>) -> Farewell {
     let Some(found) = found else {
         return Farewell::Nothing;
     };
@@ -158,7 +159,6 @@ pub(crate) fn stream_of_owner(owner: &str) -> Option<(&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::brokers::StreamStorage;
 
     fn stream(spec: serde_json::Value) -> FelixStream {
         serde_json::from_value(serde_json::json!({
@@ -174,16 +174,14 @@ mod tests {
         validate(&stream(serde_json::json!({ "clusterRef": { "name": "main" } }))).unwrap()
     }
 
-    fn found(owner: Option<&str>, settings: &StreamSettings) -> StreamAnswer {
-        let stream = HeldStream {
+    fn found(owner: Option<&str>, settings: &StreamSpec) -> StreamResponse {
+        let stream = Stream {
             incarnation: "1".to_owned(),
             owner: owner.map(str::to_owned),
             spec: settings.clone(),
-            storage: StreamStorage::default(),
-            waiting_shards: Vec::new(),
-            losses: None,
+            ..Stream::default()
         };
-        StreamAnswer {
+        StreamResponse {
             catalogue_version: 7,
             stream,
         }
@@ -247,7 +245,7 @@ mod tests {
             Plan::Keep(found(Some(&orders.owner), &orders.settings).stream)
         );
         let mut drifted = orders.settings.clone();
-        drifted.ring_bytes += 1;
+        drifted.ring_bytes = Some(1 << 20);
         let Plan::Put(put) = plan(&orders, Some(&found(Some(&orders.owner), &drifted))) else {
             panic!("no request")
         };

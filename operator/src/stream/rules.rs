@@ -1,8 +1,7 @@
 //! What the status of a FelixStream says about rules that have no effect. Pure.
 
+use felix_admin::Stream;
 use felix_crds::{AuthenticationSpec, FelixStream, Finding};
-
-use crate::brokers::HeldStream;
 
 /// Names the first rule for an issuer that the cluster lacks. The API server cannot check that, since it sees one object at a time.
 pub(super) fn unknown_issuer(stream: &FelixStream, cluster: &AuthenticationSpec) -> Option<String> {
@@ -20,7 +19,7 @@ pub(super) fn unknown_issuer(stream: &FelixStream, cluster: &AuthenticationSpec)
 }
 
 /// Warns a user who has written rules for a stream whose broker lets everybody in.
-pub(super) fn unchecked(stream: &FelixStream, held: &HeldStream) -> Option<Finding> {
+pub(super) fn unchecked(stream: &FelixStream, held: &Stream) -> Option<Finding> {
     (stream.spec.access.is_some() && held.spec.access.is_none()).then(|| {
         let message = format!(
             "spec.access has no effect while FelixCluster {} is open: it needs spec.authentication.type Token",

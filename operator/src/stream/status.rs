@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
+use felix_admin::Storage;
 use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, merge};
 
 use super::logs;
-use crate::{
-    brokers::{StreamStorage, log_conditions::point_out},
-    runtime::failure::Obstacle,
-};
+use crate::{brokers::log_conditions::point_out, runtime::failure::Obstacle};
 
 /// How often the broker is asked whether a stream still is as it should be: only a look, nothing is written.
 const DRIFT_CHECK: Duration = Duration::from_secs(60);
@@ -31,7 +29,7 @@ pub(crate) enum Outcome {
         /// Why the broker cannot keep as many records as the spec allows, if so.
         too_much: Option<String>,
         /// What is wrong with its logs.
-        storage: Box<StreamStorage>,
+        storage: Box<Storage<Vec<usize>>>,
         /// Which shards wait for their broker, if any do.
         waiting: Option<String>,
         /// Which rule names an issuer that the cluster lacks, if one does.

@@ -4,56 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use felix_crds::{AccessRule, AuthenticationSpec, IssuerSpec};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use felix_admin::{Authentication, Issuer, Kubernetes, Mode};
+use felix_crds::{AuthenticationSpec, IssuerSpec};
 
-use crate::{broker_api::Mode, k8s::signing_keys::Signer};
-
-/// Whom a broker lets in.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct Document {
-    #[serde(rename = "type")]
-    pub(super) mode: Mode,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    access: Vec<AccessRule>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    kubernetes: Option<Kubernetes>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    issuers: Vec<Issuer>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Kubernetes {
-    issuer: String,
-    audience: String,
-    #[serde(default)]
-    keys: Vec<Value>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Issuer {
-    name: String,
-    url: String,
-    audience: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    user_claim: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    groups_claim: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ca_pem: Option<String>,
-}
-
-/// The body of a request or an answer.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Body {
-    pub(super) spec: Document,
-    /// Rules by the name of their stream, which the broker sets in the same change.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) streams: BTreeMap<String, Vec<AccessRule>>,
-}
+use crate::{brokers::convert, k8s::signing_keys::Signer};
 
 /// What a document is made from, beside the spec.
 pub(super) struct Sources {
@@ -65,35 +19,38 @@ pub(super) struct Sources {
     pub(super) cas: BTreeMap<String, String>,
 }
 
-impl Document {
-    /// The document for `audit` or `token`. What is missing in `sources` stays as the broker has it in `held`.
-    pub(super) fn new(mode: Mode, spec: &AuthenticationSpec, sources: Sources, held: &Self) -> Self {
-        let issuers = spec.issuers.iter();
-        let issuers: Vec<Issuer> = issuers.filter_map(|spec| issuer(spec, &sources, held)).collect();
-        let is_known = |name: &str| issuers.iter().any(|issuer| issuer.name == name);
-        let mut access = spec.access.clone();
-        access.retain(|rule| rule.issuer().is_none_or(is_known));
-        let kubernetes = sources.signer.map(|Signer { issuer, keys }| Kubernetes {
-            issuer,
-            audience: sources.audience,
-            keys,
-        });
-        Self {
-            mode,
-            access,
-            kubernetes: kubernetes.or_else(|| held.kubernetes.clone()),
-            issuers,
-        }
-    }
-
-    /// Whether every pod is refused, because there are no keys to check its token with.
-    pub(super) fn refuses_all_pods(&self) -> bool {
-        self.mode == Mode::Token && self.kubernetes.is_none()
+/// The document for `audit` or `token`. What is missing in `sources` stays as the broker has it in `held`.
+pub(super) fn document(
+    mode: Mode,
+    spec: &AuthenticationSpec,
+    sources: Sources,
+    held: &Authentication,
+) -> Authentication {
+    let issuers = spec.issuers.iter();
+    let issuers: Vec<Issuer> = issuers.filter_map(|spec| issuer(spec, &sources, held)).collect();
+    let is_known = |name: &str| issuers.iter().any(|issuer| issuer.name == name);
+    let mut access = spec.access.clone();
+    access.retain(|rule| rule.issuer().is_none_or(is_known));
+    let kubernetes = sources.signer.map(|Signer { issuer, keys }| Kubernetes {
+        issuer,
+        audience: sources.audience,
+        keys,
+    });
+    Authentication {
+        mode,
+        access: convert::rules(access),
+        kubernetes: kubernetes.or_else(|| held.kubernetes.clone()),
+        issuers,
     }
 }
 
+/// Whether every pod is refused, because there are no keys to check its token with.
+pub(super) fn refuses_all_pods(document: &Authentication) -> bool {
+    document.mode == Mode::Token && document.kubernetes.is_none()
+}
+
 /// An issuer whose own CA is not known is left out: the broker would trust the public CAs instead.
-fn issuer(spec: &IssuerSpec, sources: &Sources, held: &Document) -> Option<Issuer> {
+fn issuer(spec: &IssuerSpec, sources: &Sources, held: &Authentication) -> Option<Issuer> {
     let held_ca = || {
         held.issuers
             .iter()

@@ -2,11 +2,10 @@
 //!
 //! The brokers' catalogue holds all progress, and each request may be repeated, so the operator can die at any point.
 
+use felix_admin::Member;
+
 use super::Views;
-use crate::{
-    brokers::{ClusterView, Member},
-    cluster::validated::ValidatedCluster,
-};
+use crate::{brokers::ClusterView, cluster::validated::ValidatedCluster};
 
 /// What the cluster is asked to do about one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,9 +5,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use felix_admin::MemberState;
+
 use super::Change;
 use crate::{
-    brokers::{ClusterView, MemberState, SMALLEST_CLUSTER},
+    brokers::{ClusterView, SMALLEST_CLUSTER},
     cluster::validated::ValidatedCluster,
 };
 

@@ -1,10 +1,10 @@
 //! What the status says about tokens and rules. Pure.
 
+use felix_admin::Mode;
 use felix_crds::{AuthenticationKind, AuthenticationStatus, ConditionStatus, Finding};
 
 use super::{Outcome, READY};
 use crate::{
-    broker_api::Mode,
     cluster::{
         authentication::{Applied, MAX_CA_BYTES, Trouble},
         observed::Observed,
@@ -33,7 +33,8 @@ pub(super) fn column(
     };
     Some(match applied.mode {
         Mode::None => AuthenticationStatus::Open,
-        Mode::Audit => AuthenticationStatus::Audit,
+        // A later mode is not known to reject anybody.
+        Mode::Audit | Mode::Unknown => AuthenticationStatus::Audit,
         Mode::Token => AuthenticationStatus::Token,
     })
 }

@@ -1,9 +1,9 @@
 //! The conditions StorageWritable and LogsIntact of a cluster.
 
+use felix_admin::Storage;
 use felix_crds::{FelixClusterStatus, Finding};
 
 use crate::{
-    broker_api::BrokerStorage,
     brokers::log_conditions::{LOGS_INTACT, STORAGE_WRITABLE, Troubles},
     cluster::{observed::Observed, reports::Answers},
 };
@@ -26,11 +26,11 @@ pub(super) fn findings(observed: &Observed, answers: &Answers) -> Vec<Finding> {
         }
         return Vec::new();
     }
-    let shards = |count: fn(&BrokerStorage) -> u32| match answers
+    let shards = |count: fn(&Storage<u64>) -> u64| match answers
         .storage
         .iter()
         .map(count)
-        .fold(0, u32::saturating_add)
+        .fold(0, u64::saturating_add)
     {
         0 => None,
         1 => Some("1 shard (its FelixStream names it)".to_owned()),

@@ -1,11 +1,12 @@
 //! The condition BrokersConnected, which only clusters of several brokers have. Pure.
 
+use felix_admin::MemberState;
 use felix_crds::{ConditionStatus, Finding};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{Outcome, READY, workload};
 use crate::{
-    brokers::{ClusterView, MemberState},
+    brokers::ClusterView,
     cluster::{
         build::{PEER_FLAG, has_peers},
         membership::{Change, Views},

@@ -27,7 +27,7 @@ pub(super) fn replicated(outcome: &Outcome) -> Option<Finding> {
         let message = "some quorum shards have no leader, and serve nobody until two of their three copies are connected. Their \
                        FelixStreams name them, and condition BrokersConnected says who is missing";
         Finding::no(SHARDS_REPLICATED, "NoLeader", message)
-    } else if view.shards_short_of_copies > 0 {
+    } else if view.shards_under_replicated > 0 {
         let message = "some quorum shards serve with two copies, because the third is away or catches up. If this lasts, see the \
                        conditions BrokersConnected and StorageWritable";
         Finding::no(SHARDS_REPLICATED, "TooFewCopies", message)

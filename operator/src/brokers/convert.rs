@@ -1,0 +1,77 @@
+//! Converts between the types of the custom resources and those of the admin API. Pure.
+
+use felix_admin::{
+    Mode, Overload, Retention, Right, Rule, SlowSubscriber, SlowSubscriberPolicy, StreamClass, StreamSpec,
+    UdpBuffer, UdpBuffers,
+};
+use felix_crds::{
+    self as crds, AccessRule, AuthenticationKind, BufferStatus, FelixStreamSpec, UdpBufferStatus,
+};
+
+/// The spec to request for a FelixStream, without its rules. The definition's schema excludes negative numbers.
+pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
+    let retention = spec.retention.as_ref().map(|retention| Retention {
+        age_seconds: retention.max_age().map(|age| age.as_secs()),
+        bytes: retention.bytes.map(i64::unsigned_abs),
+    });
+    StreamSpec {
+        class: match spec.class {
+            crds::StreamClass::Memory => StreamClass::Memory,
+            crds::StreamClass::Durable => StreamClass::Durable,
+            crds::StreamClass::Quorum => StreamClass::Quorum,
+        },
+        shards: spec.shards.unsigned_abs(),
+        ring_bytes: Some(spec.ring_bytes.unsigned_abs()),
+        overload: match spec.overload {
+            crds::OverloadPolicy::Pace => Overload::Pace,
+            crds::OverloadPolicy::Shed => Overload::Shed,
+        },
+        slow_subscriber: SlowSubscriber {
+            policy: match spec.slow_subscriber.policy {
+                crds::SlowPolicy::DropNew => SlowSubscriberPolicy::DropNew,
+                crds::SlowPolicy::DropOld => SlowSubscriberPolicy::DropOld,
+                crds::SlowPolicy::Block => SlowSubscriberPolicy::Block,
+            },
+            window_bytes: Some(spec.slow_subscriber.window_bytes.unsigned_abs()),
+            allow_block: spec.slow_subscriber.allow_block,
+        },
+        retention: retention.unwrap_or_default(),
+        access: None,
+    }
+}
+
+/// Access rules as the broker takes them.
+pub(crate) fn rules(rules: Vec<AccessRule>) -> Vec<Rule> {
+    let right = |right| match right {
+        crds::Right::Publish => Right::Publish,
+        crds::Right::Subscribe => Right::Subscribe,
+    };
+    let rule = |rule: AccessRule| Rule {
+        service_account: rule.service_account,
+        user: rule.user,
+        group: rule.group,
+        may: rule.may.into_iter().map(right).collect(),
+    };
+    rules.into_iter().map(rule).collect()
+}
+
+/// The broker's mode for `spec.authentication.type`.
+pub(crate) const fn mode(kind: AuthenticationKind) -> Mode {
+    match kind {
+        AuthenticationKind::None => Mode::None,
+        AuthenticationKind::Audit => Mode::Audit,
+        AuthenticationKind::Token => Mode::Token,
+    }
+}
+
+/// A broker's socket buffers, for the status of its FelixCluster.
+pub(crate) fn udp_buffers(buffers: UdpBuffers) -> UdpBufferStatus {
+    let status = |buffer: UdpBuffer| BufferStatus {
+        asked_bytes: buffer.asked_bytes.try_into().unwrap_or(i64::MAX),
+        granted_bytes: buffer.granted_bytes.try_into().unwrap_or(i64::MAX),
+    };
+    UdpBufferStatus {
+        receive: status(buffers.receive),
+        send: status(buffers.send),
+    }
+}
