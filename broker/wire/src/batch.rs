@@ -1,5 +1,5 @@
-//! The record batch in the two states in which a program meets one: [`IncomingBatch`] is checked and waits for the leader's
-//! stamp; [`Batch`] is stamped, immutable and shared.
+//! The record batch in its two states. An [`IncomingBatch`] is validated and waits for the leader's stamp, the part of the header
+//! with offset, term and append time. A [`Batch`] is stamped, immutable and shared.
 
 use bytes::{Bytes, BytesMut};
 
@@ -22,8 +22,8 @@ pub struct IncomingBatch {
 }
 
 impl IncomingBatch {
-    /// Checks everything that a broker answers for: header, lengths, payload checksum, and that each record can be
-    /// read and has at most `max_record_bytes` (see [`Record::size`](crate::Record::size)). A producer's batch is dense.
+    /// Validates all that a broker guarantees to readers: header, lengths, payload checksum, and that each record can be decoded
+    /// and has at most `max_record_bytes` (see [`Record::size`](crate::Record::size)). A producer's batch has to be dense.
     pub fn check(bytes: BytesMut, max_record_bytes: usize) -> Result<Self, BatchError> {
         let header = read_header(&bytes)?;
         if header.control || !header.dense {
@@ -34,7 +34,7 @@ impl IncomingBatch {
         Ok(Self { bytes, header })
     }
 
-    /// Takes a batch whose records and payload checksum somebody else answers for: only the header is looked at.
+    /// Accepts a batch whose records and payload checksum were validated elsewhere: only the header is checked.
     pub fn trust(bytes: BytesMut) -> Result<Self, BatchError> {
         let header = read_header(&bytes)?;
         Ok(Self { bytes, header })
@@ -95,7 +95,7 @@ impl IncomingBatch {
         self.bytes.len()
     }
 
-    /// Gives the batch its place. Nothing of the producer's part or the records changes.
+    /// Writes the leader's part of the header, with the batch's offset. The producer's part and the records do not change.
     pub fn stamp(mut self, stamp: &Stamp) -> Batch {
         write_stamp(&mut self.bytes, stamp);
         Batch {
@@ -111,7 +111,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Checks header, both checksums and the records' bounds as far as the header tells them.
+    /// Checks the header, both checksums, and the records' bounds as far as the header gives them.
     pub fn check(bytes: Bytes) -> Result<Self, BatchError> {
         read_header(&bytes)?;
         check_payload(&bytes)?;
@@ -159,7 +159,7 @@ impl Batch {
             .plus(u64::from(last_offset_delta(&self.bytes)) + 1)
     }
 
-    /// When the leader took the batch.
+    /// When the leader appended the batch.
     pub fn append_time(&self) -> Nanos {
         append_time(&self.bytes)
     }
@@ -220,7 +220,7 @@ pub enum BatchError {
     /// The bytes do not begin as a batch does.
     #[error("not a batch: the first four bytes are not its mark")]
     Magic,
-    /// The version is another.
+    /// The format's version is not supported.
     #[error("batch version {0} is not spoken here, only {BATCH_VERSION}")]
     Version(u8),
     /// The attributes hold bits that must be understood and are not.
@@ -252,7 +252,7 @@ pub enum BatchError {
 }
 
 impl BatchError {
-    /// What a publisher is told.
+    /// The error code for the publisher.
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::Codec(_) => ErrorCode::UnsupportedCodec,

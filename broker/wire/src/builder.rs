@@ -1,4 +1,4 @@
-//! From records to the bytes that are sent: one buffer, filled once, sealed once.
+//! Encodes records into a batch, directly in the buffer that is sent.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -11,26 +11,26 @@ use crate::limits::{
 };
 use crate::record::{DELETES, HAS_HEADERS, HAS_KEY, Header, LENGTH_SHIFT};
 
-/// What stands before the records in the buffer: the publish frame's head and the batch's header.
+/// Bytes before the records in the buffer: the publish frame's head and the batch's header.
 const PREFIX_LEN: usize = FRAME_HEAD_LEN + HEADER_LEN;
 
-/// An open batch. Records are encoded straight into the buffer that is sent, behind room for the frame's head and the
-/// batch's header. A record that is refused leaves no trace.
+/// An open batch. Records are encoded straight into the buffer that is sent, behind space that is reserved for the frame's head and
+/// the batch's header. A record that is refused does not change the batch.
 #[derive(Debug)]
 pub struct BatchBuilder {
     buffer: BytesMut,
-    /// Longest batch in bytes, header included.
+    /// Maximum length of the batch in bytes, header included.
     limit: usize,
     records: u32,
     first_timestamp: Nanos,
     max_timestamp: Nanos,
 }
 
-/// Why a record was not taken into a batch.
+/// Why a record was not added to a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PushError {
-    /// There is no room left in this batch, or its time lies more than 292 years from that of the batch's first record; the
-    /// next one may take it.
+    /// This batch is full, or the record's time lies more than 292 years from that of the batch's first record. The next batch may
+    /// accept it.
     #[error("the batch is full")]
     Full,
     /// It fits no batch: it alone is larger than the batch limit.
@@ -38,7 +38,7 @@ pub enum PushError {
     TooLarge {
         /// What the record needs in bytes.
         bytes: usize,
-        /// What a batch takes in bytes of records.
+        /// Maximum bytes of records in a batch.
         limit: usize,
     },
     /// Its key is too long.
@@ -103,7 +103,7 @@ impl BatchBuilder {
         } else {
             self.first_timestamp
         };
-        // What does not fit would make the broker refuse the whole batch. The first record's difference is 0.
+        // A difference that does not fit would make the broker refuse the whole batch. The first record's difference is 0.
         let difference = timestamp.0.checked_signed_diff(first.0).ok_or(PushError::Full)?;
         let mut head = Head::new();
         head.put(zigzag(difference));
@@ -117,7 +117,7 @@ impl BatchBuilder {
         };
         self.check_room(head.len + extras + value.len())?;
 
-        // At most one growth for a record, and none where the caller's buffer is large enough.
+        // The buffer grows at most once for a record, and not at all if the caller's buffer is large enough.
         self.buffer.reserve(head.len + extras + value.len());
         self.buffer.put_slice(head.bytes());
         if bits != 0 {
@@ -232,7 +232,7 @@ impl Head {
     }
 }
 
-/// What key and headers take in bytes, or why they are refused.
+/// The encoded size of key and headers in bytes, or why they are refused.
 fn measure_extras<'a>(
     key: Option<&[u8]>,
     headers: impl ExactSizeIterator<Item = Header<'a>>,
@@ -263,7 +263,7 @@ pub struct SealedBatch {
 }
 
 impl SealedBatch {
-    /// The same records under another origin, in a copy: what was sent under the former one does not change.
+    /// A copy of the batch with another origin. The bytes that were sent with the former origin do not change.
     #[must_use]
     pub fn with_origin(&self, origin: Origin) -> Self {
         let mut frame = BytesMut::from(&self.frame[..]);
@@ -290,7 +290,7 @@ impl SealedBatch {
         self.frame.slice(FRAME_HEAD_LEN..)
     }
 
-    /// Who made it, and where it stands in that producer's order.
+    /// The producer, its epoch, and the sequence number of the first record.
     pub const fn origin(&self) -> Origin {
         self.origin
     }

@@ -73,7 +73,7 @@ impl Fields {
         }
     }
 
-    /// A byte that says whether an offset-like number follows in use; the number is always there.
+    /// An optional number: a byte that says whether it is set, and then the number, which is always present.
     pub(crate) fn optional_u64(&mut self, field: &'static str) -> Result<Option<u64>, DecodeError> {
         let present = self.flag(field)?;
         let number = self.u64(field)?;
@@ -90,7 +90,7 @@ impl Fields {
     }
 }
 
-/// Writes a `u16` length and the bytes; what is over `limit` is cut off (a peer would refuse it).
+/// Writes a `u16` length and the bytes. Bytes beyond `limit` are cut off, because a peer would refuse them.
 pub(crate) fn put_bytes(out: &mut BytesMut, bytes: &[u8], limit: usize) {
     let kept = &bytes[..bytes.len().min(limit).min(usize::from(u16::MAX))];
     #[expect(
@@ -101,7 +101,7 @@ pub(crate) fn put_bytes(out: &mut BytesMut, bytes: &[u8], limit: usize) {
     out.put_slice(kept);
 }
 
-/// Writes a text, cut at a character's edge to [`MAX_TEXT_BYTES`].
+/// Writes a text, truncated at a character boundary to [`MAX_TEXT_BYTES`].
 pub(crate) fn put_text(out: &mut BytesMut, text: &str) {
     put_bytes(
         out,
@@ -140,7 +140,7 @@ pub(crate) const fn varint_len(number: u64) -> usize {
 /// Reads a varint at `at` and moves `at` behind it. `None` when the bytes end or the number has more than 64 bits.
 #[inline]
 pub(crate) fn read_varint(bytes: &[u8], at: &mut usize) -> Option<u64> {
-    // One byte or two are the rule: a difference of time, the head of a value below 2 KiB.
+    // The fast path: most varints have one or two bytes, such as a timestamp delta or the head of a value below 2 KiB.
     let first = *bytes.get(*at)?;
     if first < 0x80 {
         *at += 1;
@@ -173,7 +173,7 @@ fn read_long_varint(bytes: &[u8], at: &mut usize) -> Option<u64> {
     None
 }
 
-/// Folds a signed number so that small ones of either sign are small: 0, -1, 1, -2 become 0, 1, 2, 3.
+/// Zigzag encoding, which keeps small numbers of either sign small: 0, -1, 1, -2 become 0, 1, 2, 3.
 pub(crate) const fn zigzag(number: i64) -> u64 {
     ((number << 1) ^ (number >> 63)) as u64
 }

@@ -1,20 +1,20 @@
-//! The table of errors that a peer can be told, and the three kinds of answer to them.
+//! The protocol's error codes, and the three kinds of reaction to them: retry, do not retry, outcome unknown.
 
 use core::fmt;
 
 /// What a client does about an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// Nothing was done; the same again may succeed.
+    /// Nothing was done; a retry may succeed.
     Retry,
-    /// Nothing was done; the same again will fail.
+    /// Nothing was done; a retry will fail.
     DoNotRetry,
     /// It may or may not have been done. Safe to try again with the same producer sequence.
     Unknown,
 }
 
 impl ErrorKind {
-    /// The kind's name as it stands in documents and API answers.
+    /// The kind's name in the documentation and in API responses.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Retry => "retry",
@@ -33,8 +33,8 @@ impl fmt::Display for ErrorKind {
 /// Makes [`ErrorCode`], its numbers and its documentation from one table.
 macro_rules! errors {
     ($($(#[doc = $doc:literal])+ $name:ident = $code:literal;)+) => {
-        /// An error that a peer can be told. The number's high byte is its kind (1 retry, 2 do not retry, 3 unknown), so
-        /// a code from a newer peer still says what to do. Used in frames and as the close code of streams and connections.
+        /// An error code of the protocol. The number's high byte is its kind (1 retry, 2 do not retry, 3 unknown), so a code from a
+        /// newer peer still says what to do. It is used in frames, and as the close code of QUIC streams and connections.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[non_exhaustive]
         pub enum ErrorCode {
@@ -99,7 +99,7 @@ errors! {
     SequenceGap = 0x0107;
     /// The subscription was ended because it read too slowly for a policy that makes publishers wait.
     TooSlow = 0x0108;
-    /// The stream was deleted, has begun a new life, or takes batches of another size now; open it again.
+    /// The stream was deleted, has a new incarnation, or takes batches of another size now; open it again.
     StreamEnded = 0x0109;
     /// The start lies beyond the shard's end, which is the detail.
     StartBeyondEnd = 0x010a;
@@ -144,16 +144,16 @@ errors! {
     Superseded = 0x0231;
     /// The subscription's name was deleted, alone or with its stream.
     UnknownName = 0x0232;
-    /// The stream keeps no positions: named subscriptions need a durable stream.
+    /// The stream stores no committed offsets: named subscriptions need a durable stream.
     NameNotAllowed = 0x0233;
-    /// The stream or the broker has as many names of subscriptions as it may; delete one.
+    /// The stream or the broker has as many named subscriptions as it may; delete one.
     TooManyNames = 0x0234;
 
     /// The shard does not remember the producer, which has sent before: an earlier try may have been stored.
     UnknownProducer = 0x0301;
     /// The log failed; what was not acknowledged may or may not be stored.
     LogFailed = 0x0302;
-    /// The shard changed hands; what was not acknowledged may or may not be stored.
+    /// The shard got another leader; what was not acknowledged may or may not be stored.
     OutcomeUnknown = 0x0303;
     /// A fault of the broker's.
     Internal = 0x0304;

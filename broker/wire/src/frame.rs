@@ -19,7 +19,7 @@ pub const FRAME_HEAD_LEN: usize = 6;
 /// Makes [`FrameKind`] and its numbers from one table.
 macro_rules! frame_kinds {
     ($($(#[doc = $doc:literal])+ $name:ident = $number:literal,)+) => {
-        /// The kinds of frames. A kind with the top bit set is optional: who does not know it skips it.
+        /// The kinds of frames. A kind with the top bit set is optional: a receiver that does not know it skips it.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum FrameKind {
             $($(#[doc = $doc])+ $name,)+
@@ -62,7 +62,7 @@ frame_kinds! {
     Metadata = 0x04,
     /// [`RenewToken`], client to broker.
     RenewToken = 0x05,
-    /// The answer to a [`RenewToken`], broker to client. It has no fields.
+    /// The response to a [`RenewToken`], broker to client. It has no fields.
     TokenRenewed = 0x06,
     /// [`Routes`], broker to client.
     Routes = 0x07,
@@ -94,7 +94,7 @@ frame_kinds! {
     SubscribedNamed = 0x26,
     /// [`Commit`], client to broker.
     Commit = 0x27,
-    /// The answer to a [`Commit`], broker to client. It has no fields.
+    /// The response to a [`Commit`], broker to client. It has no fields.
     Committed = 0x28,
     /// [`ErrorFrame`], either way; nothing follows it on its stream.
     Error = 0x30,
@@ -102,7 +102,7 @@ frame_kinds! {
     GoAway = 0x31,
 }
 
-/// What stands before a frame's body.
+/// The head of a frame, which precedes its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHead {
     /// What the body is.
@@ -160,49 +160,49 @@ pub fn take_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<(FrameKi
 pub enum Frame {
     /// The first frame of a client.
     Hello(Hello),
-    /// The broker's answer to it.
+    /// The broker's response to the hello.
     Welcome(Welcome),
-    /// What shards has this stream?
+    /// Asks for a stream's incarnation, class and number of shards.
     MetadataRequest(MetadataRequest),
-    /// These.
+    /// The response to a metadata request.
     Metadata(Metadata),
     /// A new token for the connection.
     RenewToken(RenewToken),
-    /// The broker has taken it.
+    /// The broker has accepted the new token.
     TokenRenewed,
-    /// Shards have another owner.
+    /// Shards have another leader.
     Routes(Routes),
     /// A broker leads quorum shards.
     Leaders(Leaders),
-    /// These brokers are alive.
+    /// The brokers that are alive.
     Brokers(Brokers),
-    /// The first frame of a publisher's stream.
+    /// The first frame of a publisher's QUIC stream.
     OpenPublish(OpenPublish),
-    /// The broker's answer to it.
+    /// The publisher is open.
     PublishOpened(PublishOpened),
     /// A batch to store.
     Publish(Bytes),
-    /// Answers to batches, in their order.
+    /// Acks or refusals of batches, in their order.
     Acks(Acks),
-    /// The first frame of a subscription's stream.
+    /// The first frame of a subscription's QUIC stream.
     Subscribe(Subscribe),
-    /// The broker's answer to it.
+    /// The subscription is open.
     Subscribed(Subscribed),
     /// Records.
     Deliver(Deliver),
-    /// Records that the subscription was not given.
+    /// Records that the subscription will not get.
     Gap(Gap),
-    /// The subscriber has room for more.
+    /// Flow control: the subscriber accepts more bytes.
     Credit(Credit),
-    /// The first frame of a named subscription's stream.
+    /// The first frame of a named subscription's QUIC stream.
     SubscribeNamed(SubscribeNamed),
-    /// The broker's answer to it.
+    /// The named subscription is open.
     SubscribedNamed(SubscribedNamed),
-    /// New positions of a name.
+    /// An offset commit of a named subscription.
     Commit(Commit),
-    /// The broker has taken them.
+    /// The broker has accepted the offset commit.
     Committed,
-    /// Why the stream ends.
+    /// Why the QUIC stream ends.
     Error(ErrorFrame),
     /// Why the connection will end.
     GoAway(GoAway),
@@ -370,7 +370,7 @@ pub enum DecodeError {
 }
 
 impl DecodeError {
-    /// What the peer is told.
+    /// The error code for the peer.
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::UnknownFrame { .. } => ErrorCode::UnknownFrame,

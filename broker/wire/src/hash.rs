@@ -1,4 +1,4 @@
-//! From a key to its shard.
+//! Partitioning by key: the hash that chooses a record's shard.
 
 use twox_hash::XxHash64;
 

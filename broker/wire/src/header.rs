@@ -1,5 +1,5 @@
-//! The header of a batch: where its fields lie, and its two checksums. Everything here works on bytes that begin with a
-//! batch; only [`read_header`] takes bytes that may not.
+//! The header of a batch: its layout and its two checksums. All functions here expect bytes that begin with a batch; only
+//! [`read_header`] accepts any bytes.
 
 use crc_fast::{CrcAlgorithm, Digest};
 
@@ -59,23 +59,23 @@ mod attribute {
 /// How the records are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Codec {
-    /// As they are.
+    /// Uncompressed.
     #[default]
     None,
 }
 
-/// Who made a batch, and where it stands in that producer's order.
+/// The producer of a batch and its sequence number, by which a shard recognizes duplicates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Origin {
     /// The producer.
     pub producer: ProducerId,
-    /// Its generation.
+    /// The producer's epoch.
     pub epoch: ProducerEpoch,
     /// The sequence of the batch's first record.
     pub sequence: Sequence,
 }
 
-/// The producer's part of a header, lengths and checksum apart.
+/// The producer's part of a header, without lengths and checksum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BatchHeader {
     /// How the records are stored.
@@ -99,8 +99,8 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// The header in bytes that begin with one, for an answer to a batch that is not taken. `None` where they begin no batch
-    /// of this version; nothing else is checked.
+    /// Decodes only the header, to respond to a batch whose records are skipped. `None` if the bytes do not begin a batch of this
+    /// version; nothing else is checked.
     pub fn peek(bytes: &[u8]) -> Option<Self> {
         let header = bytes.get(..HEADER_LEN)?;
         let begins = header[at::MAGIC..at::VERSION] == MAGIC && header[at::VERSION] == BATCH_VERSION;
@@ -113,10 +113,10 @@ impl BatchHeader {
     }
 }
 
-/// The leader's part of a header: the batch's place.
+/// The leader's part of a header: where and when the batch was appended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
-    /// The life of the stream that the batch belongs to.
+    /// The incarnation of the stream that the batch belongs to.
     pub incarnation: Incarnation,
     /// The shard.
     pub shard: ShardId,
@@ -126,14 +126,14 @@ pub struct Stamp {
     pub previous_term: Term,
     /// The offset of the first record.
     pub base_offset: Offset,
-    /// When the leader took the batch. Never goes back within a shard.
+    /// When the leader appended the batch. It never goes back within a shard.
     pub append_time: Nanos,
     /// Everything below this offset was known to be synced when the batch was stamped.
     pub synced: Offset,
 }
 
-/// Writes a header without a stamp in front of the records and computes the payload checksum. `bytes` begins with
-/// [`HEADER_LEN`] bytes of room and holds at most [`MAX_BATCH_BYTES`].
+/// Writes a header without a stamp in front of the records and computes the payload checksum. `bytes` begins with [`HEADER_LEN`]
+/// reserved bytes and holds at most [`MAX_BATCH_BYTES`].
 pub(crate) fn write_header(bytes: &mut [u8], header: &BatchHeader) {
     debug_assert!((HEADER_LEN..=MAX_BATCH_BYTES).contains(&bytes.len()));
     let mut attributes = match header.codec {
@@ -178,7 +178,7 @@ pub(crate) fn write_stamp(bytes: &mut [u8], stamp: &Stamp) {
     put(bytes, at::HEADER_CHECKSUM, checksum.to_le_bytes());
 }
 
-/// Decodes the producer's part and checks all that needs no look at the records.
+/// Decodes the producer's part, and checks all that can be checked without the records.
 pub(crate) fn read_header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     if bytes.len() < HEADER_LEN || bytes.len() > MAX_BATCH_BYTES {
         return Err(BatchError::Length);
@@ -244,7 +244,7 @@ pub(crate) fn check_payload(bytes: &[u8]) -> Result<(), BatchError> {
     }
 }
 
-/// Checks that there is a stamp, its checksum, and that the batch ends at an offset.
+/// Checks that there is a stamp, that its checksum is right, and that the batch's end offset does not overflow.
 pub(crate) fn check_stamp(bytes: &[u8]) -> Result<(), BatchError> {
     if usize::from(read_u16(bytes, at::HEADER_LEN)) != HEADER_LEN
         || read_u32(bytes, at::HEADER_CHECKSUM) != header_checksum(bytes)
@@ -304,15 +304,15 @@ fn payload_checksum(bytes: &[u8]) -> u32 {
     )
 }
 
-/// Covers all of the header before it, so that a header can be believed without a look at the records: a reader of a log
-/// learns from it where the next batch begins.
+/// Covers all of the header before it, so that a header can be trusted without reading the records. A reader of a log learns from
+/// it where the next batch begins.
 fn header_checksum(bytes: &[u8]) -> u32 {
     checksum(HEADER_SEED, [&bytes[..at::HEADER_CHECKSUM]])
 }
 
 /// CRC32C over the parts, as if they lay behind bytes whose checksum is `seed`.
 fn checksum<const N: usize>(seed: u32, parts: [&[u8]; N]) -> u32 {
-    // The library begins with the register as it is, which a checksum holds inverted.
+    // The library takes the raw CRC register as its initial value, and a finished checksum is that register inverted.
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!seed));
     for part in parts {
         digest.update(part);

@@ -1,4 +1,4 @@
-//! The words everyone uses: places, lives and producers, each a type of its own.
+//! The identifiers and counters of the protocol, each a type of its own: shards, offsets, terms, incarnations and producers.
 
 use core::fmt;
 use core::str::FromStr;
@@ -18,15 +18,15 @@ macro_rules! number {
 }
 
 number! {
-    /// One ordered log of a stream, counted from 0.
+    /// The number of a shard, counted from 0. A shard is one ordered log of a stream, like a partition in Kafka.
     ShardId(u32)
 }
 number! {
-    /// The place of a record in its shard, counted from 0. Control batches take offsets too.
+    /// The position of a record in its shard, counted from 0. Control batches take offsets too.
     Offset(u64)
 }
 number! {
-    /// A leadership generation of a shard; each opening of its log raises it.
+    /// The number of a shard's leadership, like Raft's term or Kafka's leader epoch. Each opening of the shard's log raises it.
     Term(u64)
 }
 number! {
@@ -96,12 +96,12 @@ macro_rules! identity {
 }
 
 identity! {
-    /// One life of a stream name: 128 random bits, new when the stream is created and, for a memory stream, when its
-    /// broker starts. 0 is never used for a life and stands for "any" in a [`Subscribe`](crate::Subscribe).
+    /// Distinguishes streams that have had the same name: 128 random bits, new when the stream is created and, for a memory stream,
+    /// when its broker starts. 0 is never an incarnation, and stands for "any" in a [`Subscribe`](crate::Subscribe).
     Incarnation
 }
 identity! {
-    /// A producer, named by itself with 128 random bits.
+    /// The id of a producer: 128 random bits that it chooses itself.
     ProducerId
 }
 

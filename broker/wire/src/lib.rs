@@ -5,7 +5,7 @@
 //!
 //! # The parts
 //! - [`StreamName`], [`ShardId`], [`Offset`], [`Term`], [`Incarnation`], [`ProducerId`], [`ProducerEpoch`],
-//!   [`Sequence`], [`Nanos`]: the words everyone uses. [`shard_of_key`] places a key.
+//!   [`Sequence`], [`Nanos`]: identifiers and counters. [`shard_of_key`] places a key.
 //! - The **batch** is the same bytes at the publisher, in the ring, on the disk and at the subscriber.
 //!   [`BatchBuilder`] encodes records straight into the buffer that is sent; [`SealedBatch`] is what is sent, and sent
 //!   again byte for byte on a retry. The broker checks what it received once ([`IncomingBatch`]), stamps the leader's
@@ -18,12 +18,12 @@
 //! - [`ErrorCode`]s come from one table; each is of one [`ErrorKind`]: retry, do not retry, unknown.
 //!
 //! # One connection
-//! The client's first bidirectional stream carries [`Hello`], [`Welcome`], then [`MetadataRequest`] and [`Metadata`]
-//! pairs, and [`GoAway`] from the broker. Each further bidirectional stream is one publisher or one subscription of one
-//! shard: [`OpenPublish`], [`PublishOpened`], then publish frames one way and [`Ack`]s in the same order the other way;
-//! or [`Subscribe`], [`Subscribed`], then [`Deliver`] and [`Gap`] frames one way and [`Credit`] the other way.
-//! A named subscription begins with [`SubscribeNamed`] and [`SubscribedNamed`], and sends its [`Commit`]s on the first stream.
-//! [`RenewToken`] and [`Routes`] travel there too.
+//! The client's first bidirectional QUIC stream, the *control stream*, carries [`Hello`], [`Welcome`], then [`MetadataRequest`] and
+//! [`Metadata`] pairs, and [`GoAway`] from the broker. Each further QUIC stream is one publisher or one subscription of one shard:
+//! [`OpenPublish`], [`PublishOpened`], then publish frames one way and [`Ack`]s in the same order the other way; or [`Subscribe`],
+//! [`Subscribed`], then [`Deliver`] and [`Gap`] frames one way and [`Credit`] the other way. A named subscription begins with
+//! [`SubscribeNamed`] and [`SubscribedNamed`], and sends its [`Commit`]s on the control stream. [`RenewToken`] and [`Routes`]
+//! travel there too.
 #![no_std]
 
 extern crate alloc;

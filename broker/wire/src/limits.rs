@@ -1,26 +1,27 @@
-//! Every bound of the protocol, with its arithmetic. A decoder refuses what is beyond them before it allocates.
+//! The limits of the protocol, each with its reason. A decoder refuses what exceeds them before it allocates.
 
-/// Longest frame body in bytes that any receiver has to accept: 16 MiB, room for the largest batch and its head.
+/// Maximum length of a frame body that every receiver has to accept: 16 MiB, enough for the largest batch and its head.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;
 
 /// Largest batch in bytes, header included: a frame's body less 128 KiB for what a deliver frame puts before the batch.
 /// That is a range and at most 64 KiB of selection, a byte for each of [`MAX_BATCH_RECORDS`].
 pub const MAX_BATCH_BYTES: usize = MAX_FRAME_BYTES - (128 << 10);
 
-/// Longest body in bytes of a hello or of the renewal of a token: the longest token and the longest text fit.
+/// Maximum length in bytes of the body of a hello or a token renewal. The longest token and the longest text fit.
 pub const MAX_HELLO_BYTES: usize = 32 << 10;
 
-/// Longest body in bytes of what else a client sends beside batches: room for fields that newer versions add. A broker holds as much
-/// for each stream that sends slowly.
+/// Maximum length in bytes of a client's other frame bodies, except batches. It leaves space for fields that newer versions add. A
+/// broker holds this much for each QUIC stream that sends slowly.
 pub const MAX_REQUEST_BYTES: usize = 4 << 10;
 
-/// Longest body in bytes of what a broker sends beside batches: room for lists that newer versions add.
+/// Maximum length in bytes of a broker's frame bodies, except batches. It leaves space for lists that newer versions add.
 pub const MAX_ANSWER_BYTES: usize = 1 << 20;
 
-/// Most records in one batch. A record takes at least 2 bytes, so this bounds what a small frame can make a reader do.
+/// Maximum number of records in one batch. A record can be as small as 2 bytes, so this bounds the work that a small frame can
+/// cause.
 pub const MAX_BATCH_RECORDS: u32 = 1 << 16;
 
-/// Most headers on one record.
+/// Maximum number of headers on one record.
 pub const MAX_RECORD_HEADERS: usize = 64;
 
 /// Longest name of a record header, in bytes of UTF-8.
@@ -35,10 +36,10 @@ pub const MAX_STREAM_NAME_BYTES: usize = 253;
 /// Longest name of a subscription in bytes. Every shard keeps every name of its stream in memory.
 pub const MAX_SUBSCRIPTION_NAME_BYTES: usize = 63;
 
-/// Most positions in one commit. At 12 bytes each they fit into [`MAX_REQUEST_BYTES`] beside the longest names.
+/// Maximum number of offsets in one offset commit. At 12 bytes each they fit into [`MAX_REQUEST_BYTES`] beside the longest names.
 pub const MAX_COMMIT_POSITIONS: usize = 256;
 
-/// Most shards of a stream that a client has to cope with. Brokers allow fewer.
+/// Maximum number of shards of a stream that a client has to handle. Brokers allow fewer.
 pub const MAX_SHARDS: u32 = 1024;
 
 /// Longest text in a control frame in bytes: messages, cluster ids, agents.
@@ -47,9 +48,9 @@ pub const MAX_TEXT_BYTES: usize = 1024;
 /// Longest authentication token in bytes: a JSON web token with generous claims fits.
 pub const MAX_TOKEN_BYTES: usize = 16 << 10;
 
-/// Most batches that a publisher may have unacknowledged on one shard. The broker remembers where this many of a
-/// producer's latest batches are, so a retry of any of them is answered with its first offset.
+/// Maximum number of batches that a publisher may have unacknowledged on one shard. The broker remembers the offsets of this many
+/// of a producer's latest batches, so a retry of any of them is acknowledged with its original offset.
 pub const MAX_UNACKED_BATCHES: usize = 64;
 
-/// Most entries in one acks frame: one for each batch that can be unacknowledged.
+/// Maximum number of entries in one acks frame: one for each batch that can be unacknowledged.
 pub const MAX_ACKS_PER_FRAME: usize = MAX_UNACKED_BATCHES;

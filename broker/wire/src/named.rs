@@ -1,4 +1,4 @@
-//! Named subscriptions: their names, and the frames that open them and commit their positions.
+//! Named subscriptions: their names, and the frames that open them and commit their offsets.
 
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -60,7 +60,7 @@ impl fmt::Display for SubscriptionName {
     }
 }
 
-/// The number that shard 0 gives to each new subscription of a name. The highest one holds the name.
+/// The fencing token that shard 0 gives to each new subscriber of a name. The highest one holds the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation(pub u64);
 
@@ -74,12 +74,12 @@ impl Generation {
 pub struct SubscribeNamed {
     /// The name.
     pub name: SubscriptionName,
-    /// What shard 0 has given to this subscription, or [`Generation::NEW`].
+    /// The generation that shard 0 has given to this subscriber, or [`Generation::NEW`].
     pub generation: Generation,
-    /// What the subscription has committed in this shard, if it was open there before. Then it begins at its start. Otherwise it
-    /// begins at the name's position, and the start counts only for a new name.
+    /// The offset that this subscriber has committed in this shard, if it was open there before. Then delivery begins at the
+    /// requested start. Otherwise it begins at the name's committed offset, and the start counts only for a new name.
     pub committed: Option<Offset>,
-    /// What every subscription asks for.
+    /// The fields of an ordinary subscription.
     pub subscribe: Subscribe,
 }
 
@@ -102,12 +102,12 @@ impl SubscribeNamed {
     }
 }
 
-/// The named subscription is registered, and its generation is safe in the shard's log.
+/// The named subscription is registered, and its generation is synced to the shard's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscribedNamed {
     /// The generation with which it opens shards and commits from now on.
     pub generation: Generation,
-    /// What every subscription is told.
+    /// The fields of an ordinary subscription's response.
     pub subscribed: Subscribed,
 }
 
@@ -126,18 +126,19 @@ impl SubscribedNamed {
     }
 }
 
-/// Moves the positions of a name. It travels on the first stream, where its answer does not wait behind unread records.
+/// An offset commit of a named subscription. It travels on the control stream, where its response does not wait behind unread
+/// records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Commit {
     /// The stream.
     pub stream: StreamName,
-    /// The life of the stream that the offsets belong to.
+    /// The incarnation of the stream that the offsets belong to.
     pub incarnation: Incarnation,
     /// The name.
     pub name: SubscriptionName,
     /// The generation of the subscription that commits.
     pub generation: Generation,
-    /// For at most [`MAX_COMMIT_POSITIONS`] shards, the offset below which everything is done.
+    /// The committed offsets of at most [`MAX_COMMIT_POSITIONS`] shards: everything below them is processed.
     pub positions: Vec<(ShardId, Offset)>,
 }
 

@@ -1,5 +1,5 @@
-//! The frames of a publisher's stream: opening it, and the answers to its batches. The batches themselves travel in
-//! publish frames, whose body is the batch and nothing else.
+//! The frames of a publisher's QUIC stream: opening it, and the acks for its batches. The batches themselves travel in publish
+//! frames, whose body is the batch and nothing else.
 
 use alloc::vec::Vec;
 
@@ -13,18 +13,18 @@ use crate::limits::MAX_ACKS_PER_FRAME;
 use crate::name::StreamName;
 use crate::route::Owner;
 
-/// Opens a publisher on one shard. Batches may follow without waiting for the answer.
+/// Opens a publisher on one shard. Batches may follow without waiting for the response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenPublish {
     /// The stream.
     pub stream: StreamName,
     /// The shard.
     pub shard: ShardId,
-    /// Who publishes; every batch on this stream carries the same.
+    /// The producer; every batch on this QUIC stream carries the same.
     pub producer: ProducerId,
-    /// Its generation; every batch on this stream carries the same.
+    /// The producer's epoch; every batch on this QUIC stream carries the same.
     pub epoch: ProducerEpoch,
-    /// Batches of this epoch were sent on an earlier stream, so one with sequence 0 may be stored already.
+    /// Batches of this epoch were sent on an earlier QUIC stream, so one with sequence 0 may be stored already.
     pub sent_before: bool,
 }
 
@@ -52,8 +52,8 @@ impl OpenPublish {
 /// The publisher is open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishOpened {
-    /// The stream's present life. When it is another than before, what was not acknowledged in the former one is gone
-    /// or unknown, and the producer starts again from sequence 0 with a higher epoch.
+    /// The stream's current incarnation. If it has changed, what was not acknowledged in the former one is gone or unknown, and the
+    /// producer starts again from sequence 0 with a higher epoch.
     pub incarnation: Incarnation,
     /// Largest batch in bytes that the stream takes, header included.
     pub max_batch_bytes: u32,
@@ -84,14 +84,14 @@ impl PublishOpened {
     }
 }
 
-/// How safe a stored batch is. A kind that this version does not know is read as the next less safe one that it does.
+/// The durability of a stored batch. A level that this version does not know is read as the next weaker one that it does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reached {
     /// In the leader's memory.
     InMemory,
     /// Synced to the leader's disk.
     Synced,
-    /// Synced to the disks of most brokers that keep the shard.
+    /// Synced to the disks of a majority of the shard's replicas.
     Quorum,
 }
 
@@ -100,7 +100,7 @@ pub enum Reached {
 pub struct Ack {
     /// The offset of its first record; the others follow one by one.
     pub base_offset: Offset,
-    /// How safe it is.
+    /// Its durability.
     pub reached: Reached,
 }
 
@@ -110,7 +110,7 @@ pub struct Ack {
 pub struct Refusal {
     /// Why.
     pub code: ErrorCode,
-    /// A number that the code's meaning names, else 0.
+    /// A number whose meaning the code's description gives; otherwise 0.
     pub detail: u64,
 }
 
@@ -120,10 +120,10 @@ impl From<ErrorCode> for Refusal {
     }
 }
 
-/// The answer to one batch.
+/// The ack or refusal of one batch.
 pub type AckEntry = Result<Ack, Refusal>;
 
-/// Answers to batches, at most [`MAX_ACKS_PER_FRAME`]: the n-th entry on a stream answers the n-th publish frame on it.
+/// Acks and refusals, at most [`MAX_ACKS_PER_FRAME`]: the n-th entry on a QUIC stream belongs to the n-th publish frame on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acks(Vec<AckEntry>);
 
@@ -141,7 +141,7 @@ impl Acks {
         Self(core::mem::replace(entries, left))
     }
 
-    /// The entries, in the order of the batches that they answer.
+    /// The entries, in the order of their batches.
     pub fn into_entries(self) -> Vec<AckEntry> {
         self.0
     }
@@ -179,7 +179,7 @@ impl Acks {
     }
 }
 
-/// What was reached, on the wire. There is room between them, for kinds that are read as the next lower one.
+/// The wire values of [`Reached`]. The numbers between them are free for future levels, which are read as the next lower one.
 const IN_MEMORY: u8 = 16;
 const SYNCED: u8 = 32;
 const QUORUM: u8 = 48;

@@ -1,4 +1,4 @@
-//! One record, and the walk over the records of a batch. Records borrow from the batch; nothing is allocated.
+//! One record, and the iteration over the records of a batch. Records borrow from the batch; nothing is allocated.
 //!
 //! A record is: its offset delta (left out in a dense batch), its timestamp's difference from the batch's first one
 //! (folded so that small negative ones are short), a head that holds the value's length and three bits, then key,
@@ -26,7 +26,7 @@ pub struct Record<'a> {
     pub offset_delta: u32,
     /// When it was made, by the producer's clock.
     pub timestamp: Nanos,
-    /// What places it in a shard and names it for compaction.
+    /// Its key, which chooses the shard and identifies the record for compaction.
     pub key: Option<&'a [u8]>,
     /// Names and values beside the payload.
     pub headers: Headers<'a>,
@@ -39,7 +39,7 @@ pub struct Record<'a> {
 }
 
 impl Record<'_> {
-    /// Bytes of key, names and values of headers, and value: what record limits are about.
+    /// Bytes of the key, the headers' names and values, and the value. Limits on records apply to this size.
     pub fn size(&self) -> usize {
         self.key.map_or(0, <[u8]>::len) + self.headers_size + self.value.len()
     }
@@ -62,12 +62,12 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
-    /// `count` headers as they stand in a batch. Ends early where the bytes are not so many.
+    /// `count` headers in their encoding in a batch. The iterator ends early if the bytes hold fewer.
     pub const fn from_encoded(count: usize, bytes: &'a [u8]) -> Self {
         Self { left: count, bytes }
     }
 
-    /// What [`from_encoded`](Self::from_encoded) takes, for a reader that keeps the batch itself.
+    /// The arguments for [`from_encoded`](Self::from_encoded), for a reader that keeps the batch itself.
     pub const fn encoded(&self) -> &'a [u8] {
         self.bytes
     }
@@ -151,7 +151,7 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// A place in a batch's records that borrows nothing, for readers that own the batch beside it.
+/// A position in a batch's records that borrows nothing, for readers that own the batch too.
 #[derive(Clone, Debug)]
 pub struct RecordCursor {
     at: usize,

@@ -1,4 +1,4 @@
-//! Where the shards of a cluster are: the owner that the answer to an opening names, and the frames that tell of changes.
+//! Routing information: which broker leads a shard, and the frames that announce changes.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ pub const FEATURE_ROUTES: u64 = 1 << 2;
 /// The feature bit of [`Leaders`] and [`Brokers`].
 pub const FEATURE_LEADERS: u64 = 1 << 3;
 
-/// The broker that leads a shard.
+/// The broker that leads a shard. The protocol calls the leader its owner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Owner {
     /// Its id, as in its [`Welcome`](crate::Welcome).
@@ -52,12 +52,12 @@ impl Owner {
     }
 }
 
-/// Shards have another owner. A broker sends this on the first stream without being asked.
+/// Shards have another leader. A broker sends this unsolicited on the control stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Routes {
     /// The stream.
     pub stream: StreamName,
-    /// The new owner.
+    /// The new leader.
     pub owner: Owner,
     /// The shards that it has got, at most [`MAX_SHARDS`].
     pub shards: Vec<ShardId>,
@@ -96,12 +96,12 @@ fn shard_count(fields: &mut Fields) -> Result<u16, DecodeError> {
     Ok(count)
 }
 
-/// A broker leads shards of a quorum stream. Any broker sends this on the first stream without being asked.
+/// A broker leads shards of a quorum stream. Any broker sends this unsolicited on the control stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leaders {
     /// The stream.
     pub stream: StreamName,
-    /// Its life. Terms of different lives cannot be compared.
+    /// Its incarnation. Terms of different incarnations cannot be compared.
     pub incarnation: Incarnation,
     /// The leader.
     pub owner: Owner,
@@ -135,10 +135,10 @@ impl Leaders {
     }
 }
 
-/// Which brokers are alive. A broker sends this on the first stream without being asked.
+/// Which brokers are alive. A broker sends this unsolicited on the control stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Brokers {
-    /// The sender and the brokers that it hears, at most 255. The list is empty if they are no majority.
+    /// The sender and the brokers whose heartbeats it receives, at most 255. The list is empty if they are no majority.
     pub living: Vec<Owner>,
 }
 

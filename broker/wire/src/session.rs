@@ -1,4 +1,4 @@
-//! The frames of a connection as a whole: who speaks, what streams there are, and why it ends.
+//! The frames that concern a whole connection: the handshake, stream metadata, errors, and the notice that it will end.
 
 use alloc::string::String;
 use core::fmt;
@@ -49,20 +49,20 @@ impl AuthMethod {
     }
 }
 
-/// The first frame on the first stream of a client. Further streams may be opened without waiting for the answer.
+/// The first frame on a client's control stream. Further QUIC streams may be opened without waiting for the response.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Hello {
     /// The lowest version that the client speaks.
     pub min_version: u16,
     /// The highest version that the client speaks.
     pub max_version: u16,
-    /// Abilities of the client, one bit each, such as [`FEATURE_NAMES`](crate::FEATURE_NAMES).
+    /// The client's features, one bit each, such as [`FEATURE_NAMES`](crate::FEATURE_NAMES).
     pub features: u64,
     /// Program and version, for logs.
     pub agent: String,
     /// How the client proves who it is.
     pub auth: AuthMethod,
-    /// What the method needs.
+    /// The credential for that method, such as the token.
     pub token: Bytes,
 }
 
@@ -102,12 +102,12 @@ impl fmt::Debug for Hello {
     }
 }
 
-/// The broker's answer to a [`Hello`].
+/// The broker's response to a [`Hello`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Welcome {
     /// The version that is spoken from here on.
     pub version: u16,
-    /// Abilities that both sides have.
+    /// The features that both sides have.
     pub features: u64,
     /// The cluster that the broker belongs to.
     pub cluster_id: String,
@@ -134,8 +134,8 @@ impl Welcome {
     }
 }
 
-/// Asks what a stream is made of. Answered by [`Metadata`] or [`ErrorFrame`], in the order of the requests; such an
-/// error does not end the stream that it comes on.
+/// Asks for a stream's metadata. The response is [`Metadata`] or an [`ErrorFrame`], in the order of the requests. Such an error
+/// does not end the control stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataRequest {
     /// The stream.
@@ -188,12 +188,12 @@ impl StreamClass {
     }
 }
 
-/// What a stream is made of.
+/// A stream's incarnation, class and number of shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metadata {
     /// The stream.
     pub stream: StreamName,
-    /// Its present life.
+    /// Its current incarnation.
     pub incarnation: Incarnation,
     /// What an ack means.
     pub class: StreamClass,
@@ -227,14 +227,14 @@ impl Metadata {
     }
 }
 
-/// Why a stream ends: nothing follows on it. On the first stream it may also answer a [`MetadataRequest`].
+/// Why a QUIC stream ends: nothing follows on it. On the control stream it may also be the response to a [`MetadataRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrorFrame {
     /// Why.
     pub code: ErrorCode,
-    /// A number that the code's meaning names, else 0.
+    /// A number whose meaning the code's description gives; otherwise 0.
     pub detail: u64,
-    /// For people.
+    /// A message for people.
     pub message: String,
 }
 
@@ -260,7 +260,7 @@ impl ErrorFrame {
 pub struct GoAway {
     /// Why.
     pub code: ErrorCode,
-    /// For people.
+    /// A message for people.
     pub message: String,
 }
 

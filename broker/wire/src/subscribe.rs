@@ -1,4 +1,4 @@
-//! The frames of a subscription's stream: opening it, records, gaps, and room for more.
+//! The frames of a subscription's QUIC stream: opening it, records, gaps, and credit for flow control.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -18,7 +18,7 @@ pub enum Start {
     Earliest,
     /// With this offset, or the oldest one that is kept after a gap.
     Offset(Offset),
-    /// With the first batch that the leader took at this time or later.
+    /// With the first batch that the leader appended at this time or later.
     Time(Nanos),
 }
 
@@ -70,8 +70,8 @@ pub struct Subscribe {
     pub shard: ShardId,
     /// Where to begin.
     pub start: Start,
-    /// The life of the stream that the start belongs to, 0 for any. When it is over, a gap of reason
-    /// [`GapReason::FormerIncarnation`] comes first and the present life from its earliest record on.
+    /// The incarnation of the stream that the start refers to; 0 for any. If it is a former one, a gap with the reason
+    /// [`GapReason::FormerIncarnation`] comes first, and then the current incarnation from its earliest record on.
     pub incarnation: Incarnation,
     /// What to do when the subscriber is slow; `None` for the stream's default.
     pub policy: Option<SlowPolicy>,
@@ -135,9 +135,9 @@ impl Subscribe {
 /// The subscription is registered: every record from here on is delivered or accounted for by a gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscribed {
-    /// The stream's present life.
+    /// The stream's current incarnation.
     pub incarnation: Incarnation,
-    /// The first offset that the subscription answers for.
+    /// The first offset that the subscription's deliveries and gaps cover.
     pub from: Offset,
     /// The policy in force; `None` where it is one that this version does not know.
     pub policy: Option<SlowPolicy>,
@@ -170,7 +170,7 @@ impl Subscribed {
     }
 }
 
-/// The subscriber has room: from the beginning on, the broker may send this many bytes of deliver frames, heads included.
+/// Flow control: the broker may send this many bytes of deliver frames in total, heads included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Credit {
     /// Bytes since the subscription began; a lower number than before has no effect.
@@ -195,7 +195,7 @@ pub enum Selection {
     /// All whose offsets lie in the delivery's range.
     #[default]
     All,
-    /// Those of these indices, as checked varints: the first index, then the distance less one to each next one.
+    /// The records with these indices, as validated varints: the first index, then for each further one its distance minus one.
     Some(Bytes),
 }
 
@@ -240,8 +240,8 @@ impl Selection {
     }
 }
 
-/// Records: one batch, the range of offsets that the delivery answers for, and which of the records are meant.
-/// Offsets of the range without a record (control, compacted, filtered) are no gap; records outside it are not meant.
+/// Records: one batch, the range of offsets that the delivery covers, and which of the records are selected. Offsets of the range
+/// without a record (control, compacted, filtered) are no gap. Records of the batch outside the range are skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deliver {
     /// The first offset of the range.
@@ -318,7 +318,7 @@ impl Deliver {
 
 /// Length in bytes of range and selection length.
 const FIXED_LEN: usize = 8 + 8 + 4;
-/// In place of the selection's length: there is none, all records are meant.
+/// The value of the selection's length that means: there is no selection, all records are delivered.
 const ALL: u32 = u32::MAX;
 
 fn put_range(from: Offset, to: Offset, selected_len: Option<usize>, out: &mut BytesMut) {
@@ -337,7 +337,7 @@ pub enum GapReason {
     DropOld,
     /// They were no longer kept when it asked for them.
     NotKept,
-    /// They belonged to a former life of the stream.
+    /// They belonged to a former incarnation of the stream.
     FormerIncarnation,
     /// They were damaged.
     Damaged,
@@ -385,8 +385,8 @@ pub enum Lost {
 pub struct Gap {
     /// The first offset of the gap.
     pub from: Offset,
-    /// The offset behind it; `None` when it ends with a former life of the stream, in which case the next delivery's
-    /// offsets belong to the present one.
+    /// The offset behind it. `None` if the gap reaches to the end of a former incarnation; the next delivery's offsets then belong
+    /// to the current one.
     pub to: Option<Offset>,
     /// Why.
     pub reason: GapReason,

@@ -8,10 +8,10 @@ use crate::codec::{Fields, put_bytes};
 use crate::frame::DecodeError;
 use crate::limits::MAX_TOKEN_BYTES;
 
-/// The feature bit of [`RenewToken`] and its answer.
+/// The feature bit of [`RenewToken`] and its response.
 pub const FEATURE_RENEWAL: u64 = 1 << 1;
 
-/// Replaces the token of a connection, on its first stream. If the answer is an error, the former token stays in force.
+/// Replaces the token of a connection, on its control stream. If the response is an error, the former token stays in force.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RenewToken {
     /// The new token.

@@ -384,7 +384,7 @@ fn the_largest_batch_fits_a_frame_with_the_longest_selection() {
 }
 
 #[test]
-fn more_answers_than_a_frame_holds_take_several() {
+fn more_acks_than_a_frame_holds_take_several() {
     let entry = |n: usize| {
         Err(Refusal {
             code: ErrorCode::SequenceGap,

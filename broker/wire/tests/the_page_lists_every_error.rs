@@ -1,4 +1,4 @@
-//! The table of errors in the page on the wire is the table in the code.
+//! The table of errors in `docs/src/wire.md` is the table in the code.
 
 use felix_wire::ErrorCode;
 
