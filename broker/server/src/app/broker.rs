@@ -26,7 +26,7 @@ use crate::{
     },
     clients::connections::Connections,
     cluster::{Cluster, Standing, as_owner, report::ClusterFigures},
-    net::{mtu::DatagramSizes, reset_table::ResetBook, udp::Buffers},
+    net::{mtu::DatagramSizes, reset_table::ResetTable, udp::Buffers},
     shards::{
         catalogue::CatalogueService, disk_reads::DiskReads, memory_account::MemoryAccount, pace::Pace,
         storage_report::StorageReport,
@@ -51,7 +51,7 @@ pub(crate) struct Broker {
     pub(crate) connections: Connections,
     pub(crate) gate: Arc<Gate>,
     pub(crate) lobby: Lobby,
-    pub(crate) reset_book: Arc<ResetBook>,
+    pub(crate) reset_table: Arc<ResetTable>,
     /// Where the lanes run, in their order.
     pub(crate) lanes: Vec<Handle>,
     pub(crate) certificate: Arc<Certificate>,

@@ -112,7 +112,7 @@ async fn shake_hands(
     places: Places,
 ) {
     let peer = incoming.remote_address();
-    let (accepted, id) = lanes::with_id_made(|| incoming.accept(Some(config)));
+    let (accepted, id) = lanes::with_generated_id(|| incoming.accept(Some(config)));
     let connected = match accepted {
         Ok(connecting) => tokio::select! {
             biased;
@@ -131,7 +131,7 @@ async fn shake_hands(
         .connections
         .enter(&connection, places.lane, places.seat.place());
     let _remembered = id.map(|id| {
-        broker.reset_book.remember(Entry {
+        broker.reset_table.remember(Entry {
             id,
             remote: connection.remote_address(),
             local: connection.local_ip(),

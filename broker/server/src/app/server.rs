@@ -49,7 +49,7 @@ use crate::{
     net::{
         lanes,
         mtu::{DatagramSizes, Interfaces},
-        reset_table::{self, BookFile, Teller},
+        reset_table::{self, ResetSender, ResetTableFile},
         transport::{self, ConfigError, ServerConfigs},
         udp::{self, BindError, BufferHandle},
     },
@@ -187,7 +187,7 @@ impl Server {
         )?;
         let admin_tls =
             tls::server_config(Arc::clone(&prepared.certificate), HTTP_1_1).map_err(ConfigError::from)?;
-        let teller = teller(&sockets, &prepared.keys)?;
+        let reset_sender = reset_sender(&sockets, &prepared.keys)?;
         let port = QuicPort::open(sockets, lanes, configs, &prepared.keys)?;
         let addresses = Addresses {
             quic: port.address(),
@@ -202,12 +202,12 @@ impl Server {
         let admin = api::router(Arc::clone(&broker), Arc::clone(&prepared.token));
         let plain = probes::router(Arc::clone(&broker));
         let mut tasks = port.listen(&broker);
-        let book_file = BookFile::new(prepared.data_dir.reset_book_file(), &prepared.keys.reset);
-        let book = Arc::clone(&broker.reset_book);
+        let table_file = ResetTableFile::new(prepared.data_dir.reset_book_file(), &prepared.keys.reset);
+        let table = Arc::clone(&broker.reset_table);
         tasks.extend([
             background.spawn(essential(
-                "reset book",
-                reset_table::keep(book, book_file, teller, stop_serving.clone()),
+                "stateless-reset table",
+                reset_table::keep(table, table_file, reset_sender, stop_serving.clone()),
             )),
             background.spawn(essential(
                 "metrics port",
@@ -409,9 +409,9 @@ fn look_after(
 }
 
 /// Tells clients of a former process through the first socket: all have the port's address.
-fn teller(sockets: &[UdpSocket], keys: &QuicKeys) -> io::Result<Teller> {
+fn reset_sender(sockets: &[UdpSocket], keys: &QuicKeys) -> io::Result<ResetSender> {
     let first = sockets.first().ok_or(io::ErrorKind::NotConnected)?;
-    Teller::new(first, transport::reset_key(keys))
+    ResetSender::new(first, transport::reset_key(keys))
 }
 
 /// Reads and makes files. Blocks.
@@ -515,7 +515,7 @@ async fn assemble(
             &budget,
             in_flight.clone(),
         ),
-        reset_book: Arc::default(),
+        reset_table: Arc::default(),
         lanes: lanes.to_vec(),
         certificate: Arc::clone(&prepared.certificate),
         budget,

@@ -1,5 +1,5 @@
-//! Lanes: how many there are, what their connection ids look like, and the threads that they run on. A lane is one socket of
-//! the broker's port, its QUIC endpoint, and the tasks of the connections that come in there.
+//! Lanes: how many there are, how their connection IDs are made, and the threads that they run on. A lane is the broker's unit of
+//! thread-per-core: one socket of its UDP port, a QUIC endpoint, and the tasks of the connections that arrive there.
 
 use std::{cell::Cell, io, num::NonZero, thread, time::Duration};
 
@@ -16,29 +16,29 @@ use crate::{
     net::udp,
 };
 
-/// Most lanes where nobody asked for a number.
-const MOST_BY_DEFAULT: u8 = 16;
-/// Part of the process's memory limit that the socket buffers of all lanes may take where nobody asked for a number: half of what
+/// Maximum number of lanes if the setting `lanes` is unset.
+const MAX_DEFAULT_LANES: u8 = 16;
+/// If `lanes` is unset, the socket buffers of all lanes may take the process's memory limit divided by this. That is half of what
 /// the memory budget leaves.
-const BUFFERS_PART: u64 = 4;
-/// Bytes that the kernel may take for each byte of a socket buffer that it grants: its own bookkeeping counts too.
+const BUFFERS_DIVISOR: u64 = 4;
+/// Bytes that the kernel may charge for each byte of a socket buffer that it grants, because its bookkeeping counts too.
 const CHARGED: u64 = 2;
-/// After how many polls a busy lane runs a task that another thread has woken, and looks at its timers. Tokio's 31 and 61 are
-/// meant for short polls, and a turn of the QUIC driver may take a millisecond.
+/// After how many polls a busy lane runs a task that another thread has woken, and checks its timers. Tokio's defaults of 31 and 61
+/// are meant for short polls, but an iteration of the QUIC driver may take a millisecond.
 const OTHER_THREADS_EVERY: u32 = 3;
 const TIMERS_EVERY: u32 = 23;
 /// Length of a connection id in bytes.
 pub(crate) const ID_BYTES: usize = 8;
-/// Bytes of a connection id that are its own; the rest says that a broker with this key made them.
+/// The random bytes of a connection ID. The remaining bytes are a MAC over them.
 const NONCE_BYTES: usize = 4;
 
-/// How many lanes to open: as many as asked for, or one for each core that the process may use, if memory allows so many. The
-/// limits of control groups and affinity masks count.
+/// How many lanes to open: as many as the settings ask for, or else one for each core that the process may use, as far as memory
+/// allows. The limits of control groups and affinity masks count.
 pub(crate) fn count(settings: &Settings) -> u8 {
     let by_default = || {
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
         let (receive, send) = (settings.udp_recv_buffer.0, settings.udp_send_buffer.0);
-        // Many nodes grant a small part of it.
+        // Many nodes grant only a small part of the requested buffers.
         let buffers = udp::granted(settings.quic_bind, receive, send).unwrap_or(receive + send);
         by_default(cores, memory::limit(), buffers)
     };
@@ -47,17 +47,17 @@ pub(crate) fn count(settings: &Settings) -> u8 {
     })
 }
 
-/// One lane for each core, as long as there is memory for their socket buffers. `limit` and `buffers` are bytes, the latter those
-/// that one lane gets.
+/// One lane for each core, as long as there is memory for their socket buffers. `limit` is the process's memory limit and `buffers`
+/// the size of one lane's socket buffers, both in bytes.
 fn by_default(cores: usize, limit: Option<u64>, buffers: u64) -> u8 {
     let fit = limit.map_or(u64::MAX, |limit| {
-        limit / BUFFERS_PART / (CHARGED * buffers).max(1)
+        limit / BUFFERS_DIVISOR / (CHARGED * buffers).max(1)
     });
     let lanes = (cores as u64).min(fit);
-    u8::try_from(lanes).unwrap_or(u8::MAX).clamp(1, MOST_BY_DEFAULT)
+    u8::try_from(lanes).unwrap_or(u8::MAX).clamp(1, MAX_DEFAULT_LANES)
 }
 
-/// A number of lanes within the bounds.
+/// Clamps a number of lanes to the allowed range.
 pub(crate) fn bounded(lanes: usize) -> u8 {
     u8::try_from(lanes).unwrap_or(u8::MAX).clamp(1, MAX_LANES)
 }
@@ -66,7 +66,7 @@ pub(crate) fn bounded(lanes: usize) -> u8 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lane {
     pub(crate) index: u8,
-    /// How many there are, at least one.
+    /// The number of lanes, at least one.
     pub(crate) of: u8,
 }
 
@@ -76,12 +76,12 @@ impl Lane {
         (0..of).map(move |index| Self { index, of })
     }
 
-    /// Whether the kernel steers datagrams here whose connection id begins with this byte.
+    /// Whether the kernel steers a datagram to this lane if its connection ID begins with this byte.
     fn takes(self, first: u8) -> bool {
         first % self.of == self.index
     }
 
-    /// A first byte that is steered here, as random as `random` is otherwise.
+    /// Turns a random byte into a first byte that is steered to this lane.
     fn first_byte(self, random: u8) -> u8 {
         let even = random - random % self.of;
         even.checked_add(self.index).unwrap_or(self.index)
@@ -89,35 +89,35 @@ impl Lane {
 }
 
 thread_local! {
-    /// The id that was made last on this thread.
+    /// The connection ID that was generated last on this thread.
     static LATEST: Cell<Option<ConnectionId>> = const { Cell::new(None) };
 }
 
-/// Does something on this thread and says which id it made, the last if there are several. QUIC makes one while it accepts a
-/// connection: the client sends to that id and, unless it moves of its own accord, to no other.
-pub(crate) fn with_id_made<T>(act: impl FnOnce() -> T) -> (T, Option<ConnectionId>) {
+/// Runs `act`, and also returns the last connection ID that it generated. QUIC generates one while it accepts a connection, and
+/// offers no other way to learn it. The client sends to that ID, unless it migrates on purpose.
+pub(crate) fn with_generated_id<T>(act: impl FnOnce() -> T) -> (T, Option<ConnectionId>) {
     LATEST.take();
     let result = act();
     (result, LATEST.take())
 }
 
-/// Makes the connection ids of a lane: four random bytes, of which the first leads to the lane, and four that prove that a
-/// broker with the same key made them.
+/// Generates the connection IDs of a lane: four random bytes, of which the first selects the lane, and a MAC of four bytes that
+/// proves that a broker with the same key generated them.
 pub(crate) struct LaneIds {
     key: hmac::Key,
     lane: Lane,
 }
 
 impl LaneIds {
-    /// All lanes of a broker share the key, and so do the processes that it has been.
+    /// All lanes of a broker share the key, and it stays the same across restarts.
     pub(crate) fn new(key: hmac::Key, lane: Lane) -> Self {
         Self { key, lane }
     }
 
-    fn proof(&self, nonce: &[u8]) -> [u8; ID_BYTES - NONCE_BYTES] {
-        let mut proof = [0; ID_BYTES - NONCE_BYTES];
-        proof.copy_from_slice(&hmac::sign(&self.key, nonce).as_ref()[..ID_BYTES - NONCE_BYTES]);
-        proof
+    fn mac(&self, nonce: &[u8]) -> [u8; ID_BYTES - NONCE_BYTES] {
+        let mut mac = [0; ID_BYTES - NONCE_BYTES];
+        mac.copy_from_slice(&hmac::sign(&self.key, nonce).as_ref()[..ID_BYTES - NONCE_BYTES]);
+        mac
     }
 }
 
@@ -127,20 +127,20 @@ impl ConnectionIdGenerator for LaneIds {
         nonce[0] = self.lane.first_byte(nonce[0]);
         let mut id = [0; ID_BYTES];
         id[..NONCE_BYTES].copy_from_slice(&nonce);
-        id[NONCE_BYTES..].copy_from_slice(&self.proof(&nonce));
+        id[NONCE_BYTES..].copy_from_slice(&self.mac(&nonce));
         let id = ConnectionId::new(&id);
         LATEST.set(Some(id));
         id
     }
 
-    /// Takes an id of this lane that any process with the key has made: the connection is gone, and its client is told so.
-    /// An id of another lane is not taken. Its connection may well live there, and the datagram has only lost its way; an
-    /// answer would end a good connection.
+    /// Is asked about IDs without a connection. An ID of this lane that any process with the key has generated is valid, so its
+    /// client gets a stateless reset. An ID of another lane is not: its connection may be alive there, and a reset for a misrouted
+    /// datagram would end it.
     fn validate(&self, id: &ConnectionId) -> Result<(), InvalidCid> {
-        let Some((nonce, proof)) = id.split_at_checked(NONCE_BYTES) else {
+        let Some((nonce, mac)) = id.split_at_checked(NONCE_BYTES) else {
             return Err(InvalidCid);
         };
-        if self.lane.takes(nonce[0]) && self.proof(nonce) == proof {
+        if self.lane.takes(nonce[0]) && self.mac(nonce) == mac {
             Ok(())
         } else {
             Err(InvalidCid)
@@ -156,7 +156,7 @@ impl ConnectionIdGenerator for LaneIds {
     }
 }
 
-/// One thread for each lane, with a runtime of its own that no other thread helps.
+/// One thread for each lane, each with its own single-threaded runtime.
 pub struct LaneThreads {
     handles: Vec<Handle>,
     stop: CancellationToken,
@@ -166,7 +166,7 @@ impl LaneThreads {
     /// [`LaneThreads::start_for`] with `lanes` as given and all other settings as by default.
     ///
     /// # Errors
-    /// What the system says when it refuses a thread or a runtime.
+    /// The system refuses a thread or a runtime.
     pub fn start(lanes: Option<u32>) -> io::Result<Self> {
         Self::start_for(&Settings {
             lanes,
@@ -174,11 +174,11 @@ impl LaneThreads {
         })
     }
 
-    /// Starts as many threads as the setting `lanes` asks for. Where it is unset: one for each core that the process may use, or
-    /// fewer where the memory limit leaves no room for their socket buffers.
+    /// Starts as many threads as the setting `lanes` asks for. If it is unset, it starts one for each core that the process may
+    /// use, or fewer if their socket buffers would not fit into the memory limit.
     ///
     /// # Errors
-    /// What the system says when it refuses a thread or a runtime.
+    /// The system refuses a thread or a runtime.
     pub fn start_for(settings: &Settings) -> io::Result<Self> {
         Self::start_named((0..count(settings)).map(|index| format!("felix-lane-{index}")))
     }
@@ -204,7 +204,7 @@ impl LaneThreads {
         Ok(threads)
     }
 
-    /// The runtimes, one a lane.
+    /// The runtimes, one for each lane.
     pub fn handles(&self) -> &[Handle] {
         &self.handles
     }
@@ -273,12 +273,12 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_an_id_is_told_which() {
+    fn the_caller_learns_which_id_was_generated() {
         let mut ids = LaneIds::new(key(), Lane { index: 0, of: 1 });
         ids.generate_cid();
-        assert_eq!(with_id_made(|| ()), ((), None));
-        let (id, told) = with_id_made(|| ids.generate_cid());
-        assert_eq!(told, Some(id));
+        assert_eq!(with_generated_id(|| ()), ((), None));
+        let (id, generated) = with_generated_id(|| ids.generate_cid());
+        assert_eq!(generated, Some(id));
     }
 
     #[test]
@@ -286,10 +286,10 @@ mod tests {
         const MIB: u64 = 1 << 20;
         let usual = 16 * MIB;
         assert_eq!(by_default(4, None, usual), 4);
-        assert_eq!(by_default(64, None, usual), MOST_BY_DEFAULT);
+        assert_eq!(by_default(64, None, usual), MAX_DEFAULT_LANES);
         assert_eq!(by_default(4, Some(1024 * MIB), usual), 4);
         assert_eq!(by_default(64, Some(512 * MIB), usual), 4);
-        assert_eq!(by_default(64, Some(512 * MIB), usual / 8), MOST_BY_DEFAULT);
+        assert_eq!(by_default(64, Some(512 * MIB), usual / 8), MAX_DEFAULT_LANES);
         assert_eq!(by_default(64, Some(64 * MIB), usual), 1);
         let asked = Settings {
             lanes: Some(40),

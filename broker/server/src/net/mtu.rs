@@ -1,5 +1,5 @@
-//! How large datagrams may be: what the interfaces carry, what the settings allow, and a test at the start that datagrams of
-//! those sizes arrive. Sizes are bytes of UDP payload.
+//! Chooses the MTU of client connections from the interfaces and the settings, and tests at startup that datagrams of those sizes
+//! arrive. Sizes are bytes of UDP payload.
 
 use std::{
     fs, io,
@@ -12,43 +12,42 @@ use socket2::SockRef;
 
 use crate::base::settings::{LARGEST_MTU, SAFE_MTU, Settings};
 
-/// Datagrams that connections of loopback peers begin with: the interface usually carries them. No larger one is possible, see
-/// [`LARGEST_MTU`].
+/// The initial MTU for peers on the loopback interface, which usually carries it. No larger one is possible; see [`LARGEST_MTU`].
 const LOOPBACK_MTU: u16 = LARGEST_MTU;
 /// Headers of IPv6 and UDP.
 const IP_OVERHEAD: u32 = 48;
-/// Where no interface says more: what Ethernet carries.
+/// The packet size that is assumed if an interface's is unknown: that of Ethernet.
 const USUAL_MTU: u32 = 1500;
 
-/// Datagrams of the test's train. So many of the largest size fit into one.
+/// Number of datagrams in the test's GSO batch. This many of the largest size fit into one.
 const SEGMENTS: usize = 10;
-/// How often the test is tried: a busy machine may drop what it would carry at another time.
-const TRIES: usize = 3;
-/// Longest wait for each datagram of the test. On one machine they take microseconds.
-const ARRIVAL: Duration = Duration::from_millis(500);
+/// Number of attempts of the test: a busy machine may drop what it would carry at another time.
+const ATTEMPTS: usize = 3;
+/// Timeout for each datagram of the test. On one machine they take microseconds.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// Receive buffer of the test: all its datagrams fit, with the kernel's bookkeeping.
 const TEST_BUFFER: usize = 256 << 10;
 
-/// The sizes that connections are given.
+/// The MTUs for new connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DatagramSizes {
-    /// What connections of peers on the loopback interface begin with, and the largest that is tried with them.
+    /// The initial and the largest MTU for peers on the loopback interface.
     pub(crate) loopback: u16,
-    /// What connections of other peers begin with.
+    /// The initial MTU for other peers.
     pub(crate) initial: u16,
-    /// The largest that is tried with other peers.
+    /// The upper bound of MTU discovery for other peers.
     pub(crate) largest: u16,
-    /// Whether datagrams as large as these have arrived here.
+    /// Whether datagrams of these sizes have arrived in the test at startup.
     pub(crate) arrive: bool,
 }
 
-/// The packets that this machine's interfaces carry, in bytes, headers of IP included; none where it cannot be told.
+/// The MTUs of this machine's interfaces, in bytes including IP headers; `None` where they are unknown.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Interfaces {
     loopback: Option<u32>,
-    /// Of the others, the one that carries the smallest, which all of them carry.
+    /// The smallest MTU of the other interfaces.
     smallest: Option<u32>,
-    /// And the one that carries the largest.
+    /// The largest MTU of the other interfaces.
     largest: Option<u32>,
 }
 
@@ -74,7 +73,7 @@ impl Interfaces {
     }
 }
 
-/// What is left of a packet for UDP, within the bounds.
+/// The UDP payload of a packet of this size, clamped to the allowed range.
 fn payload(packet: u32) -> u16 {
     let payload = u16::try_from(packet.saturating_sub(IP_OVERHEAD)).unwrap_or(u16::MAX);
     payload.clamp(SAFE_MTU, LARGEST_MTU)
@@ -91,7 +90,7 @@ impl DatagramSizes {
         let initial = settings
             .initial_mtu
             .map_or_else(|| by_interface(interfaces.smallest), size);
-        // Where the loopback interface does not carry the usual size, every path's has to do.
+        // If the loopback interface has a smaller MTU than usual, that one applies.
         let loopback = interfaces.loopback.map_or(LOOPBACK_MTU, payload);
         let allowed = settings.mtu_upper_bound.map_or(LOOPBACK_MTU, size);
         Self {
@@ -102,8 +101,8 @@ impl DatagramSizes {
         }
     }
 
-    /// The same after datagrams of these sizes were sent to the broker's own address, as QUIC sends them. Sizes that did not
-    /// arrive are replaced by the one that every path carries. Blocks: for a moment if they arrive, else for seconds.
+    /// Tests the sizes by sending datagrams to the broker's own address, as QUIC sends them. A size that does not arrive is
+    /// replaced by [`SAFE_MTU`], which every path carries. This blocks: for a moment if they arrive, otherwise for seconds.
     pub(crate) fn tested(self, bound: IpAddr) -> Self {
         let address = match bound {
             IpAddr::V4(any) if any.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
@@ -126,14 +125,14 @@ impl DatagramSizes {
     }
 }
 
-/// Whether datagrams of a size arrive. An error on the way is as good as a loss.
+/// Whether datagrams of a size arrive. An error counts as a loss.
 fn arrives(address: IpAddr, size: u16) -> bool {
     let test = || -> io::Result<bool> {
         let to = UdpSocket::bind(SocketAddr::new(address, 0))?;
         SockRef::from(&to).set_recv_buffer_size(TEST_BUFFER)?;
         let from = UdpSocket::bind(SocketAddr::new(address, 0))?;
         let state = UdpSocketState::new((&from).into())?;
-        Ok((0..TRIES).any(|_| pass(&state, &from, &to, size)))
+        Ok((0..ATTEMPTS).any(|_| send_and_receive(&state, &from, &to, size)))
     };
     test().unwrap_or_else(|error| {
         tracing::warn!(%address, %error, "cannot test whether large datagrams arrive");
@@ -141,13 +140,13 @@ fn arrives(address: IpAddr, size: u16) -> bool {
     })
 }
 
-/// Sends as many datagrams as QUIC does at once and waits for all of them.
-fn pass(state: &UdpSocketState, from: &UdpSocket, to: &UdpSocket, size: u16) -> bool {
+/// Sends as many datagrams as QUIC does at once, and returns whether all of them arrive.
+fn send_and_receive(state: &UdpSocketState, from: &UdpSocket, to: &UdpSocket, size: u16) -> bool {
     let size = usize::from(size);
-    // What is left of a try before is not mistaken for this one's.
-    let mark: u8 = rand::random();
-    let bytes = vec![mark; SEGMENTS * size];
-    // A kernel that refuses several at once is sent one at a time the next time, as by QUIC.
+    // The marker keeps datagrams of an earlier attempt from being counted.
+    let marker: u8 = rand::random();
+    let bytes = vec![marker; SEGMENTS * size];
+    // If the kernel has refused GSO, the next attempt sends one datagram at a time, as QUIC does.
     let at_once = state.max_gso_segments().clamp(1, SEGMENTS);
     for contents in bytes.chunks(at_once * size) {
         let Ok(destination) = to.local_addr() else {
@@ -166,13 +165,13 @@ fn pass(state: &UdpSocketState, from: &UdpSocket, to: &UdpSocket, size: u16) -> 
     }
     let mut received = vec![0; size + 1];
     let mut arrived = 0;
-    if to.set_read_timeout(Some(ARRIVAL)).is_err() {
+    if to.set_read_timeout(Some(ARRIVAL_TIMEOUT)).is_err() {
         return false;
     }
     while arrived < SEGMENTS {
         match to.recv(&mut received) {
             Ok(length) => {
-                arrived += usize::from(length == size && received[..size].iter().all(|byte| *byte == mark));
+                arrived += usize::from(length == size && received[..size].iter().all(|byte| *byte == marker));
             }
             Err(_) => return false,
         }
@@ -207,7 +206,7 @@ mod tests {
         assert_eq!(of(&[1500]), (6500, 1452, 1452));
         assert_eq!(of(&[9000]), (6500, 6500, 6500));
         assert_eq!(of(&[1000]), (6500, 1200, 1200));
-        // What begins goes through every interface; what is tried may be for one of them alone.
+        // The initial MTU fits every interface; the largest may fit only one of them.
         assert_eq!(of(&[1500, 1420, 9000]), (6500, 1372, 6500));
         assert_eq!(of(&[]), (6500, 1452, 1452));
         assert_eq!(sizes(|_| {}, 1500, &[1500]).loopback, 1452);
@@ -228,7 +227,7 @@ mod tests {
         assert_eq!(set(None, Some(1300)).loopback, 1300);
         assert_eq!(set(None, Some(1300)).initial, 1300);
         assert_eq!(set(Some(1400), None).initial, 1400);
-        // What the interface cannot carry is not begun with.
+        // The initial MTU is no larger than the interface's.
         assert_eq!(set(Some(3000), None).initial, 1452);
     }
 
@@ -258,11 +257,11 @@ mod tests {
             UdpSocket::bind((address, 0)).unwrap(),
         );
         let state = UdpSocketState::new((&from).into()).unwrap();
-        assert!(pass(&state, &from, &to, 1452));
+        assert!(send_and_receive(&state, &from, &to, 1452));
         // Ten segments of this size do not fit what UDP can carry at once.
-        assert!(!pass(&state, &from, &to, 7000));
+        assert!(!send_and_receive(&state, &from, &to, 7000));
         // The kernel keeps one datagram or two in so small a buffer and drops the others.
         SockRef::from(&to).set_recv_buffer_size(1).unwrap();
-        assert!(!pass(&state, &from, &to, 6500));
+        assert!(!send_and_receive(&state, &from, &to, 6500));
     }
 }

@@ -1,5 +1,6 @@
-//! The reset book: who is connected, written down for the next process. A broker that was killed says nothing to its clients, so the next one tells
-//! those in the book that their connections are gone, by a stateless reset. A client that is idle need not ask for that.
+//! The stateless-reset table: a file that lists the connected clients for the broker's next process. A broker that is killed cannot
+//! close its connections, so the next process sends each listed client a QUIC stateless reset. An idle client then reconnects at
+//! once, and not only after its next ping.
 
 mod file;
 mod sender;
@@ -14,38 +15,38 @@ use std::{
 use tokio::{sync::Notify, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use file::BookFile;
-pub(crate) use sender::Teller;
+pub(crate) use file::ResetTableFile;
+pub(crate) use sender::ResetSender;
 pub(crate) use slots::Entry;
 
-/// The clients of this process, each with a slot of the book. There are as many slots as there were connections at a time.
+/// The clients of this process, each with a slot of the file. There are as many slots as the peak number of connections.
 #[derive(Debug, Default)]
-pub(crate) struct ResetBook {
-    table: Mutex<Table>,
+pub(crate) struct ResetTable {
+    state: Mutex<State>,
     changed: Notify,
 }
 
-/// What the book does not say yet, by slot: at most one change for each.
+/// The changes that the file does not have yet, by slot: at most one for each.
 type Changes = BTreeMap<u32, Option<Entry>>;
 
 #[derive(Debug, Default)]
-struct Table {
+struct State {
     changes: Changes,
     free: Vec<u32>,
     slots: u32,
 }
 
-/// A client that is remembered until this is dropped.
+/// Keeps a client in the table until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Remembered {
-    book: Arc<ResetBook>,
+pub(crate) struct ResetEntryGuard {
+    table: Arc<ResetTable>,
     slot: u32,
 }
 
-impl ResetBook {
-    /// Remembers a client whose handshake is complete: nobody else is ever written down, so nobody else is ever told anything.
-    /// Does not wait for the book.
-    pub(crate) fn remember(self: &Arc<Self>, client: Entry) -> Remembered {
+impl ResetTable {
+    /// Adds a client whose handshake is complete. No other address is ever listed, so resets cannot be reflected at a forged one.
+    /// This does not wait for the file.
+    pub(crate) fn remember(self: &Arc<Self>, client: Entry) -> ResetEntryGuard {
         let mut table = self.lock();
         let slot = table.free.pop().unwrap_or_else(|| {
             table.slots += 1;
@@ -54,8 +55,8 @@ impl ResetBook {
         table.changes.insert(slot, Some(client));
         drop(table);
         self.changed.notify_one();
-        Remembered {
-            book: Arc::clone(self),
+        ResetEntryGuard {
+            table: Arc::clone(self),
             slot,
         }
     }
@@ -64,34 +65,39 @@ impl ResetBook {
         std::mem::take(&mut self.lock().changes)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Remembered {
+impl Drop for ResetEntryGuard {
     fn drop(&mut self) {
-        let mut table = self.book.lock();
+        let mut table = self.table.lock();
         table.changes.insert(self.slot, None);
         table.free.push(self.slot);
         drop(table);
-        self.book.changed.notify_one();
+        self.table.changed.notify_one();
     }
 }
 
-/// Tells the clients of the former process, then keeps the book until the broker stops, and leaves it empty: a broker that
-/// stops in order has told its clients itself. Nothing here fails the broker: where the book cannot be kept, clients find
-/// out by their own pings.
-pub(crate) async fn keep(book: Arc<ResetBook>, file: BookFile, teller: Teller, stop: CancellationToken) {
-    let begun = stop.run_until_cancelled(begin(file, &teller)).await;
+/// Sends resets to the clients of the former process, then keeps the file up to date until the broker stops. It leaves the file
+/// empty, because a broker that stops in order closes its connections itself. No error here fails the broker: without the file,
+/// clients notice a restart by their own pings.
+pub(crate) async fn keep(
+    table: Arc<ResetTable>,
+    file: ResetTableFile,
+    reset_sender: ResetSender,
+    stop: CancellationToken,
+) {
+    let begun = stop.run_until_cancelled(begin(file, &reset_sender)).await;
     let Some((mut file, mut failing)) = begun.flatten() else {
         return;
     };
     loop {
-        let going_on = stop.run_until_cancelled(book.changed.notified()).await.is_some();
-        let changes = book.take_changes();
-        let written = with(file, move |file| {
-            if going_on {
+        let is_running = stop.run_until_cancelled(table.changed.notified()).await.is_some();
+        let changes = table.take_changes();
+        let written = blocking(file, move |file| {
+            if is_running {
                 file.write(&changes)
             } else {
                 file.clear()
@@ -100,50 +106,47 @@ pub(crate) async fn keep(book: Arc<ResetBook>, file: BookFile, teller: Teller, s
         let Some((kept, written)) = written.await else {
             return;
         };
-        note(&kept, written, &mut failing);
-        if !going_on {
+        log_failure(&kept, written, &mut failing);
+        if !is_running {
             return;
         }
         file = kept;
     }
 }
 
-/// The book is cleared only when its clients have been told: a process that ends before leaves that to the next. Says also
-/// whether that failed.
-async fn begin(file: BookFile, teller: &Teller) -> Option<(BookFile, bool)> {
-    let (file, former) = with(file, |file| file.read()).await?;
+/// Sends the resets and then clears the file. In this order, a process that dies in between leaves the work to the next one. Also
+/// returns whether clearing has failed.
+async fn begin(file: ResetTableFile, reset_sender: &ResetSender) -> Option<(ResetTableFile, bool)> {
+    let (file, former) = blocking(file, |file| file.read()).await?;
     match former {
         Ok(former) => {
             if former.damaged > 0 {
                 tracing::warn!(
                     file = %file.path().display(), damaged = former.damaged,
-                    "some of the former process's clients are not known; they find out by their pings"
+                    "some of the former process's clients are unknown; they notice the restart at their next ping"
                 );
             }
             if !former.clients.is_empty() {
-                let told = teller.tell(&former.clients).await;
-                tracing::info!(
-                    told,
-                    "clients of the former process are told that their connections are gone"
-                );
+                let sent = reset_sender.send_all(&former.clients).await;
+                tracing::info!(sent, "sent stateless resets to the clients of the former process");
             }
         }
         Err(error) => tracing::warn!(
             file = %file.path().display(), %error,
-            "the former process's clients are not known; they find out by their pings"
+            "the former process's clients are unknown; they notice the restart at their next ping"
         ),
     }
-    let (file, cleared) = with(file, BookFile::clear).await?;
+    let (file, cleared) = blocking(file, ResetTableFile::clear).await?;
     let mut failing = false;
-    note(&file, cleared, &mut failing);
+    log_failure(&file, cleared, &mut failing);
     Some((file, failing))
 }
 
-/// Does what blocks where it may. `None` after a panic, which has said so itself.
-async fn with<T: Send + 'static>(
-    mut file: BookFile,
-    act: impl FnOnce(&mut BookFile) -> T + Send + 'static,
-) -> Option<(BookFile, T)> {
+/// Runs `act` on a thread that may block. Returns `None` after a panic, which has been logged already.
+async fn blocking<T: Send + 'static>(
+    mut file: ResetTableFile,
+    act: impl FnOnce(&mut ResetTableFile) -> T + Send + 'static,
+) -> Option<(ResetTableFile, T)> {
     let acted = spawn_blocking(move || {
         let result = act(&mut file);
         (file, result)
@@ -151,15 +154,15 @@ async fn with<T: Send + 'static>(
     acted.await.ok()
 }
 
-/// Says once that the book cannot be written, for as long as that lasts.
-fn note(file: &BookFile, written: io::Result<()>, failing: &mut bool) {
+/// Logs a failed write, but only the first of a series.
+fn log_failure(file: &ResetTableFile, written: io::Result<()>, failing: &mut bool) {
     match written {
         Ok(()) => *failing = false,
         Err(error) if !*failing => {
             *failing = true;
             tracing::warn!(
                 file = %file.path().display(), %error,
-                "clients cannot be remembered; after a crash they find out by their pings"
+                "cannot write the stateless-reset table; after a crash, clients notice the restart at their next ping"
             );
         }
         Err(_) => {}
@@ -178,28 +181,28 @@ mod tests {
         }
     }
 
-    fn written(book: &ResetBook, file: &mut BookFile) -> Vec<Entry> {
-        file.write(&book.take_changes()).unwrap();
+    fn written(table: &ResetTable, file: &mut ResetTableFile) -> Vec<Entry> {
+        file.write(&table.take_changes()).unwrap();
         let Former { clients, damaged } = file.read().unwrap();
         assert_eq!(damaged, 0);
         clients
     }
 
     #[test]
-    fn slots_are_used_again_and_the_book_says_who_is_there() {
+    fn slots_are_reused_and_the_file_lists_the_connected_clients() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("peers");
-        let mut file = BookFile::new(path.clone(), &[7; 64]);
-        let book = Arc::new(ResetBook::default());
-        let first = book.remember(client(1));
-        let _second = book.remember(client(2));
-        assert_eq!(written(&book, &mut file), [client(1), client(2)]);
+        let mut file = ResetTableFile::new(path.clone(), &[7; 64]);
+        let table = Arc::new(ResetTable::default());
+        let first = table.remember(client(1));
+        let _second = table.remember(client(2));
+        assert_eq!(written(&table, &mut file), [client(1), client(2)]);
         drop(first);
-        assert_eq!(written(&book, &mut file), [client(2)]);
-        let _third = book.remember(client(3));
+        assert_eq!(written(&table, &mut file), [client(2)]);
+        let _third = table.remember(client(3));
         // One that comes and goes between two writes leaves nothing.
-        drop(book.remember(client(4)));
-        assert_eq!(written(&book, &mut file), [client(3), client(2)]);
+        drop(table.remember(client(4)));
+        assert_eq!(written(&table, &mut file), [client(3), client(2)]);
         let slots = std::fs::metadata(path).unwrap().len() / slots::SLOT_BYTES as u64;
         assert_eq!(slots, 3);
     }

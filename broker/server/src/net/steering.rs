@@ -8,14 +8,14 @@
 
 use std::{io, net::UdpSocket};
 
-/// Has the kernel give each datagram of the group that `socket` is in to the socket whose number, in the order of their
-/// binding, is the first byte of the datagram's destination connection id modulo `lanes`. Needs no privilege.
+/// Makes the kernel steer each datagram of the `SO_REUSEPORT` group of `socket` by its destination connection ID. The ID's first
+/// byte modulo `lanes` is the number of the socket, in the order of their binding. This needs no privilege.
 ///
 /// A datagram too short to have such a byte goes to the first socket. A number that no socket has leaves the choice to the
 /// kernel's hash of the addresses.
 ///
 /// # Errors
-/// What the kernel says, which is that it lacks the option, or that the socket is in no group.
+/// The kernel lacks the option, or the socket is in no group.
 #[cfg(target_os = "linux")]
 pub(crate) fn attach(socket: &UdpSocket, lanes: u8) -> io::Result<()> {
     use std::os::fd::AsRawFd;
@@ -42,9 +42,9 @@ pub(crate) fn attach(socket: &UdpSocket, lanes: u8) -> io::Result<()> {
     }
 }
 
-/// The choice as instructions of classic BPF. Offsets are within the UDP payload. The header forms are those of RFC 8999,
-/// which no version of QUIC changes: the top bit of the first byte says whether flags, version and the id's length stand
-/// before the id, or flags alone.
+/// The steering program in classic BPF. Offsets are within the UDP payload. The header forms are those of RFC 8999, which no
+/// version of QUIC changes: the top bit of the first byte says whether flags, version and the ID's length precede the ID, or the
+/// flags alone.
 #[cfg(target_os = "linux")]
 fn program(lanes: u8) -> [libc::sock_filter; 7] {
     use libc::{BPF_A, BPF_ABS, BPF_ALU, BPF_B, BPF_JA, BPF_JMP, BPF_JSET, BPF_K, BPF_LD, BPF_MOD, BPF_RET};
@@ -67,7 +67,7 @@ fn program(lanes: u8) -> [libc::sock_filter; 7] {
     ]
 }
 
-/// Other systems cannot.
+/// Other systems cannot steer datagrams.
 ///
 /// # Errors
 /// Always.

@@ -1,4 +1,4 @@
-//! How QUIC behaves: datagram sizes, windows, time-outs, keys. Each figure has its reason beside it.
+//! The QUIC configuration of the clients' port: datagram sizes, flow control windows, timeouts and keys.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -26,45 +26,47 @@ use crate::{
     },
 };
 
-/// No acknowledgement comes later than after so long.
+/// Maximum delay of an acknowledgement.
 const MAX_ACK_DELAY: Duration = Duration::from_millis(2);
-/// Keeps quiet connections of clients that do not ping. Ours does, more often: its address translations must last.
+/// Keeps the idle connections of clients alive that do not ping. Felix's own client pings more often, to keep its NAT mappings.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
-/// How soon larger datagrams are tried again with a loopback peer whose path seems to carry none. There it is more often a full
-/// socket buffer, which looks the same and passes.
+/// Delay before MTU discovery is tried again after a black hole on the loopback interface. There the usual cause is a full socket
+/// buffer, which looks the same and passes soon.
 const LOOPBACK_COOLDOWN: Duration = Duration::from_secs(5);
 const _: () = assert!(
     KEEP_ALIVE.as_secs() < IDLE_TIMEOUT.as_secs(),
     "quiet connections would end"
 );
-/// First packets that wait to be looked at, and what they may hold: they are looked at as they come.
+/// Maximum number of connection attempts that wait to be accepted, and the bytes that each may buffer. They are handled as they
+/// come.
 const MAX_INCOMING: usize = 1024;
 const INCOMING_BYTES: u64 = 64 << 10;
-/// A burst of clients of a former process is told at this rate that their connections are gone.
+/// Minimum time between two stateless resets. It limits the rate at which the clients of a former process reconnect.
 const MIN_RESET_INTERVAL: Duration = Duration::from_micros(200);
 /// Length of a stateless reset token in bytes (RFC 9000, section 10.3).
 const RESET_TOKEN_BYTES: usize = 16;
 
-/// The endpoint's side: keys that outlive the process and are those of all lanes, and the largest datagram that is received.
+/// The configuration of a lane's endpoint: the keys, which all lanes share and which survive restarts, and the largest datagram
+/// that is received.
 pub(crate) fn endpoint_config(keys: &QuicKeys, lane: Lane) -> EndpointConfig {
     let reset_key = reset_key(keys);
-    // A process answers packets of a connection it does not know only if it could have given out the connection's id.
+    // A process sends a stateless reset for an unknown connection only if a broker with this key has generated the connection ID.
     let id_key = hmac::sign(&reset_key, b"connection ids");
     let id_key = hmac::Key::new(hmac::HMAC_SHA256, id_key.as_ref());
     let mut config = EndpointConfig::new(Arc::new(reset_key));
     config.cid_generator(move || Box::new(LaneIds::new(id_key.clone(), lane)));
     config.min_reset_interval(MIN_RESET_INTERVAL);
-    // The bound is below what the type allows.
+    // This fails only for a size that QUIC does not allow, and `LARGEST_MTU` is allowed.
     config.max_udp_payload_size(LARGEST_MTU).ok();
     config
 }
 
-/// The key of the tokens by which a client knows that a packet without a connection comes from its broker.
+/// The key for stateless reset tokens, by which a client knows that a reset comes from its broker.
 pub(crate) fn reset_key(keys: &QuicKeys) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, &keys.reset)
 }
 
-/// The token that QUIC gave the client for a connection id when it made the id.
+/// The stateless reset token that QUIC gave the client together with this connection ID.
 pub(crate) fn reset_token(key: &hmac::Key, id: &[u8]) -> [u8; RESET_TOKEN_BYTES] {
     let mut token = [0; RESET_TOKEN_BYTES];
     token.copy_from_slice(&hmac::sign(key, id).as_ref()[..RESET_TOKEN_BYTES]);
@@ -100,7 +102,7 @@ impl ServerConfigs {
             transport
                 .initial_rtt(first_round_trip(loopback))
                 .initial_mtu(initial)
-                // Nothing more is demanded of any path: a loopback address may be that of a tunnel or a proxy.
+                // No path has to carry more than this, because a loopback address may be that of a tunnel or a proxy.
                 .min_mtu(SAFE_MTU)
                 .congestion_controller_factory(congestion_control(initial))
                 .mtu_discovery_config(Some(discovery));
@@ -136,7 +138,7 @@ impl ServerConfigs {
 /// Why there is no server configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// TLS does not take the certificate or the protocol versions.
+    /// TLS refuses the certificate or the protocol versions.
     #[error("TLS configuration: {0}")]
     Tls(#[from] rustls::Error),
     /// TLS lacks the cipher suite that QUIC begins with.
@@ -158,7 +160,7 @@ pub(crate) fn transport(ack_threshold: u32) -> TransportConfig {
         .max_concurrent_uni_streams(0u32.into())
         .datagram_receive_buffer_size(None)
         .stream_receive_window(STREAM_WINDOW.into())
-        // They grow when a connection begins to use them.
+        // These windows grow when a connection begins to publish or subscribe.
         .receive_window(FIRST_WINDOW.into())
         .send_window(FIRST_WINDOW.into());
     transport

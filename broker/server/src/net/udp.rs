@@ -1,5 +1,5 @@
-//! The UDP sockets of the broker's port, one a lane, and their buffers: asked for, granted by the kernel, asked for again
-//! while short.
+//! Binds the UDP sockets of the broker's port, one for each lane, and sizes their buffers. If the kernel grants less than was
+//! requested, the request can be repeated later.
 
 use std::{
     io,
@@ -29,7 +29,7 @@ pub enum BindError {
         setting: &'static str,
         /// The address.
         address: SocketAddr,
-        /// What the system says.
+        /// The system's error.
         source: io::Error,
     },
 }
@@ -84,7 +84,7 @@ impl Buffers {
     }
 }
 
-/// Second handles to the sockets of the port, to ask for their buffers while the endpoints use them.
+/// Duplicate handles to the sockets of the port, to resize their buffers while the endpoints use them.
 #[derive(Debug)]
 pub(crate) struct BufferHandle {
     sockets: Vec<UdpSocket>,
@@ -95,8 +95,8 @@ pub(crate) struct BufferHandle {
 /// Binds the port: one socket for each of `lanes`, in the order of the lanes, or one alone where the system cannot steer
 /// datagrams to their lanes.
 ///
-/// The first socket is bound without any sharing option, so that a port in use is refused, also where the other process, or
-/// another broker of the same user, would share it.
+/// The first socket is bound without `SO_REUSEPORT`. So a port that is in use is refused, even if the other process (such as
+/// another broker of the same user) would share it.
 pub(crate) fn bind(address: SocketAddr, lanes: u8) -> Result<Vec<UdpSocket>, BindError> {
     let first = bind_alone("quic_bind", address)?;
     let others = if lanes > 1 {
@@ -138,7 +138,7 @@ fn share(first: &UdpSocket, lanes: u8) -> io::Result<Vec<UdpSocket>> {
     shared
 }
 
-/// What the kernel grants one socket of buffers of these sizes, in bytes.
+/// The bytes that the kernel grants one socket for receive and send buffers of these sizes together.
 pub(crate) fn granted(address: SocketAddr, receive: u64, send: u64) -> io::Result<u64> {
     let probe = UdpSocket::from(socket(address)?);
     let buffers = BufferHandle::new(&[probe], receive, send)?.ask()?;
@@ -167,12 +167,12 @@ impl BufferHandle {
         })
     }
 
-    /// Asks for both sizes on each socket and says what the kernel gave to the one that got the least. The limit is one
-    /// value for the whole machine and may have been raised since the last time; a live socket gets more when it asks again.
+    /// Requests both sizes on each socket, and returns the smallest grants. The kernel's limit is one value for the whole machine
+    /// and may have been raised since the last call; a live socket gets more when it asks again.
     pub(crate) fn ask(&self) -> io::Result<Buffers> {
         let granted = self.sockets.iter().map(|socket| self.ask_on(socket));
         let least = granted.reduce(|least, next| Ok(least?.least(next?)));
-        // There is a socket; without one nothing was granted.
+        // There is always a socket, so the fallback is not used.
         least.unwrap_or_else(|| Ok(self.buffers(0, 0)))
     }
 
@@ -182,7 +182,7 @@ impl BufferHandle {
         sockopt::set_socket_send_buffer_size(socket, size(self.send))?;
         let mut granted = self.granted(socket)?;
         if granted.receive.is_short() {
-            // Beyond the limit only for a process with the right to do so; a refusal is no news.
+            // Only a privileged process may exceed the limit, so a refusal is expected.
             sockopt::set_socket_recv_buffer_size_force(socket, size(self.receive)).ok();
         }
         if granted.send.is_short() {
@@ -194,7 +194,7 @@ impl BufferHandle {
         Ok(granted)
     }
 
-    /// Half of what the kernel says: it doubles each request for its own bookkeeping.
+    /// The granted sizes: half of what the kernel reports, because it doubles each request for its own bookkeeping.
     fn granted(&self, socket: &UdpSocket) -> io::Result<Buffers> {
         Ok(self.buffers(
             sockopt::socket_recv_buffer_size(socket)? as u64 / 2,

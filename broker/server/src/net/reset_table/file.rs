@@ -1,5 +1,5 @@
-//! The file of slots in the data directory. It is written without a sync: what a killed process wrote is in the kernel, and
-//! after a crash of the machine the clients have other worries. Blocks.
+//! The file of the stateless-reset table, `peers` in the data directory. It is written without a sync: what a killed process wrote
+//! is in the page cache, and after a crash of the machine the clients time out anyway. All calls block.
 
 use std::{
     fs::{File, OpenOptions},
@@ -14,25 +14,25 @@ use super::{
 };
 use crate::base::{files::PRIVATE, settings::MAX_CONNECTIONS};
 
-/// The file, and the key that its slots are made with.
+/// The file, and the key that authenticates its slots.
 #[derive(Debug)]
-pub(crate) struct BookFile {
+pub(crate) struct ResetTableFile {
     path: PathBuf,
     seal: Seal,
-    /// Open once it was cleared.
+    /// Open once the file has been cleared.
     file: Option<File>,
 }
 
-/// What a former process left.
+/// What a former process has left in the file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Former {
     pub(crate) clients: Vec<Entry>,
-    /// Slots that hold neither a client nor nothing.
+    /// Number of slots that are neither a valid client nor free.
     pub(crate) damaged: usize,
 }
 
-impl BookFile {
-    /// `key` outlives the process.
+impl ResetTableFile {
+    /// `key` has to stay the same across restarts.
     pub(crate) fn new(path: PathBuf, key: &[u8]) -> Self {
         Self {
             path,
@@ -45,10 +45,10 @@ impl BookFile {
         &self.path
     }
 
-    /// Reads no more slots than there may be connections.
+    /// Reads the file, but at most [`MAX_CONNECTIONS`] slots.
     ///
     /// # Errors
-    /// What the system says. A file that is not there is an empty one.
+    /// The file cannot be read. A missing file counts as empty.
     pub(crate) fn read(&self) -> io::Result<Former> {
         let mut former = Former::default();
         let file = match File::open(&self.path) {
@@ -72,26 +72,26 @@ impl BookFile {
         Ok(former)
     }
 
-    /// Writes down what has changed.
+    /// Writes the changed slots.
     ///
     /// # Errors
-    /// What the system says; some of it may be written.
+    /// The file cannot be written. Some of the changes may have been written.
     pub(crate) fn write(&mut self, changes: &Changes) -> io::Result<()> {
         if self.file.is_none() {
             self.clear()?;
         }
         let Some(file) = &self.file else { return Ok(()) };
         for (slot, client) in changes {
-            let place = u64::from(*slot) * SLOT_BYTES as u64;
-            file.write_all_at(&self.seal.seal(client.as_ref()), place)?;
+            let position = u64::from(*slot) * SLOT_BYTES as u64;
+            file.write_all_at(&self.seal.seal(client.as_ref()), position)?;
         }
         Ok(())
     }
 
-    /// Forgets everybody.
+    /// Empties the file.
     ///
     /// # Errors
-    /// What the system says.
+    /// The file cannot be created or truncated.
     pub(crate) fn clear(&mut self) -> io::Result<()> {
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(PRIVATE);
@@ -116,35 +116,35 @@ mod tests {
         }
     }
 
-    fn book(directory: &tempfile::TempDir) -> BookFile {
-        BookFile::new(directory.path().join("peers"), &[7; 64])
+    fn table(directory: &tempfile::TempDir) -> ResetTableFile {
+        ResetTableFile::new(directory.path().join("peers"), &[7; 64])
     }
 
-    fn five(book: &mut BookFile) {
+    fn five(table: &mut ResetTableFile) {
         let changes = (0..5).map(|slot| (slot, Some(client(slot as u8)))).collect();
-        book.write(&changes).unwrap();
+        table.write(&changes).unwrap();
     }
 
     #[test]
     fn another_process_reads_what_was_written_and_nothing_once_it_was_cleared() {
         let directory = tempfile::tempdir().unwrap();
-        let mut first = book(&directory);
+        let mut first = table(&directory);
         assert_eq!(first.read().unwrap(), Former::default());
         five(&mut first);
         first.write(&[(1, None), (4, None)].into()).unwrap();
-        let mut second = book(&directory);
+        let mut second = table(&directory);
         let former = second.read().unwrap();
         assert_eq!(former.clients, [client(0), client(2), client(3)]);
         assert_eq!(former.damaged, 0);
         second.clear().unwrap();
-        assert_eq!(book(&directory).read().unwrap(), Former::default());
+        assert_eq!(table(&directory).read().unwrap(), Former::default());
     }
 
     #[test]
     fn the_first_write_of_a_process_forgets_the_former() {
         let directory = tempfile::tempdir().unwrap();
-        five(&mut book(&directory));
-        let mut second = book(&directory);
+        five(&mut table(&directory));
+        let mut second = table(&directory);
         second.write(&[(1, Some(client(9)))].into()).unwrap();
         assert_eq!(second.read().unwrap().clients, [client(9)]);
     }
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn what_is_damaged_or_cut_is_left_out_and_counted() {
         let directory = tempfile::tempdir().unwrap();
-        let mut written = book(&directory);
+        let mut written = table(&directory);
         five(&mut written);
         let mut bytes = fs::read(written.path()).unwrap();
         bytes[SLOT_BYTES + 9] ^= 1;
@@ -161,7 +161,7 @@ mod tests {
         let former = written.read().unwrap();
         assert_eq!(former.clients, [client(0), client(2), client(3)]);
         assert_eq!(former.damaged, 2);
-        fs::write(written.path(), "not a book at all").unwrap();
+        fs::write(written.path(), "not a table at all").unwrap();
         let former = written.read().unwrap();
         assert_eq!((former.clients.len(), former.damaged), (0, 1));
     }
@@ -171,11 +171,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("peers");
         fs::create_dir(&path).unwrap();
-        let mut book = book(&directory);
-        assert!(book.read().is_err());
-        assert!(book.write(&[(0, Some(client(1)))].into()).is_err());
+        let mut table = table(&directory);
+        assert!(table.read().is_err());
+        assert!(table.write(&[(0, Some(client(1)))].into()).is_err());
         fs::remove_dir(&path).unwrap();
-        book.write(&[(0, Some(client(1)))].into()).unwrap();
-        assert_eq!(book.read().unwrap().clients, [client(1)]);
+        table.write(&[(0, Some(client(1)))].into()).unwrap();
+        assert_eq!(table.read().unwrap().clients, [client(1)]);
     }
 }

@@ -1,4 +1,4 @@
-//! Stateless resets that nobody asked for: one datagram to each client of a former process (RFC 9000, section 10.3).
+//! Sends unsolicited stateless resets: one datagram to each client of a former process (RFC 9000, section 10.3).
 
 use std::{io, net::UdpSocket, time::Duration};
 
@@ -9,26 +9,27 @@ use tokio::time::{self, MissedTickBehavior};
 use super::Entry;
 use crate::net::transport;
 
-/// So many are told at once, and the next ones after a pause: 5,000 a second, as for those that ask. They all connect again.
-const AT_ONCE: usize = 50;
+/// Resets are sent in groups of this size with a pause in between, because each client reconnects at once. That makes 5,000 a
+/// second, the same rate as for resets in response to a packet.
+const GROUP_SIZE: usize = 50;
 const PAUSE: Duration = Duration::from_millis(10);
-/// Random bytes before the token. So many, no observer can tell a reset from another packet.
-const LEAST_PADDING: usize = 25;
-const MOST_PADDING: usize = 50;
+/// Number of random bytes before the token. With these, no observer can distinguish a reset from another packet.
+const MIN_PADDING: usize = 25;
+const MAX_PADDING: usize = 50;
 
-/// Writes to clients from the broker's port.
+/// Sends stateless resets from the broker's port.
 #[derive(Debug)]
-pub(crate) struct Teller {
+pub(crate) struct ResetSender {
     socket: UdpSocket,
     state: UdpSocketState,
     key: hmac::Key,
 }
 
-impl Teller {
+impl ResetSender {
     /// Uses a second handle to one of the port's sockets, and the key that reset tokens are made with.
     ///
     /// # Errors
-    /// What the system says.
+    /// The system refuses to duplicate or configure the socket.
     pub(crate) fn new(socket: &UdpSocket, key: hmac::Key) -> io::Result<Self> {
         Ok(Self {
             socket: socket.try_clone()?,
@@ -37,22 +38,24 @@ impl Teller {
         })
     }
 
-    /// Tells each client that its connection is gone, and says to how many that could be sent. Nobody confirms it: for whom it
-    /// is lost, the next ping is answered likewise.
-    pub(crate) async fn tell(&self, clients: &[Entry]) -> usize {
-        let mut told = 0;
+    /// Sends each client a reset, and returns how many were sent. Resets are not acknowledged; if one is lost, the client's next
+    /// ping gets another.
+    pub(crate) async fn send_all(&self, clients: &[Entry]) -> usize {
+        let mut sent = 0;
         let mut pauses = time::interval(PAUSE);
         pauses.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        for some in clients.chunks(AT_ONCE) {
+        for group in clients.chunks(GROUP_SIZE) {
             pauses.tick().await;
-            for client in some {
+            for client in group {
                 match self.send(client) {
-                    Ok(()) => told += 1,
-                    Err(error) => tracing::debug!(client = %client.remote, %error, "a client cannot be told"),
+                    Ok(()) => sent += 1,
+                    Err(error) => {
+                        tracing::debug!(client = %client.remote, %error, "cannot send a stateless reset")
+                    }
                 }
             }
         }
-        told
+        sent
     }
 
     fn send(&self, client: &Entry) -> io::Result<()> {
@@ -67,10 +70,10 @@ impl Teller {
     }
 }
 
-/// Looks like a packet with a short header, but for the token at its end.
+/// The bytes of a stateless reset. It looks like a packet with a short header, and ends with the token.
 fn reset(key: &hmac::Key, client: &Entry) -> Vec<u8> {
     const SHORT_HEADER: u8 = 0x40;
-    let padding = rand::random_range(LEAST_PADDING..=MOST_PADDING);
+    let padding = rand::random_range(MIN_PADDING..=MAX_PADDING);
     let mut bytes: Vec<u8> = (0..padding).map(|_| rand::random()).collect();
     bytes[0] = SHORT_HEADER | (bytes[0] >> 2);
     bytes.extend(transport::reset_token(key, &client.id));
@@ -88,7 +91,7 @@ mod tests {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &[7; 64]);
         let broker = UdpSocket::bind("127.0.0.1:0").unwrap();
         broker.set_nonblocking(true).unwrap();
-        let teller = Teller::new(&broker, key.clone()).unwrap();
+        let reset_sender = ResetSender::new(&broker, key.clone()).unwrap();
         let sockets: Vec<_> = (0..3).map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()).collect();
         let clients = (0..).zip(&sockets).map(|(number, socket)| Entry {
             id: ConnectionId::new(&[number; 8]),
@@ -96,7 +99,7 @@ mod tests {
             local: None,
         });
         let clients: Vec<_> = clients.collect();
-        assert_eq!(teller.tell(&clients).await, 3);
+        assert_eq!(reset_sender.send_all(&clients).await, 3);
         for (client, socket) in clients.iter().zip(&sockets) {
             socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
             let mut bytes = [0; 100];

@@ -1,5 +1,5 @@
-//! What a slot of the book looks like. Pure: bytes to values and back, under a key, so that what another process or a damaged
-//! disk put there is never taken for a client.
+//! Encodes and decodes the slots of the stateless-reset table. Each slot has a MAC, so that foreign or damaged bytes are never
+//! mistaken for a client. It has no IO.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 
@@ -10,36 +10,36 @@ use crate::net::lanes::ID_BYTES;
 
 /// Length of a slot in bytes.
 pub(crate) const SLOT_BYTES: usize = 64;
-/// A slot that nobody has.
+/// A free slot.
 pub(crate) const FREE: Slot = [0; SLOT_BYTES];
-/// How much of a slot is proven by the rest.
+/// Bytes of a slot that its MAC covers.
 const BODY_BYTES: usize = 48;
 const ADDRESS_BYTES: usize = 16;
 
-/// A slot's bytes: families of both addresses, port, scope, both addresses, connection id, proof. Little endian.
+/// A slot's bytes: families of both addresses, port, scope, both addresses, connection ID, MAC. Little endian.
 pub(crate) type Slot = [u8; SLOT_BYTES];
 
-/// A client as it must be written to when there is no connection any more.
+/// What is needed to send a client a stateless reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// The id that its packets are sent to.
+    /// The connection ID that it sends its packets to.
     pub(crate) id: ConnectionId,
-    /// Where it was when its handshake was complete.
+    /// Its address at the end of its handshake.
     pub(crate) remote: SocketAddr,
-    /// The broker's address that it knows, where the system tells.
+    /// The broker's address that it sends to, if the system reports it.
     pub(crate) local: Option<IpAddr>,
 }
 
-/// A slot that this key did not seal, or not with these bytes.
+/// The MAC of a slot is wrong, or its content is not valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Damaged;
 
-/// Makes and reads slots.
+/// The key that authenticates slots.
 #[derive(Clone, Debug)]
 pub(crate) struct Seal(hmac::Key);
 
 impl Seal {
-    /// Derived from a key that outlives the process.
+    /// Derives it from a key that stays the same across restarts.
     pub(crate) fn new(key: &[u8]) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, key);
         // Another layout of slots gets another label.
@@ -47,7 +47,7 @@ impl Seal {
         Self(hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()))
     }
 
-    /// The slot of a client, or a free one.
+    /// Encodes the slot of a client, or a free one.
     pub(crate) fn seal(&self, client: Option<&Entry>) -> Slot {
         let Some(client) = client else { return FREE };
         let mut slot = FREE;
@@ -64,17 +64,17 @@ impl Seal {
         slot[8..24].copy_from_slice(&remote);
         slot[24..40].copy_from_slice(&local);
         slot[40..BODY_BYTES].copy_from_slice(&client.id);
-        let proof = self.proof(&slot);
-        slot[BODY_BYTES..].copy_from_slice(&proof);
+        let mac = self.mac(&slot);
+        slot[BODY_BYTES..].copy_from_slice(&mac);
         slot
     }
 
-    /// Who has a slot.
+    /// Decodes a slot; `None` if it is free.
     pub(crate) fn open(&self, slot: &Slot) -> Result<Option<Entry>, Damaged> {
         if *slot == FREE {
             return Ok(None);
         }
-        if self.proof(slot) != slot[BODY_BYTES..] {
+        if self.mac(slot) != slot[BODY_BYTES..] {
             return Err(Damaged);
         }
         let port = u16::from_le_bytes([slot[2], slot[3]]);
@@ -91,10 +91,10 @@ impl Seal {
         }))
     }
 
-    fn proof(&self, slot: &Slot) -> [u8; SLOT_BYTES - BODY_BYTES] {
-        let mut proof = [0; SLOT_BYTES - BODY_BYTES];
-        proof.copy_from_slice(&hmac::sign(&self.0, &slot[..BODY_BYTES]).as_ref()[..SLOT_BYTES - BODY_BYTES]);
-        proof
+    fn mac(&self, slot: &Slot) -> [u8; SLOT_BYTES - BODY_BYTES] {
+        let mut mac = [0; SLOT_BYTES - BODY_BYTES];
+        mac.copy_from_slice(&hmac::sign(&self.0, &slot[..BODY_BYTES]).as_ref()[..SLOT_BYTES - BODY_BYTES]);
+        mac
     }
 }
 
