@@ -204,7 +204,7 @@ impl Recovering {
                 highest: id,
                 forced: None,
             },
-            commons: ReplicationBudget::new(felix_replication::Limits::new(1 << 20)),
+            budget: ReplicationBudget::new(felix_replication::Limits::new(1 << 20)),
             seed: 0,
             now: Nanos(0),
         };
@@ -220,7 +220,7 @@ impl LogListener for Recovering {
     fn replay(&self, recalled: Replayed<'_>) {
         let mut core = self.core.lock().unwrap();
         match (&self.replica, recalled) {
-            (Some(replica), _) => replica.lock().unwrap().recall(recalled),
+            (Some(replica), _) => replica.lock().unwrap().replay(recalled),
             (None, Replayed::Summary(summary)) => core.restore_summary(summary),
             (None, Replayed::Batch(batch)) => core.replay_batch(batch),
             (None, Replayed::Hole) => core.replay_hole(),

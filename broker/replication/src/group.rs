@@ -3,11 +3,11 @@
 
 mod advance;
 mod catch_up;
-mod diverge;
-mod elect;
+mod divergence;
+mod election;
 mod follower;
-mod hand_over;
-mod lead;
+mod leader;
+mod transfer;
 
 use std::sync::Arc;
 
@@ -20,43 +20,43 @@ use raft::{
 
 use crate::{
     Message, Output, Placement, ReplicaId, ReplicationBudget, Role,
-    commons::Share,
-    outline::Outline,
-    placement::Contacts,
-    status::Fitness,
-    store::{Store, entry},
+    budget::BudgetShare,
+    log_state::LogState,
+    placement::Peers,
+    raft_storage::{RaftStorage, entry},
+    status::Health,
     writes::Writes,
 };
-use advance::Rounds;
-use elect::Election;
-use lead::Lead;
+use advance::PendingReadies;
+use election::Election;
+use leader::LeaderState;
 
 /// For so many ticks a message shows that its sender lives, whatever is known of its broker.
-const FRESH_TICKS: u32 = 9;
+const LIVENESS_TICKS: u32 = 9;
 /// A busy copy notes so often how far it has answered. Each note takes room in the journal.
-const NOTE_TICKS: u64 = 5;
+const HARD_STATE_TICKS: u64 = 5;
 
 /// What a copy has whether or not it is a member.
 pub(crate) struct Local {
     pub(crate) key: ShardKey,
     pub(crate) placement: Placement,
-    pub(crate) commons: Arc<ReplicationBudget>,
+    pub(crate) budget: Arc<ReplicationBudget>,
     pub(crate) writes: Writes,
-    pub(crate) fitness: Fitness,
+    pub(crate) health: Health,
     pub(crate) now: Nanos,
 }
 
 pub(crate) struct Group {
     key: ShardKey,
-    node: RawNode<Store>,
-    share: Share,
-    rounds: Rounds,
+    node: RawNode<RaftStorage>,
+    share: BudgetShare,
+    pending: PendingReadies,
     election: Election,
     /// `Some` while it leads.
-    lead: Option<Lead>,
+    leader_state: Option<LeaderState>,
     ticks: u64,
     /// What it tells the others.
-    fitness: Fitness,
+    health: Health,
     /// Whether it has turned out to lack batches that it has answered for.
     pub(crate) is_lost: bool,
     /// Whether a leader has contradicted batches that it has committed.
@@ -65,18 +65,18 @@ pub(crate) struct Group {
 
 impl Group {
     /// Joins with a log that is safe and has all that its note says.
-    pub(crate) fn open(outline: Outline, local: &Local, seed: u64) -> Self {
+    pub(crate) fn open(log_state: LogState, local: &Local, seed: u64) -> Self {
         let HardState {
-            term: noted_term,
+            term: saved_term,
             vote,
             ..
-        } = local.writes.last_note;
+        } = local.writes.last_hard_state;
         // A crash may keep a batch and tear the note of its term. Nothing was answered in that term then.
-        let term = noted_term.max(outline.end().term);
-        let (commit, limits) = (outline.settled.index, local.commons.limits);
+        let term = saved_term.max(log_state.end().term);
+        let (commit, limits) = (log_state.applied.index, local.budget.limits);
         let state = eraftpb::HardState {
             term: term.0,
-            vote: if term == noted_term { vote } else { INVALID_ID },
+            vote: if term == saved_term { vote } else { INVALID_ID },
             commit,
             ..Default::default()
         };
@@ -94,14 +94,14 @@ impl Group {
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         Self {
             key: local.key,
-            node: RawNode::new(&settings, Store::new(outline, state), &logger)
+            node: RawNode::new(&settings, RaftStorage::new(log_state, state), &logger)
                 .expect("the id and the limits are not 0"),
-            share: Share::new(Arc::clone(&local.commons)),
-            rounds: Rounds::default(),
+            share: BudgetShare::new(Arc::clone(&local.budget)),
+            pending: PendingReadies::default(),
             election: Election::new(&local.placement, seed),
-            lead: None,
+            leader_state: None,
             ticks: 0,
-            fitness: local.fitness,
+            health: local.health,
             is_lost: false,
             has_diverged: false,
         }
@@ -127,24 +127,24 @@ impl Group {
         }
     }
 
-    pub(crate) fn outline(&self) -> &Outline {
-        &self.node.store().outline
+    pub(crate) fn log_state(&self) -> &LogState {
+        &self.node.store().log_state
     }
 
-    pub(crate) fn outline_mut(&mut self) -> &mut Outline {
-        &mut self.node.mut_store().outline
+    pub(crate) fn log_state_mut(&mut self) -> &mut LogState {
+        &mut self.node.mut_store().log_state
     }
 
     /// Like every input, it is followed by [`Self::advance`].
-    pub(crate) fn tick(&mut self, contacts: Contacts<'_>, local: &mut Local, out: &mut Output) {
+    pub(crate) fn tick(&mut self, peers: Peers<'_>, local: &mut Local, out: &mut Output) {
         self.ticks += 1;
-        if self.lead.is_some() {
-            self.tick_leader(contacts, local, out);
+        if self.leader_state.is_some() {
+            self.tick_leader(peers, local, out);
         } else {
-            self.tick_election(contacts, local);
+            self.tick_election(peers, local);
         }
-        if self.ticks.is_multiple_of(NOTE_TICKS) {
-            self.note(&mut local.writes);
+        if self.ticks.is_multiple_of(HARD_STATE_TICKS) {
+            self.save_hard_state(&mut local.writes);
             self.node.mut_store().shrink();
         }
     }
@@ -153,16 +153,16 @@ impl Group {
         let head = &message.head;
         // A leader names only what this copy has answered for. The library would panic.
         self.is_lost |=
-            head.msg_type == MessageType::MsgHeartbeat && head.commit > self.outline().end().index;
+            head.msg_type == MessageType::MsgHeartbeat && head.commit > self.log_state().end().index;
         self.has_diverged |= self.is_contradicted_by(&message);
-        if self.is_lost || self.has_diverged || !self.hear_follower(&mut message, out) {
+        if self.is_lost || self.has_diverged || !self.on_follower_message(&mut message, out) {
             return;
         }
-        if !self.hear_of_election(&mut message, local) || !self.takes_batches(&message, local) {
+        if !self.on_election_message(&mut message, local) || !self.takes_batches(&message, local) {
             return;
         }
         // The library remembers each input until the writes before it are safe, which may be never.
-        if !local.fitness.can_write() && !local.writes.are_done() && self.says_nothing_new(&message) {
+        if !local.health.can_write() && !local.writes.all_synced() && self.is_redundant(&message) {
             if message.head.msg_type == MessageType::MsgHeartbeat {
                 out.messages
                     .push(self.message_to(message.sender(), MessageType::MsgHeartbeatResponse));
@@ -174,7 +174,7 @@ impl Group {
         } = message;
         head.entries = (head.index + 1..)
             .zip(&batches)
-            .map(|(number, batch)| entry(number, batch))
+            .map(|(index, batch)| entry(index, batch))
             .collect();
         // It refuses the answers of copies that have left.
         self.node.step(head).ok();
@@ -183,7 +183,7 @@ impl Group {
         }
     }
 
-    fn says_nothing_new(&self, message: &Message) -> bool {
+    fn is_redundant(&self, message: &Message) -> bool {
         let (raft, head) = (&self.node.raft, &message.head);
         message.is_from_leader()
             && message.batches.is_empty()
@@ -196,23 +196,23 @@ impl Group {
         Message {
             head,
             batches,
-            fitness,
+            health,
             ..
         }: &Message,
         local: &Local,
     ) -> bool {
         let Some(first) = batches.first() else { return true };
         let is_misplaced = self
-            .outline()
-            .behind(head.index)
+            .log_state()
+            .end_of(head.index)
             .is_some_and(|end| end.term.0 == head.log_term && end.offset != first.base_offset());
         // A leader that takes no more records has to commit those that it has taken, before it can tell anybody.
-        let are_the_last = (*fitness, local.fitness) == (Fitness::Full, Fitness::Full)
+        let are_the_last = (*health, local.health) == (Health::Full, Health::Full)
             && head.commit < head.index + batches.len() as u64;
-        let has_room = (local.fitness.can_write() || are_the_last) && self.share.has_room();
+        let has_capacity = (local.health.can_write() || are_the_last) && self.share.has_capacity();
         // A new leader cannot even serve readers before its first batch is committed.
         !is_misplaced
-            && (has_room || (local.writes.are_done() && batches.iter().all(|batch| batch.is_control())))
+            && (has_capacity || (local.writes.all_synced() && batches.iter().all(|batch| batch.is_control())))
     }
 
     /// A message that the library has not made.
@@ -238,20 +238,20 @@ impl Group {
                     .clone()
             })
             .collect();
-        let copied = store
-            .outline
-            .behind(head.index)
+        let synced_offset = store
+            .log_state
+            .end_of(head.index)
             .map_or(Offset::ZERO, |end| end.offset);
         Message {
             group: self.key,
             head,
             batches,
-            fitness: if self.lacks_space() {
-                Fitness::Full
+            health: if self.lacks_space() {
+                Health::Full
             } else {
-                self.fitness
+                self.health
             },
-            copied,
+            synced_offset,
             summary: Vec::new(),
         }
     }

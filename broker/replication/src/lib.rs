@@ -10,27 +10,27 @@
 //! - A copy whose committed batches differ from the leader's counts for no majority.
 //! - No bytes reach the protobuf parser of the library.
 
-mod commons;
+mod budget;
 mod group;
+mod log_state;
 mod members;
 mod message;
-mod outline;
 mod output;
 mod placement;
+mod raft_storage;
 mod read;
 mod replica;
 mod status;
-mod store;
 mod writes;
 
-pub use commons::{Limits, ReplicationBudget};
+pub use budget::{Limits, ReplicationBudget};
 pub use members::Members;
 pub use message::{MAX_MESSAGE_BYTES, Message, MessageError};
 pub use output::{Cause, Event, Output};
-pub use placement::{Contact, Placement, ReplicaId};
+pub use placement::{PeerStatus, Placement, ReplicaId};
 pub use read::{FinishedRead, LogRead};
 pub use replica::{
     Replica, ReplicaConfig,
-    life::{behind_lost_copies, floor_after_restores},
+    lifecycle::{floor_after_restores, offset_beyond_lost_replicas},
 };
 pub use status::{Progress, Role, Status};

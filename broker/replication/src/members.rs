@@ -38,7 +38,7 @@ impl Members {
             .all(|set| set.is_empty() || 2 * set.iter().filter(|id| counts(**id)).count() > set.len())
     }
 
-    pub(crate) fn are_just(&self, voters: &BTreeSet<ReplicaId>) -> bool {
+    pub(crate) fn are_exactly(&self, voters: &BTreeSet<ReplicaId>) -> bool {
         self.outgoing.is_empty() && self.learners.is_empty() && self.voters == *voters
     }
 

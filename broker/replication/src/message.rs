@@ -10,7 +10,7 @@ use felix_log::ShardKey;
 use felix_wire::{Batch, BatchError, Incarnation, MAX_BATCH_BYTES, Offset, ShardId, Term};
 use raft::eraftpb::{self, MessageType};
 
-use crate::{ReplicaId, status::Fitness};
+use crate::{ReplicaId, status::Health};
 
 /// No message is longer.
 pub const MAX_MESSAGE_BYTES: usize = MAX_BATCH_BYTES + 4096;
@@ -29,9 +29,9 @@ const KINDS: [MessageType; 10] = [
     MessageType::MsgSnapshot,
 ];
 const REJECTS: u8 = 1;
-const IS_HAND_OVER: u8 = 2;
+const IS_TRANSFER: u8 = 2;
 /// How the library marks the election of a copy that its leader has chosen.
-const HAND_OVER: &[u8] = b"CampaignTransfer";
+const TRANSFER_CONTEXT: &[u8] = b"CampaignTransfer";
 const COUNTS_AT: usize = 3 + 16 + 4 + 9 * 8;
 
 /// A message from one copy of a shard to another.
@@ -42,9 +42,9 @@ pub struct Message {
     /// In a snapshot, `reject` says that it leads over damage.
     pub(crate) head: eraftpb::Message,
     pub(crate) batches: Vec<Batch>,
-    pub(crate) fitness: Fitness,
+    pub(crate) health: Health,
     /// In an answer that accepts batches, the offset behind them.
-    pub(crate) copied: Offset,
+    pub(crate) synced_offset: Offset,
     /// In a snapshot, the outline with which the receiver begins anew.
     pub(crate) summary: Vec<u8>,
 }
@@ -119,8 +119,10 @@ impl Message {
     pub fn encode(&self, out: &mut Vec<u8>) -> &[Batch] {
         let (head, start) = (&self.head, out.len());
         out.put_u8(KINDS.iter().take_while(|kind| **kind != head.msg_type).count() as u8);
-        out.put_u8(u8::from(head.reject) * REJECTS + u8::from(head.context == HAND_OVER) * IS_HAND_OVER);
-        out.put_u8(self.fitness as u8);
+        out.put_u8(
+            u8::from(head.reject) * REJECTS + u8::from(head.context == TRANSFER_CONTEXT) * IS_TRANSFER,
+        );
+        out.put_u8(self.health as u8);
         out.put_u128_le(self.group.incarnation.0);
         out.put_u32_le(self.group.shard.0);
         for field in [
@@ -132,7 +134,7 @@ impl Message {
             head.commit,
             head.commit_term,
             head.reject_hint,
-            self.copied.0,
+            self.synced_offset.0,
         ] {
             out.put_u64_le(field);
         }
@@ -159,7 +161,7 @@ impl Message {
             return Err(MessageError::Checksum);
         }
         let (kind, flags) = (rest.get_u8(), rest.get_u8());
-        let fitness = *Fitness::ALL
+        let health = *Health::ALL
             .get(usize::from(rest.get_u8()))
             .ok_or(MessageError::Head)?;
         let group = ShardKey {
@@ -169,7 +171,11 @@ impl Message {
         let head = eraftpb::Message {
             msg_type: *KINDS.get(usize::from(kind)).ok_or(MessageError::Head)?,
             reject: flags & REJECTS != 0,
-            context: Bytes::from_static(if flags & IS_HAND_OVER == 0 { b"" } else { HAND_OVER }),
+            context: Bytes::from_static(if flags & IS_TRANSFER == 0 {
+                b""
+            } else {
+                TRANSFER_CONTEXT
+            }),
             from: rest.get_u64_le(),
             to: rest.get_u64_le(),
             term: rest.get_u64_le(),
@@ -181,10 +187,10 @@ impl Message {
             ..Default::default()
         };
         // The library takes a message without a term for one of its own.
-        if head.term == 0 || head.index > u64::MAX / 2 || flags > REJECTS + IS_HAND_OVER {
+        if head.term == 0 || head.index > u64::MAX / 2 || flags > REJECTS + IS_TRANSFER {
             return Err(MessageError::Head);
         }
-        let copied = Offset(rest.get_u64_le());
+        let synced_offset = Offset(rest.get_u64_le());
         let (summary, mut rest) = rest[8..].split_at(summary as usize);
         let batches = (0..count)
             .map(|_| Ok(Batch::check(take(bytes, rest.get_u32_le().into())?)?))
@@ -193,8 +199,8 @@ impl Message {
             group,
             head,
             batches,
-            fitness,
-            copied,
+            health,
+            synced_offset,
             summary: summary.to_vec(),
         };
         message
@@ -253,8 +259,8 @@ mod tests {
                         .stamp(&stamp)
                 })
                 .into(),
-            fitness: Fitness::Fit,
-            copied: Offset::ZERO,
+            health: Health::Healthy,
+            synced_offset: Offset::ZERO,
             summary: Vec::new(),
         };
         let mut bytes = Vec::new();
@@ -301,7 +307,7 @@ mod tests {
     }
 
     /// Each field has a value of its own, so that two fields cannot be swapped unnoticed.
-    fn sample(msg_type: MessageType, fitness: Fitness) -> Message {
+    fn sample(msg_type: MessageType, health: Health) -> Message {
         let stamp = Stamp {
             incarnation: Incarnation(11),
             shard: ShardId(12),
@@ -330,15 +336,15 @@ mod tests {
                 reject: is(MessageType::MsgAppendResponse),
                 reject_hint: 6,
                 context: Bytes::from_static(if is(MessageType::MsgRequestVote) {
-                    HAND_OVER
+                    TRANSFER_CONTEXT
                 } else {
                     b""
                 }),
                 ..Default::default()
             },
             batches: Vec::from_iter(is(MessageType::MsgAppend).then_some(batch)),
-            fitness,
-            copied: Offset(10),
+            health,
+            synced_offset: Offset(10),
             summary: if is(MessageType::MsgSnapshot) {
                 b"summary".into()
             } else {
@@ -349,16 +355,16 @@ mod tests {
 
     #[test]
     fn messages_have_the_bytes_of_0_2_0() {
-        let fitnesses = [
-            Fitness::Fit,
-            Fitness::Retired,
-            Fitness::Full,
-            Fitness::Hung,
-            Fitness::Failed,
+        let healths = [
+            Health::Healthy,
+            Health::Retired,
+            Health::Full,
+            Health::Hung,
+            Health::Failed,
         ];
         // Kinds that are added later come behind these.
-        for (kind, fitness) in KINDS.iter().take(10).zip(fitnesses.into_iter().cycle()) {
-            let (message, mut sent) = (sample(*kind, fitness), Vec::new());
+        for (kind, health) in KINDS.iter().take(10).zip(healths.into_iter().cycle()) {
+            let (message, mut sent) = (sample(*kind, health), Vec::new());
             for batch in message.encode(&mut sent) {
                 sent.extend(batch.bytes());
             }

@@ -22,14 +22,14 @@ pub struct Output {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// It leads, and has a new core for clients.
-    Serves {
+    StartedServing {
         /// Its term.
         term: Term,
         /// Why it was elected.
         cause: Cause,
     },
     /// That core is gone, with its publishers. Batches that have no answer yet get none.
-    Resigned {
+    SteppedDown {
         /// The term in which it served.
         term: Term,
     },
@@ -38,7 +38,7 @@ pub enum Event {
     /// A copy has committed batches that the leader lacks, so acknowledged records may be missing from the shard.
     Diverged {
         /// This copy, or one of its followers.
-        copy: ReplicaId,
+        replica: ReplicaId,
     },
 }
 
@@ -48,7 +48,7 @@ pub enum Cause {
     /// It had known no leader since it was opened.
     Start,
     /// The former leader chose it.
-    HandOver,
+    Transfer,
     /// The former leader was gone.
     Failover {
         /// For about so long.

@@ -32,11 +32,11 @@ impl Placement {
 
 /// What is known of the broker of another copy while that broker is heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Contact {
+pub struct PeerStatus {
     /// This changes when it restarts.
-    pub process: u64,
+    pub boot_id: u64,
     /// The term in which it claims to lead this shard.
-    pub leads: Option<Term>,
+    pub leader_term: Option<Term>,
 }
 
-pub(crate) type Contacts<'a> = &'a dyn Fn(ReplicaId) -> Option<Contact>;
+pub(crate) type Peers<'a> = &'a dyn Fn(ReplicaId) -> Option<PeerStatus>;

@@ -14,20 +14,20 @@ pub struct LogRead {
     pub(crate) reader: Reader,
     pub(crate) follower: ReplicaId,
     pub(crate) term: Term,
-    pub(crate) number: u64,
+    pub(crate) index: u64,
     pub(crate) bytes: usize,
-    pub(crate) is_paced: bool,
+    pub(crate) is_throttled: bool,
 }
 
 /// What a read has found.
 #[derive(Debug)]
 pub struct FinishedRead {
     pub(crate) read: LogRead,
-    pub(crate) found: Found,
+    pub(crate) outcome: ReadOutcome,
 }
 
 #[derive(Debug)]
-pub(crate) enum Found {
+pub(crate) enum ReadOutcome {
     Batches(Vec<Batch>),
     /// Retention has removed the batches up to this end.
     Removed(End),
@@ -41,15 +41,15 @@ pub(crate) enum Found {
 
 impl LogRead {
     /// Whether it may be delayed. Otherwise a majority needs it, or it only makes up for what was published meanwhile.
-    pub const fn is_paced(&self) -> bool {
-        self.is_paced
+    pub const fn is_throttled(&self) -> bool {
+        self.is_throttled
     }
 
     /// Reads the batches of one message. Blocks.
     pub fn run(mut self) -> FinishedRead {
-        let found = match self.reader.read_from_index(self.number, self.bytes) {
-            Ok(Ok(batches)) if !batches.is_empty() => Found::Batches(batches),
-            Ok(Err(end)) if end.index >= self.number => {
+        let outcome = match self.reader.read_from_index(self.index, self.bytes) {
+            Ok(Ok(batches)) if !batches.is_empty() => ReadOutcome::Batches(batches),
+            Ok(Err(end)) if end.index >= self.index => {
                 let is_beyond_repair = self
                     .log
                     .lost_until(Offset(end.offset.0.saturating_sub(1)))
@@ -60,22 +60,22 @@ impl LogRead {
                         .is_none_or(|offset| offset >= end.offset);
                 let is_removed = end.offset <= self.log.status().offsets.start;
                 match self.log.state() {
-                    ShardState::Open | ShardState::Full if is_removed => Found::Removed(end),
-                    ShardState::Open | ShardState::Full if is_beyond_repair => Found::Lost(end),
-                    ShardState::Open | ShardState::Full => Found::Damaged(end),
-                    ShardState::Opening | ShardState::Failed | ShardState::Unreadable => Found::Nothing,
+                    ShardState::Open | ShardState::Full if is_removed => ReadOutcome::Removed(end),
+                    ShardState::Open | ShardState::Full if is_beyond_repair => ReadOutcome::Lost(end),
+                    ShardState::Open | ShardState::Full => ReadOutcome::Damaged(end),
+                    ShardState::Opening | ShardState::Failed | ShardState::Unreadable => ReadOutcome::Nothing,
                 }
             }
-            Ok(_) | Err(_) => Found::Nothing,
+            Ok(_) | Err(_) => ReadOutcome::Nothing,
         };
-        FinishedRead { read: self, found }
+        FinishedRead { read: self, outcome }
     }
 }
 
 impl FinishedRead {
     /// How many bytes it has for the follower.
     pub fn bytes(&self) -> u64 {
-        let Found::Batches(batches) = &self.found else {
+        let ReadOutcome::Batches(batches) = &self.outcome else {
             return 0;
         };
         batches.iter().map(|batch| batch.len() as u64).sum()

@@ -1,7 +1,7 @@
 //! One copy of a quorum shard, as its broker drives it.
 
-pub(crate) mod life;
-mod owner;
+pub(crate) mod lifecycle;
+mod log_events;
 mod serve;
 
 use std::{fmt, sync::Arc};
@@ -12,10 +12,10 @@ use felix_wire::{Nanos, Offset, Reached, Term};
 use raft::eraftpb::MessageType;
 
 use crate::{
-    Contact, FinishedRead, Message, Output, Placement, ReplicaId, ReplicationBudget, Role, Status,
+    FinishedRead, Message, Output, PeerStatus, Placement, ReplicaId, ReplicationBudget, Role, Status,
     group::{Group, Local},
-    outline::Outline,
-    status::Fitness,
+    log_state::LogState,
+    status::Health,
     writes::Writes,
 };
 
@@ -27,7 +27,7 @@ pub struct ReplicaConfig {
     /// What the catalogue says.
     pub placement: Placement,
     /// What it shares with the other copies on its broker.
-    pub commons: Arc<ReplicationBudget>,
+    pub budget: Arc<ReplicationBudget>,
     /// Its time-outs follow from this.
     pub seed: u64,
     /// The time, until the first tick.
@@ -40,20 +40,20 @@ pub struct Replica {
     stage: Stage,
     /// It is empty unless the copy serves.
     core: Shard,
-    serves: Option<Term>,
+    serving_term: Option<Term>,
     seed: u64,
     /// Whether recovery has missed batches that the state file does not stand for.
     has_hole: bool,
     /// What the log has last said of itself.
-    log_fitness: Fitness,
-    hangs: bool,
+    log_health: Health,
+    disk_hangs: bool,
     is_retired: bool,
     /// See [`Self::set_floor`].
     floor: Offset,
 }
 
 enum Stage {
-    Outside(Role, Box<Outline>),
+    Outside(Role, Box<LogState>),
     Member(Box<Group>),
 }
 
@@ -63,7 +63,7 @@ impl Replica {
         let ReplicaConfig {
             shard,
             placement,
-            commons,
+            budget,
             seed,
             now,
         } = config;
@@ -75,9 +75,9 @@ impl Replica {
             local: Local {
                 key,
                 placement,
-                commons,
+                budget,
                 writes: Writes::new(log),
-                fitness: Fitness::Fit,
+                health: Health::Healthy,
                 now,
             },
             stage: Stage::Outside(Role::Opening, Box::default()),
@@ -85,11 +85,11 @@ impl Replica {
                 reached: Reached::Quorum,
                 ..shard
             }),
-            serves: None,
+            serving_term: None,
             seed,
             has_hole: false,
-            log_fitness: Fitness::Fit,
-            hangs: false,
+            log_health: Health::Healthy,
+            disk_hangs: false,
             is_retired: false,
             floor: Offset::ZERO,
         }
@@ -109,16 +109,16 @@ impl Replica {
         self.advance(out);
     }
 
-    /// To be called each 100 ms. `contact` gives nothing for a copy whose broker is silent or unknown.
-    pub fn tick(&mut self, now: Nanos, contact: impl Fn(ReplicaId) -> Option<Contact>, out: &mut Output) {
+    /// To be called each 100 ms. `peer` gives nothing for a copy whose broker is silent or unknown.
+    pub fn tick(&mut self, now: Nanos, peer: impl Fn(ReplicaId) -> Option<PeerStatus>, out: &mut Output) {
         self.local.now = now;
         let Stage::Member(group) = &mut self.stage else {
             return;
         };
-        self.hangs = self.local.writes.tick(&self.local.commons);
-        let handed_over = group.hands_over();
-        group.tick(&contact, &mut self.local, out);
-        if handed_over && !group.hands_over() {
+        self.disk_hangs = self.local.writes.tick(&self.local.budget);
+        let was_transferring = group.is_transferring();
+        group.tick(&peer, &mut self.local, out);
+        if was_transferring && !group.is_transferring() {
             out.effects.push(felix_core::Effect::WakePublishers);
         }
         self.advance(out);
@@ -135,7 +135,7 @@ impl Replica {
                 self.take_snapshot(message)
             }
             Stage::Member(group) => group.receive(message, &mut self.local, out),
-            Stage::Outside(Role::Waiting, _) if message.is_from_leader() => self.replace_former_copy(),
+            Stage::Outside(Role::Waiting, _) if message.is_from_leader() => self.replace_former_replica(),
             Stage::Outside(..) => {}
         }
         self.advance(out);
@@ -156,26 +156,26 @@ impl Replica {
     }
 
     /// Whether a tick has found it idle. After a second of that it can do with one tick a second, until it gets another input or a
-    /// [`Contact`] changes. It then learns up to a second later that another copy has found the disk to hang.
-    pub fn rests(&self) -> bool {
-        let is_idle = |group: &Group| group.follows_claim() || group.leads_idly(&self.local);
-        !self.hangs && self.local.writes.are_done() && self.group().is_some_and(is_idle)
+    /// [`PeerStatus`] changes. It then learns up to a second later that another copy has found the disk to hang.
+    pub fn is_idle(&self) -> bool {
+        let is_idle = |group: &Group| group.follows_claim() || group.is_idle_leader(&self.local);
+        !self.disk_hangs && self.local.writes.all_synced() && self.group().is_some_and(is_idle)
     }
 
     /// The term for which it was elected, while it leads.
-    pub fn leads(&self) -> Option<Term> {
+    pub fn leader_term(&self) -> Option<Term> {
         self.group()
             .filter(|group| group.role() == Role::Leader)
             .map(Group::term)
     }
 
     /// What is below this offset is committed, and safe in this copy's log.
-    pub fn settled(&self) -> Offset {
+    pub fn applied_offset(&self) -> Offset {
         // With a hole, the outline has taken all for settled. The batches of a diverged copy must repair no other one.
         if self.has_hole || matches!(self.stage, Stage::Outside(Role::Diverged, _)) {
             Offset::ZERO
         } else {
-            self.outline().settled.offset
+            self.log_state().applied.offset
         }
     }
 
@@ -187,21 +187,21 @@ impl Replica {
                 Stage::Outside(role, _) => *role,
                 Stage::Member(group) => group.role(),
             },
-            term: self.local.writes.last_note.term,
-            last_term: self.outline().end().term,
+            term: self.local.writes.last_hard_state.term,
+            last_term: self.log_state().end().term,
             leader: group.and_then(Group::leader),
-            can_write: self.local.fitness.can_write(),
-            is_full_learner: self.is_learner() && self.local.fitness == Fitness::Full,
-            copies: group.map(Group::progress).unwrap_or_default(),
-            members: self.outline().members.clone(),
-            members_at: self.outline().members_at,
-            is_settled: group.is_some_and(|group| group.is_settled(&self.local)),
+            can_write: self.local.health.can_write(),
+            is_full_learner: self.is_learner() && self.local.health == Health::Full,
+            replicas: group.map(Group::progress).unwrap_or_default(),
+            members: self.log_state().members.clone(),
+            members_index: self.log_state().members_index,
+            is_membership_final: group.is_some_and(|group| group.is_membership_final(&self.local)),
         }
     }
 
     /// The memory of its core and its tables. [`ReplicationBudget`] counts the rest.
     pub fn held_bytes(&self) -> u64 {
-        self.core.held_bytes() + self.outline().tables.bytes()
+        self.core.held_bytes() + self.log_state().state.bytes()
     }
 
     /// See [`Shard::forget_producers`].
@@ -209,13 +209,13 @@ impl Replica {
         self.core.forget_producers(gone_before, bytes);
         // The tables cannot tell who is still connected, so they forget only when anybody may be forgotten.
         if gone_before == Nanos(u64::MAX) {
-            self.outline_mut().tables.forget_producers(gone_before, bytes);
+            self.log_state_mut().state.forget_producers(gone_before, bytes);
         }
     }
 
     /// Also true of a new copy that has not yet got the batch which adds it.
     fn is_learner(&self) -> bool {
-        let (members, id) = (&self.outline().members, self.local.placement.id);
+        let (members, id) = (&self.log_state().members, self.local.placement.id);
         !members.voters.contains(&id) && !members.outgoing.contains(&id)
     }
 
@@ -226,27 +226,27 @@ impl Replica {
         }
     }
 
-    fn outline(&self) -> &Outline {
+    fn log_state(&self) -> &LogState {
         match &self.stage {
-            Stage::Member(group) => group.outline(),
-            Stage::Outside(_, outline) => outline,
+            Stage::Member(group) => group.log_state(),
+            Stage::Outside(_, log_state) => log_state,
         }
     }
 
-    fn outline_mut(&mut self) -> &mut Outline {
+    fn log_state_mut(&mut self) -> &mut LogState {
         match &mut self.stage {
-            Stage::Member(group) => group.outline_mut(),
-            Stage::Outside(_, outline) => outline,
+            Stage::Member(group) => group.log_state_mut(),
+            Stage::Outside(_, log_state) => log_state,
         }
     }
 
     /// Follows each input.
     fn advance(&mut self, out: &mut Output) {
-        self.local.fitness = match self.log_fitness {
-            Fitness::Fit if self.hangs => Fitness::Hung,
-            Fitness::Fit if self.is_retired => Fitness::Retired,
-            Fitness::Fit | Fitness::Retired | Fitness::Full | Fitness::Hung | Fitness::Failed => {
-                self.log_fitness
+        self.local.health = match self.log_health {
+            Health::Healthy if self.disk_hangs => Health::Hung,
+            Health::Healthy if self.is_retired => Health::Retired,
+            Health::Healthy | Health::Retired | Health::Full | Health::Hung | Health::Failed => {
+                self.log_health
             }
         };
         self.local.writes.set_learner(self.is_learner());
@@ -254,7 +254,7 @@ impl Replica {
         if let Stage::Member(group) = &mut self.stage {
             group.advance(&mut self.local, out);
         }
-        self.advance_life(out);
+        self.advance_lifecycle(out);
         self.advance_service(out);
         self.local.writes.advance();
     }
@@ -262,14 +262,14 @@ impl Replica {
 
 impl fmt::Debug for Replica {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (outline, local) = (self.outline(), &self.local);
+        let (log_state, local) = (self.log_state(), &self.local);
         write!(
             f,
             "{:?} of {}, settled to {} of {}: {:?}",
             local.placement.id,
             local.key,
-            outline.settled.index,
-            outline.end().index,
+            log_state.applied.index,
+            log_state.end().index,
             self.status()
         )
     }

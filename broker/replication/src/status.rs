@@ -20,20 +20,24 @@ pub struct Status {
     /// Whether it is a learner, and its disk has no space for it.
     pub is_full_learner: bool,
     /// All members, if it leads.
-    pub copies: Vec<Progress>,
+    pub replicas: Vec<Progress>,
     /// The members that are in force.
     pub members: Members,
     /// The number of the batch that has them, or 0 for the founders.
-    pub members_at: u64,
+    pub members_index: u64,
     /// Whether it leads just the wanted copies, and each of them has noted that. No other copy is ever needed again then.
-    pub is_settled: bool,
+    pub is_membership_final: bool,
 }
 
 impl Status {
     /// Whether it leads a majority that has caught up, even without this copy.
     pub fn can_spare(&self, spared: ReplicaId) -> bool {
         self.members.are_majority(|id| {
-            id != spared && self.copies.iter().any(|copy| copy.id == id && copy.has_caught_up)
+            id != spared
+                && self
+                    .replicas
+                    .iter()
+                    .any(|replica| replica.id == id && replica.has_caught_up)
         })
     }
 }
@@ -75,9 +79,9 @@ pub struct Progress {
 
 /// Whether a copy can lead, or why not. Each message says that of its sender.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Fitness {
+pub(crate) enum Health {
     #[default]
-    Fit,
+    Healthy,
     /// Its broker is about to stop.
     Retired,
     Full,
@@ -85,10 +89,10 @@ pub(crate) enum Fitness {
     Failed,
 }
 
-impl Fitness {
-    pub(crate) const ALL: [Self; 5] = [Self::Fit, Self::Retired, Self::Full, Self::Hung, Self::Failed];
+impl Health {
+    pub(crate) const ALL: [Self; 5] = [Self::Healthy, Self::Retired, Self::Full, Self::Hung, Self::Failed];
 
     pub(crate) const fn can_write(self) -> bool {
-        matches!(self, Self::Fit | Self::Retired)
+        matches!(self, Self::Healthy | Self::Retired)
     }
 }

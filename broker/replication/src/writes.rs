@@ -9,7 +9,7 @@ use std::{
 use felix_log::{BatchKind, HardState, ReserveError, ShardLog, ShardState, Truncation};
 use felix_wire::{Batch, Offset};
 
-use crate::{ReplicationBudget, status::Fitness};
+use crate::{ReplicationBudget, status::Health};
 
 /// The disk hangs if a write waits for so many ticks while the volume finishes no sync, or if one commit takes so long.
 const HANG_TICKS: u32 = 50;
@@ -28,9 +28,9 @@ pub(crate) enum Write {
 }
 
 /// What shows that a write is safe.
-enum Sign {
+enum Completion {
     Synced(Offset),
-    Noted(u64, HardState),
+    HardState(u64, HardState),
     /// The log is open again: at this offset, or else with an outline to be recalled.
     Opened(Option<Offset>),
 }
@@ -38,17 +38,17 @@ enum Sign {
 pub(crate) struct Writes {
     pub(crate) log: Arc<ShardLog>,
     waiting: VecDeque<Write>,
-    under_way: VecDeque<Sign>,
+    in_flight: VecDeque<Completion>,
     /// How many writes are safe.
-    pub(crate) safe: u64,
+    pub(crate) synced_writes: u64,
     pub(crate) synced: Offset,
     /// The serial number of the last safe note.
-    pub(crate) noted: u64,
-    pub(crate) last_note: HardState,
-    pub(crate) safe_note: HardState,
+    pub(crate) synced_serial: u64,
+    pub(crate) last_hard_state: HardState,
+    pub(crate) synced_hard_state: HardState,
     /// For how many ticks the oldest write has waited, and for how many of them the volume has been at `progress`.
     waited: u32,
-    stood_still: u32,
+    ticks_without_progress: u32,
     progress: u64,
     /// For how many ticks the commit behind this offset has been under way.
     committing: (Offset, u32),
@@ -60,37 +60,37 @@ impl Writes {
         Self {
             log,
             waiting: VecDeque::new(),
-            under_way: [Sign::Opened(None)].into(),
-            safe: 0,
+            in_flight: [Completion::Opened(None)].into(),
+            synced_writes: 0,
             synced: Offset::ZERO,
-            noted: 0,
-            last_note: HardState::default(),
-            safe_note: HardState::default(),
+            synced_serial: 0,
+            last_hard_state: HardState::default(),
+            synced_hard_state: HardState::default(),
             waited: 0,
-            stood_still: 0,
+            ticks_without_progress: 0,
             progress: 0,
             committing: (Offset::ZERO, 0),
             is_learner: false,
         }
     }
 
-    /// What `safe` will be when all writes until now are safe.
-    pub(crate) fn given(&self) -> u64 {
-        self.safe + (self.under_way.len() + self.waiting.len()) as u64
+    /// What `synced_writes` will be when all writes until now are safe.
+    pub(crate) fn submitted(&self) -> u64 {
+        self.synced_writes + (self.in_flight.len() + self.waiting.len()) as u64
     }
 
-    pub(crate) fn are_done(&self) -> bool {
-        self.given() == self.safe
+    pub(crate) fn all_synced(&self) -> bool {
+        self.submitted() == self.synced_writes
     }
 
     /// Whether the log is being recovered with batches that the outline knows nothing of.
-    pub(crate) fn recalls(&self) -> bool {
-        matches!(self.under_way.front(), Some(Sign::Opened(None)))
+    pub(crate) fn is_replaying(&self) -> bool {
+        matches!(self.in_flight.front(), Some(Completion::Opened(None)))
     }
 
     /// Whether the log may have batches that the outline has given up.
-    pub(crate) fn cuts(&self) -> bool {
-        matches!(self.under_way.front(), Some(Sign::Opened(_)))
+    pub(crate) fn is_truncating(&self) -> bool {
+        matches!(self.in_flight.front(), Some(Completion::Opened(_)))
             || self
                 .waiting
                 .iter()
@@ -98,8 +98,8 @@ impl Writes {
     }
 
     pub(crate) fn push(&mut self, write: Write) {
-        if let Write::HardState(note) = write {
-            self.last_note = note;
+        if let Write::HardState(hard_state) = write {
+            self.last_hard_state = hard_state;
             self.waiting
                 .pop_back_if(|last| matches!(last, Write::HardState(_)));
         }
@@ -119,54 +119,57 @@ impl Writes {
 
     /// The log was recovered. Says whether it ends where it should.
     pub(crate) fn opened(&mut self, end: Offset) -> bool {
-        if self.safe == 0 {
-            self.safe_note = self.log.hard_state();
-            self.last_note = self.safe_note;
+        if self.synced_writes == 0 {
+            self.synced_hard_state = self.log.hard_state();
+            self.last_hard_state = self.synced_hard_state;
         }
-        (self.synced, self.safe) = (end, self.safe + 1);
-        matches!(self.under_way.pop_front(), Some(Sign::Opened(expected)) if expected.is_none_or(|offset| offset == end))
+        (self.synced, self.synced_writes) = (end, self.synced_writes + 1);
+        matches!(self.in_flight.pop_front(), Some(Completion::Opened(expected)) if expected.is_none_or(|offset| offset == end))
     }
 
     /// Counts what has become safe, and begins what can begin.
     pub(crate) fn advance(&mut self) {
-        while let Some(sign) = self.under_way.front() {
-            match *sign {
-                Sign::Synced(offset) if offset <= self.synced => {}
-                Sign::Noted(serial, note) if serial <= self.noted => self.safe_note = note,
-                Sign::Synced(_) | Sign::Noted(..) | Sign::Opened(_) => break,
+        while let Some(completion) = self.in_flight.front() {
+            match *completion {
+                Completion::Synced(offset) if offset <= self.synced => {}
+                Completion::HardState(serial, hard_state) if serial <= self.synced_serial => {
+                    self.synced_hard_state = hard_state
+                }
+                Completion::Synced(_) | Completion::HardState(..) | Completion::Opened(_) => break,
             }
-            self.under_way.pop_front();
-            (self.safe, self.waited, self.stood_still) = (self.safe + 1, 0, 0);
+            self.in_flight.pop_front();
+            (self.synced_writes, self.waited, self.ticks_without_progress) = (self.synced_writes + 1, 0, 0);
         }
-        while !matches!(self.under_way.back(), Some(Sign::Opened(_)))
+        while !matches!(self.in_flight.back(), Some(Completion::Opened(_)))
             && let Some(write) = self.waiting.front()
         {
             match write {
                 Write::Append(batch) => {
-                    let need = if batch.is_control() {
+                    let kind = if batch.is_control() {
                         BatchKind::Control
                     } else {
                         BatchKind::Records
                     };
-                    let room = match self.log.reserve_for(batch, need) {
+                    let reserved = match self.log.reserve_for(batch, kind) {
                         // Its publisher can no longer be refused, and all later answers wait for it.
                         Err(ReserveError::Full) => self.log.reserve_for(batch, BatchKind::Replicated),
-                        room => room,
+                        reserved => reserved,
                     };
-                    let Ok(slot) = room else {
+                    let Ok(reservation) = reserved else {
                         return;
                     };
-                    slot.append(batch.clone());
-                    self.under_way.push_back(Sign::Synced(batch.next_offset()));
+                    reservation.append(batch.clone());
+                    self.in_flight.push_back(Completion::Synced(batch.next_offset()));
                 }
-                Write::HardState(note) => self
-                    .under_way
-                    .push_back(Sign::Noted(self.log.save_hard_state(*note), *note)),
-                Write::Truncation(_) | Write::Barrier if !self.under_way.is_empty() => return,
-                Write::Barrier => self.safe += 1,
-                Write::Truncation(cut) => {
-                    self.log.truncate(cut.clone());
-                    self.under_way.push_back(Sign::Opened(match cut {
+                Write::HardState(hard_state) => self.in_flight.push_back(Completion::HardState(
+                    self.log.save_hard_state(*hard_state),
+                    *hard_state,
+                )),
+                Write::Truncation(_) | Write::Barrier if !self.in_flight.is_empty() => return,
+                Write::Barrier => self.synced_writes += 1,
+                Write::Truncation(truncate) => {
+                    self.log.truncate(truncate.clone());
+                    self.in_flight.push_back(Completion::Opened(match truncate {
                         Truncation::From(offset) => Some(*offset),
                         Truncation::All(..) | Truncation::Skip(..) => None,
                     }));
@@ -177,49 +180,50 @@ impl Writes {
     }
 
     /// Counts a tick, and says whether the disk hangs. One that is only slow, or has a long queue, does not.
-    pub(crate) fn tick(&mut self, commons: &ReplicationBudget) -> bool {
+    pub(crate) fn tick(&mut self, budget: &ReplicationBudget) -> bool {
         let progress = self.log.volume_progress();
-        if self.are_done() {
+        if self.all_synced() {
             self.waiting.shrink_to(4);
-            self.under_way.shrink_to(4);
+            self.in_flight.shrink_to(4);
         } else {
             self.waited = self.waited.saturating_add(1);
             // A cut waits for the journal to be emptied, which takes many syncs.
-            self.stood_still = if progress == self.progress && !self.cuts() {
-                self.stood_still.saturating_add(1)
+            self.ticks_without_progress = if progress == self.progress && !self.is_truncating() {
+                self.ticks_without_progress.saturating_add(1)
             } else {
                 0
             };
             self.progress = progress;
-            if self.stood_still >= HANG_TICKS && self.fitness() == Fitness::Fit {
-                commons.hung_at.store(progress, Relaxed);
+            if self.ticks_without_progress >= HANG_TICKS && self.health() == Health::Healthy {
+                budget.hung_at.store(progress, Relaxed);
             }
         }
-        let goes_on = !self.are_done() && self.committing.0 == self.synced && self.log.is_committing();
+        let is_same_commit =
+            !self.all_synced() && self.committing.0 == self.synced && self.log.is_committing();
         self.committing = (
             self.synced,
-            if goes_on {
+            if is_same_commit {
                 self.committing.1.saturating_add(1)
             } else {
                 0
             },
         );
-        let volume_hangs = commons.hung_at.load(Relaxed) == progress;
-        if volume_hangs && self.are_done() {
+        let volume_hangs = budget.hung_at.load(Relaxed) == progress;
+        if volume_hangs && self.all_synced() {
             // Only a sync can show that it works again.
-            self.push(Write::HardState(self.last_note));
+            self.push(Write::HardState(self.last_hard_state));
         }
-        let is_held_up = self.waited >= HANG_TICKS || self.log.write_slot_time() >= HANG_TIME;
+        let is_delayed = self.waited >= HANG_TICKS || self.log.write_slot_time() >= HANG_TIME;
         volume_hangs
             || self.committing.1 >= HANG_TICKS
-            || (is_held_up && self.log.longest_operation() >= HANG_TIME)
+            || (is_delayed && self.log.longest_operation() >= HANG_TIME)
     }
 
-    pub(crate) fn fitness(&self) -> Fitness {
+    pub(crate) fn health(&self) -> Health {
         match self.log.state() {
-            ShardState::Opening | ShardState::Open => Fitness::Fit,
-            ShardState::Full => Fitness::Full,
-            ShardState::Failed | ShardState::Unreadable => Fitness::Failed,
+            ShardState::Opening | ShardState::Open => Health::Healthy,
+            ShardState::Full => Health::Full,
+            ShardState::Failed | ShardState::Unreadable => Health::Failed,
         }
     }
 }

@@ -1,11 +1,11 @@
 //! The streams and their shards: which there are, what they hold, and the memory that they share.
 
 pub(crate) mod catalogue;
-pub(crate) mod copies;
 pub(crate) mod disk_reads;
 pub(crate) mod log;
 pub(crate) mod memory_account;
-pub(crate) mod pace;
+pub(crate) mod rate_limiter;
+pub(crate) mod replicas;
 pub(crate) mod shard;
 pub(crate) mod storage;
 pub(crate) mod storage_report;

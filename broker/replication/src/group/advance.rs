@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// More answers that wait for the same write are dropped, as a network might do.
-const MAX_HELD_ANSWERS: usize = 16;
+const MAX_HELD_RESPONSES: usize = 16;
 /// These promise nothing. If they waited, slow disks would look like dead copies.
 const SENT_AT_ONCE: [MessageType; 3] = [
     MessageType::MsgHeartbeatResponse,
@@ -27,25 +27,25 @@ const SENT_AT_ONCE: [MessageType; 3] = [
 
 /// What waits for the log.
 #[derive(Default)]
-pub(super) struct Rounds {
-    list: VecDeque<Round>,
+pub(super) struct PendingReadies {
+    list: VecDeque<PendingReady>,
     /// Term and vote are safe after so many writes.
     pub(super) vote_writes: u64,
 }
 
 #[derive(Default)]
-struct Round {
+struct PendingReady {
     /// It is done when so many writes are safe.
     writes: u64,
     /// The library's number for it.
     ready: u64,
-    answers: Vec<Message>,
+    responses: Vec<Message>,
 }
 
 impl Group {
     /// Follows each input.
     pub(crate) fn advance(&mut self, local: &mut Local, out: &mut Output) {
-        if std::mem::replace(&mut self.fitness, local.fitness) != local.fitness
+        if std::mem::replace(&mut self.health, local.health) != local.health
             && let Some(leader) = self.leader().filter(|leader| *leader != self.id())
         {
             out.messages
@@ -54,16 +54,16 @@ impl Group {
         loop {
             self.take_ready(&[], local, out);
             let mut ready = None;
-            while let Some(round) = self
-                .rounds
+            while let Some(pending) = self
+                .pending
                 .list
-                .pop_front_if(|round| round.writes <= local.writes.safe)
+                .pop_front_if(|pending| pending.writes <= local.writes.synced_writes)
             {
-                ready = Some(round.ready);
-                round
-                    .answers
+                ready = Some(pending.ready);
+                pending
+                    .responses
                     .into_iter()
-                    .for_each(|answer| add_answer(&mut out.messages, answer));
+                    .for_each(|response| push_response(&mut out.messages, response));
             }
             let Some(ready) = ready else { break };
             self.node.on_persist_ready(ready);
@@ -78,39 +78,39 @@ impl Group {
             return;
         }
         let mut ready = self.node.ready();
-        let noted = local.writes.last_note;
-        if (self.term(), self.node.raft.vote) != (noted.term, noted.vote) {
-            self.note(&mut local.writes);
+        let saved_commit = local.writes.last_hard_state;
+        if (self.term(), self.node.raft.vote) != (saved_commit.term, saved_commit.vote) {
+            self.save_hard_state(&mut local.writes);
         }
         self.append(ready.entries(), offered, local);
-        let writes = local.writes.given();
-        let mut round = self
-            .rounds
+        let writes = local.writes.submitted();
+        let mut pending = self
+            .pending
             .list
-            .pop_back_if(|round| round.writes == writes)
+            .pop_back_if(|pending| pending.writes == writes)
             .unwrap_or_default();
-        (round.writes, round.ready) = (writes, ready.number());
+        (pending.writes, pending.ready) = (writes, ready.number());
         // A single voter is elected before its term is safe. What it has to say is repeated later.
-        if self.rounds.vote_writes <= local.writes.safe {
+        if self.pending.vote_writes <= local.writes.synced_writes {
             out.messages
                 .extend(ready.take_messages().into_iter().map(|head| self.message(head)));
         }
         for mut head in ready.take_persisted_messages() {
             if head.msg_type == MessageType::MsgHeartbeatResponse {
-                head.index = local.writes.safe_note.committed;
+                head.index = local.writes.synced_hard_state.committed;
             }
             if SENT_AT_ONCE.contains(&head.msg_type) {
                 out.messages.push(self.message(head));
-            } else if round.answers.len() < MAX_HELD_ANSWERS {
-                add_answer(&mut round.answers, self.message(head));
+            } else if pending.responses.len() < MAX_HELD_RESPONSES {
+                push_response(&mut pending.responses, self.message(head));
             }
         }
-        self.rounds.list.push_back(round);
-        let settled = ready.committed_entries().last().map(|entry| entry.index);
+        self.pending.list.push_back(pending);
+        let applied = ready.committed_entries().last().map(|entry| entry.index);
         self.node.advance_append_async(ready);
-        self.follow_role();
-        if let Some(settled) = settled {
-            self.settle(settled, local, out);
+        self.update_role();
+        if let Some(applied) = applied {
+            self.apply(applied, local, out);
         }
     }
 
@@ -119,18 +119,18 @@ impl Group {
         // The only entry that the library makes itself is that of a new leader. Of what is offered it skips what the log has.
         let batches = if first.data.is_empty() {
             let batch = leader_batch(local.now);
-            &[batch.stamp(&self.outline().stamp(self.key, self.term(), local.now))]
+            &[batch.stamp(&self.log_state().stamp(self.key, self.term(), local.now))]
         } else {
             &offered[offered.len() - entries.len()..]
         };
         let writes = &mut local.writes;
-        if first.index <= self.outline().end().index {
-            self.node.mut_store().cut(first.index - 1);
-            self.note(writes);
+        if first.index <= self.log_state().end().index {
+            self.node.mut_store().truncate(first.index - 1);
+            self.save_hard_state(writes);
             writes.push(Write::Truncation(Truncation::From(batches[0].base_offset())));
             // A batch that is cut may come again, and its first write must not be taken for the second. The answers that are
             // dropped were for former leaders.
-            self.rounds.list.clear();
+            self.pending.list.clear();
         }
         for batch in batches {
             self.node.mut_store().push(batch);
@@ -138,8 +138,8 @@ impl Group {
         }
     }
 
-    fn settle(&mut self, last: u64, local: &mut Local, out: &mut Output) {
-        let changes = self.outline_mut().settle(last);
+    fn apply(&mut self, last: u64, local: &mut Local, out: &mut Output) {
+        let changes = self.log_state_mut().apply(last);
         self.node.advance_apply_to(last);
         if changes.is_empty() {
             return;
@@ -149,8 +149,8 @@ impl Group {
                 .apply_conf_change(&change)
                 .expect("members always have a voter");
         }
-        self.note(&mut local.writes);
-        self.follow_members();
+        self.save_hard_state(&mut local.writes);
+        self.update_followers();
         // The library lets a leader go on that is no member any more, and panics at its next commit.
         if self.role() == Role::Leader && !self.node.raft.promotable() {
             self.step_down();
@@ -160,54 +160,55 @@ impl Group {
 
     pub(crate) fn step_down(&mut self) {
         self.node.raft.become_follower(self.term().0, INVALID_ID);
-        self.follow_role();
+        self.update_role();
     }
 
     /// Has a note written, unless it says nothing new.
-    pub(super) fn note(&mut self, writes: &mut Writes) {
-        let (raft, last) = (&self.node.raft, writes.last_note);
-        let note = HardState {
+    pub(super) fn save_hard_state(&mut self, writes: &mut Writes) {
+        let (raft, last) = (&self.node.raft, writes.last_hard_state);
+        let hard_state = HardState {
             replica: raft.id,
             term: self.term(),
             vote: raft.vote,
             // If this covered batches that share its sync, a power loss could keep it and tear them, in all copies at once.
             synced_to: self
-                .outline()
-                .behind(raft.raft_log.persisted)
+                .log_state()
+                .end_of(raft.raft_log.persisted)
                 .map_or(last.synced_to, |end| end.offset),
-            committed: self.outline().settled.index,
+            committed: self.log_state().applied.index,
         };
-        if note != last {
-            writes.push(Write::HardState(note));
+        if hard_state != last {
+            writes.push(Write::HardState(hard_state));
         }
-        if (note.term, note.vote) != (last.term, last.vote) {
-            self.rounds.vote_writes = writes.given();
-            self.election.begin_term(note.vote != INVALID_ID);
+        if (hard_state.term, hard_state.vote) != (last.term, last.vote) {
+            self.pending.vote_writes = writes.submitted();
+            self.election.begin_term(hard_state.vote != INVALID_ID);
         }
     }
 
     fn release_batches(&mut self) {
-        let (settled, persisted) = (self.outline().settled.index, self.node.raft.raft_log.persisted);
+        let (applied, persisted) = (self.log_state().applied.index, self.node.raft.raft_log.persisted);
         if let Some(needed) = self.first_needed() {
             let store = self.node.mut_store();
-            store.release(settled.min(needed - 1), 0);
-            store.release(settled, self.share.may_keep());
-            self.share.count(0, store.bytes_to(settled));
+            store.release(applied.min(needed - 1), 0);
+            store.release(applied, self.share.cache_allowance());
+            self.share.count(0, store.bytes_to(applied));
         } else {
             let store = self.node.mut_store();
             store.release(persisted, 0);
-            self.share.count(store.bytes_to(store.outline.end().index), 0);
+            self.share.count(store.bytes_to(store.log_state.end().index), 0);
         }
     }
 }
 
 /// An answer that accepts batches stands for the one before it.
-fn add_answer(answers: &mut Vec<Message>, answer: Message) {
-    answers.pop_if(|last| {
+fn push_response(responses: &mut Vec<Message>, response: Message) {
+    responses.pop_if(|last| {
         last.accepts_batches()
-            && answer.accepts_batches()
-            && last.head.index <= answer.head.index
-            && (last.group, last.head.to, last.head.term) == (answer.group, answer.head.to, answer.head.term)
+            && response.accepts_batches()
+            && last.head.index <= response.head.index
+            && (last.group, last.head.to, last.head.term)
+                == (response.group, response.head.to, response.head.term)
     });
-    answers.push(answer);
+    responses.push(response);
 }

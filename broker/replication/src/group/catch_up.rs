@@ -7,7 +7,7 @@ use felix_wire::Offset;
 use raft::eraftpb::MessageType;
 
 use super::{Group, Local};
-use crate::{FinishedRead, LogRead, Output, ReplicaId, read::Found};
+use crate::{FinishedRead, LogRead, Output, ReplicaId, read::ReadOutcome};
 
 /// So many messages that were read may be on their way to a follower.
 const READS_IN_FLIGHT: usize = 4;
@@ -16,7 +16,7 @@ const RETRY_TICKS: u64 = 10;
 /// Retention waits for a follower for so many ticks in a row at most.
 const RETAIN_TICKS: u64 = 300;
 /// Of what was published meanwhile, so many messages may be made up at once without pacing.
-const UNPACED_MESSAGES: u64 = 16;
+const UNTHROTTLED_MESSAGES: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct CatchUp {
@@ -26,13 +26,13 @@ pub(super) struct CatchUp {
     retry_at: u64,
     /// The published bytes that reads have made up for. If these were paced too, a busy shard would outrun its follower.
     /// `None` until the first read after an absence, so that all which was missed before is paced.
-    pub(super) made_up: Option<u64>,
+    pub(super) compensated_bytes: Option<u64>,
 }
 
 impl Group {
     /// The number from which a leader's followers may still need batches from memory.
     pub(super) fn first_needed(&self) -> Option<u64> {
-        self.lead.as_ref()?;
+        self.leader_state.as_ref()?;
         let present = self.followers().filter(|(_, follower)| follower.is_present());
         Some(
             present
@@ -43,7 +43,7 @@ impl Group {
     }
 
     fn catch_up(&mut self, id: ReplicaId) -> Option<&mut CatchUp> {
-        Some(&mut self.lead.as_mut()?.followers.get_mut(&id)?.catch_up)
+        Some(&mut self.leader_state.as_mut()?.followers.get_mut(&id)?.catch_up)
     }
 
     fn can_wait_for(&self, follower: ReplicaId) -> bool {
@@ -65,43 +65,43 @@ impl Group {
     }
 
     pub(super) fn ask_for_reads(&mut self, local: &Local, out: &mut Output) {
-        while let Some((follower, number)) = self.next_read() {
+        while let Some((follower, index)) = self.next_read() {
             let (term, published, bytes) = (
                 self.term(),
                 self.node.store().pushed_bytes,
-                local.commons.limits.message_bytes,
+                local.budget.limits.message_bytes,
             );
             let can_wait = self.can_wait_for(follower);
             let Some(catch_up) = self.catch_up(follower) else {
                 return;
             };
 
-            let made_up = catch_up
-                .made_up
+            let compensated_bytes = catch_up
+                .compensated_bytes
                 .unwrap_or(published)
-                .max(published.saturating_sub(UNPACED_MESSAGES * bytes as u64));
-            catch_up.made_up = Some(made_up);
+                .max(published.saturating_sub(UNTHROTTLED_MESSAGES * bytes as u64));
+            catch_up.compensated_bytes = Some(compensated_bytes);
             let log = Arc::clone(&local.writes.log);
             let reader = catch_up
                 .reader
                 .take()
                 .unwrap_or_else(|| Reader::new(Arc::clone(&log)));
-            let is_paced = can_wait && made_up + bytes as u64 > published;
-            catch_up.is_reading[usize::from(is_paced)] = true;
+            let is_throttled = can_wait && compensated_bytes + bytes as u64 > published;
+            catch_up.is_reading[usize::from(is_throttled)] = true;
             out.reads.push(LogRead {
                 log,
                 reader,
                 follower,
                 term,
-                number,
+                index,
                 bytes,
-                is_paced,
+                is_throttled,
             });
         }
     }
 
     pub(crate) fn finish_read(&mut self, finished: FinishedRead, local: &mut Local, out: &mut Output) {
-        let (bytes, FinishedRead { read, found }) = (finished.bytes(), finished);
+        let (bytes, FinishedRead { read, outcome }) = (finished.bytes(), finished);
         let (id, term, ticks, published) = (
             read.follower,
             self.term(),
@@ -113,36 +113,43 @@ impl Group {
             .raft
             .prs()
             .get(id.0)
-            .is_some_and(|progress| progress.next_idx == read.number);
+            .is_some_and(|progress| progress.next_idx == read.index);
         let is_sending = self
             .node
             .raft
             .prs()
             .get(id.0)
             .is_some_and(|progress| progress.ins.count() > 0);
-        let settled = self.outline().settled.index;
+        let applied = self.log_state().applied.index;
         let Some(catch_up) = self.catch_up(id).filter(|_| read.term == term) else {
             return;
         };
-        (catch_up.is_reading[usize::from(read.is_paced)], catch_up.reader) = (false, Some(read.reader));
-        if !read.is_paced {
-            catch_up.made_up = catch_up.made_up.map(|made_up| published.min(made_up + bytes));
+        (
+            catch_up.is_reading[usize::from(read.is_throttled)],
+            catch_up.reader,
+        ) = (false, Some(read.reader));
+        if !read.is_throttled {
+            catch_up.compensated_bytes = catch_up
+                .compensated_bytes
+                .map(|compensated_bytes| published.min(compensated_bytes + bytes));
         }
         if !is_wanted {
             return;
         }
-        match found {
-            Found::Batches(batches) => {
-                self.node.mut_store().fetched = Some((read.number, batches));
+        match outcome {
+            ReadOutcome::Batches(batches) => {
+                self.node.mut_store().fetched = Some((read.index, batches));
                 self.node.raft.send_append(id.0);
                 self.take_ready(&[], local, out);
                 self.node.mut_store().fetched = None;
             }
             // Nobody repairs what is not committed, and nothing is committed without it.
-            Found::Damaged(end) | Found::Lost(end) if end.index > settled => self.is_lost = true,
-            Found::Removed(base) => self.send_snapshot(id, base, false, out),
-            Found::Lost(base) if !is_sending => self.send_snapshot(id, base, true, out),
-            Found::Nothing | Found::Damaged(_) | Found::Lost(_) => catch_up.retry_at = ticks + RETRY_TICKS,
+            ReadOutcome::Damaged(end) | ReadOutcome::Lost(end) if end.index > applied => self.is_lost = true,
+            ReadOutcome::Removed(base) => self.send_snapshot(id, base, false, out),
+            ReadOutcome::Lost(base) if !is_sending => self.send_snapshot(id, base, true, out),
+            ReadOutcome::Nothing | ReadOutcome::Damaged(_) | ReadOutcome::Lost(_) => {
+                catch_up.retry_at = ticks + RETRY_TICKS
+            }
         }
     }
 
@@ -150,7 +157,7 @@ impl Group {
     fn send_snapshot(&mut self, to: ReplicaId, base: End, skips_damage: bool, out: &mut Output) {
         let mut message = self.heartbeat(to);
         (message.head.msg_type, message.head.reject) = (MessageType::MsgSnapshot, skips_damage);
-        message.summary = self.outline().snapshot(base);
+        message.summary = self.log_state().snapshot(base);
         out.messages.push(message);
         if let Some(progress) = self.node.raft.mut_prs().get_mut(to.0) {
             progress.become_probe();
@@ -162,7 +169,7 @@ impl Group {
     /// Whether a follower has to give up its log for a snapshot. All of it is then before `base`, or was never committed.
     pub(crate) fn needs_snapshot(&self, term: u64, base: End) -> bool {
         let log = &self.node.raft.raft_log;
-        self.lead.is_none()
+        self.leader_state.is_none()
             && term == self.term().0
             && base.index > log.committed
             && !log.match_term(base.index, base.term.0)
@@ -170,13 +177,16 @@ impl Group {
 
     /// Whether retention should wait, because a follower would have to begin anew.
     pub(crate) fn retains(&mut self, offset: Offset) -> bool {
-        let is_needed = self.fitness.can_write()
+        let is_needed = self.health.can_write()
             && self
                 .followers()
-                .any(|(_, follower)| follower.is_fit() && follower.copied < offset);
-        let Some(lead) = &mut self.lead else { return false };
-        lead.retains_since = is_needed.then(|| lead.retains_since.unwrap_or(self.ticks));
-        lead.retains_since
+                .any(|(_, follower)| follower.is_healthy() && follower.synced_offset < offset);
+        let Some(leader_state) = &mut self.leader_state else {
+            return false;
+        };
+        leader_state.retains_since = is_needed.then(|| leader_state.retains_since.unwrap_or(self.ticks));
+        leader_state
+            .retains_since
             .is_some_and(|since| self.ticks < since + RETAIN_TICKS)
     }
 }

@@ -9,8 +9,8 @@ use crate::{Event, Output, ReplicaId, group::Group};
 
 impl Replica {
     /// The term in which it takes clients, if it does.
-    pub const fn serves(&self) -> Option<Term> {
-        self.serves
+    pub const fn serving_term(&self) -> Option<Term> {
+        self.serving_term
     }
 
     /// The core of the present term. Its tail is committed and in this copy's log.
@@ -31,7 +31,7 @@ impl Replica {
         now: Nanos,
         out: &mut Output,
     ) -> Publish {
-        match self.ask_for_room(batch.len(), BatchKind::Records) {
+        match self.check_capacity(batch.len(), BatchKind::Records) {
             Ok(()) => {}
             Err(ReserveError::Pending | ReserveError::Failed) => return Publish::Wait(batch),
             Err(ReserveError::Full) => {
@@ -61,7 +61,7 @@ impl Replica {
         now: Nanos,
         out: &mut Output,
     ) -> Result<(), ReserveError> {
-        self.ask_for_room(batch.len(), BatchKind::Control)?;
+        self.check_capacity(batch.len(), BatchKind::Control)?;
         if !self.core.can_append_control() {
             return Err(ReserveError::Pending);
         }
@@ -71,44 +71,44 @@ impl Replica {
     }
 
     /// Begins to make this copy, or any, the leader. Says whether one has caught up. It gives up after 3 s.
-    pub fn hand_over(&mut self, to: Option<ReplicaId>, out: &mut Output) -> bool {
-        let has_begun = self.begin_hand_over(to, out);
+    pub fn transfer_leadership(&mut self, to: Option<ReplicaId>, out: &mut Output) -> bool {
+        let has_begun = self.begin_transfer(to, out);
         self.advance(out);
         has_begun
     }
 
     /// Whether a hand-over is under way. It has written the positions of names, and writes no later ones.
-    pub fn hands_over(&self) -> bool {
-        self.group().is_some_and(Group::hands_over)
+    pub fn is_transferring(&self) -> bool {
+        self.group().is_some_and(Group::is_transferring)
     }
 
-    fn begin_hand_over(&mut self, to: Option<ReplicaId>, out: &mut Output) -> bool {
+    fn begin_transfer(&mut self, to: Option<ReplicaId>, out: &mut Output) -> bool {
         let Stage::Member(group) = &mut self.stage else {
             return false;
         };
         // Publishers wait from now on, and a leader that can choose its successor is in no hurry.
         let would_be_slow = to.is_some_and(|to| !group.is_close_behind(to));
-        if group.hands_over() || would_be_slow || !group.can_hand_over(to, &self.local) {
-            return group.hands_over();
+        if group.is_transferring() || would_be_slow || !group.can_transfer(to, &self.local) {
+            return group.is_transferring();
         }
-        group.begin_hand_over(to);
+        group.begin_transfer(to);
         if let Some(positions) = self.core.due_control_batch(self.local.now) {
             self.propose_control(positions, self.local.now, out);
         }
         true
     }
 
-    fn ask_for_room(&self, bytes: usize, need: BatchKind) -> Result<(), ReserveError> {
+    fn check_capacity(&self, bytes: usize, kind: BatchKind) -> Result<(), ReserveError> {
         let group = self
             .group()
-            .filter(|group| self.serves.is_some() && !group.hands_over())
+            .filter(|group| self.serving_term.is_some() && !group.is_transferring())
             .ok_or(ReserveError::Pending)?;
-        match self.local.writes.log.reserve(bytes, need).map(drop) {
+        match self.local.writes.log.reserve(bytes, kind).map(drop) {
             // The copy is about to hear of it, and another one may take the batch.
-            Err(ReserveError::Full) if self.local.fitness.can_write() => Err(ReserveError::Pending),
+            Err(ReserveError::Full) if self.local.health.can_write() => Err(ReserveError::Pending),
             Err(ReserveError::Failed) => Err(ReserveError::Pending),
-            Ok(()) if need == BatchKind::Records && group.lacks_space() => Err(ReserveError::Full),
-            answer => answer,
+            Ok(()) if kind == BatchKind::Records && group.lacks_space() => Err(ReserveError::Full),
+            response => response,
         }
     }
 
@@ -119,11 +119,11 @@ impl Replica {
     }
 
     fn propose_control(&mut self, batch: IncomingBatch, now: Nanos, out: &mut Output) {
-        let Some(term) = self.leads() else { return };
-        let batch = if self.serves.is_some() {
+        let Some(term) = self.leader_term() else { return };
+        let batch = if self.serving_term.is_some() {
             self.core.append_control(batch, now)
         } else {
-            batch.stamp(&self.outline().stamp(self.local.key, term, now))
+            batch.stamp(&self.log_state().stamp(self.local.key, term, now))
         };
         self.propose(batch, out);
     }
@@ -137,9 +137,10 @@ impl Replica {
 
     /// Proposes batches that stand for lost offsets, until the log reaches its floor.
     fn skip_to_floor(&mut self, out: &mut Output) {
-        while self.leads().is_some()
-            && self.outline().end().offset < self.floor
-            && let Some(loss) = IncomingBatch::loss(self.local.now, &self.outline().end().index.to_le_bytes())
+        while self.leader_term().is_some()
+            && self.log_state().end().offset < self.floor
+            && let Some(loss) =
+                IncomingBatch::loss(self.local.now, &self.log_state().end().index.to_le_bytes())
         {
             self.propose_control(loss, self.local.now, out);
         }
@@ -149,47 +150,47 @@ impl Replica {
     pub(super) fn advance_service(&mut self, out: &mut Output) {
         if self
             .group()
-            .is_some_and(|group| group.should_hand_over(&self.local))
+            .is_some_and(|group| group.should_transfer(&self.local))
         {
-            self.begin_hand_over(None, out);
+            self.begin_transfer(None, out);
         }
         if let Stage::Member(group) = &mut self.stage
-            && group.finish_hand_over(&self.local, out)
+            && group.finish_transfer(&self.local, out)
         {
             // The others have made it safe, even if this disk never will.
             self.core.synced_to(self.core.end(), &mut out.effects);
         }
         let may_serve = self.group().and_then(Group::may_serve);
-        if let Some(term) = self.serves.take_if(|term| Some(*term) != may_serve) {
+        if let Some(term) = self.serving_term.take_if(|term| Some(*term) != may_serve) {
             self.core = Shard::new(self.core.config());
-            out.events.push(Event::Resigned { term });
+            out.events.push(Event::SteppedDown { term });
         }
-        if may_serve.is_some() && self.serves.is_none() {
+        if may_serve.is_some() && self.serving_term.is_none() {
             self.skip_to_floor(out);
         }
         let (Stage::Member(group), Some(term)) = (&self.stage, may_serve) else {
             return;
         };
-        let (outline, settled) = (group.outline(), group.outline().settled);
-        if self.serves.is_none() && settled == outline.end() {
-            self.core = outline.tables.leader_shard(
+        let (log_state, applied) = (group.log_state(), group.log_state().applied);
+        if self.serving_term.is_none() && applied == log_state.end() {
+            self.core = log_state.state.leader_shard(
                 ShardConfig {
                     term,
                     ..self.core.config()
                 },
-                settled.offset,
-                settled.time,
+                applied.offset,
+                applied.time,
             );
-            self.serves = Some(term);
-            out.events.push(Event::Serves {
+            self.serving_term = Some(term);
+            out.events.push(Event::StartedServing {
                 term,
                 cause: group.cause(),
             });
         }
-        if self.serves.is_some() {
+        if self.serving_term.is_some() {
             self.core.set_synced_by_all(group.synced_by_all());
-            if settled.offset > self.core.tail() {
-                self.core.synced_to(settled.offset, &mut out.effects);
+            if applied.offset > self.core.tail() {
+                self.core.synced_to(applied.offset, &mut out.effects);
             }
         }
     }

@@ -7,10 +7,10 @@ use std::{
 
 use felix_core::ShardConfig;
 use felix_log::{Sizes, Volume, VolumeConfig, is_resource_exhausted};
-use felix_replication::{Contact, Limits, ReplicaConfig, ReplicationBudget};
+use felix_replication::{Limits, PeerStatus, ReplicaConfig, ReplicationBudget};
 use felix_wire::{Nanos, Reached, Term};
 
-use crate::{copy::Copy, machine::FakeMachine, model::Shard};
+use crate::{machine::FakeMachine, model::Shard, replica::SimReplica};
 
 const SILENT_TICKS: u32 = 9;
 
@@ -19,7 +19,7 @@ pub(crate) type Folders = Arc<Mutex<BTreeSet<usize>>>;
 
 /// The last sign of life of a peer.
 #[derive(Clone)]
-pub(crate) struct Pulse {
+pub(crate) struct Heartbeat {
     process: u64,
     claims: Arc<BTreeMap<usize, Term>>,
     age: u32,
@@ -28,9 +28,9 @@ pub(crate) struct Pulse {
 pub(crate) struct Process {
     id: u64,
     pub(crate) volume: Volume,
-    pub(crate) commons: Arc<ReplicationBudget>,
-    pub(crate) copies: BTreeMap<usize, Arc<Copy>>,
-    pub(crate) pulses: BTreeMap<usize, Pulse>,
+    pub(crate) budget: Arc<ReplicationBudget>,
+    pub(crate) replicas: BTreeMap<usize, Arc<SimReplica>>,
+    pub(crate) heartbeats: BTreeMap<usize, Heartbeat>,
     /// The living processes and their claims at the last tick.
     known: Vec<(u64, Arc<BTreeMap<usize, Term>>)>,
     /// The shards whose folders are being removed, or cannot be before a restart.
@@ -50,9 +50,9 @@ impl Process {
         Some(Self {
             id,
             volume: Volume::new(config).ok()?,
-            commons: ReplicationBudget::new(limits),
-            copies: BTreeMap::new(),
-            pulses: BTreeMap::new(),
+            budget: ReplicationBudget::new(limits),
+            replicas: BTreeMap::new(),
+            heartbeats: BTreeMap::new(),
             known: Vec::new(),
             removing: Folders::default(),
         })
@@ -63,7 +63,7 @@ impl Process {
         let (key, number) = (shard.key(), shard.number);
         let has_folder = folders.lock().unwrap().contains(&number);
         let Some(placement) = shard.placement(broker) else {
-            self.copies.remove(&number);
+            self.replicas.remove(&number);
             if has_folder && self.removing.lock().unwrap().insert(number) {
                 let (folders, removing) = (folders.clone(), self.removing.clone());
                 self.volume.remove_shard(key, move |result| {
@@ -78,9 +78,9 @@ impl Process {
             }
             return;
         };
-        if let Some(copy) = self.copies.get(&number) {
-            if std::mem::replace(&mut copy.state().placement, placement.clone()) != placement {
-                copy.drive(|replica, out| replica.place(placement, out));
+        if let Some(replica) = self.replicas.get(&number) {
+            if std::mem::replace(&mut replica.state().placement, placement.clone()) != placement {
+                replica.drive(|replica, out| replica.place(placement, out));
             }
         } else if has_folder || self.volume.create(key.incarnation, [key.shard.0]).is_ok() {
             folders.lock().unwrap().insert(number);
@@ -95,21 +95,21 @@ impl Process {
                     limits: felix_core::Limits::default(),
                 },
                 placement,
-                commons: self.commons.clone(),
+                budget: self.budget.clone(),
                 seed: self.id ^ number as u64,
                 now: Nanos(1),
             };
-            self.copies
-                .insert(number, Copy::open(&self.volume, shard, config));
+            self.replicas
+                .insert(number, SimReplica::open(&self.volume, shard, config));
         }
     }
 
-    pub(crate) fn pulse(&self) -> Pulse {
+    pub(crate) fn heartbeat(&self) -> Heartbeat {
         let claims = self
-            .copies
+            .replicas
             .iter()
-            .filter_map(|(shard, copy)| Some((*shard, copy.state().replica.serves()?)));
-        Pulse {
+            .filter_map(|(shard, replica)| Some((*shard, replica.state().replica.serving_term()?)));
+        Heartbeat {
             process: self.id,
             claims: Arc::new(claims.collect()),
             age: 0,
@@ -117,25 +117,25 @@ impl Process {
     }
 
     pub(crate) fn tick(&mut self, now: Nanos, shards: &[Shard]) {
-        self.pulses.retain(|_, pulse| {
-            pulse.age += 1;
-            pulse.age <= SILENT_TICKS
+        self.heartbeats.retain(|_, heartbeat| {
+            heartbeat.age += 1;
+            heartbeat.age <= SILENT_TICKS
         });
         let known = self
-            .pulses
+            .heartbeats
             .values()
-            .map(|pulse| (pulse.process, pulse.claims.clone()))
+            .map(|heartbeat| (heartbeat.process, heartbeat.claims.clone()))
             .collect();
-        let has_news = std::mem::replace(&mut self.known, known) != self.known;
-        for (number, copy) in &self.copies {
+        let peers_changed = std::mem::replace(&mut self.known, known) != self.known;
+        for (number, replica) in &self.replicas {
             let contact = |id| {
-                let pulse = self.pulses.get(shards[*number].placed.get(&id)?)?;
-                Some(Contact {
-                    process: pulse.process,
-                    leads: pulse.claims.get(number).copied(),
+                let heartbeat = self.heartbeats.get(shards[*number].placed.get(&id)?)?;
+                Some(PeerStatus {
+                    boot_id: heartbeat.process,
+                    leader_term: heartbeat.claims.get(number).copied(),
                 })
             };
-            copy.tick(now, has_news, contact);
+            replica.tick(now, peers_changed, contact);
         }
     }
 }

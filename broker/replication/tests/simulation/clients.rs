@@ -19,24 +19,24 @@ pub(crate) fn subscribe(replica: &Replica, term: Term, shard: &mut Shard) {
             shard.show(&batch);
         }
     }
-    let position = core
+    let committed_offset = core
         .names()
         .list(core.tail())
         .next()
-        .map(|(_, position, _)| position);
-    if term >= shard.position.0 {
+        .map(|(_, committed_offset, _)| committed_offset);
+    if term >= shard.committed_offset.0 {
         assert!(
-            position >= shard.position.1,
+            committed_offset >= shard.committed_offset.1,
             "the stored position of a name has gone back"
         );
         if core.control_written_to() <= core.tail() && core.due_control_batch(Nanos(1)).is_none() {
-            shard.position = (term, position);
+            shard.committed_offset = (term, committed_offset);
         }
     }
 }
 
 /// Takes the name, or moves it to the tail.
-pub(crate) fn use_name(replica: &mut Replica, out: &mut Output) {
+pub(crate) fn use_named_subscription(replica: &mut Replica, out: &mut Output) {
     let core = replica.core_mut();
     let batch = if let Some(claim) = core.names().claim(&name()) {
         core.commit_offset(&name(), claim.generation, core.tail())

@@ -10,19 +10,19 @@ use felix_wire::Offset;
 use crate::{
     broker::{Folders, Process},
     clients,
-    copy::Copy,
     dice::Dice,
     file_system::Loss,
     machine::FakeMachine,
     model::{Counts, Shard},
     network::Network,
     producer::Producer,
+    replica::SimReplica,
 };
 
-pub(crate) const BEAT: Duration = Duration::from_millis(25);
-const BEATS_PER_TICK: u64 = 4;
+pub(crate) const STEP: Duration = Duration::from_millis(25);
+const STEPS_PER_TICK: u64 = 4;
 /// A cluster that is well does all that it has to within far fewer beats.
-const PATIENCE: usize = 8000;
+const MAX_STEPS: usize = 8000;
 
 pub(crate) struct Broker {
     pub(crate) machine: FakeMachine,
@@ -31,7 +31,7 @@ pub(crate) struct Broker {
     /// Nothing runs before this beat. A process that has ended starts again then.
     pub(crate) sleeps_until: u64,
     /// No message or heartbeat of a peer reaches it before this beat. Clients do.
-    pub(crate) hears_peers_from: u64,
+    pub(crate) deaf_until: u64,
     pub(crate) disk_hangs_until: u64,
     /// It follows the catalogue again from this beat on.
     pub(crate) stale_until: u64,
@@ -41,8 +41,8 @@ pub(crate) struct Broker {
 
 impl Broker {
     pub(crate) fn needs_restart(&self) -> bool {
-        let mut copies = self.process.iter().flat_map(|process| process.copies.values());
-        copies.any(|copy| copy.state().is_retired) || self.machine.state().failures > 0
+        let mut replicas = self.process.iter().flat_map(|process| process.replicas.values());
+        replicas.any(|replica| replica.state().is_retired) || self.machine.state().failures > 0
     }
 }
 
@@ -66,7 +66,7 @@ impl Cluster {
             folders: Folders::default(),
             stale_until: 0,
             sleeps_until: 0,
-            hears_peers_from: 0,
+            deaf_until: 0,
             disk_hangs_until: 0,
             has_voted: false,
         };
@@ -91,17 +91,22 @@ impl Cluster {
                 message_bytes: dice.pick(&[1, 1000, 4000]),
                 messages_in_flight: dice.pick(&[2, 16]),
                 unsynced_bytes: dice.pick(&[3000, 30_000]),
-                kept_bytes: dice.pick(&[0, 8000]),
+                cached_bytes: dice.pick(&[0, 8000]),
             },
             dice,
         }
     }
 
-    pub(crate) fn copy(&self, broker: usize, shard: usize) -> Option<Arc<Copy>> {
-        self.brokers[broker].process.as_ref()?.copies.get(&shard).cloned()
+    pub(crate) fn replica(&self, broker: usize, shard: usize) -> Option<Arc<SimReplica>> {
+        self.brokers[broker]
+            .process
+            .as_ref()?
+            .replicas
+            .get(&shard)
+            .cloned()
     }
 
-    pub(crate) fn beat(&mut self) {
+    pub(crate) fn step(&mut self) {
         self.now += 1;
         for shard in &mut self.shards {
             for producer in &mut shard.producers {
@@ -113,13 +118,10 @@ impl Cluster {
                 self.counts.refused_messages += 1;
                 continue;
             };
-            if self.brokers[to]
-                .sleeps_until
-                .max(self.brokers[to].hears_peers_from)
-                <= self.now
-                && let Some(copy) = self.copy(to, message.group().shard.0 as usize)
+            if self.brokers[to].sleeps_until.max(self.brokers[to].deaf_until) <= self.now
+                && let Some(replica) = self.replica(to, message.group().shard.0 as usize)
             {
-                copy.drive(|replica, out| replica.receive(message, out));
+                replica.drive(|replica, out| replica.receive(message, out));
             }
         }
         (0..self.brokers.len()).for_each(|number| self.work(number));
@@ -129,7 +131,7 @@ impl Cluster {
         let broker = &mut self.brokers[number];
         broker.has_voted = false;
         broker.machine.state().traces = self.traces;
-        broker.machine.state().pass(BEAT);
+        broker.machine.state().pass(STEP);
         if broker.sleeps_until > self.now {
             return;
         }
@@ -139,14 +141,14 @@ impl Cluster {
         let Some(process) = &mut broker.process else {
             return;
         };
-        let ticks = (self.now + number as u64).is_multiple_of(BEATS_PER_TICK);
+        let ticks = (self.now + number as u64).is_multiple_of(STEPS_PER_TICK);
         if ticks {
             for shard in self.shards.iter().filter(|_| broker.stale_until <= self.now) {
                 process.follow_catalogue(number, shard, &broker.folders);
             }
             process.tick(broker.machine.wall_time(), &self.shards);
         }
-        if self.now.is_multiple_of(10 * BEATS_PER_TICK) {
+        if self.now.is_multiple_of(10 * STEPS_PER_TICK) {
             process.volume.tick();
         }
         if broker.disk_hangs_until <= self.now {
@@ -158,41 +160,41 @@ impl Cluster {
             return;
         }
         if ticks {
-            let pulse = process.pulse();
+            let heartbeat = process.heartbeat();
             for (other, broker) in self.brokers.iter_mut().enumerate() {
                 if let Some(process) = &mut broker.process
                     && !self.network.cut.contains(&(number, other))
-                    && broker.hears_peers_from <= self.now
+                    && broker.deaf_until <= self.now
                 {
-                    process.pulses.insert(number, pulse.clone());
+                    process.heartbeats.insert(number, heartbeat.clone());
                 }
             }
         }
         for shard in 0..self.shards.len() {
-            let Some(copy) = self.copy(number, shard) else {
+            let Some(replica) = self.replica(number, shard) else {
                 continue;
             };
-            self.act(&copy, number, shard);
-            self.serve(&copy, shard);
+            self.act(&replica, number, shard);
+            self.serve(&replica, shard);
             if ticks {
                 if self.traces {
-                    println!("{} broker {number}: {:?}", self.now, copy.state().replica);
+                    println!("{} broker {number}: {:?}", self.now, replica.state().replica);
                 }
                 let may_fail = self.brokers[number].machine.state().failures > 0;
                 assert!(
-                    may_fail || copy.log.status().failure.is_none(),
+                    may_fail || replica.log.status().failure.is_none(),
                     "a log has failed on a sound disk"
                 );
-                copy.read(&mut self.shards[shard]);
-                self.repair(&copy, number, shard);
-                self.end_move(&copy, number, shard);
+                replica.read(&mut self.shards[shard]);
+                self.repair(&replica, number, shard);
+                self.end_move(&replica, number, shard);
             }
         }
     }
 
     /// Does what a copy has asked for.
-    fn act(&mut self, copy: &Copy, broker: usize, shard: usize) {
-        let (state, shard) = (&mut *copy.state(), &mut self.shards[shard]);
+    fn act(&mut self, replica: &SimReplica, broker: usize, shard: usize) {
+        let (state, shard) = (&mut *replica.state(), &mut self.shards[shard]);
         if self.brokers[broker].disk_hangs_until <= self.now
             && self.dice.one_in(2)
             && let Some(read) = state.out.reads.pop()
@@ -203,7 +205,7 @@ impl Cluster {
         for effect in state.out.effects.drain(..) {
             if let Effect::Ack { publisher, entry } = effect {
                 for producer in &mut shard.producers {
-                    producer.hear(publisher, entry, &mut shard.outcomes);
+                    producer.on_ack(publisher, entry, &mut shard.outcomes);
                 }
             }
         }
@@ -221,53 +223,53 @@ impl Cluster {
         }
         for event in state.out.events.drain(..) {
             match event {
-                Event::Serves { cause, .. } => {
+                Event::StartedServing { cause, .. } => {
                     shard.causes.push(cause);
-                    self.counts.hand_overs += usize::from(cause == Cause::HandOver);
+                    self.counts.transfers += usize::from(cause == Cause::Transfer);
                 }
                 Event::Lost if shard.placed.contains_key(&state.placement.id) => {
-                    shard.report_loss(state.placement.id, state.is_distrusted);
-                    self.counts.lost_copies += 1;
+                    shard.report_loss(state.placement.id, state.is_invalidated);
+                    self.counts.lost_replicas += 1;
                 }
-                Event::Diverged { copy } => {
+                Event::Diverged { replica } => {
                     assert!(
                         shard.may_diverge,
                         "a copy has committed other batches than its leader"
                     );
-                    shard.diverged.push(copy);
+                    shard.diverged.push(replica);
                 }
-                Event::Lost | Event::Resigned { .. } => {}
+                Event::Lost | Event::SteppedDown { .. } => {}
             }
         }
-        if let Some(term) = state.replica.leads() {
-            shard.leads(state.placement.id, term);
+        if let Some(term) = state.replica.leader_term() {
+            shard.leader_term(state.placement.id, term);
         }
-        self.counts.cuts += mem::take(&mut state.cuts);
+        self.counts.truncations += mem::take(&mut state.truncations);
         self.counts.snapshots += mem::take(&mut state.snapshots);
     }
 
-    fn serve(&mut self, copy: &Arc<Copy>, shard: usize) {
-        let Some(term) = copy.state().replica.serves() else {
+    fn serve(&mut self, replica: &Arc<SimReplica>, shard: usize) {
+        let Some(term) = replica.state().replica.serving_term() else {
             return;
         };
         let shard = &mut self.shards[shard];
         shard
             .producers
             .iter_mut()
-            .for_each(|producer| producer.meet(copy, term, &mut self.dice));
-        clients::subscribe(&copy.state().replica, term, shard);
+            .for_each(|producer| producer.meet(replica, term, &mut self.dice));
+        clients::subscribe(&replica.state().replica, term, shard);
     }
 
-    fn repair(&mut self, copy: &Copy, broker: usize, shard: usize) {
-        let settled = |copy: &Copy| copy.state().replica.settled();
-        let Ok(Some(mut hole)) = Hole::find(&copy.log, Offset::ZERO, settled(copy)) else {
+    fn repair(&mut self, replica: &SimReplica, broker: usize, shard: usize) {
+        let applied = |replica: &SimReplica| replica.state().replica.applied_offset();
+        let Ok(Some(mut hole)) = Hole::find(&replica.log, Offset::ZERO, applied(replica)) else {
             return;
         };
         while !hole.wanted().is_empty() {
             let offer = |other: &usize| {
-                let donor = self.copy(*other, shard)?;
+                let donor = self.replica(*other, shard)?;
                 RepairSource::new(donor.log.clone())
-                    .read(hole.wanted().start, settled(&donor), 1000)
+                    .read(hole.wanted().start, applied(&donor), 1000)
                     .ok()
             };
             let others = self.shards[shard]
@@ -282,8 +284,8 @@ impl Cluster {
         }
     }
 
-    fn end_move(&mut self, copy: &Copy, broker: usize, shard: usize) {
-        let (state, shard) = (copy.state(), &mut self.shards[shard]);
+    fn end_move(&mut self, replica: &SimReplica, broker: usize, shard: usize) {
+        let (state, shard) = (replica.state(), &mut self.shards[shard]);
         if !matches!(
             state.replica.status().role,
             Role::Opening | Role::Failed | Role::Lost
@@ -297,7 +299,7 @@ impl Cluster {
         if state.read_to == shard.end() && state.replica.status().role != Role::Opening {
             shard.harmed.take_if(|id| *id == state.placement.id);
         }
-        if state.replica.status().is_settled {
+        if state.replica.status().is_membership_final {
             self.counts.moves += shard.placed.len() - shard.wanted.len();
             shard.placed.retain(|id, _| shard.wanted.contains(id));
             shard.harmed.take_if(|id| !shard.wanted.contains(id));
@@ -309,10 +311,10 @@ impl Cluster {
     }
 
     /// Ends a broker's process for so many beats, with or without a power loss.
-    pub(crate) fn kill(&mut self, number: usize, loss: Option<Loss>, beats: u64) {
+    pub(crate) fn kill(&mut self, number: usize, loss: Option<Loss>, steps: u64) {
         if self.traces {
             println!(
-                "{} broker {number} ends for {beats} beats, power loss: {loss:?}",
+                "{} broker {number} ends for {steps} beats, power loss: {loss:?}",
                 self.now
             );
         }
@@ -321,7 +323,7 @@ impl Cluster {
         if let Some(loss) = loss {
             broker.machine.state().lose_power(loss);
         }
-        (broker.sleeps_until, broker.disk_hangs_until) = (self.now.saturating_add(beats), 0);
+        (broker.sleeps_until, broker.disk_hangs_until) = (self.now.saturating_add(steps), 0);
     }
 
     /// The broker of the shard's newest leader.
@@ -337,11 +339,11 @@ impl Cluster {
     }
 
     pub(crate) fn run_until(&mut self, what: &str, mut is_done: impl FnMut(&mut Self) -> bool) {
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_STEPS {
             if is_done(self) {
                 return;
             }
-            self.beat();
+            self.step();
         }
         for shard in &self.shards {
             println!(
@@ -350,12 +352,12 @@ impl Cluster {
                 shard.wanted,
                 shard.harmed
             );
-            for copy in shard
+            for replica in shard
                 .placed
                 .values()
-                .filter_map(|broker| self.copy(*broker, shard.number))
+                .filter_map(|broker| self.replica(*broker, shard.number))
             {
-                println!("  {:?}, {:?}", copy.state().replica, copy.log.status());
+                println!("  {:?}, {:?}", replica.state().replica, replica.log.status());
             }
         }
         panic!("the cluster waits for ever for {what}");
@@ -382,8 +384,8 @@ impl Cluster {
             cluster.shards.iter().all(|shard| {
                 let has_all = |broker: &usize| {
                     cluster
-                        .copy(*broker, shard.number)
-                        .is_some_and(|copy| copy.state().read_to == shard.end())
+                        .replica(*broker, shard.number)
+                        .is_some_and(|replica| replica.state().read_to == shard.end())
                 };
                 // The ack above may be an old one that the client has handed out late, before the new leader has committed anything.
                 let has_acks = shard.outcomes.acks.range(shard.end()..).next().is_none();

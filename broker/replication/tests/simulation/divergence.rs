@@ -39,7 +39,7 @@ fn after_a_silent_loss(further: usize) -> Cluster {
 fn leave_leader_alone(cluster: &mut Cluster) {
     cluster.kill(1, None, u64::MAX);
     cluster.publish(0);
-    cluster.beat();
+    cluster.step();
 }
 
 #[test]
@@ -47,8 +47,11 @@ fn a_diverged_copy_leaves_its_group_and_keeps_its_files() {
     // The leader's log is shorter than that of the copy, or longer.
     for further in [1, 20] {
         let mut cluster = after_a_silent_loss(further);
-        let copy = cluster.copy(0, 0).unwrap();
-        let (offsets, acks) = (copy.log.status().offsets, cluster.shards[0].outcomes.acks.len());
+        let replica = cluster.replica(0, 0).unwrap();
+        let (offsets, acks) = (
+            replica.log.status().offsets,
+            cluster.shards[0].outcomes.acks.len(),
+        );
         cluster.network.cut.clear();
         pass(&mut cluster, 3 * SECOND);
         leave_leader_alone(&mut cluster);
@@ -60,12 +63,12 @@ fn a_diverged_copy_leaves_its_group_and_keeps_its_files() {
             "one disk has acknowledged a batch"
         );
         assert_eq!(shard.diverged, [ReplicaId(1)]);
-        let replica = &copy.state().replica;
+        let state = replica.state();
         assert_eq!(
-            (replica.status().role, replica.settled()),
+            (state.replica.status().role, state.replica.applied_offset()),
             (Role::Diverged, Offset::ZERO)
         );
-        assert_eq!(copy.log.status().offsets, offsets);
+        assert_eq!(replica.log.status().offsets, offsets);
     }
 }
 
@@ -78,7 +81,7 @@ fn a_diverged_copy_is_filled_anew_once_its_folder_is_gone() {
     cluster.brokers[0].machine = FakeMachine::new(2);
     cluster.shards[0].harmed = Some(ReplicaId(1));
     cluster.check_history();
-    assert_eq!(cluster.counts.lost_copies, 1);
+    assert_eq!(cluster.counts.lost_replicas, 1);
 }
 
 /// What copy 1 answers to copy 3 in 0.2.0, when an append is not beyond its commit index.
@@ -98,9 +101,9 @@ fn a_leader_does_not_count_a_diverged_follower_that_does_not_notice() {
     // The follower's commit index is that of the leader's new batch, lies beyond the leader's log, or lies before that batch.
     for (beyond, rejects) in [(1, false), (5, false), (0, true)] {
         let mut cluster = after_a_silent_loss(1);
-        let (shard, leader) = (&cluster.shards[0], cluster.copy(2, 0).unwrap());
+        let (shard, leader) = (&cluster.shards[0], cluster.replica(2, 0).unwrap());
         let (committed, acks) = (shard.shown.len() as u64, shard.outcomes.acks.len());
-        let term = leader.state().replica.serves().unwrap();
+        let term = leader.state().replica.serving_term().unwrap();
         leave_leader_alone(&mut cluster);
         let answer = answer_of_0_2(term.0, committed + beyond, rejects);
         leader.drive(|replica, out| replica.receive(answer, out));

@@ -16,8 +16,8 @@ pub(crate) fn harm_file(cluster: &mut Cluster, broker: usize, _: usize) {
     let Some(process) = cluster.brokers[broker].process.as_ref() else {
         return;
     };
-    let mut logs = process.copies.values().map(|copy| &copy.log);
-    let is_all_noted = logs.all(|log| {
+    let mut logs = process.replicas.values().map(|replica| &replica.log);
+    let is_all_covered = logs.all(|log| {
         let status = log.status();
         status.state == ShardState::Open && status.offsets.end <= log.hard_state().synced_to
     });
@@ -32,7 +32,7 @@ pub(crate) fn harm_file(cluster: &mut Cluster, broker: usize, _: usize) {
     };
     let bytes = &files.inodes[files.names[&path]].cached;
     let harm = Harm::pick(&mut cluster.dice, bytes.len());
-    if (path.ends_with(".log") && !is_all_noted)
+    if (path.ends_with(".log") && !is_all_covered)
         || (path.contains("/journal-") && harm.hits_last_commit(bytes))
     {
         return;
@@ -48,7 +48,7 @@ impl Cluster {
     /// All replicas of a broker share its journal and its notes.
     pub(crate) fn harm_replicas(&mut self, broker: usize) {
         for shard in &mut self.shards {
-            shard.harmed = shard.copy_on(broker);
+            shard.harmed = shard.replica_on(broker);
         }
     }
 }
@@ -57,27 +57,27 @@ impl Cluster {
 #[test]
 fn a_note_that_is_cut_short_is_not_taken_for_a_frame_of_a_later_version() {
     const FRAME_LEN: usize = 20;
-    const NOTE_LEN: usize = 68;
-    for missing in [1, 7, 8, NOTE_LEN] {
+    const HARD_STATE_LEN: usize = 68;
+    for missing in [1, 7, 8, HARD_STATE_LEN] {
         let mut cluster = three();
         cluster.get_ack(0);
         pass(&mut cluster, SECOND);
         cluster.kill(1, Some(Loss::Nothing), 0);
         let machine = cluster.brokers[1].machine.clone();
-        let kind_and_length = [2, NOTE_LEN as u32].map(u32::to_le_bytes);
-        let find_note = |path| {
+        let kind_and_length = [2, HARD_STATE_LEN as u32].map(u32::to_le_bytes);
+        let find_hard_state = |path| {
             let files = &machine.state().files;
             let journal = &files.inodes[files.names[path]].cached;
             Some((path, memmem::rfind(journal, kind_and_length.as_flattened())?))
         };
         let (path, frame) = ["logs/journal-0", "logs/journal-1"]
             .into_iter()
-            .find_map(find_note)
+            .find_map(find_hard_state)
             .unwrap();
-        Harm::CutAt(frame + FRAME_LEN + NOTE_LEN - missing).apply(&mut machine.state().files, path);
+        Harm::CutAt(frame + FRAME_LEN + HARD_STATE_LEN - missing).apply(&mut machine.state().files, path);
         cluster.harm_replicas(1);
         cluster.check_history();
-        assert_eq!(cluster.counts.lost_copies, 1, "{missing} bytes are missing");
+        assert_eq!(cluster.counts.lost_replicas, 1, "{missing} bytes are missing");
     }
 }
 
@@ -89,10 +89,10 @@ fn a_copy_that_crashes_before_it_has_noted_its_loss_is_replaced_again() {
         cluster.kill(1, Some(Loss::Nothing), 0);
         Harm::Missing.apply(&mut cluster.brokers[1].machine.state().files, "logs/notes");
         cluster.harm_replicas(1);
-        cluster.run_until("a loss", |cluster| cluster.counts.lost_copies > 0);
+        cluster.run_until("a loss", |cluster| cluster.counts.lost_replicas > 0);
         cluster.kill(1, Some(Loss::All), 0);
         cluster.check_history();
-        most_losses = most_losses.max(cluster.counts.lost_copies);
+        most_losses = most_losses.max(cluster.counts.lost_replicas);
     }
     assert_eq!(most_losses, 2);
 }

@@ -18,10 +18,10 @@ mod client {
 }
 mod clients;
 mod cluster;
-mod copy;
 #[path = "../../../log/tests/fake_disk/dice.rs"]
 mod dice;
 mod divergence;
+mod exhaustion;
 #[path = "../../../log/tests/fake_disk/file_system.rs"]
 mod file_system;
 mod files;
@@ -30,12 +30,12 @@ mod files;
 mod fuzz;
 #[path = "../../../log/tests/fake_disk/harm.rs"]
 mod harm;
-mod lacks;
 #[path = "../../../log/tests/fake_disk/machine.rs"]
 mod machine;
 mod model;
 mod network;
 mod producer;
+mod replica;
 mod scenarios;
 mod seeds;
 

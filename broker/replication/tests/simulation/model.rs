@@ -19,14 +19,14 @@ pub(crate) struct Counts {
     pub(crate) unknown: usize,
     pub(crate) leaders: usize,
     pub(crate) restarts: usize,
-    pub(crate) hand_overs: usize,
-    pub(crate) cuts: usize,
+    pub(crate) transfers: usize,
+    pub(crate) truncations: usize,
     pub(crate) snapshots: usize,
     pub(crate) reads: usize,
     pub(crate) refused_messages: usize,
     pub(crate) moves: usize,
     pub(crate) wiped_disks: usize,
-    pub(crate) lost_copies: usize,
+    pub(crate) lost_replicas: usize,
     pub(crate) repaired_batches: u64,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct Shard {
     pub(crate) shown: BTreeMap<Offset, Batch>,
     pub(crate) outcomes: Outcomes,
     /// The stored position of the name, and the term of the leader that had it.
-    pub(crate) position: (Term, Option<Offset>),
+    pub(crate) committed_offset: (Term, Option<Offset>),
     pub(crate) leaders: BTreeMap<Term, ReplicaId>,
     pub(crate) causes: Vec<Cause>,
     /// The copies that were found to have committed other batches than their leader.
@@ -60,7 +60,7 @@ pub(crate) struct Shard {
 impl Shard {
     pub(crate) fn new(number: usize, brokers: usize) -> Self {
         let placed: BTreeMap<_, _> = (0..3)
-            .map(|copy| (ReplicaId(copy as u64 + 1), (number + copy) % brokers))
+            .map(|replica| (ReplicaId(replica as u64 + 1), (number + replica) % brokers))
             .collect();
         Self {
             number,
@@ -79,7 +79,7 @@ impl Shard {
             producers: [1, 2].map(Producer::new),
             shown: BTreeMap::new(),
             outcomes: Outcomes::default(),
-            position: (Term(0), None),
+            committed_offset: (Term(0), None),
             leaders: BTreeMap::new(),
             causes: Vec::new(),
             diverged: Vec::new(),
@@ -98,7 +98,7 @@ impl Shard {
         (self.retention.bytes, self.may_have_gaps) = (Some(2000), true);
     }
 
-    pub(crate) fn copy_on(&self, broker: usize) -> Option<ReplicaId> {
+    pub(crate) fn replica_on(&self, broker: usize) -> Option<ReplicaId> {
         self.placed
             .iter()
             .find(|(_, on)| **on == broker)
@@ -107,7 +107,7 @@ impl Shard {
 
     pub(crate) fn placement(&self, broker: usize) -> Option<Placement> {
         Some(Placement {
-            id: self.copy_on(broker)?,
+            id: self.replica_on(broker)?,
             wanted: self.wanted.clone(),
             preferred: *self.wanted.first()?,
             highest: ReplicaId(self.ids),
@@ -119,7 +119,7 @@ impl Shard {
         self.harmed.is_none() && self.placed.len() == self.wanted.len()
     }
 
-    pub(crate) fn add_copy(&mut self, broker: usize) {
+    pub(crate) fn add_replica(&mut self, broker: usize) {
         self.ids += 1;
         self.wanted.insert(ReplicaId(self.ids));
         self.placed.insert(ReplicaId(self.ids), broker);
@@ -136,13 +136,13 @@ impl Shard {
     }
 
     /// A distrusted note names no copy. If a restart finds it still there, the same damage costs the new id too.
-    pub(crate) fn report_loss(&mut self, lost: ReplicaId, is_distrusted: bool) {
-        if is_distrusted && self.successor == Some(lost) {
+    pub(crate) fn report_loss(&mut self, lost: ReplicaId, is_invalidated: bool) {
+        if is_invalidated && self.successor == Some(lost) {
             self.harmed = Some(lost);
         }
         let broker = self.placed[&lost];
         self.replace(lost);
-        self.successor = self.copy_on(broker).filter(|_| is_distrusted);
+        self.successor = self.replica_on(broker).filter(|_| is_invalidated);
     }
 
     pub(crate) fn replace(&mut self, lost: ReplicaId) {
@@ -154,7 +154,7 @@ impl Shard {
         if let Some(broker) = self.placed.remove(&lost)
             && self.wanted.remove(&lost)
         {
-            self.add_copy(broker);
+            self.add_replica(broker);
         }
     }
 
@@ -166,7 +166,7 @@ impl Shard {
         );
     }
 
-    pub(crate) fn leads(&mut self, id: ReplicaId, term: Term) {
+    pub(crate) fn leader_term(&mut self, id: ReplicaId, term: Term) {
         assert_eq!(
             *self.leaders.entry(term).or_insert(id),
             id,

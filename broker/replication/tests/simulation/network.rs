@@ -12,7 +12,7 @@ pub(crate) struct Network {
     /// Each direction is cut by itself.
     pub(crate) cut: BTreeSet<(usize, usize)>,
     /// One message in so many meets trouble.
-    pub(crate) trouble: Option<u64>,
+    pub(crate) failure: Option<u64>,
     pub(crate) sent: usize,
     /// The beats that each message still takes, its broker and its bytes.
     under_way: Vec<(u64, usize, Bytes)>,
@@ -29,8 +29,8 @@ impl Network {
             bytes.extend_from_slice(batch.bytes());
         }
         assert_eq!(bytes.len(), message.encoded_len());
-        let (mut beats, place) = (1 + u64::from(!message.is_urgent()), dice.index(bytes.len()));
-        if self.trouble.is_some_and(|times| dice.one_in(times)) {
+        let (mut steps, place) = (1 + u64::from(!message.is_urgent()), dice.index(bytes.len()));
+        if self.failure.is_some_and(|times| dice.one_in(times)) {
             match dice.below(6) {
                 0 => return,
                 1 => self
@@ -38,16 +38,16 @@ impl Network {
                     .push((1 + dice.below(150), to, bytes.clone().into())),
                 2 => bytes[place] ^= 1 << dice.below(8),
                 3 => bytes.truncate(place),
-                _ => beats += dice.below(30),
+                _ => steps += dice.below(30),
             }
         }
-        self.under_way.push((beats, to, bytes.into()));
+        self.under_way.push((steps, to, bytes.into()));
     }
 
     pub(crate) fn arrivals(&mut self) -> Vec<(usize, Bytes)> {
-        self.under_way.iter_mut().for_each(|(beats, ..)| *beats -= 1);
+        self.under_way.iter_mut().for_each(|(steps, ..)| *steps -= 1);
         self.under_way
-            .extract_if(.., |(beats, ..)| *beats == 0)
+            .extract_if(.., |(steps, ..)| *steps == 0)
             .map(|(_, to, bytes)| (to, bytes))
             .collect()
     }

@@ -18,15 +18,15 @@ use crate::{
         ack::Ack,
         outbox::{Limits, Next, Outbox},
     },
-    cluster::BEAT,
-    copy::Copy,
+    cluster::STEP,
     dice::Dice,
+    replica::SimReplica,
 };
 
 const WINDOW: usize = 12;
 /// Brokers may still read so many streams that the publisher has left.
 const FORMER_STREAMS: usize = 3;
-const LIFE: Incarnation = Incarnation(1);
+const INCARNATION: Incarnation = Incarnation(1);
 
 /// Names a batch whatever epoch and sequence it gets: its producer, and its number among those that the program has sent.
 pub(crate) type Label = (ProducerId, u64);
@@ -47,7 +47,7 @@ pub(crate) struct Outcomes {
 
 struct Stream {
     publisher: PublisherId,
-    copy: Weak<Copy>,
+    replica: Weak<SimReplica>,
     term: Term,
     /// The frames that QUIC has taken and the broker has not.
     unread: VecDeque<Bytes>,
@@ -68,9 +68,9 @@ pub(crate) struct Producer {
     pub(crate) refusals: usize,
 }
 
-fn time(beat: u64) -> Instant {
+fn time(step: u64) -> Instant {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    *START + BEAT * beat as u32
+    *START + STEP * step as u32
 }
 
 impl Producer {
@@ -86,7 +86,7 @@ impl Producer {
         };
         Self {
             id,
-            outbox: Outbox::new(ShardId(0), id, LIFE, limits),
+            outbox: Outbox::new(ShardId(0), id, INCARNATION, limits),
             batches: 0,
             open: VecDeque::new(),
             stream: None,
@@ -127,29 +127,29 @@ impl Producer {
     }
 
     /// A copy serves, although it may be deposed. The publisher may open a stream there, and the copy reads its streams.
-    pub(crate) fn meet(&mut self, copy: &Arc<Copy>, term: Term, dice: &mut Dice) {
+    pub(crate) fn meet(&mut self, replica: &Arc<SimReplica>, term: Term, dice: &mut Dice) {
         let should_leave =
-            |stream: &Stream| !stream.is_served() || (!stream.leads_to(copy) && dice.one_in(10));
+            |stream: &Stream| !stream.is_served() || (!stream.leads_to(replica) && dice.one_in(10));
         if !self.is_idle() && self.stream.as_ref().is_none_or(should_leave) {
-            self.open_stream(copy, term, dice);
+            self.open_stream(replica, term, dice);
         }
         // A stream that was left is reset sooner or later.
         self.former
             .retain(|stream| stream.is_served() && !dice.one_in(40));
-        for stream in self.former.iter_mut().filter(|stream| stream.leads_to(copy)) {
+        for stream in self.former.iter_mut().filter(|stream| stream.leads_to(replica)) {
             if dice.one_in(4) {
-                stream.read(copy, self.overload, dice);
+                stream.read(replica, self.overload, dice);
             }
         }
         if let Some(stream) = &mut self.stream
-            && stream.leads_to(copy)
+            && stream.leads_to(replica)
             && stream.is_served()
         {
-            stream.read(copy, self.overload, dice);
+            stream.read(replica, self.overload, dice);
         }
     }
 
-    pub(crate) fn hear(&mut self, publisher: PublisherId, entry: AckEntry, outcomes: &mut Outcomes) {
+    pub(crate) fn on_ack(&mut self, publisher: PublisherId, entry: AckEntry, outcomes: &mut Outcomes) {
         if self.stream.as_ref().is_none_or(|own| own.publisher != publisher) {
             return;
         }
@@ -183,17 +183,18 @@ impl Producer {
         self.former.clear();
     }
 
-    fn open_stream(&mut self, copy: &Arc<Copy>, term: Term, dice: &mut Dice) {
+    fn open_stream(&mut self, replica: &Arc<SimReplica>, term: Term, dice: &mut Dice) {
         self.leave_stream();
         let (epoch, sent_before) = (self.outbox.epoch(), self.outbox.has_sent());
-        copy.state()
+        replica
+            .state()
             .replica
             .core_mut()
             .open_publisher(self.id, epoch, sent_before);
-        if matches!(self.outbox.opened(LIFE), Next::Continue) && self.outbox.epoch() == epoch {
+        if matches!(self.outbox.opened(INCARNATION), Next::Continue) && self.outbox.epoch() == epoch {
             self.stream = Some(Stream {
                 publisher: PublisherId(dice.any()),
-                copy: Arc::downgrade(copy),
+                replica: Arc::downgrade(replica),
                 term,
                 unread: VecDeque::new(),
             });
@@ -236,18 +237,18 @@ impl Producer {
 }
 
 impl Stream {
-    fn leads_to(&self, copy: &Arc<Copy>) -> bool {
-        self.copy.as_ptr() == Arc::as_ptr(copy)
+    fn leads_to(&self, replica: &Arc<SimReplica>) -> bool {
+        self.replica.as_ptr() == Arc::as_ptr(replica)
     }
 
     fn is_served(&self) -> bool {
-        self.copy
+        self.replica
             .upgrade()
-            .is_some_and(|copy| copy.state().replica.serves() == Some(self.term))
+            .is_some_and(|replica| replica.state().replica.serving_term() == Some(self.term))
     }
 
     /// Does what the broker's task of a publisher does.
-    fn read(&mut self, copy: &Copy, overload: Option<u64>, dice: &mut Dice) {
+    fn read(&mut self, replica: &SimReplica, overload: Option<u64>, dice: &mut Dice) {
         while let Some(frame) = self.unread.front() {
             let batch = IncomingBatch::trust(BytesMut::from(&frame[FRAME_HEAD_LEN..])).unwrap();
             if overload.is_some_and(|times| dice.one_in(times)) {
@@ -255,12 +256,12 @@ impl Stream {
                     (batch.header().origin, batch.header().offsets()),
                     ErrorCode::Overloaded,
                 );
-                copy.drive(|replica, out| {
+                replica.drive(|replica, out| {
                     let core = replica.core_mut();
                     core.refuse_unread(self.publisher, unread, refusal.into(), &mut out.effects);
                 });
             } else if let Publish::Wait(_) =
-                copy.drive(|replica, out| replica.publish(self.publisher, batch, Nanos(1), out))
+                replica.drive(|replica, out| replica.publish(self.publisher, batch, Nanos(1), out))
             {
                 return;
             }

@@ -41,15 +41,15 @@ pub(crate) fn three() -> Cluster {
     started(calm(0, 3, 1))
 }
 
-pub(crate) fn pass(cluster: &mut Cluster, beats: u64) {
-    (0..beats).for_each(|_| cluster.beat());
+pub(crate) fn pass(cluster: &mut Cluster, steps: u64) {
+    (0..steps).for_each(|_| cluster.step());
 }
 
 fn terms(cluster: &Cluster) -> Vec<u64> {
     cluster.shards[0].leaders.keys().map(|term| term.0).collect()
 }
 
-fn beats_for_ack(cluster: &mut Cluster) -> u64 {
+fn steps_for_ack(cluster: &mut Cluster) -> u64 {
     let began = cluster.now;
     cluster.get_ack(0);
     cluster.now - began
@@ -93,39 +93,39 @@ fn an_idle_group_says_next_to_nothing_and_holds_nothing() {
             .brokers
             .iter()
             .flat_map(|broker| &broker.process)
-            .all(|process| process.commons.held_bytes() == 0)
+            .all(|process| process.budget.held_bytes() == 0)
     );
 }
 
-fn rests(cluster: &Cluster, broker: usize) -> bool {
-    cluster.copy(broker, 0).unwrap().state().replica.rests()
+fn is_idle(cluster: &Cluster, broker: usize) -> bool {
+    cluster.replica(broker, 0).unwrap().state().replica.is_idle()
 }
 
 #[test]
 fn a_leader_rests_only_while_its_followers_have_everything() {
     let mut cluster = three();
     pass(&mut cluster, 5 * SECOND);
-    assert!((0..3).all(|broker| rests(&cluster, broker)));
+    assert!((0..3).all(|broker| is_idle(&cluster, broker)));
     cluster.brokers[1].disk_hangs_until = cluster.now + 4 * SECOND;
     cluster.get_ack(0);
     while cluster.now < cluster.brokers[1].disk_hangs_until {
-        cluster.beat();
-        assert!(!rests(&cluster, 0));
+        cluster.step();
+        assert!(!is_idle(&cluster, 0));
     }
     pass(&mut cluster, 5 * SECOND);
-    assert!((0..3).all(|broker| rests(&cluster, broker)));
+    assert!((0..3).all(|broker| is_idle(&cluster, broker)));
 }
 
 #[test]
 fn a_resting_leader_that_is_cut_off_steps_down_and_is_replaced() {
     // The cut comes at each moment between two ticks of the resting leader.
-    for beats in (0..SECOND).step_by(4) {
+    for steps in (0..SECOND).step_by(4) {
         let mut cluster = three();
-        pass(&mut cluster, 5 * SECOND + beats);
-        assert!(rests(&cluster, 0));
+        pass(&mut cluster, 5 * SECOND + steps);
+        assert!(is_idle(&cluster, 0));
         cluster.isolate(0);
         pass(&mut cluster, SECOND * 5 / 4);
-        assert_eq!(cluster.copy(0, 0).unwrap().state().replica.leads(), None);
+        assert_eq!(cluster.replica(0, 0).unwrap().state().replica.leader_term(), None);
         pass(&mut cluster, SECOND);
         assert_eq!(terms(&cluster), [1, 2]);
     }
@@ -156,25 +156,25 @@ fn slow_disks_start_no_election_and_let_one_end() {
 #[test]
 fn a_follower_that_hangs_slows_nobody_and_takes_bounded_memory() {
     let mut cluster = calm(0, 3, 1);
-    (cluster.limits.unsynced_bytes, cluster.limits.kept_bytes) = (3000, 3000);
+    (cluster.limits.unsynced_bytes, cluster.limits.cached_bytes) = (3000, 3000);
     let mut cluster = started(cluster);
     cluster.brokers[1].disk_hangs_until = u64::MAX;
     for _ in 0..100 {
-        assert!(beats_for_ack(&mut cluster) < SECOND / 2);
+        assert!(steps_for_ack(&mut cluster) < SECOND / 2);
         assert!(
             cluster
                 .brokers
                 .iter()
                 .flat_map(|broker| &broker.process)
-                .all(|process| process.commons.held_bytes() < 8000)
+                .all(|process| process.budget.held_bytes() < 8000)
         );
     }
-    let status = cluster.copy(0, 0).unwrap().state().replica.status();
+    let status = cluster.replica(0, 0).unwrap().state().replica.status();
     assert!(
         status
-            .copies
+            .replicas
             .iter()
-            .map(|copy| status.can_spare(copy.id))
+            .map(|replica| status.can_spare(replica.id))
             .eq([false, true, false])
     );
     let synced = cluster.shards[0]
@@ -184,7 +184,7 @@ fn a_follower_that_hangs_slows_nobody_and_takes_bounded_memory() {
         .unwrap()
         .stamp()
         .synced;
-    assert_eq!(synced, cluster.copy(1, 0).unwrap().log.status().offsets.end);
+    assert_eq!(synced, cluster.replica(1, 0).unwrap().log.status().offsets.end);
     cluster.brokers[1].disk_hangs_until = 0;
     cluster.check_history();
 }
@@ -198,7 +198,7 @@ fn a_follower_catches_up_although_all_that_was_on_its_way_is_lost() {
     (0..40).for_each(|_| cluster.get_ack(0));
     cluster.network.cut.clear();
     cluster.run_until("some batches", |cluster| {
-        cluster.copy(2, 0).unwrap().state().read_to > Offset(10)
+        cluster.replica(2, 0).unwrap().state().read_to > Offset(10)
     });
     cluster.network.cut.insert((0, 2));
     pass(&mut cluster, SECOND / 2);
@@ -213,7 +213,7 @@ fn fill(cluster: &mut Cluster, broker: usize) {
 
 #[test]
 fn a_leader_that_cannot_write_hands_over() {
-    let troubles: [fn(&mut Cluster); 3] = [
+    let failures: [fn(&mut Cluster); 3] = [
         |cluster| cluster.brokers[0].disk_hangs_until = u64::MAX,
         |cluster| fill(cluster, 0),
         |cluster| {
@@ -226,11 +226,11 @@ fn a_leader_that_cannot_write_hands_over() {
             })
         },
     ];
-    for trouble in troubles {
+    for failure in failures {
         let mut cluster = three();
-        trouble(&mut cluster);
-        assert!((0..40).all(|_| beats_for_ack(&mut cluster) < 6 * SECOND));
-        assert_eq!(cluster.shards[0].causes, [Cause::Start, Cause::HandOver]);
+        failure(&mut cluster);
+        assert!((0..40).all(|_| steps_for_ack(&mut cluster) < 6 * SECOND));
+        assert_eq!(cluster.shards[0].causes, [Cause::Start, Cause::Transfer]);
         assert!(
             cluster.shards[0]
                 .producers
@@ -238,10 +238,10 @@ fn a_leader_that_cannot_write_hands_over() {
                 .all(|producer| producer.refusals == 0)
         );
         let (leader, former) = (
-            cluster.copy(cluster.leader(0).unwrap(), 0).unwrap(),
-            cluster.shards[0].copy_on(0),
+            cluster.replica(cluster.leader(0).unwrap(), 0).unwrap(),
+            cluster.shards[0].replica_on(0),
         );
-        assert!(!leader.drive(|replica, out| replica.hand_over(former, out)));
+        assert!(!leader.drive(|replica, out| replica.transfer_leadership(former, out)));
     }
 }
 
@@ -277,7 +277,7 @@ fn a_log_with_notes_opens_on_a_disk_without_a_free_byte() {
     cluster.brokers[1].machine.state().capacity = used;
     pass(&mut cluster, 2 * SECOND);
     assert_eq!(
-        cluster.copy(1, 0).unwrap().state().read_to,
+        cluster.replica(1, 0).unwrap().state().read_to,
         cluster.shards[0].end()
     );
 }
@@ -285,28 +285,28 @@ fn a_log_with_notes_opens_on_a_disk_without_a_free_byte() {
 #[test]
 fn publishers_do_not_wait_for_a_successor_that_needs_batches_from_the_log() {
     let mut cluster = calm(0, 3, 1);
-    cluster.limits.kept_bytes = 0;
+    cluster.limits.cached_bytes = 0;
     let mut cluster = started(cluster);
-    let (leader, successor) = (cluster.copy(0, 0).unwrap(), cluster.shards[0].copy_on(1));
-    let hand_over = || leader.drive(|replica, out| replica.hand_over(successor, out));
+    let (leader, successor) = (cluster.replica(0, 0).unwrap(), cluster.shards[0].replica_on(1));
+    let transfer_leadership = || leader.drive(|replica, out| replica.transfer_leadership(successor, out));
     cluster.network.cut.insert((0, 1));
     cluster.get_ack(0);
-    let copies = leader.state().replica.status().copies;
-    assert!(copies.iter().all(|copy| copy.has_caught_up) && !hand_over());
+    let replicas = leader.state().replica.status().replicas;
+    assert!(replicas.iter().all(|replica| replica.has_caught_up) && !transfer_leadership());
     cluster.network.cut.clear();
-    cluster.run_until("a hand-over", |_| hand_over());
+    cluster.run_until("a hand-over", |_| transfer_leadership());
     cluster.run_until("the successor", |cluster| cluster.leader(0) == Some(1));
 }
 
 #[test]
 fn a_hand_over_finishes_acks_and_stores_positions() {
     let mut cluster = three();
-    let old = cluster.copy(0, 0).unwrap();
-    old.drive(clients::use_name);
+    let old = cluster.replica(0, 0).unwrap();
+    old.drive(clients::use_named_subscription);
     cluster.get_ack(0);
     (0..3).for_each(|_| cluster.publish(0));
-    cluster.beat();
-    let position = old.drive(|replica, _| {
+    cluster.step();
+    let committed_offset = old.drive(|replica, _| {
         let core = replica.core_mut();
         let claim = core.names().claim(&clients::name()).unwrap();
         core.commit_offset(&clients::name(), claim.generation, core.tail())
@@ -314,14 +314,17 @@ fn a_hand_over_finishes_acks_and_stores_positions() {
         core.tail()
     });
     let taken = old.state().replica.core().end();
-    assert!(taken > position);
+    assert!(taken > committed_offset);
     old.drive(Replica::retire);
-    cluster.run_until("its end", |_| old.state().replica.serves().is_none());
+    cluster.run_until("its end", |_| old.state().replica.serving_term().is_none());
     let (last, (_, records)) = cluster.shards[0].outcomes.acks.last_key_value().unwrap();
     assert_eq!(last.plus(*records), taken);
     cluster.kill(0, None, u64::MAX);
-    assert!(beats_for_ack(&mut cluster) < SECOND);
-    assert_eq!(cluster.shards[0].position, (Term(2), Some(position)));
+    assert!(steps_for_ack(&mut cluster) < SECOND);
+    assert_eq!(
+        cluster.shards[0].committed_offset,
+        (Term(2), Some(committed_offset))
+    );
 }
 
 #[test]
@@ -335,14 +338,14 @@ fn a_longer_log_of_an_older_term_does_not_hold_up_an_election() {
     cluster.kill(cluster.leader(0).unwrap(), None, u64::MAX);
     cluster.network.cut.clear();
     cluster.get_ack(0);
-    assert_eq!(cluster.counts.cuts, 1);
+    assert_eq!(cluster.counts.truncations, 1);
 }
 
 #[test]
 fn a_leader_that_wakes_up_late_does_not_deny_what_its_successor_has_stored() {
     let mut cluster = three();
     cluster.brokers[0].sleeps_until = u64::MAX;
-    cluster.brokers[0].hears_peers_from = u64::MAX;
+    cluster.brokers[0].deaf_until = u64::MAX;
     (0..6).for_each(|_| cluster.get_ack(0));
     // The successor writes a batch that nobody else gets, and dies.
     let successor = cluster.leader(0).unwrap();
@@ -357,7 +360,7 @@ fn a_leader_that_wakes_up_late_does_not_deny_what_its_successor_has_stored() {
         .for_each(Producer::reset_former_streams);
     cluster.brokers[0].sleeps_until = 0;
     pass(&mut cluster, 2 * SECOND);
-    cluster.brokers[0].hears_peers_from = 0;
+    cluster.brokers[0].deaf_until = 0;
     cluster.get_ack(0);
     cluster.brokers[3 - successor].sleeps_until = 0;
     cluster.check_history();
@@ -370,15 +373,18 @@ fn new_copies_know_the_names_and_producers_of_removed_segments() {
     let mut cluster = calm(0, 6, 1);
     cluster.shards[0].keep_little();
     let mut cluster = started(cluster);
-    cluster.copy(0, 0).unwrap().drive(clients::use_name);
+    cluster
+        .replica(0, 0)
+        .unwrap()
+        .drive(clients::use_named_subscription);
     let early = std::mem::replace(&mut cluster.shards[0].producers, [3, 4].map(Producer::new));
     (0..60).for_each(|_| cluster.get_ack(0));
     cluster.shards[0].wanted.clear();
-    (3..6).for_each(|broker| cluster.shards[0].add_copy(broker));
+    (3..6).for_each(|broker| cluster.shards[0].add_replica(broker));
     cluster.check_history();
     cluster.shards[0].producers = early;
     (0..9).for_each(|_| cluster.get_ack(0));
-    assert!(cluster.counts.snapshots >= 3 && cluster.shards[0].position.1.is_some());
+    assert!(cluster.counts.snapshots >= 3 && cluster.shards[0].committed_offset.1.is_some());
 }
 
 #[test]
@@ -387,10 +393,10 @@ fn a_quiet_producer_is_known_to_the_next_leader_although_memory_was_short() {
     (0..9).for_each(|_| cluster.get_ack(0));
     pass(&mut cluster, 3 * SECOND);
     for broker in 1..3 {
-        let copy = cluster.copy(broker, 0).unwrap();
-        copy.drive(|replica, _| replica.forget_producers(Nanos(u64::MAX - 1), u64::MAX));
+        let replica = cluster.replica(broker, 0).unwrap();
+        replica.drive(|replica, _| replica.forget_producers(Nanos(u64::MAX - 1), u64::MAX));
     }
-    cluster.copy(0, 0).unwrap().drive(Replica::retire);
+    cluster.replica(0, 0).unwrap().drive(Replica::retire);
     cluster.check_history();
     assert_eq!(terms(&cluster), [1, 2]);
 }
@@ -405,9 +411,9 @@ fn retention_goes_on_while_a_leader_stays_segments_ahead_of_its_commits() {
     let [earlier, later] = [5, 30].map(|seconds| {
         for _ in 0..seconds * SECOND {
             cluster.publish(0);
-            cluster.beat();
+            cluster.step();
         }
-        cluster.copy(0, 0).unwrap().log.status().offsets
+        cluster.replica(0, 0).unwrap().log.status().offsets
     });
     assert!(later.start > earlier.end, "{earlier:?}, then {later:?}");
     cluster.check_history();
@@ -425,26 +431,26 @@ fn a_copy_whose_log_has_failed_is_removed_and_none_of_it_comes_back() {
     });
     cluster.run_until("a failed log", |cluster| {
         cluster.publish(0);
-        cluster.copy(2, 0).unwrap().log.status().failure.is_some()
+        cluster.replica(2, 0).unwrap().log.status().failure.is_some()
     });
     cluster.shards[0].wanted.pop_last();
-    cluster.shards[0].add_copy(3);
+    cluster.shards[0].add_replica(3);
     cluster.run_until("its removal", |cluster| {
         cluster.brokers[2].folders.lock().unwrap().is_empty()
     });
     // The journal may still have batches and notes of the former copy.
     cluster.kill(2, None, 0);
     cluster.shards[0].wanted.pop_last();
-    cluster.shards[0].add_copy(2);
+    cluster.shards[0].add_replica(2);
     cluster.check_history();
 }
 
 /// Only the leader and broker 1 have the last batch. So many beats after its acknowledgement it is damaged on broker 1.
-fn with_damaged_follower(beats: u64) -> Cluster {
+fn with_damaged_follower(steps: u64) -> Cluster {
     let mut cluster = three();
     cluster.isolate(2);
     cluster.get_ack(0);
-    pass(&mut cluster, beats);
+    pass(&mut cluster, steps);
     let last = cluster.shards[0].shown.values().next_back().unwrap().clone();
     damage_batch(&mut cluster, 1, &last);
     cluster.network.cut.clear();
@@ -456,14 +462,14 @@ fn a_copy_that_has_lost_a_noted_batch_does_not_vote_it_away() {
     let mut cluster = with_damaged_follower(25);
     cluster.kill(0, None, 400);
     cluster.check_history();
-    assert_eq!(cluster.counts.lost_copies, 1);
+    assert_eq!(cluster.counts.lost_replicas, 1);
 }
 
 #[test]
 fn a_copy_learns_from_its_leader_that_it_has_lost_its_last_commit() {
     let mut cluster = with_damaged_follower(0);
     cluster.check_history();
-    assert_eq!(cluster.counts.lost_copies, 1);
+    assert_eq!(cluster.counts.lost_replicas, 1);
 }
 
 /// This is the limit of what one sync for an answer can promise.
@@ -488,9 +494,9 @@ fn damage_that_no_copy_can_repair_does_not_hold_up_a_new_one() {
     let shard = &mut cluster.shards[0];
     shard.may_have_gaps = true;
     shard.wanted.pop_last();
-    shard.add_copy(3);
+    shard.add_replica(3);
     cluster.check_history();
-    let status = cluster.copy(3, 0).unwrap().log.status();
+    let status = cluster.replica(3, 0).unwrap().log.status();
     assert_eq!(status.offsets.start, Offset::ZERO);
     assert!(
         status
@@ -529,16 +535,16 @@ fn a_forced_group_keeps_what_is_left_and_uses_no_offset_again() {
         shard.shown.retain(|offset, _| *offset < kept);
         shard.outcomes.acks.retain(|offset, _| *offset < kept);
         (shard.wanted, shard.placed) = Default::default();
-        (0..3).for_each(|broker| shard.add_copy(broker));
-        (shard.forced, shard.producers) = (shard.copy_on(2), [3, 4].map(Producer::new));
+        (0..3).for_each(|broker| shard.add_replica(broker));
+        (shard.forced, shard.producers) = (shard.replica_on(2), [3, 4].map(Producer::new));
         pass(&mut cluster, seed);
         cluster.kill(2, Some(Loss::Half), 0);
         pass(&mut cluster, 5 * SECOND);
         assert_eq!(
             cluster
-                .copy(2, 0)
+                .replica(2, 0)
                 .unwrap()
-                .drive(|replica, _| (replica.status().role, replica.serves())),
+                .drive(|replica, _| (replica.status().role, replica.serving_term())),
             (Role::Leader, None),
             "seed {seed}"
         );

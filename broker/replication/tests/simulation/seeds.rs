@@ -22,7 +22,7 @@ use crate::{
     model::Counts,
 };
 
-const BEATS: usize = 1000;
+const STEPS: usize = 1000;
 
 #[test]
 fn copies_and_logs_agree_with_the_model() {
@@ -61,13 +61,13 @@ fn a_seed_can_be_repeated() {
 }
 
 /// Something that happens to a broker, or to its copy of a shard.
-type Trouble = fn(&mut Cluster, usize, usize);
+type Failure = fn(&mut Cluster, usize, usize);
 
 fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
     let mut dice = Dice::new(seed);
     let (brokers, shards) = (dice.pick(&[3, 5]), 1 + dice.index(3));
-    let all: [Trouble; 20] = [
-        use_name,
+    let all: [Failure; 20] = [
+        use_named_subscription,
         suspect,
         lag_behind_catalogue,
         retire,
@@ -81,18 +81,18 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         wake_leader_late,
         cut_links,
         cut_links,
-        hand_over,
-        move_copies,
+        transfer_leadership,
+        move_replicas,
         turn_move_back,
         wipe,
         damage,
         harm_file,
     ];
     // Each run does without some of these, so that one kind of trouble does not always hide another.
-    let troubles: Vec<Trouble> = all
+    let failures: Vec<Failure> = all
         .into_iter()
-        .flat_map(|trouble| vec![trouble; dice.index(3)])
-        .chain([heal as Trouble; 3])
+        .flat_map(|failure| vec![failure; dice.index(3)])
+        .chain([heal as Failure; 3])
         .collect();
     let (calm, idleness, kills_voters) = (dice.pick(&[10, 25, 60]), dice.pick(&[2, 4, 12]), dice.one_in(4));
     let mut cluster = Cluster::new(dice, brokers, shards);
@@ -104,8 +104,8 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         producer.overload = cluster.dice.pick(&[None, None, Some(40)]);
     }
     (cluster.traces, cluster.counts) = (traces, counts);
-    cluster.network.trouble = cluster.dice.pick(&[None, Some(50), Some(15), Some(4)]);
-    for _ in 0..BEATS {
+    cluster.network.failure = cluster.dice.pick(&[None, Some(50), Some(15), Some(4)]);
+    for _ in 0..STEPS {
         let (shard, any) = (cluster.dice.index(shards), cluster.dice.index(brokers));
         if cluster.dice.one_in(idleness) {
             (0..cluster.dice.pick(&[1, 1, 4])).for_each(|_| cluster.publish(shard));
@@ -115,9 +115,9 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
                 .leader(shard)
                 .filter(|_| cluster.dice.one_in(2))
                 .unwrap_or(any);
-            cluster.dice.pick(&troubles)(&mut cluster, broker, shard);
+            cluster.dice.pick(&failures)(&mut cluster, broker, shard);
         }
-        cluster.beat();
+        cluster.step();
         end_processes(&mut cluster, kills_voters);
     }
     finish(cluster)
@@ -141,7 +141,7 @@ fn end_processes(cluster: &mut Cluster, kills_voters: bool) {
 /// that need no restart, and a lack is no reason for one.
 fn finish(mut cluster: Cluster) -> Counts {
     heal(&mut cluster, 0, 0);
-    cluster.network.trouble = None;
+    cluster.network.failure = None;
     let away = cluster.dice.index(cluster.brokers.len());
     let spares = cluster.dice.one_in(3);
     for number in 0..cluster.brokers.len() {
@@ -177,8 +177,8 @@ fn heal(cluster: &mut Cluster, _: usize, _: usize) {
 
 fn restart(cluster: &mut Cluster, broker: usize, _: usize) {
     let loss = cluster.dice.one_in(2).then(|| cluster.dice.pick(&Loss::EACH));
-    let beats = cluster.dice.pick(&[0, 0, 10, 80]);
-    cluster.kill(broker, loss, beats);
+    let steps = cluster.dice.pick(&[0, 0, 10, 80]);
+    cluster.kill(broker, loss, steps);
     let mut state = cluster.brokers[broker].machine.state();
     state.fault.take_if(|_| !cluster.dice.one_in(3));
     state.jump_clock(cluster.dice.pick(&[-20, 0, 20]));
@@ -231,7 +231,7 @@ fn wake_leader_late(cluster: &mut Cluster, _: usize, shard: usize) {
     if let Some(leader) = cluster.leader(shard) {
         let broker = &mut cluster.brokers[leader];
         broker.sleeps_until = cluster.now + 60 + cluster.dice.below(100);
-        broker.hears_peers_from = broker.sleeps_until + cluster.dice.below(60);
+        broker.deaf_until = broker.sleeps_until + cluster.dice.below(60);
     }
 }
 
@@ -245,26 +245,26 @@ fn cut_links(cluster: &mut Cluster, broker: usize, _: usize) {
     }
 }
 
-fn hand_over(cluster: &mut Cluster, broker: usize, shard: usize) {
-    let to = cluster.shards[shard].copy_on(cluster.dice.index(cluster.brokers.len()));
-    if let Some(copy) = cluster.copy(broker, shard) {
-        copy.drive(|replica, out| replica.hand_over(to, out));
+fn transfer_leadership(cluster: &mut Cluster, broker: usize, shard: usize) {
+    let to = cluster.shards[shard].replica_on(cluster.dice.index(cluster.brokers.len()));
+    if let Some(replica) = cluster.replica(broker, shard) {
+        replica.drive(|replica, out| replica.transfer_leadership(to, out));
     }
 }
 
 fn retire(cluster: &mut Cluster, broker: usize, shard: usize) {
-    if let Some(copy) = cluster.copy(broker, shard) {
-        copy.drive(Replica::retire);
-        copy.state().is_retired = true;
+    if let Some(replica) = cluster.replica(broker, shard) {
+        replica.drive(Replica::retire);
+        replica.state().is_retired = true;
     }
 }
 
-fn use_name(cluster: &mut Cluster, broker: usize, shard: usize) {
-    if let Some(copy) = cluster
-        .copy(broker, shard)
-        .filter(|copy| copy.state().replica.serves().is_some())
+fn use_named_subscription(cluster: &mut Cluster, broker: usize, shard: usize) {
+    if let Some(replica) = cluster
+        .replica(broker, shard)
+        .filter(|replica| replica.state().replica.serving_term().is_some())
     {
-        copy.drive(clients::use_name);
+        replica.drive(clients::use_named_subscription);
     }
 }
 
@@ -284,21 +284,21 @@ fn lag_behind_catalogue(cluster: &mut Cluster, broker: usize, _: usize) {
 }
 
 /// One or two copies move, whether or not another move is under way.
-fn move_copies(cluster: &mut Cluster, first: usize, shard: usize) {
+fn move_replicas(cluster: &mut Cluster, first: usize, shard: usize) {
     let (shard, all) = (&mut cluster.shards[shard], cluster.brokers.len());
     for broker in first..=first + cluster.dice.index(2) {
         if let Some(free) = (0..all).find(|broker| {
-            shard.copy_on(*broker).is_none()
+            shard.replica_on(*broker).is_none()
                 && !cluster.brokers[*broker]
                     .folders
                     .lock()
                     .unwrap()
                     .contains(&shard.number)
         }) && shard
-            .copy_on(broker % all)
+            .replica_on(broker % all)
             .is_some_and(|id| shard.wanted.remove(&id))
         {
-            shard.add_copy(free);
+            shard.add_replica(free);
         }
     }
 }
@@ -316,7 +316,7 @@ fn wipe(cluster: &mut Cluster, broker: usize, _: usize) {
     cluster.brokers[broker].folders = Folders::default();
     cluster.counts.wiped_disks += 1;
     for shard in &mut cluster.shards {
-        if let Some(id) = shard.copy_on(broker) {
+        if let Some(id) = shard.replica_on(broker) {
             shard.harmed = Some(id);
             shard.replace(id);
         }
@@ -326,15 +326,15 @@ fn wipe(cluster: &mut Cluster, broker: usize, _: usize) {
 /// Only batches that a note covers are damaged. Damage to later ones cannot be told from a torn write.
 fn damage(cluster: &mut Cluster, broker: usize, number: usize) {
     let shard = &cluster.shards[number];
-    let copy = cluster.copy(broker, number).filter(|copy| {
+    let replica = cluster.replica(broker, number).filter(|replica| {
         shard
-            .copy_on(broker)
-            .is_some_and(|id| id.0 == copy.log.hard_state().replica)
+            .replica_on(broker)
+            .is_some_and(|id| id.0 == replica.log.hard_state().replica)
     });
-    let Some(copy) = copy.filter(|_| cluster.shards.iter().all(|shard| shard.harmed.is_none())) else {
+    let Some(replica) = replica.filter(|_| cluster.shards.iter().all(|shard| shard.harmed.is_none())) else {
         return;
     };
-    let covered = shard.shown.range(..copy.log.hard_state().synced_to);
+    let covered = shard.shown.range(..replica.log.hard_state().synced_to);
     if let Some((_, batch)) = covered.rev().nth(cluster.dice.pick(&[0, 0, 1, 9])) {
         let batch = batch.clone();
         damage_batch(cluster, broker, &batch);

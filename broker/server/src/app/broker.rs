@@ -28,8 +28,8 @@ use crate::{
     cluster::{Cluster, Standing, as_owner, report::ClusterFigures},
     net::{mtu::DatagramSizes, reset_table::ResetTable, udp::Buffers},
     shards::{
-        catalogue::CatalogueService, disk_reads::DiskReads, memory_account::MemoryAccount, pace::Pace,
-        storage_report::StorageReport,
+        catalogue::CatalogueService, disk_reads::DiskReads, memory_account::MemoryAccount,
+        rate_limiter::RateLimiter, storage_report::StorageReport,
     },
     subscriptions::committed_offsets,
 };
@@ -58,7 +58,7 @@ pub(crate) struct Broker {
     pub(crate) budget: Budget,
     pub(crate) memory: MemoryAccount,
     pub(crate) disk_reads: DiskReads,
-    pub(crate) pace: Arc<Pace>,
+    pub(crate) pace: Arc<RateLimiter>,
     pub(crate) in_flight: InFlight,
     pub(crate) handshakes: Gauge,
     /// QUIC streams that are open beyond those that each connection may have anyway, control streams apart.

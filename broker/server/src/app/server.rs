@@ -56,10 +56,10 @@ use crate::{
     peers::port::{PeerPort, PeerTls},
     shards::{
         catalogue::{CatalogueError, CatalogueService},
-        copies::{LocalReplicas, Outlets, Reads},
         disk_reads::DiskReads,
         memory_account::MemoryAccount,
-        pace::Pace,
+        rate_limiter::RateLimiter,
+        replicas::{CatchUpReads, LocalReplicas, ReplicaContext},
         storage::Storage,
         streams::LiveStreams,
     },
@@ -285,7 +285,7 @@ impl Server {
         }
         let deadline = time::Instant::now() + self.drain_timeout;
         broker.stopping.enter(Phase::HandingOver);
-        if let Some(copies) = broker.catalogue.streams().copies()
+        if let Some(copies) = broker.catalogue.streams().replicas()
             && broker.may_serve()
         {
             time::timeout_at(deadline, copies.retire()).await.ok();
@@ -487,18 +487,18 @@ async fn assemble(
     )
     .with_restores(prepared.restores.clone());
     let key = cluster.as_ref().map_or(0, |cluster| cluster.key);
-    let pace = Arc::new(Pace::new(settings.catch_up_bytes_per_second.0));
+    let pace = Arc::new(RateLimiter::new(settings.catch_up_bytes_per_second.0));
     let copies = cluster.as_ref().map(|cluster| {
-        LocalReplicas::start(Outlets {
+        LocalReplicas::start(ReplicaContext {
             broker: key,
             traffic: Arc::clone(&cluster.traffic),
-            reads: Reads::new(background.clone(), Arc::clone(&pace), memory.clone()),
+            reads: CatchUpReads::new(background.clone(), Arc::clone(&pace), memory.clone()),
             memory: memory.clone(),
             metrics: Arc::clone(&metrics.cluster),
             clock,
         })
     });
-    let streams = LiveStreams::new(key, memory.clone(), Arc::new(storage)).with_copies(copies);
+    let streams = LiveStreams::new(key, memory.clone(), Arc::new(storage)).with_replicas(copies);
     let open_streams = Gauge::new(budget.max_streams());
     Ok(Broker {
         identity: prepared.data_dir.identity().clone(),

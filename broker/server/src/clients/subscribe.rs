@@ -190,7 +190,7 @@ impl Subscription {
                 policy,
                 window,
             })?;
-            stream.note_policy(policy);
+            stream.record_policy(policy);
             (
                 from,
                 Some(policy),

@@ -132,7 +132,7 @@ pub(super) async fn watch_others(cluster: &Cluster, broker: &Broker) {
                 "the catalogue has no leader; shards are served as before, and nothing can be changed"
             );
             if cut_off == CutOff::JustNow {
-                broker.catalogue.streams().note_cut_off();
+                broker.catalogue.streams().record_isolation();
             }
         }
         let silences = cluster.peers.count_round(

@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{Cluster, full_targets::FullTargets};
-use crate::{app::broker::Broker, shards::copies::LocalReplicas};
+use crate::{app::broker::Broker, shards::replicas::LocalReplicas};
 
 /// What happens within this time goes into one change.
 const ROUND: Duration = Duration::from_millis(250);
@@ -104,9 +104,9 @@ async fn tell_of_copies(cluster: &Cluster, broker: &Broker) {
             (ROUND, LocalReplicas::all)
         } else {
             // A lost copy does not rest.
-            (IDLE_ROUND, LocalReplicas::awake)
+            (IDLE_ROUND, LocalReplicas::active)
         };
-        let mut reports = broker.catalogue.streams().copy_reports(copies);
+        let mut reports = broker.catalogue.streams().replica_statuses(copies);
         reports.retain(|(at, report)| catalogue.is_new_status(at, report));
         let note = |next: &mut Catalogue| {
             reports

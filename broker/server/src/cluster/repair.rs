@@ -18,7 +18,7 @@ use super::{
 use crate::{
     app::broker::Broker,
     peers::protocol::{self, MAX_REQUEST_BYTES},
-    shards::{copies::LocalReplica, storage},
+    shards::{replicas::LocalReplica, storage},
 };
 
 /// The time between two looks for damage.
@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Repairs one copy at a time.
 pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
-    let Some(copies) = broker.catalogue.streams().copies() else {
+    let Some(copies) = broker.catalogue.streams().replicas() else {
         return;
     };
     let mut rests = BTreeMap::new();
@@ -69,7 +69,7 @@ struct Repair<'a> {
 impl Repair<'_> {
     /// A hole that has to wait does not hold up those behind it.
     async fn fill_all(&mut self) -> anyhow::Result<()> {
-        let (mut from, committed, mut outcome) = (Offset::ZERO, self.copy.settled(), Ok(()));
+        let (mut from, committed, mut outcome) = (Offset::ZERO, self.copy.applied_offset(), Ok(()));
         while let (_, Some(hole)) = on_disk(Arc::clone(&self.copy.log), move |log| {
             Hole::find(log, from, committed)
         })
@@ -142,12 +142,12 @@ pub(super) async fn donate(
     let copy = broker
         .catalogue
         .streams()
-        .copies()
+        .replicas()
         .and_then(|copies| copies.get(key))
         .context("this broker has no copy of the shard")?;
     let mut donor = RepairSource::new(Arc::clone(&copy.log));
     while let Ok(Ok(from)) = time::timeout(PATIENCE, protocol::read(&mut recv, MAX_REQUEST_BYTES)).await {
-        let committed = copy.settled();
+        let committed = copy.applied_offset();
         let offer;
         (donor, offer) = on_disk(donor, move |donor| {
             Ok(donor.read(Offset(from), committed, PIECE_BYTES)?.encode())

@@ -10,7 +10,7 @@ use super::{Cluster, Standing};
 use crate::{
     app::broker::Broker,
     peers::protocol::{BRIEFLY, Request},
-    shards::{catalogue::CatalogueError, copies::LocalReplicas},
+    shards::{catalogue::CatalogueError, replicas::LocalReplicas},
 };
 
 /// A shard that still has a majority elects a leader within this time.
@@ -85,7 +85,7 @@ impl Cluster {
     pub(crate) fn statement(&self, broker: &Broker) -> BrokerStatus {
         BrokerStatus {
             is_stopping: self.is_stopping.load(Relaxed),
-            replicas: broker.catalogue.streams().copy_reports(LocalReplicas::all),
+            replicas: broker.catalogue.streams().replica_statuses(LocalReplicas::all),
         }
     }
 

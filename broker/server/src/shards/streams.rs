@@ -13,9 +13,9 @@ use felix_wire::{StreamClass, StreamName};
 use crate::{
     base::{fatal, metrics},
     shards::{
-        copies::{LocalReplica, LocalReplicas},
         log::Log,
         memory_account::{Holder, MemoryAccount},
+        replicas::{LocalReplica, LocalReplicas},
         storage::Storage,
     },
 };
@@ -54,17 +54,17 @@ impl LiveStreams {
     }
 
     /// A broker with peers also has copies of quorum shards.
-    pub(crate) fn with_copies(self, copies: Option<Arc<LocalReplicas>>) -> Self {
+    pub(crate) fn with_replicas(self, copies: Option<Arc<LocalReplicas>>) -> Self {
         Self { copies, ..self }
     }
 
     /// `None` for a broker without peers.
-    pub(crate) fn copies(&self) -> Option<&LocalReplicas> {
+    pub(crate) fn replicas(&self) -> Option<&LocalReplicas> {
         self.copies.as_deref()
     }
 
     /// What the chosen copies on this broker say about themselves.
-    pub(crate) fn copy_reports(
+    pub(crate) fn replica_statuses(
         &self,
         choose: fn(&LocalReplicas) -> Vec<Arc<LocalReplica>>,
     ) -> Vec<(ShardRef, ReplicaStatus)> {
@@ -90,9 +90,9 @@ impl LiveStreams {
     }
 
     /// Notes where the shards end, since other brokers may give them a new life from now on without this one knowing.
-    pub(crate) fn note_cut_off(&self) {
+    pub(crate) fn record_isolation(&self) {
         for stream in self.live.read().unwrap_or_else(fatal::poisoned).values() {
-            stream.note_cut_off();
+            stream.record_isolation();
         }
     }
 
@@ -164,7 +164,7 @@ impl LiveStreams {
             abandoned += stream.follow(entry, logs, &self.memory);
         }
         drop(live);
-        if let Some((copies, volume)) = self.copies().zip(self.storage.volume()) {
+        if let Some((copies, volume)) = self.replicas().zip(self.storage.volume()) {
             copies.follow(catalogue, prepared, volume, |key| self.storage.floor(key));
         }
         abandoned
@@ -203,7 +203,7 @@ impl LiveStreams {
         live.values()
             .flat_map(|stream| stream.shards())
             .map(|(_, shard)| shard.bytes_beside_ring())
-            .chain(self.copies().map(LocalReplicas::held_bytes))
+            .chain(self.replicas().map(LocalReplicas::held_bytes))
             .sum()
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use felix_core::{Claim, NameRefusal};
 use felix_log::{ShardState, start_of_offset_epoch};
-use felix_replication::behind_lost_copies;
+use felix_replication::offset_beyond_lost_replicas;
 use felix_wire::{Commit, ErrorCode, Generation, Offset, ShardId, SubscriptionName};
 use serde::{Deserialize, Serialize};
 
@@ -53,7 +53,7 @@ fn lost_below(broker: &Broker, stream: &Stream, (number, shard): (ShardId, &Shar
                 .map_or(Offset::ZERO, |range| range.end);
             start_of_offset_epoch(shard.tail()).max(damaged_to)
         }
-        Some(entry) if entry.losses > 0 => behind_lost_copies(shard.tail()),
+        Some(entry) if entry.losses > 0 => offset_beyond_lost_replicas(shard.tail()),
         Some(_) | None => Offset::ZERO,
     }
 }

@@ -30,7 +30,7 @@ pub(crate) async fn receive(
         .catalogue
         .streams()
         .storage()
-        .expect_log(key)
+        .begin_arrival(key)
         .context("the target gets this log already")?;
     let catalogue = cluster.catalogue();
     let is_from_owner = catalogue.shard(&id.at).is_some_and(|shard| shard.broker == from);

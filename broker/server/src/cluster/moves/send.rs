@@ -15,7 +15,7 @@ use crate::{
         bulk::{PIECE_BYTES, Transfer, on_disk},
     },
     peers::protocol::{self, MAX_REQUEST_BYTES},
-    shards::pace::Pace,
+    shards::rate_limiter::RateLimiter,
 };
 
 /// A move is given up that has come no nearer to its end for so long.
@@ -53,7 +53,7 @@ impl Sender {
 
     /// Sends until little is left, and has that synced. Only what the target gains on the publishers counts for the rate, or it would
     /// never catch up with a shard that is written faster.
-    pub(super) async fn catch_up(self, pace: &Pace) -> anyhow::Result<Self> {
+    pub(super) async fn catch_up(self, pace: &RateLimiter) -> anyhow::Result<Self> {
         let Self {
             mut export,
             mut target,

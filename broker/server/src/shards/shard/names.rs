@@ -117,9 +117,9 @@ impl ShardHandle {
     ) -> Result<(), NamesError> {
         let core = &mut self.lock_as_leader()?.core;
         core.commit_offset(name, generation, offset)?;
-        let hands_over = matches!(core, Core::OfCopy(member) if member.replica.hands_over());
+        let is_transferring = matches!(core, Core::OfCopy(member) if member.replica.is_transferring());
         // This is asked afterwards, since the positions may have left for another broker a moment before.
-        if hands_over || self.disk_log().is_some_and(|log| log.is_sealed()) {
+        if is_transferring || self.disk_log().is_some_and(|log| log.is_sealed()) {
             return Err(NamesError::NotLeader);
         }
         Ok(())

@@ -12,7 +12,7 @@ use felix_wire::Nanos;
 use super::{Ended, ShardHandle, State};
 use crate::{
     peers::replication::TICK,
-    shards::{copies::Member, log::Log, memory_account::MemoryAccount},
+    shards::{log::Log, memory_account::MemoryAccount, replicas::Member},
 };
 
 /// Within so many ticks a leader that was replaced hears of it, or finds that it has no majority.

@@ -14,7 +14,7 @@ pub(crate) struct Arrival {
 
 impl Storage {
     /// `None` if that log is arriving already.
-    pub(crate) fn expect_log(self: &Arc<Self>, key: ShardKey) -> Option<Arrival> {
+    pub(crate) fn begin_arrival(self: &Arc<Self>, key: ShardKey) -> Option<Arrival> {
         self.arriving
             .send_if_modified(|arriving| arriving.insert(key))
             .then(|| Arrival {

@@ -11,9 +11,9 @@ use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamN
 use crate::{
     base::fatal,
     shards::{
-        copies::{LocalReplica, LocalReplicas},
         log::Log,
         memory_account::MemoryAccount,
+        replicas::{LocalReplica, LocalReplicas},
         shard::ShardHandle,
     },
 };
@@ -141,7 +141,7 @@ impl Stream {
     pub(crate) fn shards(&self) -> Vec<(usize, Arc<ShardHandle>)> {
         if self.copies.is_some() {
             return self
-                .copies()
+                .replicas()
                 .filter_map(|copy| Some((copy.key.shard.0 as usize, copy.served()?)))
                 .collect();
         }
@@ -157,7 +157,7 @@ impl Stream {
     /// like a failed disk.
     pub(crate) fn stored(&self) -> Vec<(usize, Status)> {
         let mut stored: Vec<_> = if self.copies.is_some() {
-            self.copies()
+            self.replicas()
                 .map(|copy| (copy.key.shard.0 as usize, copy.log.status()))
                 .collect()
         } else {
@@ -170,7 +170,7 @@ impl Stream {
         stored
     }
 
-    fn copies(&self) -> impl Iterator<Item = Arc<LocalReplica>> {
+    fn replicas(&self) -> impl Iterator<Item = Arc<LocalReplica>> {
         self.copies.iter().flat_map(|copies| copies.of(self.incarnation))
     }
 
@@ -255,14 +255,14 @@ impl Stream {
         abandoned
     }
 
-    pub(super) fn note_cut_off(&self) {
+    pub(super) fn record_isolation(&self) {
         for place in self.places.write().unwrap_or_else(fatal::poisoned).iter_mut() {
             place.tail_when_cut_off = place.shard.as_ref().map_or(0, |shard| shard.tail().0);
         }
     }
 
     /// From now on the metrics show what this policy drops, be it nothing.
-    pub(crate) fn note_policy(&self, policy: SlowPolicy) {
+    pub(crate) fn record_policy(&self, policy: SlowPolicy) {
         let index = match policy {
             SlowPolicy::DropNew => 0,
             SlowPolicy::DropOld => 1,
@@ -274,7 +274,7 @@ impl Stream {
     pub(super) fn change_spec(&self, spec: &StreamSpec) {
         if **self.spec.load() != *spec {
             self.spec.store(Arc::new(spec.clone()));
-            self.copies().for_each(|copy| copy.change_spec(spec));
+            self.replicas().for_each(|copy| copy.change_spec(spec));
             for (_, shard) in self.shards() {
                 shard.resize(spec.ring_bytes);
                 if let Some(log) = shard.disk_log() {

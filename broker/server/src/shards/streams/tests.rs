@@ -24,7 +24,7 @@ fn what_deleted_streams_dropped_takes_bounded_memory() {
         catalogue.put_stream(put).unwrap();
         streams.follow(&catalogue);
         let stream = streams.get(&name).unwrap();
-        stream.note_policy(SlowPolicy::DropOld);
+        stream.record_policy(SlowPolicy::DropOld);
         catalogue.delete_stream(&name, "owner", None).unwrap();
         streams.follow(&catalogue);
     }
@@ -71,7 +71,7 @@ fn a_broker_that_was_cut_off_counts_what_it_took_meanwhile() {
         shard.enter_publisher(PublisherId(1), &of(1));
     }
     publish(&shards[0].1);
-    streams.note_cut_off();
+    streams.record_isolation();
     publish(&shards[1].1);
     catalogue.admit(2, &contact).unwrap();
     catalogue.record_silent(&[(1, 0)]);

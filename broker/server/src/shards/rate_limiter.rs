@@ -11,13 +11,13 @@ use tokio::time::{self, Instant};
 const BURST: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct RateLimiter {
     bytes_per_second: u64,
     /// When all bytes that were taken are paid for.
     paid_at: Mutex<Instant>,
 }
 
-impl Pace {
+impl RateLimiter {
     pub(crate) fn new(bytes_per_second: u64) -> Self {
         Self {
             bytes_per_second: bytes_per_second.max(1),
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn all_share_one_rate_and_a_pause_saves_up_little() {
-        let (pace, start) = (Pace::new(1000), Instant::now());
+        let (pace, start) = (RateLimiter::new(1000), Instant::now());
         let wait = |bytes, second| pace.book(bytes, start + Duration::from_secs(second)).as_millis();
         assert_eq!(
             [wait(100, 0), wait(500, 0), wait(1000, 0), wait(0, 1)],

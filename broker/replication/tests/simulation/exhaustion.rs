@@ -48,7 +48,7 @@ fn a_copy_goes_on_after_a_lack_at_any_call() {
             });
             lead_and_follow(&mut cluster);
             if cluster.brokers[0].machine.state().lacks == 0 {
-                return assert!(call > 50 && cluster.counts.cuts > 0, "only {call} calls");
+                return assert!(call > 50 && cluster.counts.truncations > 0, "only {call} calls");
             }
             // From here on, each acknowledgement needs the disk of broker 0.
             cluster.kill(1, None, u64::MAX);
@@ -63,7 +63,7 @@ fn a_copy_goes_on_after_a_lack_at_any_call() {
 #[test]
 fn a_leader_notices_within_seconds_that_its_reservation_hangs() {
     let cluster = three();
-    let (leader, broker) = (cluster.copy(0, 0).unwrap(), &cluster.brokers[0]);
+    let (leader, broker) = (cluster.replica(0, 0).unwrap(), &cluster.brokers[0]);
     let can_write_after = {
         let (leader, machine) = (leader.clone(), broker.machine.clone());
         move |seconds| {
@@ -92,10 +92,10 @@ fn a_learner_leaves_a_second_margin_and_says_that_it_is_full() {
     let capacity = machine.state().files.used() + 4 * margin;
     machine.state().capacity = capacity;
     cluster.shards[0].wanted.pop_last();
-    cluster.shards[0].add_copy(3);
+    cluster.shards[0].add_replica(3);
     cluster.run_until("a full learner", |cluster| {
-        let learner = cluster.copy(3, 0);
-        learner.is_some_and(|copy| copy.state().replica.status().is_full_learner)
+        let learner = cluster.replica(3, 0);
+        learner.is_some_and(|replica| replica.state().replica.status().is_full_learner)
     });
     pass(&mut cluster, 100);
     // Its state file and its note may take a little of the second margin.

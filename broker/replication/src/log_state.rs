@@ -15,58 +15,58 @@ const SECTION: u32 = 4;
 const SNAPSHOT_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Outline {
-    pub(crate) settled: End,
+pub(crate) struct LogState {
+    pub(crate) applied: End,
     /// Tables and members include the batches up to this number. After a snapshot they are ahead of the log.
-    pub(crate) known_to: u64,
-    pub(crate) tables: ReplicatedState,
+    pub(crate) state_index: u64,
+    pub(crate) state: ReplicatedState,
     pub(crate) members: Members,
     /// The number of the batch that has these members.
-    pub(crate) members_at: u64,
+    pub(crate) members_index: u64,
     /// What every copy had synced, as the last batch says.
     pub(crate) synced_by_all: Offset,
-    lines: VecDeque<(End, StateUpdate)>,
+    unapplied: VecDeque<(End, StateUpdate)>,
 }
 
-impl Default for Outline {
+impl Default for LogState {
     /// That of an empty log. A copy that joins later begins with the founders too.
     fn default() -> Self {
         Self {
-            settled: End::default(),
-            known_to: 0,
-            tables: ReplicatedState::from_summary(&[], Limits::default()),
+            applied: End::default(),
+            state_index: 0,
+            state: ReplicatedState::from_summary(&[], Limits::default()),
             members: Members::of([1, 2, 3].map(ReplicaId).into()),
-            members_at: 0,
+            members_index: 0,
             synced_by_all: Offset::ZERO,
-            lines: VecDeque::new(),
+            unapplied: VecDeque::new(),
         }
     }
 }
 
-impl Outline {
+impl LogState {
     pub(crate) fn end(&self) -> End {
-        self.lines.back().map_or(self.settled, |(end, _)| *end)
+        self.unapplied.back().map_or(self.applied, |(end, _)| *end)
     }
 
     /// The end behind the last settled batch or a later one.
-    pub(crate) fn behind(&self, number: u64) -> Option<End> {
-        if number == self.settled.index {
-            return Some(self.settled);
+    pub(crate) fn end_of(&self, index: u64) -> Option<End> {
+        if index == self.applied.index {
+            return Some(self.applied);
         }
-        self.line(number).map(|(end, _)| *end)
+        self.unapplied_entry(index).map(|(end, _)| *end)
     }
 
-    fn line(&self, number: u64) -> Option<&(End, StateUpdate)> {
-        self.lines
-            .get(number.checked_sub(self.settled.index + 1)? as usize)
+    fn unapplied_entry(&self, index: u64) -> Option<&(End, StateUpdate)> {
+        self.unapplied
+            .get(index.checked_sub(self.applied.index + 1)? as usize)
     }
 
     /// The members that a batch will put in force when it is settled.
-    pub(crate) fn change_at(&self, number: u64) -> Option<Members> {
-        let (_, StateUpdate::Control(batch)) = self.line(number)? else {
+    pub(crate) fn change_at(&self, index: u64) -> Option<Members> {
+        let (_, StateUpdate::Control(batch)) = self.unapplied_entry(index)? else {
             return None;
         };
-        Members::in_batch(batch).filter(|_| number > self.known_to)
+        Members::in_batch(batch).filter(|_| index > self.state_index)
     }
 
     /// The stamp of the next batch.
@@ -92,76 +92,77 @@ impl Outline {
             time: stamp.append_time,
         };
         self.synced_by_all = stamp.synced;
-        self.lines.push_back((end, StateUpdate::of(batch)));
+        self.unapplied.push_back((end, StateUpdate::of(batch)));
     }
 
     /// Adds a batch that recovery has found, in a log whose note says how far it is `committed`.
-    pub(crate) fn recall(&mut self, batch: &Batch, committed: u64) {
+    pub(crate) fn replay(&mut self, batch: &Batch, committed: u64) {
         // A change proves that the one before is committed, even if a crash has torn the note that said so. A copy that was two
         // changes behind its own log could be elected by voters that are long gone.
         if Members::in_batch(batch).is_some()
             && let Some(earlier) =
-                (self.settled.index..=self.end().index).rfind(|number| self.change_at(*number).is_some())
+                (self.applied.index..=self.end().index).rfind(|index| self.change_at(*index).is_some())
         {
-            self.settle(earlier);
+            self.apply(earlier);
         }
         self.push(batch);
-        self.settle(committed);
+        self.apply(committed);
     }
 
     /// Settles the batches up to a number, and gives each change of members among them.
-    pub(crate) fn settle(&mut self, last: u64) -> Vec<(Members, Members)> {
+    pub(crate) fn apply(&mut self, last: u64) -> Vec<(Members, Members)> {
         let mut changes = Vec::new();
-        while self.settled.index < last {
-            let change = self.change_at(self.settled.index + 1);
-            let Some((end, fact)) = self.lines.pop_front() else {
+        while self.applied.index < last {
+            let change = self.change_at(self.applied.index + 1);
+            let Some((end, fact)) = self.unapplied.pop_front() else {
                 break;
             };
-            if end.index > self.known_to {
-                self.tables.apply(&fact);
-                self.known_to = end.index;
+            if end.index > self.state_index {
+                self.state.apply(&fact);
+                self.state_index = end.index;
             }
             if let Some(new) = change {
                 changes.push((std::mem::replace(&mut self.members, new.clone()), new));
-                self.members_at = end.index;
+                self.members_index = end.index;
             }
-            self.settled = end;
+            self.applied = end;
         }
         changes
     }
 
     /// Takes all for settled, and goes on from `end` whatever is missing before it.
-    pub(crate) fn leap_to(&mut self, end: End) {
-        self.settle(u64::MAX);
-        (self.settled, self.known_to) = (end, end.index);
+    pub(crate) fn jump_to(&mut self, end: End) {
+        self.apply(u64::MAX);
+        (self.applied, self.state_index) = (end, end.index);
     }
 
-    pub(crate) fn cut(&mut self, last: u64) {
-        self.lines.truncate((last - self.settled.index) as usize);
+    pub(crate) fn truncate(&mut self, last: u64) {
+        self.unapplied.truncate((last - self.applied.index) as usize);
     }
 
     /// Gives back the memory of a burst.
     pub(crate) fn shrink(&mut self) {
-        self.lines.shrink_to(2 * self.lines.len() + 4);
+        self.unapplied.shrink_to(2 * self.unapplied.len() + 4);
     }
 
     /// The summary for a state file, as it will be when the batches below `offset` are settled.
     pub(crate) fn summary(&self, offset: Offset) -> Vec<u8> {
         let mut then = self.clone();
-        then.settle(self.settled.index + self.lines.partition_point(|(end, _)| end.offset <= offset) as u64);
+        then.apply(
+            self.applied.index + self.unapplied.partition_point(|(end, _)| end.offset <= offset) as u64,
+        );
         then.encode()
     }
 
     /// The summary for a copy whose log begins behind `base`, which is settled.
     pub(crate) fn snapshot(&self, base: End) -> Vec<u8> {
         let mut other = Self {
-            settled: base,
+            applied: base,
             ..self.clone()
         };
-        other.tables.forget_producers(
-            Nanos(u64::MAX),
-            self.tables.bytes().saturating_sub(SNAPSHOT_BYTES),
-        );
+        other
+            .state
+            .forget_producers(Nanos(u64::MAX), self.state.bytes().saturating_sub(SNAPSHOT_BYTES));
         other.encode()
     }
 
@@ -171,19 +172,19 @@ impl Outline {
             mut out,
             End {
                 offset,
-                index: number,
+                index,
                 term,
                 time,
             },
-        ) = (Vec::new(), Vec::new(), self.settled);
+        ) = (Vec::new(), Vec::new(), self.applied);
         for field in [
             offset.0,
-            number,
+            index,
             term.0,
             time.0,
-            self.known_to,
+            self.state_index,
             self.synced_by_all.0,
-            self.members_at,
+            self.members_index,
         ] {
             section.put_u64_le(field);
         }
@@ -191,33 +192,33 @@ impl Outline {
         out.put_u32_le(SECTION);
         out.put_u32_le(section.len() as u32);
         out.put_slice(&section);
-        self.tables.summarize(&mut out);
+        self.state.summarize(&mut out);
         out
     }
 
     pub(crate) fn decode(summary: &[u8], limits: Limits) -> Option<Self> {
-        let tables = ReplicatedState::from_summary(summary, limits);
+        let state = ReplicatedState::from_summary(summary, limits);
         if summary.is_empty() {
             return Some(Self {
-                tables,
+                state,
                 ..Self::default()
             });
         }
         let mut rest = summary.strip_prefix(&SECTION.to_le_bytes())?.get(4..)?;
         let mut field = || rest.try_get_u64_le().ok();
         Some(Self {
-            settled: End {
+            applied: End {
                 offset: Offset(field()?),
                 index: field()?,
                 term: Term(field()?),
                 time: Nanos(field()?),
             },
-            known_to: field()?,
+            state_index: field()?,
             synced_by_all: Offset(field()?),
-            members_at: field()?,
+            members_index: field()?,
             members: Members::decode(&mut rest)?,
-            tables,
-            lines: VecDeque::new(),
+            state,
+            unapplied: VecDeque::new(),
         })
     }
 }
@@ -229,12 +230,12 @@ mod tests {
     #[test]
     fn a_change_of_members_puts_the_one_before_in_force() {
         let members = |id| Members::of([ReplicaId(id)].into());
-        let mut outline = Outline::default();
+        let mut log_state = LogState::default();
         for id in [4, 5] {
-            outline.recall(&members(id).to_batch(Nanos(1)).stamp(&Stamp::default()), 0);
+            log_state.replay(&members(id).to_batch(Nanos(1)).stamp(&Stamp::default()), 0);
         }
         assert_eq!(
-            (outline.change_at(2), outline.members),
+            (log_state.change_at(2), log_state.members),
             (Some(members(5)), members(4))
         );
     }
@@ -242,8 +243,8 @@ mod tests {
     #[test]
     fn the_summary_of_a_snapshot_has_the_bytes_of_0_2_0() {
         let released = include_bytes!("../../../tests/released/0.2.0/peers/replica-snapshot-summary.bin");
-        let outline = Outline::decode(released, Limits::default()).unwrap();
-        assert_eq!(outline.members.voters.len(), 3);
-        assert_eq!(outline.snapshot(outline.settled), released);
+        let log_state = LogState::decode(released, Limits::default()).unwrap();
+        assert_eq!(log_state.members.voters.len(), 3);
+        assert_eq!(log_state.snapshot(log_state.applied), released);
     }
 }

@@ -49,7 +49,7 @@ impl LocalReplica {
         let config = ReplicaConfig {
             shard,
             placement: roster.placement(),
-            commons: Arc::clone(&copies.commons),
+            budget: Arc::clone(&copies.budget),
             seed: rand::random(),
             now: outlets.clock.now(),
         };
@@ -61,7 +61,7 @@ impl LocalReplica {
                 replica,
                 shard,
                 roster,
-                Rest::new(key, Arc::clone(&copies.awake)),
+                Rest::new(key, Arc::clone(&copies.active)),
                 copy.clone(),
                 Arc::clone(outlets),
             );
@@ -89,8 +89,8 @@ impl LocalReplica {
     }
 
     /// The offset below which its log has only committed batches.
-    pub(crate) fn settled(&self) -> Offset {
-        self.with_member(|member| member.replica.settled())
+    pub(crate) fn applied_offset(&self) -> Offset {
+        self.with_member(|member| member.replica.applied_offset())
             .unwrap_or_default()
     }
 

@@ -3,26 +3,26 @@
 use std::sync::Arc;
 
 use felix_log::ShardKey;
-use felix_replication::{Cause, Contact, Message};
+use felix_replication::{Cause, Message, PeerStatus};
 
-use super::Reads;
+use super::CatchUpReads;
 use crate::{
     base::{clock::Clock, metrics::ClusterMetrics},
     peers::replication::{TICK, Traffic},
     shards::memory_account::MemoryAccount,
 };
 
-pub(crate) struct Outlets {
+pub(crate) struct ReplicaContext {
     /// This broker's key.
     pub(crate) broker: u64,
     pub(crate) traffic: Arc<Traffic>,
-    pub(crate) reads: Arc<Reads>,
+    pub(crate) reads: Arc<CatchUpReads>,
     pub(crate) memory: MemoryAccount,
     pub(crate) metrics: Arc<ClusterMetrics>,
     pub(crate) clock: Clock,
 }
 
-impl Outlets {
+impl ReplicaContext {
     /// Drops the message if there is no link or no room. Its group repeats what matters.
     pub(super) fn send(&self, to: u64, message: &Message) {
         if message.is_urgent() {
@@ -37,17 +37,17 @@ impl Outlets {
     }
 
     /// `None` unless the peer is alive.
-    pub(super) fn contact(&self, peer: u64, shard: ShardKey) -> Option<Contact> {
-        Some(Contact {
-            process: self.traffic.process(peer)?,
-            leads: self.traffic.leaders.claim_of(peer, shard),
+    pub(super) fn contact(&self, peer: u64, shard: ShardKey) -> Option<PeerStatus> {
+        Some(PeerStatus {
+            boot_id: self.traffic.process(peer)?,
+            leader_term: self.traffic.leaders.claim_of(peer, shard),
         })
     }
 
     pub(super) fn count_new_leader(&self, cause: Cause) {
         match cause {
             Cause::Start => {}
-            Cause::HandOver => {
+            Cause::Transfer => {
                 self.metrics.handovers.inc();
             }
             Cause::Failover { ticks } => {

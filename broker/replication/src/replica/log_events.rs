@@ -5,38 +5,48 @@ use felix_core::Effect;
 use felix_log::{End, Replayed};
 use felix_wire::Offset;
 
-use super::{Replica, Stage, life::LOST};
-use crate::{Output, Role, outline::Outline, status::Fitness};
+use super::{Replica, Stage, lifecycle::LOST};
+use crate::{Output, Role, log_state::LogState, status::Health};
 
 impl Replica {
     /// Recovery has found a part of the shard's past.
-    pub fn recall(&mut self, recalled: Replayed<'_>) {
-        match recalled {
+    pub fn replay(&mut self, replayed: Replayed<'_>) {
+        match replayed {
             Replayed::Hole => self.has_hole = true,
-            Replayed::Summary(_) | Replayed::Batch(_) if !self.local.writes.recalls() => {}
+            Replayed::Summary(_) | Replayed::Batch(_) if !self.local.writes.is_replaying() => {}
             Replayed::Summary(summary) => {
-                let outline = Outline::decode(summary, self.core.config().limits);
-                self.has_hole = outline.is_none();
-                *self.outline_mut() = outline.unwrap_or_default();
+                let log_state = LogState::decode(summary, self.core.config().limits);
+                self.has_hole = log_state.is_none();
+                *self.log_state_mut() = log_state.unwrap_or_default();
             }
             Replayed::Batch(batch) => {
-                let note = self.local.writes.log.hard_state();
+                let hard_state = self.local.writes.log.hard_state();
                 if self.has_hole
                     && batch.is_loss()
-                    && self.local.placement.forced.is_some_and(|id| id.0 == note.replica)
+                    && self
+                        .local
+                        .placement
+                        .forced
+                        .is_some_and(|id| id.0 == hard_state.replica)
                     && let Some(Ok(mut record)) = batch.records().next()
-                    && let Ok(number) = record.value.try_get_u64_le()
+                    && let Ok(index) = record.value.try_get_u64_le()
                 {
                     // This copy has founded the group anew here, whatever it lacked.
-                    self.outline_mut().leap_to(End {
-                        index: number,
+                    self.log_state_mut().jump_to(End {
+                        index,
                         offset: batch.base_offset(),
                         ..End::default()
                     });
                     self.has_hole = false;
                 }
-                self.outline_mut()
-                    .recall(batch, if note.committed == LOST { 0 } else { note.committed });
+                self.log_state_mut().replay(
+                    batch,
+                    if hard_state.committed == LOST {
+                        0
+                    } else {
+                        hard_state.committed
+                    },
+                );
             }
         }
     }
@@ -47,7 +57,7 @@ impl Replica {
         if self.has_hole {
             self.leave(Role::Opening);
             self.local.writes.drop_waiting();
-            self.outline_mut().leap_to(end);
+            self.log_state_mut().jump_to(end);
         }
         self.advance(out);
     }
@@ -59,21 +69,21 @@ impl Replica {
     }
 
     /// A note is safe.
-    pub fn noted(&mut self, serial: u64, out: &mut Output) {
-        self.local.writes.noted = self.local.writes.noted.max(serial);
+    pub fn hard_state_synced(&mut self, serial: u64, out: &mut Output) {
+        self.local.writes.synced_serial = self.local.writes.synced_serial.max(serial);
         self.advance(out);
     }
 
     /// The log takes no more.
     pub fn failed(&mut self, out: &mut Output) {
-        self.log_fitness = Fitness::Failed;
+        self.log_health = Health::Failed;
         self.advance(out);
     }
 
     /// The log has made room, or found none.
     pub fn capacity_changed(&mut self, out: &mut Output) {
-        if self.log_fitness != Fitness::Failed {
-            self.log_fitness = self.local.writes.fitness();
+        if self.log_health != Health::Failed {
+            self.log_health = self.local.writes.health();
         }
         out.effects.push(Effect::WakePublishers);
         self.advance(out);
@@ -81,12 +91,14 @@ impl Replica {
 
     /// What the safe batches say, once they are committed.
     pub fn summary(&self) -> Vec<u8> {
-        self.outline().summary(self.local.writes.synced)
+        self.log_state().summary(self.local.writes.synced)
     }
 
     /// Whether a state file may be written that ends there.
     pub fn is_committed(&self, end: End) -> bool {
-        self.group().is_some() && !self.local.writes.cuts() && end.index <= self.outline().settled.index
+        self.group().is_some()
+            && !self.local.writes.is_truncating()
+            && end.index <= self.log_state().applied.index
     }
 
     /// Whether retention may remove what is below `offset`. The log itself waits until its state file has names and members.

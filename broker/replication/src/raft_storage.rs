@@ -10,10 +10,10 @@ use raft::{
     eraftpb::{Entry, EntryType, HardState, Snapshot},
 };
 
-use crate::outline::Outline;
+use crate::log_state::LogState;
 
-pub(crate) struct Store {
-    pub(crate) outline: Outline,
+pub(crate) struct RaftStorage {
+    pub(crate) log_state: LogState,
     at_start: HardState,
     /// The last batches of the log, each with what `pushed_bytes` was before it.
     recent: VecDeque<(Batch, u64)>,
@@ -22,10 +22,10 @@ pub(crate) struct Store {
     pub(crate) fetched: Option<(u64, Vec<Batch>)>,
 }
 
-impl Store {
-    pub(crate) const fn new(outline: Outline, at_start: HardState) -> Self {
+impl RaftStorage {
+    pub(crate) const fn new(log_state: LogState, at_start: HardState) -> Self {
         Self {
-            outline,
+            log_state,
             at_start,
             recent: VecDeque::new(),
             pushed_bytes: 0,
@@ -34,15 +34,15 @@ impl Store {
     }
 
     pub(crate) fn first_recent(&self) -> u64 {
-        self.outline.end().index + 1 - self.recent.len() as u64
+        self.log_state.end().index + 1 - self.recent.len() as u64
     }
 
-    pub(crate) fn batch(&self, number: u64) -> Option<&Batch> {
-        if let Some(at) = number.checked_sub(self.first_recent()) {
+    pub(crate) fn batch(&self, index: u64) -> Option<&Batch> {
+        if let Some(at) = index.checked_sub(self.first_recent()) {
             return self.recent.get(at as usize).map(|(batch, _)| batch);
         }
         let (first, batches) = self.fetched.as_ref()?;
-        batches.get(number.checked_sub(*first)? as usize)
+        batches.get(index.checked_sub(*first)? as usize)
     }
 
     /// The memory that the batches up to this number take.
@@ -56,15 +56,15 @@ impl Store {
     }
 
     pub(crate) fn push(&mut self, batch: &Batch) {
-        self.outline.push(batch);
+        self.log_state.push(batch);
         self.recent.push_back((batch.clone(), self.pushed_bytes));
         self.pushed_bytes += batch.len() as u64 + BATCH_OVERHEAD;
     }
 
-    pub(crate) fn cut(&mut self, last: u64) {
+    pub(crate) fn truncate(&mut self, last: u64) {
         self.recent
             .truncate((last + 1).saturating_sub(self.first_recent()) as usize);
-        self.outline.cut(last);
+        self.log_state.truncate(last);
     }
 
     /// Lets go of batches up to the number `last`, while those take more than `bytes`.
@@ -77,7 +77,7 @@ impl Store {
     /// Gives back the memory of a burst.
     pub(crate) fn shrink(&mut self) {
         self.recent.shrink_to(2 * self.recent.len() + 4);
-        self.outline.shrink();
+        self.log_state.shrink();
     }
 }
 
@@ -90,11 +90,11 @@ pub(crate) fn entry(index: u64, batch: &Batch) -> Entry {
     }
 }
 
-impl Storage for Store {
+impl Storage for RaftStorage {
     fn initial_state(&self) -> raft::Result<RaftState> {
         Ok(RaftState::new(
             self.at_start.clone(),
-            self.outline.members.conf_state(),
+            self.log_state.members.conf_state(),
         ))
     }
 
@@ -110,7 +110,7 @@ impl Storage for Store {
             let bare = |index| Entry {
                 index,
                 entry_type: self
-                    .outline
+                    .log_state
                     .change_at(index)
                     .map_or(EntryType::EntryNormal, |_| EntryType::EntryConfChangeV2),
                 ..Default::default()
@@ -121,19 +121,19 @@ impl Storage for Store {
             return Err(StorageError::LogTemporarilyUnavailable.into());
         }
         let (most, mut bytes) = (max_size.into().unwrap_or(u64::MAX), 0);
-        let if_it_fits = |number| {
-            let batch = self.batch(number)?;
+        let if_it_fits = |index| {
+            let batch = self.batch(index)?;
             bytes += batch.len() as u64;
-            (number == low || bytes <= most).then(|| entry(number, batch))
+            (index == low || bytes <= most).then(|| entry(index, batch))
         };
         Ok((low..high).map_while(if_it_fits).collect())
     }
 
     /// The term of an older batch matters only when the next one is sent, which names it.
-    fn term(&self, number: u64) -> raft::Result<u64> {
-        let term = self.outline.behind(number).map(|end| end.term);
+    fn term(&self, index: u64) -> raft::Result<u64> {
+        let term = self.log_state.end_of(index).map(|end| end.term);
         Ok(term
-            .or_else(|| Some(self.batch(number + 1)?.stamp().previous_term))
+            .or_else(|| Some(self.batch(index + 1)?.stamp().previous_term))
             .map_or(0, |term| term.0))
     }
 
@@ -142,7 +142,7 @@ impl Storage for Store {
     }
 
     fn last_index(&self) -> raft::Result<u64> {
-        Ok(self.outline.end().index)
+        Ok(self.log_state.end().index)
     }
 
     /// The library never asks. Only a read of the log shows that batches are gone, and the group sends the snapshot itself.

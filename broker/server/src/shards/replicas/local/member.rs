@@ -14,8 +14,8 @@ use felix_wire::{Nanos, Offset};
 
 use super::LocalReplica;
 use crate::shards::{
-    copies::{
-        Outlets, Roster,
+    replicas::{
+        ReplicaContext, Roster,
         homing::{Homing, Turns},
         rest::Rest,
     },
@@ -32,7 +32,7 @@ pub(crate) struct Member {
     rest: Rest,
     is_closed: bool,
     copy: Weak<LocalReplica>,
-    outlets: Arc<Outlets>,
+    outlets: Arc<ReplicaContext>,
 }
 
 impl Member {
@@ -42,7 +42,7 @@ impl Member {
         roster: Roster,
         rest: Rest,
         copy: Weak<LocalReplica>,
-        outlets: Arc<Outlets>,
+        outlets: Arc<ReplicaContext>,
     ) -> Self {
         Self {
             replica,
@@ -85,14 +85,17 @@ impl Member {
     pub(super) fn tick(&mut self, key: ShardKey, now: Nanos, turns: &mut Turns) {
         let contact = |copy| self.outlets.contact(self.roster.broker_of(copy)?, key);
         self.replica.tick(now, contact, &mut self.out);
-        let better = self.replica.serves().and_then(|_| self.roster.better_leader());
+        let better = self
+            .replica
+            .serving_term()
+            .and_then(|_| self.roster.better_leader());
         if let Some(better) = better {
             self.homing.tick(contact(better).is_some(), turns, || {
-                self.replica.hand_over(Some(better), &mut self.out)
+                self.replica.transfer_leadership(Some(better), &mut self.out)
             });
         }
         // A leader that should hand its shard back counts ticks until it does.
-        self.rest.count_tick(better.is_none() && self.replica.rests());
+        self.rest.count_tick(better.is_none() && self.replica.is_idle());
     }
 
     pub(super) const fn close(&mut self) {
@@ -116,22 +119,22 @@ impl Member {
                 .all()
                 .any(|id| id == self.roster.own)
                 .then(|| Voters {
-                    since: status.members_at,
+                    since: status.members_index,
                     current: ids(&status.members.voters),
                     outgoing: ids(&status.members.outgoing),
                 }),
-            leader_status: self.replica.serves().map(|_| LeaderStatus {
+            leader_status: self.replica.serving_term().map(|_| LeaderStatus {
                 voters: ids(&status.members.voters),
                 outgoing: ids(&status.members.outgoing),
                 learners: ids(&status.members.learners),
                 caught_up: status
-                    .copies
+                    .replicas
                     .iter()
                     .filter(|copy| copy.has_caught_up)
                     .map(|copy| copy.id.0)
                     .collect(),
-                is_applied: status.is_settled,
-                lag_records: status.copies.iter().map(|copy| copy.lag).max().unwrap_or(0),
+                is_applied: status.is_membership_final,
+                lag_records: status.replicas.iter().map(|copy| copy.lag).max().unwrap_or(0),
             }),
         })
     }
@@ -151,19 +154,19 @@ impl Member {
             && let Some(copy) = self.copy.upgrade()
         {
             match self.out.events.remove(0) {
-                Event::Serves { term, cause } => {
+                Event::StartedServing { term, cause } => {
                     tracing::debug!(shard = %copy.name, term = term.0, ?cause, "this broker leads");
                     self.homing = Homing::new();
                     self.outlets.count_new_leader(cause);
                     copy.served.store(Some(copy.handle()));
                     self.outlets.traffic.claim(copy.key, term);
                 }
-                Event::Resigned { term } => {
+                Event::SteppedDown { term } => {
                     tracing::debug!(shard = %copy.name, term = term.0, "this broker steps down");
                     // Later events are for the next handle.
                     return true;
                 }
-                Event::Diverged { copy: id } => {
+                Event::Diverged { replica: id } => {
                     let whose = if id == self.roster.own {
                         "this broker's copy"
                     } else {

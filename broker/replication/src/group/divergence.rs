@@ -24,17 +24,18 @@ impl Group {
             .map(|batch| (batch.stamp().term, Some(batch.next_offset())));
         (head.index..=self.node.raft.raft_log.committed)
             .zip([before].into_iter().chain(ends))
-            .any(|(number, (term, offset))| !self.may_end_with(number, term, offset))
+            .any(|(index, (term, offset))| !self.may_end_with(index, term, offset))
     }
 
     /// Whether the batch of this number may have this term, and end at this offset.
-    fn may_end_with(&self, number: u64, term: Term, offset: Option<Offset>) -> bool {
-        let outline = self.outline();
-        match outline.behind(number) {
+    fn may_end_with(&self, index: u64, term: Term, offset: Option<Offset>) -> bool {
+        let log_state = self.log_state();
+        match log_state.end_of(index) {
             Some(own) => own.term == term && offset.is_none_or(|offset| offset == own.offset),
             // The outline has forgotten that batch, but terms and offsets only rise.
             None => {
-                term <= outline.settled.term && offset.is_none_or(|offset| offset <= outline.settled.offset)
+                term <= log_state.applied.term
+                    && offset.is_none_or(|offset| offset <= log_state.applied.offset)
             }
         }
     }
@@ -47,8 +48,8 @@ impl Group {
         // A leader has all that former terms have committed, and is the first to know what is committed in its own.
         let has_committed_more = head.commit > self.node.raft.raft_log.committed
             && self
-                .outline()
-                .behind(head.commit)
+                .log_state()
+                .end_of(head.commit)
                 .is_none_or(|end| end.term == self.term());
         has_committed_more || (head.reject && head.index <= head.commit)
     }

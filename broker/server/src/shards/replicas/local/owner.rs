@@ -8,7 +8,7 @@ use super::LocalReplica;
 
 impl LogListener for LocalReplica {
     fn replay(&self, recalled: Replayed<'_>) {
-        self.drive(|replica, _| replica.recall(recalled));
+        self.drive(|replica, _| replica.replay(recalled));
     }
 
     fn opened(&self, end: End) {
@@ -20,7 +20,7 @@ impl LogListener for LocalReplica {
     }
 
     fn hard_state_synced(&self, serial: u64) {
-        self.drive(|replica, out| replica.noted(serial, out));
+        self.drive(|replica, out| replica.hard_state_synced(serial, out));
     }
 
     fn failed(&self) {

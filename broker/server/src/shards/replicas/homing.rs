@@ -28,8 +28,13 @@ impl Homing {
         Self(STEADY_TICKS)
     }
 
-    /// `hand_over` says whether the preferred copy is fit, so that the hand-over has begun.
-    pub(super) fn tick(&mut self, is_alive: bool, turns: &mut Turns, hand_over: impl FnOnce() -> bool) {
+    /// `transfer_leadership` says whether the preferred copy is fit, so that the hand-over has begun.
+    pub(super) fn tick(
+        &mut self,
+        is_alive: bool,
+        turns: &mut Turns,
+        transfer_leadership: impl FnOnce() -> bool,
+    ) {
         self.0 = if is_alive {
             self.0.saturating_sub(1)
         } else {
@@ -38,7 +43,7 @@ impl Homing {
         if self.0 > 0 || turns.0 == 0 {
             return;
         }
-        let has_begun = hand_over();
+        let has_begun = transfer_leadership();
         turns.0 -= u32::from(has_begun);
         self.0 = if has_begun { FAILED_TICKS } else { UNFIT_TICKS };
     }

@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use felix_log::{End, LogListener, Read, Reader, Replayed, ShardLog, ShardState, Volume};
-use felix_replication::{Contact, Output, Placement, Replica, ReplicaConfig, ReplicaId, Role};
+use felix_replication::{Output, PeerStatus, Placement, Replica, ReplicaConfig, ReplicaId, Role};
 use felix_wire::{GapReason, Nanos, Offset};
 
 use crate::model::Shard;
 
-pub(crate) struct Copy {
+pub(crate) struct SimReplica {
     pub(crate) log: Arc<ShardLog>,
     state: Mutex<State>,
 }
@@ -21,16 +21,16 @@ pub(crate) struct State {
     reader: Reader,
     is_open: bool,
     /// Whether the log was opened with a note that tells of damage to the journal or the notes.
-    pub(crate) is_distrusted: bool,
+    pub(crate) is_invalidated: bool,
     pub(crate) is_retired: bool,
     /// The ticks since it began to rest.
     rested: u64,
     /// How often the log was cut, and how often it began anew behind its end.
-    pub(crate) cuts: usize,
+    pub(crate) truncations: usize,
     pub(crate) snapshots: usize,
 }
 
-impl Copy {
+impl SimReplica {
     pub(crate) fn open(volume: &Volume, shard: &Shard, config: ReplicaConfig) -> Arc<Self> {
         Arc::new_cyclic(|owner: &Weak<Self>| {
             let log = volume.log(shard.key(), shard.retention, owner.clone());
@@ -42,10 +42,10 @@ impl Copy {
                 read_to: Offset::ZERO,
                 reader: Reader::new(log.clone()),
                 is_open: false,
-                is_distrusted: false,
+                is_invalidated: false,
                 is_retired: false,
                 rested: 0,
-                cuts: 0,
+                truncations: 0,
                 snapshots: 0,
             };
             Self {
@@ -67,21 +67,26 @@ impl Copy {
         input(replica, out)
     }
 
-    /// Leaves out the ticks that [`Replica::rests`] says it can do without, as a broker does.
-    pub(crate) fn tick(&self, now: Nanos, has_news: bool, contact: impl Fn(ReplicaId) -> Option<Contact>) {
+    /// Leaves out the ticks that [`Replica::is_idle`] says it can do without, as a broker does.
+    pub(crate) fn tick(
+        &self,
+        now: Nanos,
+        peers_changed: bool,
+        contact: impl Fn(ReplicaId) -> Option<PeerStatus>,
+    ) {
         let State {
             replica, out, rested, ..
         } = &mut *self.state();
-        if has_news || *rested < 10 || rested.is_multiple_of(10) {
+        if peers_changed || *rested < 10 || rested.is_multiple_of(10) {
             replica.tick(now, contact, out);
         }
-        *rested = if replica.rests() { *rested + 1 } else { 0 };
+        *rested = if replica.is_idle() { *rested + 1 } else { 0 };
     }
 
     /// Reads from the log what is newly settled.
     pub(crate) fn read(&self, shard: &mut Shard) {
         let state = &mut *self.state();
-        let end = state.replica.settled();
+        let end = state.replica.applied_offset();
         while state.read_to < end
             && matches!(self.log.state(), ShardState::Open | ShardState::Full)
             && matches!(
@@ -115,9 +120,9 @@ impl Copy {
     }
 }
 
-impl LogListener for Copy {
+impl LogListener for SimReplica {
     fn replay(&self, recalled: Replayed<'_>) {
-        self.state().replica.recall(recalled);
+        self.state().replica.replay(recalled);
     }
 
     fn opened(&self, end: End) {
@@ -127,11 +132,11 @@ impl LogListener for Copy {
             *if is_snapshot {
                 &mut state.snapshots
             } else {
-                &mut state.cuts
+                &mut state.truncations
             } += 1;
         }
         (state.reader, state.read_to) = (Reader::new(self.log.clone()), Offset::ZERO);
-        state.is_distrusted = self.log.hard_state().is_invalidated();
+        state.is_invalidated = self.log.hard_state().is_invalidated();
         state.replica.opened(end, &mut state.out);
     }
 
@@ -168,6 +173,6 @@ impl LogListener for Copy {
     }
 
     fn hard_state_synced(&self, serial: u64) {
-        self.drive(|replica, out| replica.noted(serial, out));
+        self.drive(|replica, out| replica.hard_state_synced(serial, out));
     }
 }

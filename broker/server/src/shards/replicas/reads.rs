@@ -8,26 +8,26 @@ use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 use super::LocalReplica;
 use crate::{
     base::fatal::essential_blocking,
-    shards::{memory_account::MemoryAccount, pace::Pace},
+    shards::{memory_account::MemoryAccount, rate_limiter::RateLimiter},
 };
 
 /// So many reads of each kind run at the same time.
 const AT_ONCE: usize = 3;
 
 /// Subscriptions have permits of their own, so they cannot hold up replication.
-pub(crate) struct Reads {
-    paced: Semaphore,
+pub(crate) struct CatchUpReads {
+    throttled: Semaphore,
     /// For reads that a majority waits for, or that only make up for what is newly published.
     prompt: Semaphore,
-    pace: Arc<Pace>,
+    pace: Arc<RateLimiter>,
     memory: MemoryAccount,
     threads: Handle,
 }
 
-impl Reads {
-    pub(crate) fn new(threads: Handle, pace: Arc<Pace>, memory: MemoryAccount) -> Arc<Self> {
+impl CatchUpReads {
+    pub(crate) fn new(threads: Handle, pace: Arc<RateLimiter>, memory: MemoryAccount) -> Arc<Self> {
         Arc::new(Self {
-            paced: Semaphore::new(AT_ONCE),
+            throttled: Semaphore::new(AT_ONCE),
             prompt: Semaphore::new(AT_ONCE),
             pace,
             memory,
@@ -41,13 +41,17 @@ impl Reads {
     }
 
     async fn run(self: Arc<Self>, read: LogRead, copy: Weak<LocalReplica>) -> Option<()> {
-        let is_paced = read.is_paced();
-        let permits = if is_paced { &self.paced } else { &self.prompt };
+        let is_throttled = read.is_throttled();
+        let permits = if is_throttled {
+            &self.throttled
+        } else {
+            &self.prompt
+        };
         let _permit = permits.acquire().await.ok()?;
         let finished = spawn_blocking(|| essential_blocking("catch-up", || read.run()))
             .await
             .ok()?;
-        if is_paced {
+        if is_throttled {
             let _counted = self.memory.hold(finished.bytes());
             self.pace.take(finished.bytes()).await;
         }

@@ -24,12 +24,14 @@ impl LocalReplicas {
             self.all().into_iter().partition(|copy| copy.served().is_some());
         followers.iter().for_each(|copy| copy.retire());
         let turns = stream::iter(0..leaders.len()).for_each_concurrent(AT_ONCE, async |index| {
-            timeout(TURN, self.hand_over(&leaders[index])).await.ok();
+            timeout(TURN, self.transfer_leadership(&leaders[index]))
+                .await
+                .ok();
         });
         timeout(ALL_TURNS, turns).await.ok();
         timeout(
             LAST_WAIT,
-            join_all(leaders.iter().map(|copy| self.hand_over(copy))),
+            join_all(leaders.iter().map(|copy| self.transfer_leadership(copy))),
         )
         .await
         .ok();
@@ -44,9 +46,11 @@ impl LocalReplicas {
     }
 
     /// Waits until another broker serves the shard, unless none can.
-    async fn hand_over(&self, copy: &LocalReplica) {
+    async fn transfer_leadership(&self, copy: &LocalReplica) {
         copy.retire();
-        if copy.drive(|replica, out| replica.serves().is_none() || replica.hand_over(None, out)) == Some(true)
+        if copy
+            .drive(|replica, out| replica.serving_term().is_none() || replica.transfer_leadership(None, out))
+            == Some(true)
         {
             let mut leaders = self.outlets.traffic.leaders.watch(copy.key);
             leaders

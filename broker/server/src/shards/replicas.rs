@@ -1,11 +1,11 @@
 //! This broker's copies of quorum shards: it has those that the catalogue names, and gives them messages and ticks.
 
+mod assignment;
+mod context;
 mod homing;
 mod local;
-mod outlets;
 mod reads;
 mod rest;
-mod roster;
 mod stopping;
 
 use std::{
@@ -26,12 +26,12 @@ use felix_replication::{Limits, Message, ReplicationBudget};
 use felix_wire::{Incarnation, Offset, ShardId};
 
 use crate::{base::fatal, peers::replication::Listener, shards::storage::parse};
+use assignment::Roster;
+pub(crate) use context::ReplicaContext;
 use homing::Turns;
 pub(crate) use local::{LocalReplica, Member};
-pub(crate) use outlets::Outlets;
-pub(crate) use reads::Reads;
+pub(crate) use reads::CatchUpReads;
 use rest::{Alarm, Awake};
-use roster::Roster;
 
 /// Followers' batches, and those that are kept for slow followers, may take one of so many parts of the shards' memory. They never
 /// wait for it: rings give way, and publishers wait.
@@ -41,25 +41,25 @@ type Table = BTreeMap<ShardKey, Arc<LocalReplica>>;
 
 pub(crate) struct LocalReplicas {
     table: RwLock<Table>,
-    outlets: Arc<Outlets>,
-    commons: Arc<ReplicationBudget>,
+    outlets: Arc<ReplicaContext>,
+    budget: Arc<ReplicationBudget>,
     /// What the memory account counts for the commons.
     counted: AtomicU64,
     alarm: Alarm,
-    awake: Arc<Awake>,
+    active: Arc<Awake>,
     is_stopping: AtomicBool,
 }
 
 impl LocalReplicas {
     /// Begins to listen to the peers, without any copies yet.
-    pub(crate) fn start(outlets: Outlets) -> Arc<Self> {
+    pub(crate) fn start(outlets: ReplicaContext) -> Arc<Self> {
         let copies = Arc::new(Self {
             table: RwLock::default(),
-            commons: ReplicationBudget::new(Limits::new(outlets.memory.budget() / REPLICATION_PART)),
+            budget: ReplicationBudget::new(Limits::new(outlets.memory.budget() / REPLICATION_PART)),
             outlets: Arc::new(outlets),
             counted: AtomicU64::new(0),
             alarm: Alarm::default(),
-            awake: Arc::default(),
+            active: Arc::default(),
             is_stopping: AtomicBool::new(false),
         });
         copies.outlets.traffic.listen(Arc::<Self>::downgrade(&copies));
@@ -75,8 +75,8 @@ impl LocalReplicas {
     }
 
     /// All but those that have rested for a second, as idle members of their groups.
-    pub(crate) fn awake(&self) -> Vec<Arc<LocalReplica>> {
-        let (keys, table) = (self.awake.keys(), self.table());
+    pub(crate) fn active(&self) -> Vec<Arc<LocalReplica>> {
+        let (keys, table) = (self.active.keys(), self.table());
         keys.iter().filter_map(|key| table.get(key).cloned()).collect()
     }
 
@@ -143,7 +143,7 @@ impl LocalReplicas {
             .collect();
         for (key, copy) in gone {
             copy.close();
-            self.awake.forget(key);
+            self.active.forget(key);
         }
     }
 
@@ -176,7 +176,7 @@ impl Listener for LocalReplicas {
     }
 
     fn tick(&self) {
-        let Outlets {
+        let ReplicaContext {
             clock,
             memory,
             traffic,
@@ -184,10 +184,10 @@ impl Listener for LocalReplicas {
         } = &*self.outlets;
         let (now, mut turns) = (clock.now(), Turns::new());
         let is_for_all = self.alarm.tick(*traffic.leaders.changes().borrow());
-        for copy in if is_for_all { self.all() } else { self.awake() } {
+        for copy in if is_for_all { self.all() } else { self.active() } {
             copy.tick(now, &mut turns);
         }
-        let held = self.commons.held_bytes();
+        let held = self.budget.held_bytes();
         memory.change(self.counted.swap(held, Relaxed), held);
         memory.reclaim();
     }

@@ -38,28 +38,32 @@ impl Awake {
 pub(super) struct Rest {
     key: ShardKey,
     ticks: u64,
-    awake: Arc<Awake>,
+    active: Arc<Awake>,
 }
 
 impl Rest {
-    pub(super) fn new(key: ShardKey, awake: Arc<Awake>) -> Self {
-        awake.lock().insert(key);
-        Self { key, ticks: 0, awake }
+    pub(super) fn new(key: ShardKey, active: Arc<Awake>) -> Self {
+        active.lock().insert(key);
+        Self {
+            key,
+            ticks: 0,
+            active,
+        }
     }
 
-    pub(super) fn count_tick(&mut self, rests: bool) {
-        if !rests {
+    pub(super) fn count_tick(&mut self, is_idle: bool) {
+        if !is_idle {
             return self.end();
         }
         self.ticks += 1;
         if self.ticks == TICKS {
-            self.awake.lock().remove(&self.key);
+            self.active.lock().remove(&self.key);
         }
     }
 
     pub(super) fn end(&mut self) {
         if std::mem::take(&mut self.ticks) >= TICKS {
-            self.awake.lock().insert(self.key);
+            self.active.lock().insert(self.key);
         }
     }
 }
@@ -91,17 +95,17 @@ mod tests {
             incarnation: Incarnation(7),
             shard: ShardId(0),
         };
-        let awake = Arc::<Awake>::default();
-        let mut rest = Rest::new(key, Arc::clone(&awake));
+        let active = Arc::<Awake>::default();
+        let mut rest = Rest::new(key, Arc::clone(&active));
         for rouse in [Rest::end, |rest: &mut Rest| rest.count_tick(false), Rest::end] {
             for tick in 0..25 {
-                assert_eq!(awake.keys().contains(&key), tick < 10);
+                assert_eq!(active.keys().contains(&key), tick < 10);
                 rest.count_tick(true);
             }
             rouse(&mut rest);
         }
-        awake.forget(key);
-        assert_eq!(awake.keys(), []);
+        active.forget(key);
+        assert_eq!(active.keys(), []);
     }
 
     #[test]

@@ -15,7 +15,7 @@ pub struct Limits {
     /// What all followers have taken and not yet synced. They drop further batches, which their leaders send again.
     pub unsynced_bytes: u64,
     /// What all leaders keep only for followers that are behind. The rest is read from the logs.
-    pub kept_bytes: u64,
+    pub cached_bytes: u64,
 }
 
 impl Limits {
@@ -25,7 +25,7 @@ impl Limits {
             message_bytes: 1 << 20,
             messages_in_flight: 128,
             unsynced_bytes: memory_bytes / 4 * 3,
-            kept_bytes: memory_bytes / 4,
+            cached_bytes: memory_bytes / 4,
         }
     }
 }
@@ -35,7 +35,7 @@ impl Limits {
 pub struct ReplicationBudget {
     pub(crate) limits: Limits,
     unsynced: AtomicU64,
-    kept: AtomicU64,
+    cached: AtomicU64,
     /// The volume's progress when a copy last found that it hangs. Idle copies could not tell by themselves.
     pub(crate) hung_at: AtomicU64,
 }
@@ -46,46 +46,46 @@ impl ReplicationBudget {
         Arc::new(Self {
             limits,
             unsynced: 0.into(),
-            kept: 0.into(),
+            cached: 0.into(),
             hung_at: 0.into(),
         })
     }
 
     /// The bytes that count towards its limits.
     pub fn held_bytes(&self) -> u64 {
-        self.unsynced.load(Relaxed) + self.kept.load(Relaxed)
+        self.unsynced.load(Relaxed) + self.cached.load(Relaxed)
     }
 }
 
 /// What one copy holds. It counts until this is dropped.
-pub(crate) struct Share {
-    pub(crate) commons: Arc<ReplicationBudget>,
+pub(crate) struct BudgetShare {
+    pub(crate) budget: Arc<ReplicationBudget>,
     unsynced: u64,
-    kept: u64,
+    cached: u64,
 }
 
-impl Share {
-    pub(crate) const fn new(commons: Arc<ReplicationBudget>) -> Self {
+impl BudgetShare {
+    pub(crate) const fn new(budget: Arc<ReplicationBudget>) -> Self {
         Self {
-            commons,
+            budget,
             unsynced: 0,
-            kept: 0,
+            cached: 0,
         }
     }
 
     /// One follower gets half at most, so that a file which hangs does not stop the others.
-    pub(crate) fn has_room(&self) -> bool {
-        self.commons.unsynced.load(Relaxed) + self.unsynced <= self.commons.limits.unsynced_bytes
+    pub(crate) fn has_capacity(&self) -> bool {
+        self.budget.unsynced.load(Relaxed) + self.unsynced <= self.budget.limits.unsynced_bytes
     }
 
-    pub(crate) fn may_keep(&self) -> u64 {
-        (self.commons.limits.kept_bytes + self.kept).saturating_sub(self.commons.kept.load(Relaxed))
+    pub(crate) fn cache_allowance(&self) -> u64 {
+        (self.budget.limits.cached_bytes + self.cached).saturating_sub(self.budget.cached.load(Relaxed))
     }
 
-    pub(crate) fn count(&mut self, unsynced: u64, kept: u64) {
+    pub(crate) fn count(&mut self, unsynced: u64, cached: u64) {
         for (total, own, now) in [
-            (&self.commons.unsynced, &mut self.unsynced, unsynced),
-            (&self.commons.kept, &mut self.kept, kept),
+            (&self.budget.unsynced, &mut self.unsynced, unsynced),
+            (&self.budget.cached, &mut self.cached, cached),
         ] {
             if *own != now {
                 total.fetch_add(now.wrapping_sub(*own), Relaxed);
@@ -95,7 +95,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for BudgetShare {
     fn drop(&mut self) {
         self.count(0, 0);
     }
@@ -107,13 +107,13 @@ mod tests {
 
     #[test]
     fn a_follower_that_never_syncs_leaves_room_for_the_others() {
-        let commons = ReplicationBudget::new(Limits::new(4000));
-        let [mut stuck, other] = [(); 2].map(|()| Share::new(Arc::clone(&commons)));
-        while stuck.has_room() {
+        let budget = ReplicationBudget::new(Limits::new(4000));
+        let [mut stuck, other] = [(); 2].map(|()| BudgetShare::new(Arc::clone(&budget)));
+        while stuck.has_capacity() {
             stuck.count(stuck.unsynced + 100, 0);
         }
-        assert!(other.has_room());
+        assert!(other.has_capacity());
         drop(stuck);
-        assert_eq!(commons.held_bytes(), 0);
+        assert_eq!(budget.held_bytes(), 0);
     }
 }

@@ -7,95 +7,104 @@ use raft::eraftpb::MessageType;
 
 use super::{
     Group, Local,
-    follower::{Aim, Follower},
-    hand_over::HandOver,
+    follower::{Follower, Goal},
+    transfer::Transfer,
 };
 use crate::{
-    Event, Members, Message, Output, Progress, ReplicaId, Role, placement::Contacts, status::Fitness,
-    store::entry,
+    Event, Members, Message, Output, Progress, ReplicaId, Role, placement::Peers, raft_storage::entry,
+    status::Health,
 };
 
 /// A follower has caught up if it has what was committed between one and two times so many ticks ago.
-const MARK_TICKS: u64 = 10;
+const COMMIT_SAMPLE_TICKS: u64 = 10;
 
 #[derive(Default)]
-pub(super) struct Lead {
+pub(super) struct LeaderState {
     pub(super) followers: BTreeMap<ReplicaId, Follower>,
     /// What was committed at the last two marks, the older first.
-    marks: [u64; 2],
-    pub(super) hand_over: HandOver,
+    commit_samples: [u64; 2],
+    pub(super) transfer_leadership: Transfer,
     /// The tick since which retention has waited for a follower.
     pub(super) retains_since: Option<u64>,
 }
 
 impl Group {
-    pub(super) fn follow_role(&mut self) {
+    pub(super) fn update_role(&mut self) {
         if self.role() != Role::Leader {
-            if self.lead.take().is_some() {
+            if self.leader_state.take().is_some() {
                 self.election.had_leader();
                 self.election.begin_term(
                     self.node.raft.vote != self.id().0 && self.node.raft.vote != raft::INVALID_ID,
                 );
             }
-        } else if self.lead.is_none() {
-            let outline = self.outline();
-            let others = outline.members.all().filter(|id| *id != self.id());
+        } else if self.leader_state.is_none() {
+            let log_state = self.log_state();
+            let others = log_state.members.all().filter(|id| *id != self.id());
             let followers = others
-                .map(|id| (id, Follower::new(outline.synced_by_all)))
+                .map(|id| (id, Follower::new(log_state.synced_by_all)))
                 .collect();
-            self.lead = Some(Lead {
+            self.leader_state = Some(LeaderState {
                 followers,
-                marks: [outline.end().index; 2],
-                ..Lead::default()
+                commit_samples: [log_state.end().index; 2],
+                ..LeaderState::default()
             });
         }
     }
 
-    pub(super) fn follow_members(&mut self) {
-        let (own, members) = (self.id(), &self.node.store().outline.members);
-        let Some(lead) = &mut self.lead else { return };
-        lead.followers
+    pub(super) fn update_followers(&mut self) {
+        let (own, members) = (self.id(), &self.node.store().log_state.members);
+        let Some(leader_state) = &mut self.leader_state else {
+            return;
+        };
+        leader_state
+            .followers
             .retain(|id, _| members.all().any(|member| member == *id));
         for id in members.all().filter(|id| *id != own) {
-            lead.followers.entry(id).or_default();
+            leader_state.followers.entry(id).or_default();
         }
     }
 
     pub(super) fn followers(&self) -> impl Iterator<Item = (ReplicaId, &Follower)> {
-        self.lead
+        self.leader_state
             .iter()
-            .flat_map(|lead| &lead.followers)
+            .flat_map(|leader_state| &leader_state.followers)
             .map(|(id, follower)| (*id, follower))
     }
 
     /// Whether this leader and such followers can decide.
     pub(super) fn has_majority(&self, counts: impl Fn(ReplicaId, &Follower) -> bool) -> bool {
-        let follower = |id| self.lead.as_ref()?.followers.get(&id);
-        self.outline()
+        let follower = |id| self.leader_state.as_ref()?.followers.get(&id);
+        self.log_state()
             .members
             .are_majority(|id| follower(id).is_none_or(|follower| counts(id, follower)))
     }
 
     pub(super) fn matched(&self, id: ReplicaId) -> u64 {
-        self.node.raft.prs().get(id.0).map_or(0, |copy| copy.matched)
+        self.node
+            .raft
+            .prs()
+            .get(id.0)
+            .map_or(0, |replica| replica.matched)
     }
 
     /// Its term, if it leads and has settled a batch of its own. The single voter of a forced group could not keep an ack's promise.
     pub(crate) fn may_serve(&self) -> Option<Term> {
-        let outline = self.outline();
-        (self.lead.is_some() && outline.settled.term == self.term() && outline.members.voters.len() > 1)
+        let log_state = self.log_state();
+        (self.leader_state.is_some()
+            && log_state.applied.term == self.term()
+            && log_state.members.voters.len() > 1)
             .then(|| self.term())
     }
 
     pub(crate) fn synced_by_all(&self) -> Offset {
         self.followers()
-            .map(|(_, follower)| follower.copied)
-            .fold(self.outline().settled.offset, Ord::min)
+            .map(|(_, follower)| follower.synced_offset)
+            .fold(self.log_state().applied.offset, Ord::min)
     }
 
     /// Whether records cannot be committed because the disks of followers are full.
     pub(crate) fn lacks_space(&self) -> bool {
-        let is_full = |follower: &Follower| follower.fitness == Some(Fitness::Full);
+        let is_full = |follower: &Follower| follower.health == Some(Health::Full);
         self.followers().any(|(_, follower)| is_full(follower))
             && !self.has_majority(|_, follower| follower.is_present() && !is_full(follower))
     }
@@ -105,33 +114,38 @@ impl Group {
         let is_taken = self.node.raft.append_entry(&mut [entry(0, &batch)]);
         assert!(is_taken, "the library has no limit for what is not committed");
         if Members::in_batch(&batch).is_some() {
-            self.node.raft.pending_conf_index = self.outline().end().index + 1;
+            self.node.raft.pending_conf_index = self.log_state().end().index + 1;
         }
         self.node.raft.bcast_append();
         self.take_ready(&[batch], local, out);
     }
 
-    pub(super) fn tick_leader(&mut self, contacts: Contacts<'_>, local: &Local, out: &mut Output) {
+    pub(super) fn tick_leader(&mut self, peers: Peers<'_>, local: &Local, out: &mut Output) {
         self.election.count_tick();
-        let (outline, term) = (self.outline(), self.term());
-        let aim = Aim {
+        let (log_state, term) = (self.log_state(), self.term());
+        let goal = Goal {
             first_in_memory: self.node.store().first_recent(),
-            last: outline.end().index,
+            last: log_state.end().index,
             committed: self.node.raft.raft_log.committed,
-            noted: outline.members_at,
-            serves: self.may_serve().is_some(),
+            saved_commit: log_state.members_index,
+            is_serving: self.may_serve().is_some(),
             now: local.now,
         };
-        let Some(lead) = &mut self.lead else { return };
-        if self.ticks.is_multiple_of(MARK_TICKS) {
-            lead.marks = [lead.marks[1], lead.marks[1].max(aim.committed)];
+        let Some(leader_state) = &mut self.leader_state else {
+            return;
+        };
+        if self.ticks.is_multiple_of(COMMIT_SAMPLE_TICKS) {
+            leader_state.commit_samples = [
+                leader_state.commit_samples[1],
+                leader_state.commit_samples[1].max(goal.committed),
+            ];
         }
         let (mut due, mut is_deposed) = (Vec::new(), false);
-        for (&id, follower) in &mut lead.followers {
-            let contact = contacts(id);
-            is_deposed |= contact.is_some_and(|contact| contact.leads > Some(term));
+        for (&id, follower) in &mut leader_state.followers {
+            let peer = peers(id);
+            is_deposed |= peer.is_some_and(|peer| peer.leader_term > Some(term));
             if let Some(progress) = self.node.raft.mut_prs().get_mut(id.0)
-                && follower.tick(contact, progress, &aim)
+                && follower.tick(peer, progress, &goal)
             {
                 due.push(id);
             }
@@ -139,20 +153,20 @@ impl Group {
         if is_deposed || !self.has_majority(|_, follower| follower.is_present()) {
             return self.step_down();
         }
-        if self.rounds.vote_writes <= local.writes.safe {
+        if self.pending.vote_writes <= local.writes.synced_writes {
             out.messages.extend(due.into_iter().map(|id| self.heartbeat(id)));
         }
-        self.tick_hand_over(local);
+        self.tick_transfer(local);
     }
 
     /// Whether it leads, and its last tick has left nothing to count or to wait for.
-    pub(crate) fn leads_idly(&self, local: &Local) -> bool {
-        self.lead.as_ref().is_some_and(|lead| {
-            lead.followers.values().all(|follower| follower.is_idle)
-                && lead.marks[0] >= self.outline().end().index
-                && lead.hand_over.is_over(self.ticks)
-                && local.fitness == Fitness::Fit
-                && self.is_settled(local)
+    pub(crate) fn is_idle_leader(&self, local: &Local) -> bool {
+        self.leader_state.as_ref().is_some_and(|leader_state| {
+            leader_state.followers.values().all(|follower| follower.is_idle)
+                && leader_state.commit_samples[0] >= self.log_state().end().index
+                && leader_state.transfer_leadership.is_over(self.ticks)
+                && local.health == Health::Healthy
+                && self.is_membership_final(local)
         })
     }
 
@@ -163,19 +177,19 @@ impl Group {
     }
 
     /// Says whether the library is to see the message.
-    pub(super) fn hear_follower(&mut self, message: &mut Message, out: &mut Output) -> bool {
-        let (sender, term, settled) = (message.sender(), self.term(), self.outline().settled);
+    pub(super) fn on_follower_message(&mut self, message: &mut Message, out: &mut Output) -> bool {
+        let (sender, term, applied) = (message.sender(), self.term(), self.log_state().applied);
         let shows_divergence = self.shows_divergence(message);
         let Some(follower) = self
-            .lead
+            .leader_state
             .as_mut()
-            .and_then(|lead| lead.followers.get_mut(&sender))
+            .and_then(|leader_state| leader_state.followers.get_mut(&sender))
         else {
             return true;
         };
         if shows_divergence && !follower.has_diverged {
             follower.has_diverged = true;
-            out.events.push(Event::Diverged { copy: sender });
+            out.events.push(Event::Diverged { replica: sender });
         }
         if follower.has_diverged {
             // A higher term still deposes this leader.
@@ -184,13 +198,13 @@ impl Group {
         if message.head.msg_type == MessageType::MsgRequestPreVote {
             out.messages.push(self.heartbeat(sender));
         } else if message.head.term == term.0 {
-            follower.hear(message);
+            follower.on_message(message);
         }
         let head = &mut message.head;
         // The library would search terms that the outline no longer has. What the follower has committed surely matches.
         if head.msg_type == MessageType::MsgAppendResponse
             && head.reject
-            && (head.reject_hint < settled.index || head.log_term < settled.term.0)
+            && (head.reject_hint < applied.index || head.log_term < applied.term.0)
         {
             (head.reject_hint, head.log_term) = (head.commit.max(self.matched(sender)), 0);
         }
@@ -198,20 +212,21 @@ impl Group {
     }
 
     pub(super) fn has_caught_up(&self, id: ReplicaId) -> bool {
-        self.lead.as_ref().is_some_and(|lead| {
-            lead.followers
+        self.leader_state.as_ref().is_some_and(|leader_state| {
+            leader_state
+                .followers
                 .get(&id)
-                .map_or(self.fitness == Fitness::Fit, Follower::is_fit)
-                && self.matched(id) >= lead.marks[0]
+                .map_or(self.health == Health::Healthy, Follower::is_healthy)
+                && self.matched(id) >= leader_state.commit_samples[0]
         })
     }
 
     fn may_change_members(&self, local: &Local) -> bool {
-        self.lead.is_some()
+        self.leader_state.is_some()
             && !self.node.raft.has_pending_conf()
-            && self.outline().settled.term == self.term()
+            && self.log_state().applied.term == self.term()
             && self
-                .outline()
+                .log_state()
                 .members
                 .all()
                 .all(|id| id <= local.placement.highest)
@@ -219,50 +234,54 @@ impl Group {
 
     /// The members to propose now.
     pub(crate) fn next_members(&self, local: &Local) -> Option<Members> {
-        let (members, wanted) = (&self.outline().members, &local.placement.wanted);
-        if self.lead.is_none()
-            || members.are_just(wanted)
+        let (members, wanted) = (&self.log_state().members, &local.placement.wanted);
+        if self.leader_state.is_none()
+            || members.are_exactly(wanted)
             || wanted.is_empty()
             || !self.may_change_members(local)
-            || self.hands_over()
+            || self.is_transferring()
         {
             return None;
         }
         // A change that waits for a copy that is away would stop the shard.
-        let is_there = |id| {
+        let is_available = |id| {
             self.followers()
-                .all(|(other, follower)| other != id || follower.is_fit())
+                .all(|(other, follower)| other != id || follower.is_healthy())
         };
         members
             .step_to(wanted, |id| {
-                self.has_caught_up(*id) && self.matched(*id) >= self.outline().members_at
+                self.has_caught_up(*id) && self.matched(*id) >= self.log_state().members_index
             })
-            .filter(|next| next.outgoing.is_empty() || next.are_majority(is_there))
+            .filter(|next| next.outgoing.is_empty() || next.are_majority(is_available))
     }
 
-    pub(crate) fn is_settled(&self, local: &Local) -> bool {
-        let outline = self.outline();
-        let noted = self
+    pub(crate) fn is_membership_final(&self, local: &Local) -> bool {
+        let log_state = self.log_state();
+        let saved_commit = self
             .followers()
-            .map(|(_, follower)| follower.noted)
-            .fold(local.writes.safe_note.committed, u64::min);
+            .map(|(_, follower)| follower.saved_commit)
+            .fold(local.writes.synced_hard_state.committed, u64::min);
         self.may_change_members(local)
-            && outline.members.are_just(&local.placement.wanted)
-            && noted >= outline.members_at
+            && log_state.members.are_exactly(&local.placement.wanted)
+            && saved_commit >= log_state.members_index
     }
 
     pub(crate) fn progress(&self) -> Vec<Progress> {
-        let (Some(lead), outline) = (&self.lead, self.outline()) else {
+        let (Some(leader_state), log_state) = (&self.leader_state, self.log_state()) else {
             return Vec::new();
         };
         let progress = |id| Progress {
             id,
-            votes: !outline.members.learners.contains(&id),
-            lag: lead.followers.get(&id).map_or(0, |follower| {
-                outline.settled.offset.0.saturating_sub(follower.copied.0)
+            votes: !log_state.members.learners.contains(&id),
+            lag: leader_state.followers.get(&id).map_or(0, |follower| {
+                log_state
+                    .applied
+                    .offset
+                    .0
+                    .saturating_sub(follower.synced_offset.0)
             }),
             has_caught_up: self.has_caught_up(id),
         };
-        outline.members.all().map(progress).collect()
+        log_state.members.all().map(progress).collect()
     }
 }
