@@ -5,7 +5,7 @@ use bytes::{Buf, BufMut, Bytes};
 use crc_fast::CrcAlgorithm;
 use raft::eraftpb::{ConfState, Entry, EntryType};
 
-use crate::voters::Step;
+use crate::voters::MembershipChange;
 
 const FORMAT: u64 = 1;
 
@@ -54,13 +54,17 @@ impl Writer {
         }
     }
 
-    /// Of a change of members only the [`Step`] is written, which the entry has as its context.
+    /// Of a change of members only the [`MembershipChange`] is written, which the entry has as its context.
     pub(crate) fn entries(&mut self, entries: &[Entry]) {
         self.numbers([entries.len() as u64]);
         for entry in entries {
-            let is_step = entry.entry_type == EntryType::EntryConfChange;
-            self.numbers([entry.term, is_step.into()]);
-            self.bytes(if is_step { &entry.context } else { &entry.data });
+            let is_membership_change = entry.entry_type == EntryType::EntryConfChange;
+            self.numbers([entry.term, is_membership_change.into()]);
+            self.bytes(if is_membership_change {
+                &entry.context
+            } else {
+                &entry.data
+            });
         }
     }
 }
@@ -115,7 +119,7 @@ impl<'a> Reader<'a> {
         };
         match (self.number()?, Bytes::copy_from_slice(self.bytes()?)) {
             (0, change) => entry.data = change,
-            (1, step) if Step::decode(&step).is_some() => {
+            (1, step) if MembershipChange::decode(&step).is_some() => {
                 (entry.entry_type, entry.context) = (EntryType::EntryConfChange, step)
             }
             _ => return None,

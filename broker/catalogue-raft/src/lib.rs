@@ -5,18 +5,18 @@
 //! Raft relies on disks that forget nothing; a [`RollbackDetector`] finds those that did.
 
 mod codec;
-mod group;
 mod log;
 mod message;
+mod node;
+mod rollback;
 mod voters;
-mod witness;
 
 use std::collections::BTreeMap;
 
 pub use codec::FileError;
-pub use group::{Halt, Output, RaftNode};
 pub use log::Log;
-pub use witness::{RollbackDetector, SyncCounter, UntrustedDisk};
+pub use node::{Halt, Output, RaftNode};
+pub use rollback::{RollbackDetector, SyncCounter, UntrustedDisk};
 
 /// What a group keeps.
 pub trait Document: Clone {

@@ -13,10 +13,10 @@ use crate::{
 
 const MAGIC: &[u8; 8] = b"FELIXGRP";
 /// So many applied entries stay in memory for members that lag. Who lags more gets the document.
-const KEPT_ENTRIES: u64 = 8;
-const KEPT_BYTES: usize = 1 << 20;
+const MAX_KEPT_ENTRIES: u64 = 8;
+const MAX_KEPT_BYTES: usize = 1 << 20;
 /// A group that is founded again skips more terms and entries than its founder can have missed.
-const LEAP: u64 = 1 << 32;
+const BOOTSTRAP_JUMP: u64 = 1 << 32;
 
 /// The state of one member.
 #[derive(Clone, Debug)]
@@ -121,13 +121,13 @@ impl<D: Document> Log<D> {
     }
 
     /// The state of the only voter of a group, which outranks all that this member's former group has decided.
-    pub(crate) fn founded(&self, id: u64, document: D, rank: u16) -> Self {
-        let leap = if self.document.is_some() {
-            LEAP * (1 + u64::from(rank))
+    pub(crate) fn bootstrapped(&self, id: u64, document: D, rank: u16) -> Self {
+        let jump = if self.document.is_some() {
+            BOOTSTRAP_JUMP * (1 + u64::from(rank))
         } else {
             1
         };
-        let (applied, term) = (self.last() + leap, self.term + leap);
+        let (applied, term) = (self.last() + jump, self.term + jump);
         let members = ConfState::from(([id], []));
         Self {
             syncs: self.syncs,
@@ -141,12 +141,12 @@ impl<D: Document> Log<D> {
     }
 
     pub(crate) fn unapplied(&self) -> &[Entry] {
-        &self.entries[self.place(self.applied + 1)..]
+        &self.entries[self.position(self.applied + 1)..]
     }
 
     pub(crate) fn append(&mut self, entries: &[Entry]) {
         if let Some(first) = entries.first() {
-            self.entries.truncate(self.place(first.index));
+            self.entries.truncate(self.position(first.index));
             self.entries.extend_from_slice(entries);
         }
     }
@@ -156,9 +156,9 @@ impl<D: Document> Log<D> {
         let Some(document) = D::decode(&snapshot.data) else {
             return false;
         };
-        let about = snapshot.get_metadata();
-        (self.applied, self.before) = (about.index, (about.index, about.term));
-        (self.members, self.document) = (about.get_conf_state().clone(), Some(document));
+        let metadata = snapshot.get_metadata();
+        (self.applied, self.before) = (metadata.index, (metadata.index, metadata.term));
+        (self.members, self.document) = (metadata.get_conf_state().clone(), Some(document));
         self.entries.clear();
         true
     }
@@ -166,7 +166,7 @@ impl<D: Document> Log<D> {
     pub(crate) fn drop_old_entries(&mut self) {
         let bytes = |entries: &[Entry]| entries.iter().map(|entry| entry.data.len()).sum::<usize>();
         while self.before.0 < self.applied
-            && (self.applied - self.before.0 > KEPT_ENTRIES || bytes(&self.entries) > KEPT_BYTES)
+            && (self.applied - self.before.0 > MAX_KEPT_ENTRIES || bytes(&self.entries) > MAX_KEPT_BYTES)
         {
             let oldest = self.entries.remove(0);
             self.before = (oldest.index, oldest.term);
@@ -174,7 +174,7 @@ impl<D: Document> Log<D> {
     }
 
     fn applied_term(&self) -> u64 {
-        self.entries[..self.place(self.applied + 1)]
+        self.entries[..self.position(self.applied + 1)]
             .last()
             .map_or(self.before.1, |entry| entry.term)
     }
@@ -183,7 +183,7 @@ impl<D: Document> Log<D> {
         self.before.0 + self.entries.len() as u64
     }
 
-    fn place(&self, index: u64) -> usize {
+    fn position(&self, index: u64) -> usize {
         (index - self.before.0 - 1) as usize
     }
 }
@@ -209,7 +209,7 @@ impl<D: Document> Storage for Log<D> {
         if from <= self.before.0 {
             return Err(StorageError::Compacted.into());
         }
-        let mut entries = self.entries[self.place(from)..self.place(to)].to_vec();
+        let mut entries = self.entries[self.position(from)..self.position(to)].to_vec();
         raft::util::limit_size(&mut entries, max_bytes.into());
         Ok(entries)
     }
@@ -220,7 +220,7 @@ impl<D: Document> Storage for Log<D> {
             Some(0) => Ok(self.before.1),
             Some(_) => Ok(self
                 .entries
-                .get(self.place(index))
+                .get(self.position(index))
                 .ok_or(StorageError::Unavailable)?
                 .term),
         }
@@ -243,9 +243,9 @@ impl<D: Document> Storage for Log<D> {
             data: document.encode().into(),
             ..Snapshot::default()
         };
-        let about = snapshot.mut_metadata();
-        (about.index, about.term) = (self.applied, self.applied_term());
-        about.set_conf_state(self.members.clone());
+        let metadata = snapshot.mut_metadata();
+        (metadata.index, metadata.term) = (self.applied, self.applied_term());
+        metadata.set_conf_state(self.members.clone());
         Ok(snapshot)
     }
 }

@@ -36,9 +36,9 @@ pub(crate) fn encode(message: &Message) -> Option<Vec<u8>> {
     out.bytes(&message.context);
     out.entries(&message.entries);
     if message.msg_type == MessageType::MsgSnapshot {
-        let about = message.get_snapshot().get_metadata();
-        out.numbers([about.index, about.term]);
-        out.members(about.get_conf_state());
+        let metadata = message.get_snapshot().get_metadata();
+        out.numbers([metadata.index, metadata.term]);
+        out.members(metadata.get_conf_state());
         out.bytes(&message.get_snapshot().data);
     }
     Some(out.0)
@@ -60,9 +60,9 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Message> {
     };
     message.entries = fields.entries(message.index)?.into();
     if message.msg_type == MessageType::MsgSnapshot {
-        let about = message.mut_snapshot().mut_metadata();
-        (about.index, about.term) = (fields.number()?, fields.number()?);
-        about.set_conf_state(fields.members()?);
+        let metadata = message.mut_snapshot().mut_metadata();
+        (metadata.index, metadata.term) = (fields.number()?, fields.number()?);
+        metadata.set_conf_state(fields.members()?);
         message.mut_snapshot().data = Bytes::copy_from_slice(fields.bytes()?);
     }
     let needs_entry = matches!(
@@ -77,10 +77,10 @@ mod tests {
     use raft::eraftpb::{Entry, EntryType};
 
     use super::*;
-    use crate::voters::Step;
+    use crate::voters::MembershipChange;
 
     #[test]
-    fn messages_come_back_whole_and_no_length_is_believed() {
+    fn messages_round_trip_and_no_length_is_trusted() {
         for msg_type in KINDS {
             let entry = Entry {
                 index: 4,
@@ -98,10 +98,10 @@ mod tests {
             let bytes = encode(&message).unwrap();
             assert_eq!(decode(&bytes).unwrap().entries, message.entries);
             assert_eq!(encode(&decode(&bytes).unwrap()).unwrap(), bytes);
-            for place in 0..bytes.len() {
-                assert_eq!(decode(&bytes[..place]), None);
+            for position in 0..bytes.len() {
+                assert_eq!(decode(&bytes[..position]), None);
                 let mut damaged = bytes.clone();
-                damaged[place] = 0xff;
+                damaged[position] = 0xff;
                 assert_ne!(decode(&damaged), decode(&bytes));
             }
         }
@@ -119,7 +119,11 @@ mod tests {
             ..entry(4)
         }];
         if msg_type == MessageType::MsgAppend {
-            let steps = [Step::Vote(21), Step::Learn(22), Step::Leave(23)];
+            let steps = [
+                MembershipChange::Promote(21),
+                MembershipChange::MakeLearner(22),
+                MembershipChange::Remove(23),
+            ];
             entries.extend(steps.into_iter().zip(5..).map(|(step, index)| Entry {
                 entry_type: EntryType::EntryConfChange,
                 context: step.encode().into(),
@@ -140,9 +144,9 @@ mod tests {
             ..Message::default()
         };
         if msg_type == MessageType::MsgSnapshot {
-            let about = message.mut_snapshot().mut_metadata();
-            (about.index, about.term) = (11, 10);
-            about.set_conf_state((vec![1, 2, 3], vec![4]).into());
+            let metadata = message.mut_snapshot().mut_metadata();
+            (metadata.index, metadata.term) = (11, 10);
+            metadata.set_conf_state((vec![1, 2, 3], vec![4]).into());
             message.mut_snapshot().data = "document".into();
         }
         message

@@ -11,19 +11,19 @@ use crate::{
 
 /// What becomes of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
-    Vote(u64),
-    Learn(u64),
-    Leave(u64),
+pub(crate) enum MembershipChange {
+    Promote(u64),
+    MakeLearner(u64),
+    Remove(u64),
 }
 
-impl Step {
-    /// The leader's next step towards the `wanted` members. `keeps_up` says whether a member answers and has all entries.
+impl MembershipChange {
+    /// The leader's next step towards the `wanted` members. `is_caught_up` says whether a member answers and has all entries.
     pub(crate) fn next(
         leader: u64,
         now: &ConfState,
         wanted: &BTreeMap<u64, Availability>,
-        keeps_up: impl Fn(u64) -> bool,
+        is_caught_up: impl Fn(u64) -> bool,
     ) -> Option<Self> {
         let others = || now.voters.iter().copied().filter(|id| *id != leader);
         let learners = || now.learners.iter().copied();
@@ -32,17 +32,17 @@ impl Step {
             .filter(|id| !wanted.contains_key(id))
             .min()
         {
-            return Some(Self::Leave(gone));
+            return Some(Self::Remove(gone));
         }
         if let Some(new) = wanted
             .keys()
             .find(|id| !now.voters.contains(id) && !now.learners.contains(id))
         {
-            return Some(Self::Learn(*new));
+            return Some(Self::MakeLearner(*new));
         }
         let staying = wanted
             .values()
-            .filter(|presence| **presence != Availability::Leaving)
+            .filter(|availability| **availability != Availability::Leaving)
             .count();
         let size = if staying >= 5 {
             5
@@ -51,37 +51,40 @@ impl Step {
         } else {
             1
         };
-        let spare = || learners().filter(|id| wanted[id] == Availability::Available && keeps_up(*id));
+        let spare = || learners().filter(|id| wanted[id] == Availability::Available && is_caught_up(*id));
         let voters = now.voters.len();
         let is_unfit = |id: &u64| wanted.get(id) != Some(&Availability::Available);
         let leaves_a_majority = |id: &u64| {
-            1 + others().filter(|other| other != id && keeps_up(*other)).count() > (voters - 1) / 2
+            1 + others()
+                .filter(|other| other != id && is_caught_up(*other))
+                .count()
+                > (voters - 1) / 2
         };
         let weakest = others()
             .filter(leaves_a_majority)
-            .min_by_key(|id| (!is_unfit(id), keeps_up(*id), *id));
+            .min_by_key(|id| (!is_unfit(id), is_caught_up(*id), *id));
         if voters > size {
-            return weakest.map(Self::Learn);
+            return weakest.map(Self::MakeLearner);
         }
         // An even number of voters bears no more failures than one voter fewer, so it is only passed through.
         if voters.is_multiple_of(2) {
             return spare()
                 .min()
-                .map(Self::Vote)
-                .or_else(|| weakest.filter(is_unfit).map(Self::Learn));
+                .map(Self::Promote)
+                .or_else(|| weakest.filter(is_unfit).map(Self::MakeLearner));
         }
         let grows = voters < size && spare().count() >= 2;
         spare()
             .min()
             .filter(|_| grows || others().any(|id| is_unfit(&id)))
-            .map(Self::Vote)
+            .map(Self::Promote)
     }
 
     pub(crate) fn change(self) -> ConfChange {
         let (change_type, node_id) = match self {
-            Self::Vote(id) => (ConfChangeType::AddNode, id),
-            Self::Learn(id) => (ConfChangeType::AddLearnerNode, id),
-            Self::Leave(id) => (ConfChangeType::RemoveNode, id),
+            Self::Promote(id) => (ConfChangeType::AddNode, id),
+            Self::MakeLearner(id) => (ConfChangeType::AddLearnerNode, id),
+            Self::Remove(id) => (ConfChangeType::RemoveNode, id),
         };
         ConfChange {
             change_type,
@@ -93,9 +96,9 @@ impl Step {
     pub(crate) fn encode(self) -> Vec<u8> {
         let mut out = Writer::default();
         out.numbers(match self {
-            Self::Vote(id) => [0, id],
-            Self::Learn(id) => [1, id],
-            Self::Leave(id) => [2, id],
+            Self::Promote(id) => [0, id],
+            Self::MakeLearner(id) => [1, id],
+            Self::Remove(id) => [2, id],
         });
         out.0
     }
@@ -103,9 +106,9 @@ impl Step {
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut fields = Reader(bytes);
         match (fields.number()?, fields.number()?) {
-            (0, id) => Some(Self::Vote(id)),
-            (1, id) => Some(Self::Learn(id)),
-            (2, id) => Some(Self::Leave(id)),
+            (0, id) => Some(Self::Promote(id)),
+            (1, id) => Some(Self::MakeLearner(id)),
+            (2, id) => Some(Self::Remove(id)),
             _ => None,
         }
     }
@@ -124,25 +127,25 @@ mod tests {
     fn settle_with(
         voters: u64,
         members: u64,
-        (marked, mark): (&[u64], Availability),
+        (marked, counter): (&[u64], Availability),
         down: &[u64],
     ) -> Vec<u64> {
-        let presence = |id| {
+        let availability = |id| {
             if marked.contains(&id) {
-                mark
+                counter
             } else {
                 Availability::Available
             }
         };
-        let wanted = (1..=members).map(|id| (id, presence(id))).collect();
+        let wanted = (1..=members).map(|id| (id, availability(id))).collect();
         let mut now = ConfState::from((1..=voters, []));
-        while let Some(step) = Step::next(1, &now, &wanted, |id| !down.contains(&id)) {
+        while let Some(step) = MembershipChange::next(1, &now, &wanted, |id| !down.contains(&id)) {
             now.voters.retain(|id| *id != step.change().node_id);
             now.learners.retain(|id| *id != step.change().node_id);
             match step {
-                Step::Vote(id) => now.voters.push(id),
-                Step::Learn(id) => now.learners.push(id),
-                Step::Leave(_) => {}
+                MembershipChange::Promote(id) => now.voters.push(id),
+                MembershipChange::MakeLearner(id) => now.learners.push(id),
+                MembershipChange::Remove(_) => {}
             }
             assert!(2 * now.voters.iter().filter(|id| down.contains(id)).count() < now.voters.len());
         }

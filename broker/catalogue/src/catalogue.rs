@@ -212,14 +212,14 @@ impl Catalogue {
         self.put_stream_avoiding(put, &[])
     }
 
-    /// Like [`Self::put_stream`]. The brokers that are `away` count as silent, which the document notes only after seconds.
+    /// Like [`Self::put_stream`]. The brokers that are `unreachable` count as silent, which the document notes only after seconds.
     ///
     /// # Errors
     /// See [`ChangeError`]; the document is then unchanged.
     pub fn put_stream_avoiding(
         &mut self,
         put: PutStream<'_>,
-        away: &[u64],
+        unreachable: &[u64],
     ) -> Result<PutOutcome, ChangeError> {
         self.check_version(put.expected_version)?;
         check_owner(put.owner)?;
@@ -234,14 +234,14 @@ impl Catalogue {
             }
             let mut entry = StreamEntry::new(&put);
             if put.spec.class == StreamClass::Quorum {
-                self.place_copies(&mut entry.shards, self.version + 1, away)?;
+                self.place_replicas(&mut entry.shards, self.version + 1, unreachable)?;
             }
             self.streams.insert(put.name.to_owned(), entry);
             if put.spec.class == StreamClass::Durable {
                 self.format = self.format.max(LOGS_FORMAT);
             }
             self.version += 1;
-            self.place_shards_avoiding(away);
+            self.place_shards_avoiding(unreachable);
             return Ok(PutOutcome::Created);
         };
         entry.check_owner(put.owner)?;
@@ -377,9 +377,9 @@ impl StreamEntry {
         }
     }
 
-    fn check_owner(&self, asker: &str) -> Result<(), ChangeError> {
+    fn check_owner(&self, caller: &str) -> Result<(), ChangeError> {
         match &self.owner {
-            Some(owner) if owner != asker => Err(ChangeError::OwnedByAnother { owner: owner.clone() }),
+            Some(owner) if owner != caller => Err(ChangeError::OwnedByAnother { owner: owner.clone() }),
             Some(_) | None => Ok(()),
         }
     }
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_released_stream_keeps_its_life_and_is_adopted() {
+    fn a_released_stream_keeps_its_incarnation_and_is_adopted() {
         let mut catalogue = Catalogue::new("c");
         catalogue.put_stream(put("orders", "a")).unwrap();
         assert_eq!(catalogue.release_owner("orders", "a", Some(2)), Ok(true));
@@ -487,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_begins_new_lives_in_one_change() {
+    fn a_restart_begins_new_incarnations_in_one_change() {
         let mut catalogue = Catalogue::new("c");
         assert!(!catalogue.restart_streams(|| "x".into()));
         assert_eq!(catalogue.version(), 1);

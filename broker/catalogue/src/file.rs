@@ -103,7 +103,7 @@ impl FileStore {
     /// What the system says.
     pub fn mark_clustered(directory: &Path) -> io::Result<()> {
         write_temporary(directory, &serde_json::json!({ "format": CLUSTER_FORMAT }))?;
-        put_in_place(directory)
+        rename_and_sync(directory)
     }
 
     /// Opens the catalogue of `cluster_id` in `directory`, or writes the first, empty one. Blocks.
@@ -128,7 +128,7 @@ impl FileStore {
             None => {
                 let first = Catalogue::new(cluster_id);
                 write_temporary(directory, &first).map_err(io)?;
-                put_in_place(directory).map_err(io)?;
+                rename_and_sync(directory).map_err(io)?;
                 first
             }
         };
@@ -203,28 +203,28 @@ impl Shared {
 fn parse(path: &Path, bytes: &[u8]) -> Result<Catalogue, OpenError> {
     /// Read first, so that a later form is refused as such rather than as damage.
     #[derive(serde::Deserialize)]
-    struct Form {
+    struct FormatOnly {
         format: u32,
     }
     let damaged = |error: serde_json::Error| OpenError::Damaged {
         path: path.to_owned(),
         reason: error.to_string(),
     };
-    let form: Form = serde_json::from_slice(bytes).map_err(damaged)?;
-    if form.format == CLUSTER_FORMAT {
+    let header: FormatOnly = serde_json::from_slice(bytes).map_err(damaged)?;
+    if header.format == CLUSTER_FORMAT {
         return Err(OpenError::Clustered {
             path: path.to_owned(),
         });
     }
-    if !(FIRST_FORMAT..=FORMAT).contains(&form.format) {
+    if !(FIRST_FORMAT..=FORMAT).contains(&header.format) {
         return Err(OpenError::Format {
             path: path.to_owned(),
-            found: form.format,
+            found: header.format,
         });
     }
     let catalogue: Catalogue = serde_json::from_slice(bytes).map_err(damaged)?;
     // A broker must not open its doors because a part of the file was lost.
-    if form.format == FORMAT && catalogue.trust().is_none() {
+    if header.format == FORMAT && catalogue.trust().is_none() {
         return Err(damaged(serde::de::Error::missing_field("authentication")));
     }
     Ok(catalogue)
@@ -240,7 +240,7 @@ fn write_temporary(directory: &Path, catalogue: &impl serde::Serialize) -> io::R
 }
 
 /// The rename is the moment of change; the sync of the directory makes it last.
-fn put_in_place(directory: &Path) -> io::Result<()> {
+fn rename_and_sync(directory: &Path) -> io::Result<()> {
     fs::rename(directory.join(TEMPORARY), directory.join(FILE))?;
     File::open(directory)?.sync_all()
 }

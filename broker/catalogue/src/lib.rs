@@ -5,11 +5,11 @@
 //! of a single broker.
 
 mod catalogue;
-mod census;
 mod file;
 mod release;
 mod reserve;
 mod spec;
+mod status;
 mod store;
 
 pub use catalogue::{
@@ -17,7 +17,6 @@ pub use catalogue::{
     PutStream, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, Replicas, ShardEntry, ShardRef,
     StreamEntry,
 };
-pub use census::{BrokerStatus, BrokerStatuses, LeaderStatus, ReplicaStatus, Voters};
 pub use file::{FileStore, OpenError};
 pub use release::Release;
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};
@@ -25,4 +24,5 @@ pub use spec::{
     MAX_RING_BYTES, MAX_SHARDS, MIN_RING_BYTES, MIN_WINDOW_BYTES, OverloadPolicy, RetentionSpec,
     SlowSubscriberPolicy, SlowSubscriberSpec, SpecError, StreamClass, StreamSpec,
 };
+pub use status::{BrokerStatus, BrokerStatuses, LeaderStatus, ReplicaStatus, Voters};
 pub use store::{CatchUpFuture, Store, SwapError, SwapFuture};

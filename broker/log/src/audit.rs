@@ -4,13 +4,13 @@
 use std::{fmt, io, path::Path};
 
 use crate::{
+    hard_states::{self, HardStateEntry},
     journal::{
         read::{Contents, LastUse, last_use, read},
         replay::{FILES, is_journal},
     },
     machine::{Machine, if_found},
     markers::marked_file,
-    notes::{self, Numbered},
     paths::ShardKey,
 };
 
@@ -99,7 +99,7 @@ impl<'a> Audit<'a> {
             damage: Vec::new(),
         };
         for name in audit.marked_but_absent() {
-            if name == notes::FILE {
+            if name == hard_states::FILE {
                 audit.report(&name, Fault::Missing, PossibleLoss::HardStates);
             } else if FILES.contains(&name.as_str()) || audit.trusts_markers {
                 audit.report(&name, Fault::Missing, PossibleLoss::Records);
@@ -134,41 +134,45 @@ impl<'a> Audit<'a> {
     pub(crate) fn read_journal(&mut self, name: &str) -> io::Result<Contents> {
         let contents = read(self.machine, &self.root.join(name), self.trusts_markers)?;
         if let Some(fault) = contents.fault {
-            let cost = if contents.loses_entries {
+            let possible_loss = if contents.loses_entries {
                 PossibleLoss::Records
             } else {
                 PossibleLoss::Nothing
             };
-            self.report(name, fault, cost);
+            self.report(name, fault, possible_loss);
         }
         Ok(contents)
     }
 
-    pub(crate) fn read_notes(&mut self) -> io::Result<Vec<Numbered>> {
-        let notes = notes::read(self.machine, self.root)?;
-        if notes.is_none() {
-            self.report(notes::FILE, Fault::Damaged, PossibleLoss::HardStates);
+    pub(crate) fn read_hard_states(&mut self) -> io::Result<Vec<HardStateEntry>> {
+        let hard_states = hard_states::read(self.machine, self.root)?;
+        if hard_states.is_none() {
+            self.report(hard_states::FILE, Fault::Damaged, PossibleLoss::HardStates);
         }
-        Ok(notes.unwrap_or_default())
+        Ok(hard_states.unwrap_or_default())
     }
 
     /// The cost of all damage that was found so far.
-    pub(crate) fn cost(&self) -> PossibleLoss {
-        let costs = self.damage.iter().map(|damage| damage.possible_loss);
-        costs.max().unwrap_or(PossibleLoss::Nothing)
+    pub(crate) fn possible_loss(&self) -> PossibleLoss {
+        let losses = self.damage.iter().map(|damage| damage.possible_loss);
+        losses.max().unwrap_or(PossibleLoss::Nothing)
     }
 
-    fn report(&mut self, name: &str, fault: Fault, cost: PossibleLoss) {
+    fn report(&mut self, name: &str, fault: Fault, possible_loss: PossibleLoss) {
         let was_empty = self.has_stopped && FILES.contains(&name);
         self.damage.push(FileDamage {
             name: name.to_owned(),
             fault,
-            possible_loss: if was_empty { PossibleLoss::Nothing } else { cost },
+            possible_loss: if was_empty {
+                PossibleLoss::Nothing
+            } else {
+                possible_loss
+            },
         });
     }
 }
 
 /// Whether this is the name of a file that all logs share.
 pub(crate) fn is_shared(name: &str) -> bool {
-    is_journal(name) || name == notes::FILE
+    is_journal(name) || name == hard_states::FILE
 }

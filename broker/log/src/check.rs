@@ -6,10 +6,10 @@ use felix_wire::Offset;
 
 use crate::{
     audit::{Audit, FileDamage},
+    hard_states::{HardState, HardStates},
     machine::Machine,
-    notes::{HardState, Notes},
     paths::ShardKey,
-    recovery::survey::Folder,
+    recovery::scan::LogFolder,
     state_file::{Loaded, StateFile},
 };
 
@@ -50,7 +50,7 @@ struct InJournal {
 /// Checks the journal and the notes in the folder `root`.
 pub fn check_shared_files(machine: &dyn Machine, root: &Path) -> io::Result<Vec<FileDamage>> {
     let mut audit = Audit::begin(machine, root)?;
-    audit.read_notes()?;
+    audit.read_hard_states()?;
     for name in audit.journals() {
         audit.read_journal(&name)?;
     }
@@ -64,11 +64,11 @@ pub fn check<'a>(
     shards: impl IntoIterator<Item = ShardKey> + 'a,
 ) -> io::Result<impl Iterator<Item = io::Result<Checked>> + 'a> {
     let mut in_journal: BTreeMap<ShardKey, InJournal> = BTreeMap::new();
-    let (mut audit, notes) = (Audit::begin(machine, root)?, Notes::default());
-    notes.learn(audit.read_notes()?);
+    let (mut audit, hard_states) = (Audit::begin(machine, root)?, HardStates::default());
+    hard_states.merge(audit.read_hard_states()?);
     for name in audit.journals() {
         let contents = audit.read_journal(&name)?;
-        notes.learn(contents.notes);
+        hard_states.merge(contents.hard_states);
         for entry in contents.batches {
             let offsets = entry.batch.base_offset()..entry.batch.next_offset();
             let own = in_journal.entry(ShardKey::of(&entry.batch)).or_default();
@@ -79,21 +79,21 @@ pub fn check<'a>(
     Ok(shards.into_iter().map(move |shard| {
         let mut in_journal = in_journal.remove(&shard).unwrap_or_default();
         in_journal.offsets.sort_by_key(|offsets| offsets.start);
-        let mut folder = Folder::list(machine, root, shard)?;
+        let mut folder = LogFolder::list(machine, root, shard)?;
         folder.marked_first.take_if(|_| !audit.trusts_markers);
         check_log(
             folder,
             StateFile::load(machine, root, shard)?,
-            notes.of(shard),
+            hard_states.of(shard),
             &in_journal,
         )
     }))
 }
 
 fn check_log(
-    mut folder: Folder<'_>,
+    mut folder: LogFolder<'_>,
     state: Loaded,
-    note: HardState,
+    hard_state: HardState,
     in_journal: &InJournal,
 ) -> io::Result<Checked> {
     let (state, finding) = match state {
@@ -103,23 +103,23 @@ fn check_log(
         Loaded::Damaged => (StateFile::default(), Some(Finding::DamagedStateFile)),
     };
     let mut findings = Vec::from_iter(finding);
-    let mut mark = state.end.offset.max(note.synced_to);
-    if note.replica > 0 {
-        folder.synced_to = Some(note.synced_to);
+    let mut watermark = state.end.offset.max(hard_state.synced_to);
+    if hard_state.replica > 0 {
+        folder.replica_watermark = Some(hard_state.synced_to);
     } else {
-        mark = mark.max(in_journal.synced);
+        watermark = watermark.max(in_journal.synced);
         findings.extend(folder.missing_last(&state).map(Finding::MissingLastSegment));
     }
     let (mut start, mut batches) = (folder.start_for(Offset::ZERO), 0);
     if let Some(first) = folder.missing_first() {
         start.0.offset = first;
     }
-    let survey = folder.survey(start, mark, |_| {
+    let scan = folder.scan(start, watermark, |_| {
         batches += 1;
         Ok(())
     })?;
     // The next start repairs what the journal has.
-    let lost = survey
+    let lost = scan
         .damaged
         .iter()
         .flat_map(|damaged| without(damaged.clone(), &in_journal.offsets));
@@ -127,12 +127,12 @@ fn check_log(
     let rest = folder
         .segments
         .last()
-        .map_or(0, |(_, last)| last.length - survey.place.position);
-    if rest > 0 && !survey.ends_in_damage() {
+        .map_or(0, |(_, last)| last.length - scan.location.position);
+    if rest > 0 && !scan.ends_in_damage() {
         findings.push(Finding::IncompleteWrite(rest));
     }
     Ok(Checked {
-        offsets: start.0.offset..survey.end.offset,
+        offsets: start.0.offset..scan.end.offset,
         batches,
         findings,
     })

@@ -15,10 +15,10 @@ use std::{
 use felix_wire::Offset;
 
 use crate::{
-    frame::Framed,
+    frame::FramedBatch,
+    hard_states::HardStates,
     lock,
-    machine::{Access, File, Machine, Watched, is_out_of_files},
-    notes::Notes,
+    machine::{Access, File, Instrumented, Machine, is_out_of_files},
     paths::ShardKey,
     sizes::Sizes,
 };
@@ -46,40 +46,40 @@ pub enum CommitFile {
 }
 
 /// A lack strikes many logs at each tick, so it is logged once in this time.
-const LACK_LOG_INTERVAL: Duration = Duration::from_secs(30);
+const EXHAUSTION_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) type Observer = Box<dyn Fn(GroupCommit) + Send + Sync>;
 
 pub(crate) struct Disk {
     pub(crate) machine: Arc<dyn Machine>,
     /// The same machine, which also knows how long its operations take.
-    pub(crate) watched: Watched,
+    pub(crate) instrumented: Instrumented,
     pub(crate) root: PathBuf,
     pub(crate) sizes: Sizes,
     /// The memory of the batches that wait to be written to their segments.
     pub(crate) unwritten_bytes: Arc<AtomicU64>,
-    pub(crate) notes: Notes,
+    pub(crate) hard_states: HardStates,
     /// Rises with each sync of a commit or a folder.
     pub(crate) progress: AtomicU64,
     observer: Observer,
     /// The last segments of some shards.
     open: Mutex<BTreeMap<ShardKey, Arc<dyn File>>>,
-    lack_logged_at: Mutex<Option<Duration>>,
+    exhaustion_logged_at: Mutex<Option<Duration>>,
 }
 
 impl Disk {
-    pub(crate) fn new(watched: Watched, root: PathBuf, sizes: Sizes, observer: Observer) -> Self {
+    pub(crate) fn new(instrumented: Instrumented, root: PathBuf, sizes: Sizes, observer: Observer) -> Self {
         Self {
-            machine: Arc::new(watched.clone()),
-            watched,
+            machine: Arc::new(instrumented.clone()),
+            instrumented,
             root,
             sizes,
             unwritten_bytes: Arc::default(),
-            notes: Notes::default(),
+            hard_states: HardStates::default(),
             progress: AtomicU64::new(1),
             observer,
             open: Mutex::default(),
-            lack_logged_at: Mutex::default(),
+            exhaustion_logged_at: Mutex::default(),
         }
     }
 
@@ -91,21 +91,21 @@ impl Disk {
     ) -> io::Result<Arc<dyn File>> {
         self.machine
             .open(&shard.segment(&self.root, base), access)
-            .inspect_err(|error| self.make_way(error))
+            .inspect_err(|error| self.close_segments_if_out_of_files(error))
     }
 
     /// Logs an error that [`crate::is_resource_exhausted`] holds for, and frees what the next try may need.
-    pub(crate) fn note_lack(&self, error: &io::Error) {
-        self.make_way(error);
-        let (now, mut logged_at) = (self.machine.monotonic_time(), lock(&self.lack_logged_at));
-        if logged_at.is_none_or(|then| now >= then + LACK_LOG_INTERVAL) {
+    pub(crate) fn report_exhaustion(&self, error: &io::Error) {
+        self.close_segments_if_out_of_files(error);
+        let (now, mut logged_at) = (self.machine.monotonic_time(), lock(&self.exhaustion_logged_at));
+        if logged_at.is_none_or(|then| now >= then + EXHAUSTION_LOG_INTERVAL) {
             *logged_at = Some(now);
             tracing::warn!(%error, "logs lack space, open files or memory, and try again each second");
         }
     }
 
     /// The segments that stay open between commits may be why no file can be opened.
-    fn make_way(&self, error: &io::Error) {
+    fn close_segments_if_out_of_files(&self, error: &io::Error) {
         if is_out_of_files(error) {
             let _closed_after_the_lock = mem::take(&mut *lock(&self.open));
         }
@@ -138,14 +138,19 @@ impl Disk {
     pub(crate) fn sync_folder(&self, shard: ShardKey) -> io::Result<()> {
         self.machine
             .sync_folder(&shard.folder(&self.root))
-            .map(|()| self.note_progress())
+            .map(|()| self.count_sync())
     }
 
     /// Syncs a file to which `batches` were written.
-    pub(crate) fn commit(&self, file: &dyn File, kind: CommitFile, batches: &[Framed]) -> io::Result<()> {
+    pub(crate) fn commit(
+        &self,
+        file: &dyn File,
+        kind: CommitFile,
+        batches: &[FramedBatch],
+    ) -> io::Result<()> {
         let began = self.machine.monotonic_time();
         file.sync()?;
-        self.note_progress();
+        self.count_sync();
         (self.observer)(GroupCommit {
             file: kind,
             batches: batches.len() as u64,
@@ -155,7 +160,7 @@ impl Disk {
         Ok(())
     }
 
-    fn note_progress(&self) {
+    fn count_sync(&self) {
         self.progress.fetch_add(1, Relaxed);
     }
 
@@ -190,10 +195,10 @@ impl Disk {
         self.machine.rename(&temporary, path)?;
         let folder = path.parent().unwrap_or(&self.root);
         self.machine.sync_folder(folder)?;
-        if self.mark(path)? {
+        if self.create_marker(path)? {
             self.machine.sync_folder(folder)?;
         }
-        self.note_progress();
+        self.count_sync();
         Ok(())
     }
 }
@@ -202,23 +207,23 @@ impl Disk {
 pub(crate) const TEMPORARY: &str = "new.tmp";
 
 /// Writes batches from `position` on, each behind the head that is made for it. The batches are not copied.
-pub(crate) fn write_with_heads<const N: usize>(
+pub(crate) fn write_with_headers<const N: usize>(
     file: &dyn File,
     position: u64,
-    batches: &[Framed],
-    head: impl Fn(&Framed) -> [u8; N],
+    batches: &[FramedBatch],
+    header: impl Fn(&FramedBatch) -> [u8; N],
 ) -> io::Result<()> {
-    let heads: Vec<[u8; N]> = batches.iter().map(head).collect();
-    let pairs = heads.iter().zip(batches);
+    let headers: Vec<[u8; N]> = batches.iter().map(header).collect();
+    let pairs = headers.iter().zip(batches);
     let mut parts: Vec<IoSlice<'_>> = pairs
-        .flat_map(|(head, framed)| [IoSlice::new(head), IoSlice::new(framed.batch.bytes())])
+        .flat_map(|(header, framed)| [IoSlice::new(header), IoSlice::new(framed.batch.bytes())])
         .collect();
     file.write_at(position, &mut parts)
 }
 
 /// Writes batches to their places in a segment, neighbours with one call.
-pub(crate) fn write_in_place(segment: &dyn File, batches: &[Framed]) -> io::Result<()> {
+pub(crate) fn write_at_locations(segment: &dyn File, batches: &[FramedBatch]) -> io::Result<()> {
     batches
-        .chunk_by(|one, next| one.behind() == next.place)
-        .try_for_each(|run| write_with_heads(segment, run[0].place.position, run, Framed::frame))
+        .chunk_by(|one, next| one.after() == next.location)
+        .try_for_each(|run| write_with_headers(segment, run[0].location.position, run, FramedBatch::frame))
 }

@@ -15,18 +15,18 @@ pub(crate) const MAX_INDEX: u64 = u64::MAX / 2;
 const CHECKSUM_AT: usize = 4 + 4 + 8;
 const KIND_BATCH: u32 = 1;
 /// Only the journal has frames of this kind.
-const KIND_NOTE: u32 = 2;
+const KIND_HARD_STATE: u32 = 2;
 
 /// Where a frame lies in the log of a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     /// The first offset of the segment.
     pub(crate) segment: Offset,
     /// Bytes of the segment before the frame.
     pub(crate) position: u64,
 }
 
-impl Place {
+impl Location {
     /// In a state file, this says that all segments are void.
     pub(crate) const NOWHERE: Self = Self {
         segment: Offset::ZERO,
@@ -59,42 +59,42 @@ impl Place {
 
 /// A batch with its number and its place.
 #[derive(Clone, Debug)]
-pub(crate) struct Framed {
-    pub(crate) place: Place,
+pub(crate) struct FramedBatch {
+    pub(crate) location: Location,
     pub(crate) index: u64,
     pub(crate) batch: Batch,
 }
 
-impl Framed {
+impl FramedBatch {
     /// The place of the next frame.
-    pub(crate) fn behind(&self) -> Place {
-        self.place.plus(FRAME_LEN + self.batch.len())
+    pub(crate) fn after(&self) -> Location {
+        self.location.plus(FRAME_LEN + self.batch.len())
     }
 
     pub(crate) fn frame(&self) -> [u8; FRAME_LEN] {
-        encode(KIND_BATCH, self.place, self.index, self.batch.bytes())
+        encode(KIND_BATCH, self.location, self.index, self.batch.bytes())
     }
 }
 
 /// The frame of a note. A note is shorter than the header of a batch, so the checksum covers all of it.
-pub(crate) fn of_note(note: &[u8]) -> [u8; FRAME_LEN] {
-    encode(KIND_NOTE, Place::default(), 0, note)
+pub(crate) fn of_hard_state(hard_state: &[u8]) -> [u8; FRAME_LEN] {
+    encode(KIND_HARD_STATE, Location::default(), 0, hard_state)
 }
 
-fn encode(kind: u32, place: Place, index: u64, body: &[u8]) -> [u8; FRAME_LEN] {
+fn encode(kind: u32, location: Location, index: u64, body: &[u8]) -> [u8; FRAME_LEN] {
     let mut frame = [0; FRAME_LEN];
     let mut out = &mut frame[..];
     out.put_u32_le(kind);
     out.put_u32_le(body.len() as u32);
     out.put_u64_le(index);
-    let checksum = frame_checksum(place, &frame, body);
+    let checksum = frame_checksum(location, &frame, body);
     frame[CHECKSUM_AT..].copy_from_slice(&checksum.to_le_bytes());
     frame
 }
 
 /// Gives the number and the length of the batch if `bytes` begin with a frame that was written for this place. A frame of a later
 /// version is an error, so that it is not cut off as a torn one.
-pub(crate) fn decode(place: Place, bytes: &[u8]) -> io::Result<Option<(u64, usize)>> {
+pub(crate) fn decode(location: Location, bytes: &[u8]) -> io::Result<Option<(u64, usize)>> {
     let Some((frame, body)) = bytes.split_at_checked(FRAME_LEN) else {
         return Ok(None);
     };
@@ -108,7 +108,7 @@ pub(crate) fn decode(place: Place, bytes: &[u8]) -> io::Result<Option<(u64, usiz
     let Some(body) = body.get(..length.min(HEADER_LEN)) else {
         return Ok(None);
     };
-    if kind == 0 || length > MAX_BATCH_BYTES || fields.get_u32_le() != frame_checksum(place, frame, body) {
+    if kind == 0 || length > MAX_BATCH_BYTES || fields.get_u32_le() != frame_checksum(location, frame, body) {
         return Ok(None);
     }
     if kind != KIND_BATCH {
@@ -120,10 +120,10 @@ pub(crate) fn decode(place: Place, bytes: &[u8]) -> io::Result<Option<(u64, usiz
 }
 
 /// The place is covered so that a copy of a frame, in a record or after a misdirected write, is not taken for the frame itself.
-fn frame_checksum(place: Place, frame: &[u8], body: &[u8]) -> u32 {
-    let mut covered = [0; size_of::<Place>() + CHECKSUM_AT + HEADER_LEN];
+fn frame_checksum(location: Location, frame: &[u8], body: &[u8]) -> u32 {
+    let mut covered = [0; size_of::<Location>() + CHECKSUM_AT + HEADER_LEN];
     let mut out = &mut covered[..];
-    place.encode(&mut out);
+    location.encode(&mut out);
     out.put_slice(&frame[..CHECKSUM_AT]);
     out.put_slice(&body[..body.len().min(HEADER_LEN)]);
     checksum(&covered)
@@ -140,28 +140,28 @@ pub(crate) fn checksum(bytes: &[u8]) -> u32 {
 mod tests {
     use super::*;
 
-    fn frame_of_kind(kind: u32, place: Place) -> Vec<u8> {
+    fn frame_of_kind(kind: u32, location: Location) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.put_u32_le(kind);
         bytes.put_u32_le(4);
         bytes.put_u64_le(9);
-        bytes.put_u32_le(frame_checksum(place, &bytes, b"body"));
+        bytes.put_u32_le(frame_checksum(location, &bytes, b"body"));
         bytes.put_slice(b"body, and the next frame");
         bytes
     }
 
     #[test]
-    fn a_frame_holds_only_at_its_own_place() {
-        let place = Place::start_of(Offset(5));
-        let bytes = frame_of_kind(KIND_BATCH, place);
-        assert_eq!(decode(place, &bytes).unwrap(), Some((9, 4)));
-        assert_eq!(decode(place.plus(1), &bytes).unwrap(), None);
-        assert_eq!(decode(Place::start_of(Offset(6)), &bytes).unwrap(), None);
+    fn a_frame_is_valid_only_at_its_own_location() {
+        let location = Location::start_of(Offset(5));
+        let bytes = frame_of_kind(KIND_BATCH, location);
+        assert_eq!(decode(location, &bytes).unwrap(), Some((9, 4)));
+        assert_eq!(decode(location.plus(1), &bytes).unwrap(), None);
+        assert_eq!(decode(Location::start_of(Offset(6)), &bytes).unwrap(), None);
     }
 
     #[test]
     fn a_frame_of_a_later_version_is_not_taken_for_a_torn_one() {
-        let error = decode(Place::default(), &frame_of_kind(2, Place::default())).unwrap_err();
+        let error = decode(Location::default(), &frame_of_kind(2, Location::default())).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::Unsupported);
     }
 }

@@ -4,7 +4,7 @@
 //! nothing ever waits for the journal.
 
 pub(crate) mod file;
-mod head;
+mod header;
 pub(crate) mod read;
 pub(crate) mod replay;
 
@@ -20,14 +20,14 @@ use std::{
 
 use crate::{
     disk::{CommitFile, Disk},
+    hard_states::Waiting,
     lock,
     machine::is_resource_exhausted,
-    notes::Waiting,
     paths::ShardKey,
-    shard_log::{ShardLog, Turn},
+    shard_log::{ShardLog, WriteSlot},
 };
-pub(crate) use file::ENTRY_HEAD_LEN;
-use file::{JournalFile, NOTE_ENTRY_LEN, entry_bytes};
+pub(crate) use file::ENTRY_HEADER_LEN;
+use file::{HARD_STATE_ENTRY_LEN, JournalFile, entry_bytes};
 
 #[derive(Default)]
 pub(crate) struct Journal {
@@ -49,7 +49,7 @@ struct Current {
 impl Journal {
     /// Takes a file into use, unless it is too short for a commit.
     pub(crate) fn add_empty(&self, disk: &Disk, file: JournalFile) {
-        if file.room() >= disk.sizes.small_commit {
+        if file.capacity() >= disk.sizes.small_commit {
             lock(&self.empty).push(file);
         }
     }
@@ -71,7 +71,7 @@ impl Journal {
     }
 
     /// Has the next call of [`Self::commit`] record the progress of the current file. Says whether that is news.
-    pub(crate) fn ask_for_progress(&self) -> bool {
+    pub(crate) fn request_progress_record(&self) -> bool {
         !self.is_progress_due.swap(true, Relaxed)
     }
 
@@ -85,10 +85,10 @@ impl Journal {
         }
     }
 
-    /// Whether the current file has batches of a shard, or if `or_notes` any entry of it.
-    pub(crate) fn holds(&self, key: ShardKey, or_notes: bool) -> bool {
+    /// Whether the current file has batches of a shard, or if `with_hard_states` any entry of it.
+    pub(crate) fn holds(&self, key: ShardKey, with_hard_states: bool) -> bool {
         lock(&self.current).as_ref().is_some_and(|current| {
-            current.with_batches.contains(&key) || (or_notes && current.users.contains_key(&key))
+            current.with_batches.contains(&key) || (with_hard_states && current.users.contains_key(&key))
         })
     }
 
@@ -101,9 +101,10 @@ impl Journal {
             // The next tick tries again. If the disk has failed, the next commit finds that.
             current.file.record_progress().ok();
         }
-        let mut notes = disk.notes.take_waiting();
-        let note_bytes = (notes.len() * NOTE_ENTRY_LEN) as u64;
-        let full = current.take_if(|current| current.file.room() < disk.sizes.small_commit.max(note_bytes));
+        let mut hard_states = disk.hard_states.take_waiting();
+        let hard_state_bytes = (hard_states.len() * HARD_STATE_ENTRY_LEN) as u64;
+        let full = current
+            .take_if(|current| current.file.capacity() < disk.sizes.small_commit.max(hard_state_bytes));
         let mut has_become_full = full.is_some();
         lock(&self.full).extend(full.map(Current::close));
         if current.is_none() {
@@ -114,15 +115,19 @@ impl Journal {
             });
         }
         // The first notes make the file, while there is space for it.
-        if (note_bytes > 0 && disk.notes.are_none_safe())
-            || note_bytes > current.as_ref().map_or(0, |current| current.file.room())
+        if (hard_state_bytes > 0 && disk.hard_states.are_none_synced())
+            || hard_state_bytes > current.as_ref().map_or(0, |current| current.file.capacity())
         {
-            disk.notes.learn(notes.iter().map(|(note, _)| *note));
-            tell_of_notes(&mem::take(&mut notes), disk.notes.save(disk).as_ref().err());
+            disk.hard_states
+                .merge(hard_states.iter().map(|(hard_state, _)| *hard_state));
+            report_hard_states(
+                &mem::take(&mut hard_states),
+                disk.hard_states.save(disk).as_ref().err(),
+            );
         }
-        let turns = logs.iter().map(ShardLog::turn);
+        let write_slots = logs.iter().map(ShardLog::write_slot);
         match current.take() {
-            Some(mut usable) => match usable.commit(disk, turns, &notes) {
+            Some(mut usable) => match usable.commit(disk, write_slots, &hard_states) {
                 Ok(()) => *current = Some(usable),
                 // Nothing may follow entries that are perhaps lost, so the file is emptied first.
                 Err(error) if is_resource_exhausted(&error) => {
@@ -132,19 +137,19 @@ impl Journal {
                 // The file is left as it is for the next start.
                 Err(_) => {}
             },
-            None => turns.for_each(|turn| turn.avoid_journal()),
+            None => write_slots.for_each(|write_slot| write_slot.avoid_journal()),
         }
         has_become_full
     }
 }
 
-fn tell_of_notes(notes: &Waiting, failure: Option<&io::Error>) {
-    for (note, log) in notes {
+fn report_hard_states(hard_states: &Waiting, failure: Option<&io::Error>) {
+    for (hard_state, log) in hard_states {
         match failure {
-            None => log.hard_state_synced(note.serial),
+            None => log.hard_state_synced(hard_state.serial),
             // Nothing waits for the note of a log without replicas.
             Some(_) if !log.is_replicated() => {}
-            Some(error) if is_resource_exhausted(error) => log.stall(error, Some(*note)),
+            Some(error) if is_resource_exhausted(error) => log.stall(error, Some(*hard_state)),
             Some(error) => log.fail(error),
         }
     }
@@ -161,40 +166,40 @@ impl Current {
     fn commit<'a>(
         &mut self,
         disk: &Disk,
-        turns: impl Iterator<Item = Turn<'a>>,
-        notes: &Waiting,
+        write_slots: impl Iterator<Item = WriteSlot<'a>>,
+        hard_states: &Waiting,
     ) -> io::Result<()> {
         let (mut batches, mut written) = (Vec::new(), Vec::new());
-        let mut room = self.file.room() - (notes.len() * NOTE_ENTRY_LEN) as u64;
+        let mut capacity = self.file.capacity() - (hard_states.len() * HARD_STATE_ENTRY_LEN) as u64;
         self.users
-            .extend(notes.iter().map(|(_, log)| (log.key, Arc::downgrade(log))));
-        for mut turn in turns {
-            match turn.take_for_journal(room.min(disk.sizes.small_commit)) {
+            .extend(hard_states.iter().map(|(_, log)| (log.key, Arc::downgrade(log))));
+        for mut write_slot in write_slots {
+            match write_slot.take_for_journal(capacity.min(disk.sizes.small_commit)) {
                 Ok(own) if own.is_empty() => {}
                 Ok(own) => {
-                    room -= entry_bytes(&own);
-                    self.with_batches.insert(turn.log.key);
+                    capacity -= entry_bytes(&own);
+                    self.with_batches.insert(write_slot.log.key);
                     self.users
-                        .entry(turn.log.key)
-                        .or_insert_with(|| Arc::downgrade(turn.log));
-                    written.push((turn, batches.len()..batches.len() + own.len()));
+                        .entry(write_slot.log.key)
+                        .or_insert_with(|| Arc::downgrade(write_slot.log));
+                    written.push((write_slot, batches.len()..batches.len() + own.len()));
                     batches.extend(own);
                 }
-                Err(error) => turn.fail(&error),
+                Err(error) => write_slot.fail(&error),
             }
         }
-        if batches.is_empty() && notes.is_empty() {
+        if batches.is_empty() && hard_states.is_empty() {
             return Ok(());
         }
-        let numbered = notes.iter().map(|(note, _)| *note);
-        if let Err(error) = self.file.commit(disk, numbered.clone(), &batches) {
+        let entries = hard_states.iter().map(|(hard_state, _)| *hard_state);
+        if let Err(error) = self.file.commit(disk, entries.clone(), &batches) {
             // These fail before anybody else has their turn, who would write behind batches that are not safe.
-            for (mut turn, own) in written {
-                turn.put_back(&batches[own]);
-                turn.fail(&error);
+            for (mut write_slot, own) in written {
+                write_slot.put_back(&batches[own]);
+                write_slot.fail(&error);
             }
             if is_resource_exhausted(&error) {
-                tell_of_notes(notes, Some(&error));
+                report_hard_states(hard_states, Some(&error));
             } else {
                 let users = self.users.values().filter_map(Weak::upgrade);
                 users
@@ -203,14 +208,14 @@ impl Current {
             }
             return Err(error);
         }
-        disk.notes.learn(numbered);
-        tell_of_notes(notes, None);
-        for (turn, own) in &written {
-            turn.confirm(&batches[own.clone()], CommitFile::Journal);
+        disk.hard_states.merge(entries);
+        report_hard_states(hard_states, None);
+        for (write_slot, own) in &written {
+            write_slot.confirm(&batches[own.clone()], CommitFile::Journal);
         }
         written
             .into_iter()
-            .for_each(|(mut turn, _)| turn.follow_journal());
+            .for_each(|(mut write_slot, _)| write_slot.follow_journal());
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! What the log needs of its machine: files, two clocks and random numbers.
 
+mod instrumented;
 mod real;
-mod watched;
 
 use std::{
     fmt::Debug,
@@ -15,8 +15,8 @@ use bytes::Bytes;
 use felix_wire::Nanos;
 use rustix::io::Errno;
 
+pub(crate) use instrumented::Instrumented;
 pub use real::RealMachine;
-pub(crate) use watched::Watched;
 
 /// A file system and clocks. A change of a name lasts once its folder is synced.
 pub trait Machine: Debug + Send + Sync {
@@ -115,7 +115,7 @@ pub fn is_resource_exhausted(error: &io::Error) -> bool {
 }
 
 /// An error of the same kind and text.
-pub(crate) fn copy_of(error: &io::Error) -> io::Error {
+pub(crate) fn clone_error(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }
 

@@ -43,7 +43,7 @@ fn first_offsets(names: &[String]) -> impl Iterator<Item = Offset> {
 
 impl Disk {
     /// Makes the marker of a file, and says whether that is new. It lasts once its folder is synced.
-    pub(crate) fn mark(&self, path: &Path) -> io::Result<bool> {
+    pub(crate) fn create_marker(&self, path: &Path) -> io::Result<bool> {
         self.make_marker(&of(path))
     }
 

@@ -1,23 +1,23 @@
 //! Reads the safe batches of a log, by offset, number or time. Everything here blocks.
 
-mod numbered;
+mod by_index;
 
 use std::{io, sync::Arc};
 
 use felix_wire::{Batch, Gap, GapReason, Lost, Nanos, Offset};
 
 use crate::{
-    frame::{Framed, Place},
-    life::lost_between,
+    frame::{FramedBatch, Location},
     machine::{Access, if_found},
+    offset_epoch::lost_between,
     recovery::OFFSET_JUMP,
     scanner::Scanner,
-    segments::{Segments, Stretch},
+    segments::{SegmentRange, Segments},
     shard_log::ShardLog,
 };
 
 /// Each batch counts with so many bytes more than it has, for what a caller puts before it.
-const HEAD_BYTES: usize = 32;
+const BATCH_OVERHEAD_BYTES: usize = 32;
 /// Bytes that a search for a time holds at once.
 const SEARCHED_AT_ONCE: usize = 256 << 10;
 
@@ -35,7 +35,7 @@ pub enum Read {
 pub struct Reader {
     log: Arc<ShardLog>,
     /// Where the last read has ended.
-    known: Option<(Offset, Place)>,
+    known: Option<(Offset, Location)>,
     /// The number and the offset of the batch behind the last read by number.
     next_index: Option<(u64, Offset)>,
 }
@@ -53,19 +53,19 @@ impl Reader {
     /// Reads from an offset on: at most `bytes`, but one batch at least.
     pub fn read(&mut self, from: Offset, bytes: usize) -> io::Result<Read> {
         let mut missing_to = from;
-        let (stretch, in_memory) = self.log.contents(|segments, unwritten| {
+        let (span, in_memory) = self.log.contents(|segments, unwritten| {
             (
                 segments
                     .find(from, self.known)
-                    .map(|stretch| before_unwritten(stretch, unwritten)),
+                    .map(|span| before_unwritten(span, unwritten)),
                 read_unwritten(unwritten, from, bytes),
             )
         });
         if !in_memory.is_empty() {
             return Ok(Read::Batches(in_memory));
         }
-        if let Some(stretch) = stretch {
-            match self.read_stretch(stretch, from, bytes)? {
+        if let Some(span) = span {
+            match self.read_span(span, from, bytes)? {
                 Ok(batches) => return Ok(Read::Batches(batches)),
                 Err(next_good) => missing_to = next_good,
             }
@@ -78,20 +78,20 @@ impl Reader {
         let (to, reason) = if from < first {
             (first, GapReason::NotKept)
         } else if from < missing_to {
-            self.log.note_damage(from..missing_to)?;
+            self.log.record_damage(from..missing_to)?;
             (missing_to, GapReason::Damaged)
         } else {
             return Ok(Read::Batches(Vec::new()));
         };
         // Most offsets of a leap never had a record. A reader may stand among the first of them.
-        let is_leap = reason == GapReason::Damaged
+        let is_offset_jump = reason == GapReason::Damaged
             && from.distance_to(to) >= OFFSET_JUMP / 2
             && !self.log.is_replicated();
         Ok(Read::Gap(Gap {
             from,
             to: Some(to),
             reason,
-            lost: if is_leap {
+            lost: if is_offset_jump {
                 Lost::Unknown
             } else {
                 Lost::AtMost(from.distance_to(to))
@@ -100,24 +100,24 @@ impl Reader {
     }
 
     /// Gives the batches from `from` on, or else the offset at which it is worth looking again.
-    fn read_stretch(
+    fn read_span(
         &mut self,
-        stretch: Stretch,
+        span: SegmentRange,
         from: Offset,
         bytes: usize,
     ) -> io::Result<Result<Vec<Batch>, Offset>> {
-        let Some(file) = if_found(self.log.disk.open_segment(
-            self.log.key,
-            stretch.from.segment,
-            Access::Read,
-        ))?
+        let Some(file) = if_found(
+            self.log
+                .disk
+                .open_segment(self.log.key, span.from.segment, Access::Read),
+        )?
         else {
-            return Ok(Err(stretch.end_offset));
+            return Ok(Err(span.end_offset));
         };
-        let mut scanner = Scanner::new(file, self.log.key, stretch.from, stretch.end_position);
+        let mut scanner = Scanner::new(file, self.log.key, span.from, span.end_position);
         let (mut batches, mut next, mut left) = (Vec::new(), from, bytes);
         scanner.read_ahead_at_most(left);
-        while next < stretch.end_offset
+        while next < span.end_offset
             && let Some(framed) = scanner.next()?
         {
             let (base, end) = (framed.batch.base_offset(), framed.batch.next_offset());
@@ -125,25 +125,25 @@ impl Reader {
                 if !batches.is_empty() {
                     break;
                 }
-                self.known = Some((base, framed.place));
-                return Ok(Err(base.min(stretch.end_offset)));
+                self.known = Some((base, framed.location));
+                return Ok(Err(base.min(span.end_offset)));
             }
             if end <= next {
                 continue;
             }
-            (next, self.known) = (end, Some((end, framed.behind())));
-            left = left.saturating_sub(framed.batch.len() + HEAD_BYTES);
+            (next, self.known) = (end, Some((end, framed.after())));
+            left = left.saturating_sub(framed.batch.len() + BATCH_OVERHEAD_BYTES);
             batches.push(framed.batch);
             scanner.read_ahead_at_most(left);
             if scanner
                 .peek_length()?
-                .is_none_or(|length| length + HEAD_BYTES > left)
+                .is_none_or(|length| length + BATCH_OVERHEAD_BYTES > left)
             {
                 break;
             }
         }
         Ok(if batches.is_empty() {
-            Err(stretch.end_offset)
+            Err(span.end_offset)
         } else {
             Ok(batches)
         })
@@ -203,19 +203,19 @@ impl Reader {
 }
 
 /// The part of a stretch that its file has.
-pub(crate) fn before_unwritten(stretch: Stretch, unwritten: &[Framed]) -> Stretch {
+pub(crate) fn before_unwritten(span: SegmentRange, unwritten: &[FramedBatch]) -> SegmentRange {
     let first = unwritten
         .first()
-        .filter(|first| first.place.segment == stretch.from.segment);
-    first.map_or(stretch, |first| Stretch {
-        end_position: first.place.position,
+        .filter(|first| first.location.segment == span.from.segment);
+    first.map_or(span, |first| SegmentRange {
+        end_position: first.location.position,
         end_offset: first.batch.base_offset(),
-        ..stretch
+        ..span
     })
 }
 
 /// The batches from `from` on if one of them holds it: at most `bytes`, but one at least.
-fn read_unwritten(unwritten: &[Framed], from: Offset, bytes: usize) -> Vec<Batch> {
+fn read_unwritten(unwritten: &[FramedBatch], from: Offset, bytes: usize) -> Vec<Batch> {
     if unwritten
         .first()
         .is_none_or(|first| from < first.batch.base_offset())
@@ -224,7 +224,7 @@ fn read_unwritten(unwritten: &[Framed], from: Offset, bytes: usize) -> Vec<Batch
     }
     let mut taken = 0;
     let fits = |batch: &&Batch| {
-        taken += batch.len() + HEAD_BYTES;
+        taken += batch.len() + BATCH_OVERHEAD_BYTES;
         taken <= bytes || batch.base_offset() <= from
     };
     let batches = unwritten.iter().map(|framed| &framed.batch);

@@ -1,26 +1,26 @@
 //! Opens the log of a shard. There is no mark of a clean stop, so every opening is a recovery.
 
-mod leap;
-pub(crate) mod survey;
+mod offset_jump;
+pub(crate) mod scan;
 
 use std::io;
 
 use felix_wire::Offset;
 
 use crate::{
-    disk::{Disk, write_in_place},
-    frame::Place,
+    disk::{Disk, write_at_locations},
+    frame::Location,
+    listener::{LogListener, Replayed},
     machine::{Access, FileInfo, if_found},
-    owner::{LogListener, Replayed},
     paths::ShardKey,
     retention::Age,
     scanner::Scanner,
     segments::{Segment, Segments},
     state_file::{Loaded, StateFile},
 };
-pub use leap::OFFSET_JUMP;
-use leap::{add_segment, leap, replace_first_segment};
-use survey::{Folder, Survey};
+pub use offset_jump::OFFSET_JUMP;
+use offset_jump::{add_segment, jump_offsets, replace_first_segment};
+use scan::{LogFolder, Scan};
 
 /// A log that is safe up to its end.
 pub(crate) struct Recovered {
@@ -30,21 +30,21 @@ pub(crate) struct Recovered {
     pub(crate) saved_to: Offset,
 }
 
-/// Finds the end of a log, tells `owner` of its past, and makes it safe. It gives up as soon as `stops` says so.
+/// Finds the end of a log, tells `listener` of its past, and makes it safe. It gives up as soon as `stops` says so.
 pub(crate) fn recover(
     disk: &Disk,
     shard: ShardKey,
-    owner: &dyn LogListener,
+    listener: &dyn LogListener,
     stops: impl Fn() -> bool,
 ) -> io::Result<Recovered> {
     // Folders are made before their stream, so a missing one is lost and not new.
-    let Some(mut folder) = if_found(Folder::list(&*disk.machine, &disk.root, shard))? else {
-        if !owner.is_replicated() {
+    let Some(mut folder) = if_found(LogFolder::list(&*disk.machine, &disk.root, shard))? else {
+        if !listener.is_replicated() {
             return Err(io::Error::other(format!(
                 "the folder {shard} is missing; put it back and restart the broker, or delete the stream"
             )));
         }
-        owner.replay(Replayed::Hole);
+        listener.replay(Replayed::Hole);
         return Ok(Recovered {
             segments: Segments::default(),
             is_saved: true,
@@ -52,35 +52,34 @@ pub(crate) fn recover(
         });
     };
     let mut state = load_state(disk, shard)?;
-    if state.place == Place::NOWHERE {
-        begin_anew(disk, shard, &mut folder, &mut state)?;
+    if state.location == Location::NOWHERE {
+        reset_segments(disk, shard, &mut folder, &mut state)?;
     }
-    let note = disk.notes.of(shard);
-    folder.synced_to = owner.is_replicated().then_some(note.synced_to);
-    let mut survey = replay(&folder, &state, note.synced_to, owner, stops)?;
+    let hard_state = disk.hard_states.of(shard);
+    folder.replica_watermark = listener.is_replicated().then_some(hard_state.synced_to);
+    let mut scan = replay(&folder, &state, hard_state.synced_to, listener, stops)?;
     // A log that has never had a segment has lost nothing with the journal.
-    let is_end_lost = survey.ends_in_damage()
+    let is_end_lost = scan.ends_in_damage()
         || folder.missing_last(&state).is_some()
-        || (note.is_end_lost() && !folder.segments.is_empty());
-    if !survey.ends_in_damage() {
-        cut_torn_write(disk, shard, &mut folder, &survey)?;
+        || (hard_state.is_end_lost() && !folder.segments.is_empty());
+    if !scan.ends_in_damage() {
+        truncate_torn_write(disk, shard, &mut folder, &scan)?;
     }
-    if is_end_lost && !owner.is_replicated() {
-        leap(disk, shard, &mut folder, &mut survey)?;
-        owner.replay(Replayed::Hole);
-    } else if survey.ends_in_damage() {
+    if is_end_lost && !listener.is_replicated() {
+        jump_offsets(disk, shard, &mut folder, &mut scan)?;
+        listener.replay(Replayed::Hole);
+    } else if scan.ends_in_damage() {
         // The damaged bytes stay where they are, and the name of a new segment keeps their offsets from being used again.
-        add_segment(disk, shard, &mut folder, survey.end.offset)?;
+        add_segment(disk, shard, &mut folder, scan.end.offset)?;
     }
-    survey
-        .damaged
+    scan.damaged
         .extend(replace_first_segment(disk, shard, &mut folder)?);
     sync_names(disk, shard, &folder)?;
-    let mut segments = Segments::new(with_ages(disk, shard, &folder.segments)?, survey.end);
-    let is_saved = survey.end == state.end && survey.damaged.is_empty();
-    for range in state.damaged.into_iter().chain(survey.damaged) {
+    let mut segments = Segments::new(with_ages(disk, shard, &folder.segments)?, scan.end);
+    let is_saved = scan.end == state.end && scan.damaged.is_empty();
+    for range in state.damaged.into_iter().chain(scan.damaged) {
         tracing::error!(%shard, from = range.start.0, to = range.end.0, "records of the log are damaged");
-        segments.note_damage(range);
+        segments.record_damage(range);
     }
     Ok(Recovered {
         segments,
@@ -89,21 +88,26 @@ pub(crate) fn recover(
     })
 }
 
-fn cut_torn_write(disk: &Disk, shard: ShardKey, folder: &mut Folder<'_>, survey: &Survey) -> io::Result<()> {
+fn truncate_torn_write(
+    disk: &Disk,
+    shard: ShardKey,
+    folder: &mut LogFolder<'_>,
+    scan: &Scan,
+) -> io::Result<()> {
     let Some((_, last)) = folder.segments.last_mut() else {
         return Ok(());
     };
-    make_tail_safe(disk, shard, survey)?;
-    let torn_bytes = last.length - survey.place.position;
+    rewrite_tail(disk, shard, scan)?;
+    let torn_bytes = last.length - scan.location.position;
     if torn_bytes > 0 {
-        tracing::info!(%shard, offset = survey.end.offset.0, torn_bytes, "an incomplete write was cut off the log");
+        tracing::info!(%shard, offset = scan.end.offset.0, torn_bytes, "an incomplete write was cut off the log");
     }
-    last.length = survey.place.position;
+    last.length = scan.location.position;
     Ok(())
 }
 
 /// Makes the names of the segments last, and has the first one marked.
-fn sync_names(disk: &Disk, shard: ShardKey, folder: &Folder<'_>) -> io::Result<()> {
+fn sync_names(disk: &Disk, shard: ShardKey, folder: &LogFolder<'_>) -> io::Result<()> {
     let Some(&(first, _)) = folder.segments.first() else {
         return Ok(());
     };
@@ -117,10 +121,10 @@ fn sync_names(disk: &Disk, shard: ShardKey, folder: &Folder<'_>) -> io::Result<(
 }
 
 /// Replaces all segments with an empty one at the end that the state file names.
-fn begin_anew(
+fn reset_segments(
     disk: &Disk,
     shard: ShardKey,
-    folder: &mut Folder<'_>,
+    folder: &mut LogFolder<'_>,
     state: &mut StateFile,
 ) -> io::Result<()> {
     // A killed process may have left the name of the state file unsynced.
@@ -136,7 +140,7 @@ fn begin_anew(
     folder
         .segments
         .push((base, disk.machine.info(&shard.segment(&disk.root, base))?));
-    state.place = Place::start_of(base);
+    state.location = Location::start_of(base);
     state.save(disk, shard)
 }
 
@@ -153,60 +157,60 @@ fn load_state(disk: &Disk, shard: ShardKey) -> io::Result<StateFile> {
 
 /// Reads what the state file does not stand for, and gives both to the owner.
 fn replay(
-    folder: &Folder<'_>,
+    folder: &LogFolder<'_>,
     state: &StateFile,
-    hard_state_synced: Offset,
-    owner: &dyn LogListener,
+    synced_to: Offset,
+    listener: &dyn LogListener,
     stops: impl Fn() -> bool,
-) -> io::Result<Survey> {
-    owner.replay(Replayed::Summary(&state.summary));
+) -> io::Result<Scan> {
+    listener.replay(Replayed::Summary(&state.summary));
     let mut recalled_to = state.end.offset;
-    let start = if folder.reaches(state.place) {
-        (state.end, state.place)
+    let start = if folder.reaches(state.location) {
+        (state.end, state.location)
     } else {
         folder.start_for(recalled_to)
     };
-    let mut survey = folder.survey(start, state.end.offset.max(hard_state_synced), |framed| {
+    let mut scan = folder.scan(start, state.end.offset.max(synced_to), |framed| {
         if stops() {
             return Err(io::Error::other("the broker stops"));
         }
         let batch = &framed.batch;
         if batch.base_offset() > recalled_to {
-            owner.replay(Replayed::Hole);
+            listener.replay(Replayed::Hole);
         }
         if batch.base_offset() >= recalled_to {
-            owner.replay(Replayed::Batch(batch));
+            listener.replay(Replayed::Batch(batch));
             recalled_to = batch.next_offset();
         }
         Ok(())
     })?;
-    if survey.end.offset > recalled_to {
-        owner.replay(Replayed::Hole);
+    if scan.end.offset > recalled_to {
+        listener.replay(Replayed::Hole);
     }
-    if survey.end.offset == state.end.offset {
+    if scan.end.offset == state.end.offset {
         // The state file knows the last batch even if that is gone.
-        survey.end = state.end;
+        scan.end = state.end;
     }
     // Append times must not go back, even if the offsets have leapt past the last batch and the clock was set back.
-    survey.end.time = survey.end.time.max(state.end.time);
-    Ok(survey)
+    scan.end.time = scan.end.time.max(state.end.time);
+    Ok(scan)
 }
 
 /// Writes again what is kept beyond the mark, cuts the segment behind it, and syncs. After a failed sync the kernel takes pages for
 /// clean that never reached the disk, so a sync alone would prove nothing.
-fn make_tail_safe(disk: &Disk, shard: ShardKey, survey: &Survey) -> io::Result<()> {
-    let file = disk.open_segment(shard, survey.place.segment, Access::Write)?;
-    let mut place = survey.unsure_from().unwrap_or(survey.place);
-    let mut scanner = Scanner::new(file.clone(), shard, place, survey.place.position);
-    while place < survey.place {
+fn rewrite_tail(disk: &Disk, shard: ShardKey, scan: &Scan) -> io::Result<()> {
+    let file = disk.open_segment(shard, scan.location.segment, Access::Write)?;
+    let mut location = scan.unsynced_from().unwrap_or(scan.location);
+    let mut scanner = Scanner::new(file.clone(), shard, location, scan.location.position);
+    while location < scan.location {
         // The kernel may have dropped such pages since they were first read.
-        let framed = scanner.next()?.filter(|framed| framed.place == place);
+        let framed = scanner.next()?.filter(|framed| framed.location == location);
         let framed =
             framed.ok_or_else(|| io::Error::other("the end of the log changed while it was read"))?;
-        place = framed.behind();
-        write_in_place(&*file, &[framed])?;
+        location = framed.after();
+        write_at_locations(&*file, &[framed])?;
     }
-    file.truncate(survey.place.position)?;
+    file.truncate(scan.location.position)?;
     file.sync()
 }
 
@@ -230,11 +234,11 @@ fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::
             bytes: info.length,
             first: Age::UNKNOWN,
             age,
-            is_dated: false,
+            has_exact_age: false,
         });
     }
     let file = disk.open_segment(shard, last, Access::Read)?;
-    let mut scanner = Scanner::new(file, shard, Place::start_of(last), last_info.length);
+    let mut scanner = Scanner::new(file, shard, Location::start_of(last), last_info.length);
     scanner.read_ahead_at_most(0);
     let age = scanner
         .next()?
@@ -245,7 +249,7 @@ fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::
         bytes: last_info.length,
         first: age.unwrap_or(Age::UNKNOWN),
         age: Age::zero(now),
-        is_dated: false,
+        has_exact_age: false,
     });
     Ok(segments)
 }

@@ -3,14 +3,14 @@
 //! Copies have the same committed batches under the same numbers, but not the same segments. So a batch goes back to the very place
 //! that it had, with a frame made for that place. A repair that a crash tears leaves no more damage than there was.
 
-mod donor;
 mod hole;
+mod source;
 
 use bytes::{Buf, BufMut, Bytes};
 use felix_wire::{Batch, Offset};
 
-pub use donor::RepairSource;
 pub use hole::Hole;
+pub use source::RepairSource;
 
 /// What a copy has at an offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,11 +86,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offers_have_the_bytes_of_0_2_0() {
+    fn responses_have_the_bytes_of_0_2_0() {
         let batch = IncomingBatch::control(Nanos(1), b"key", b"value")
             .unwrap()
             .stamp(&Stamp::default());
-        for (name, offer) in [
+        for (name, response) in [
             ("later", RepairResponse::Later),
             ("nothing-before", RepairResponse::NothingBefore(Offset(2))),
             (
@@ -100,8 +100,8 @@ mod tests {
         ] {
             let path = format!("../../tests/released/0.2.0/peers/repair/{name}.bin");
             let released = std::fs::read(path).unwrap();
-            assert_eq!(offer.encode(), released);
-            assert_eq!(RepairResponse::decode(released.into()), Some(offer));
+            assert_eq!(response.encode(), released);
+            assert_eq!(RepairResponse::decode(released.into()), Some(response));
         }
     }
 }

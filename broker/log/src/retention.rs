@@ -20,32 +20,32 @@ pub struct Retention {
 
 /// What both clocks said at one time.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Moment {
+pub(crate) struct ClockReading {
     wall: Nanos,
-    pub(crate) steady: Duration,
+    pub(crate) monotonic: Duration,
 }
 
-impl Moment {
+impl ClockReading {
     pub(crate) fn now(machine: &dyn Machine) -> Self {
         Self {
             wall: machine.wall_time(),
-            steady: machine.monotonic_time(),
+            monotonic: machine.monotonic_time(),
         }
     }
 
     /// The age of what happened at `time`. `None` if that time lies ahead.
     pub(crate) fn age_of(self, time: Nanos) -> Option<Age> {
-        Age::by_wall_time(time, self.wall, self.steady)
+        Age::by_wall_time(time, self.wall, self.monotonic)
     }
 
     /// The age of a batch that another broker may have stamped long ago. Of the clock at this moment and at the later one `now`, the
     /// one counts that makes it younger, so that no jump in between removes it early.
-    pub(crate) fn age_of_copied(self, time: Nanos, now: Self) -> Age {
-        let passed = now.steady.saturating_sub(self.steady).as_nanos() as u64;
+    pub(crate) fn age_of_replicated(self, time: Nanos, now: Self) -> Age {
+        let passed = now.monotonic.saturating_sub(self.monotonic).as_nanos() as u64;
         let wall = now.wall.min(Nanos(self.wall.0.saturating_add(passed)));
         Self { wall, ..now }
             .age_of(time)
-            .unwrap_or_else(|| Age::zero(now.steady))
+            .unwrap_or_else(|| Age::zero(now.monotonic))
     }
 }
 
@@ -118,12 +118,16 @@ mod tests {
     }
 
     #[test]
-    fn no_jump_of_the_clock_makes_a_copied_batch_older() {
-        let at = |wall: u32, steady: u32| Moment {
+    fn no_jump_of_the_clock_makes_a_replicated_batch_older() {
+        let at = |wall: u32, monotonic: u32| ClockReading {
             wall: Nanos((wall * HOUR).as_nanos() as u64),
-            steady: steady * HOUR,
+            monotonic: monotonic * HOUR,
         };
-        let age = |now: Moment| at(100, 0).age_of_copied(at(98, 0).wall, now).at(now.steady);
+        let age = |now: ClockReading| {
+            at(100, 0)
+                .age_of_replicated(at(98, 0).wall, now)
+                .at(now.monotonic)
+        };
         let ages = [at(101, 1), at(900, 1), at(99, 1), at(50, 1)].map(age);
         assert_eq!(ages, [3 * HOUR, 3 * HOUR, HOUR, Duration::ZERO]);
     }

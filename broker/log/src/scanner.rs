@@ -8,7 +8,7 @@ use felix_wire::Batch;
 use memchr::memmem;
 
 use crate::{
-    frame::{self, CHECKED_LEN, FRAME_LEN, Framed, Place},
+    frame::{self, CHECKED_LEN, FRAME_LEN, FramedBatch, Location},
     machine::File,
     paths::ShardKey,
 };
@@ -22,20 +22,20 @@ const BATCH_MAGIC: &[u8] = b"FLXB";
 pub(crate) struct Scanner {
     file: Arc<dyn File>,
     shard: ShardKey,
-    place: Place,
+    location: Location,
     /// Nothing is read from this position on.
     end: u64,
-    /// The bytes from `place` on that have been read.
+    /// The bytes from `location` on that have been read.
     ahead: Bytes,
     piece: usize,
 }
 
 impl Scanner {
-    pub(crate) fn new(file: Arc<dyn File>, shard: ShardKey, from: Place, end: u64) -> Self {
+    pub(crate) fn new(file: Arc<dyn File>, shard: ShardKey, from: Location, end: u64) -> Self {
         Self {
             file,
             shard,
-            place: from,
+            location: from,
             end,
             ahead: Bytes::new(),
             piece: PIECE,
@@ -43,10 +43,10 @@ impl Scanner {
     }
 
     /// The next good batch.
-    pub(crate) fn next(&mut self) -> io::Result<Option<Framed>> {
+    pub(crate) fn next(&mut self) -> io::Result<Option<FramedBatch>> {
         while self.fill(CHECKED_LEN, CHECKED_LEN)? {
-            let place = self.place;
-            let Some((index, length)) = frame::decode(place, &self.ahead)? else {
+            let location = self.location;
+            let Some((index, length)) = frame::decode(location, &self.ahead)? else {
                 self.search()?;
                 continue;
             };
@@ -58,7 +58,11 @@ impl Scanner {
             let batch = Batch::check(self.ahead.slice(FRAME_LEN..whole));
             self.advance(whole);
             if let Some(batch) = batch.ok().filter(|batch| ShardKey::of(batch) == self.shard) {
-                return Ok(Some(Framed { place, index, batch }));
+                return Ok(Some(FramedBatch {
+                    location,
+                    index,
+                    batch,
+                }));
             }
         }
         Ok(None)
@@ -74,7 +78,7 @@ impl Scanner {
         if !self.fill(CHECKED_LEN, CHECKED_LEN)? {
             return Ok(None);
         }
-        Ok(frame::decode(self.place, &self.ahead)?.map(|(_, length)| length))
+        Ok(frame::decode(self.location, &self.ahead)?.map(|(_, length)| length))
     }
 
     /// Moves to the next place at which a frame might begin.
@@ -92,17 +96,17 @@ impl Scanner {
 
     /// Says whether `needed` bytes are ahead. If they have to be read, it reads `wanted` bytes.
     fn fill(&mut self, needed: usize, wanted: usize) -> io::Result<bool> {
-        let left = self.end.saturating_sub(self.place.position);
+        let left = self.end.saturating_sub(self.location.position);
         if self.ahead.len() < needed && left >= needed as u64 {
             self.ahead = self
                 .file
-                .read_at(self.place.position, left.min(wanted as u64) as usize)?;
+                .read_at(self.location.position, left.min(wanted as u64) as usize)?;
         }
         Ok(self.ahead.len() >= needed)
     }
 
     fn advance(&mut self, bytes: usize) {
         self.ahead.advance(bytes);
-        self.place = self.place.plus(bytes);
+        self.location = self.location.plus(bytes);
     }
 }

@@ -5,9 +5,9 @@ use std::{collections::VecDeque, ops::Range, time::Duration};
 use felix_wire::Offset;
 
 use crate::{
-    frame::Place,
-    owner::End,
-    retention::{Age, Moment, Retention},
+    frame::Location,
+    listener::End,
+    retention::{Age, ClockReading, Retention},
 };
 
 /// Bytes between two places that are remembered. They spare a subscriber that has just left the ring a search through its segment.
@@ -22,15 +22,15 @@ pub(crate) struct Segment {
     pub(crate) bytes: u64,
     /// Its first batch is at most so old.
     pub(crate) first: Age,
-    /// The age of its last batch if it `is_dated`, or else that of its file.
+    /// The age of its last batch if it `has_exact_age`, or else that of its file.
     pub(crate) age: Age,
-    pub(crate) is_dated: bool,
+    pub(crate) has_exact_age: bool,
 }
 
 /// The part of a segment in which to look for an offset.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stretch {
-    pub(crate) from: Place,
+pub(crate) struct SegmentRange {
+    pub(crate) from: Location,
     pub(crate) end_position: u64,
     pub(crate) end_offset: Offset,
 }
@@ -38,12 +38,12 @@ pub(crate) struct Stretch {
 #[derive(Debug, Default)]
 pub(crate) struct Segments {
     /// When the log was opened.
-    pub(crate) opened: Moment,
+    pub(crate) opened: ClockReading,
     list: VecDeque<Segment>,
     bytes: u64,
     end: End,
     /// The offset, place and number of some batches.
-    hints: VecDeque<(Offset, Place, u64)>,
+    hints: VecDeque<(Offset, Location, u64)>,
     damaged: Vec<Range<Offset>>,
     /// Offsets for which a repair has done all that it can.
     given_up: Vec<Range<Offset>>,
@@ -68,8 +68,8 @@ impl Segments {
     }
 
     /// Where the last segment ends.
-    pub(crate) fn end_place(&self) -> Place {
-        self.last().map_or_else(Place::default, |last| Place {
+    pub(crate) fn end_location(&self) -> Location {
+        self.last().map_or_else(Location::default, |last| Location {
             segment: last.base,
             position: last.bytes,
         })
@@ -106,40 +106,44 @@ impl Segments {
             bytes: 0,
             first: age,
             age,
-            is_dated: true,
+            has_exact_age: true,
         });
     }
 
-    /// The last segment is safe up to `place` now. The ages are those of the first and the last new batch.
-    pub(crate) fn extend(&mut self, end: End, place: Place, [first, age]: [Age; 2]) {
+    /// The last segment is safe up to `location` now. The ages are those of the first and the last new batch.
+    pub(crate) fn extend(&mut self, end: End, location: Location, [first, age]: [Age; 2]) {
         let Some(last) = self.list.back_mut() else { return };
         if last.bytes == 0 {
             last.first = first;
         }
-        (last.age, last.is_dated) = (age, true);
-        if last.bytes / HINT_DISTANCE != place.position / HINT_DISTANCE {
+        (last.age, last.has_exact_age) = (age, true);
+        if last.bytes / HINT_DISTANCE != location.position / HINT_DISTANCE {
             if self.hints.len() == MAX_HINTS {
                 self.hints.pop_front();
             }
-            self.hints.push_back((end.offset, place, end.index + 1));
+            self.hints.push_back((end.offset, location, end.index + 1));
         }
-        self.bytes += place.position - last.bytes;
-        last.bytes = place.position;
+        self.bytes += location.position - last.bytes;
+        last.bytes = location.position;
         self.end = end;
     }
 
     /// Where to look for `offset`; `None` if it was removed. `known` is an offset whose place the caller knows.
-    pub(crate) fn find(&self, offset: Offset, known: Option<(Offset, Place)>) -> Option<Stretch> {
-        let behind = self.list.partition_point(|segment| segment.base <= offset);
-        let segment = self.list.get(behind.checked_sub(1)?)?;
-        let hints = self.hints.iter().map(|&(at, place, _)| (at, place)).chain(known);
+    pub(crate) fn find(&self, offset: Offset, known: Option<(Offset, Location)>) -> Option<SegmentRange> {
+        let after = self.list.partition_point(|segment| segment.base <= offset);
+        let segment = self.list.get(after.checked_sub(1)?)?;
+        let hints = self
+            .hints
+            .iter()
+            .map(|&(at, location, _)| (at, location))
+            .chain(known);
         let nearest = hints
-            .filter(|(at, place)| *at <= offset && place.segment == segment.base)
+            .filter(|(at, location)| *at <= offset && location.segment == segment.base)
             .max();
-        Some(Stretch {
-            from: nearest.map_or_else(|| Place::start_of(segment.base), |(_, place)| place),
+        Some(SegmentRange {
+            from: nearest.map_or_else(|| Location::start_of(segment.base), |(_, location)| location),
             end_position: segment.bytes,
-            end_offset: self.list.get(behind).map_or(self.end.offset, |next| next.base),
+            end_offset: self.list.get(after).map_or(self.end.offset, |next| next.base),
         })
     }
 
@@ -151,7 +155,7 @@ impl Segments {
     /// The offsets of the oldest segment, if it is to be removed. The last segment stays: its name says where the log goes on.
     pub(crate) fn expired(&self, retention: &Retention, now: Duration) -> Option<Range<Offset>> {
         let (oldest, next) = (self.list.front()?, self.list.get(1)?);
-        let age = if oldest.is_dated {
+        let age = if oldest.has_exact_age {
             oldest.age.at(now)
         } else {
             Duration::ZERO
@@ -162,15 +166,15 @@ impl Segments {
     }
 
     /// The two oldest segments, if only the batches of the first can tell whether it has expired.
-    pub(crate) fn undated(&self, retention: &Retention, now: Duration) -> Option<(Segment, Segment)> {
+    pub(crate) fn needs_age_probe(&self, retention: &Retention, now: Duration) -> Option<(Segment, Segment)> {
         let (oldest, next) = (self.list.front()?, self.list.get(1)?);
-        let may_be_old = !oldest.is_dated && oldest.first.at(now) >= retention.age;
+        let may_be_old = !oldest.has_exact_age && oldest.first.at(now) >= retention.age;
         (may_be_old && self.expired(retention, now).is_none()).then_some((*oldest, *next))
     }
 
-    pub(crate) fn replace_oldest(&mut self, dated: Segment) {
+    pub(crate) fn replace_oldest(&mut self, probed: Segment) {
         if let Some(oldest) = self.list.front_mut() {
-            *oldest = dated;
+            *oldest = probed;
         }
     }
 
@@ -189,7 +193,7 @@ impl Segments {
     }
 
     /// Notes that offsets cannot be read, and says whether that is news.
-    pub(crate) fn note_damage(&mut self, range: Range<Offset>) -> bool {
+    pub(crate) fn record_damage(&mut self, range: Range<Offset>) -> bool {
         if self.is_damaged(&range) || range.end <= self.first_offset() {
             return false;
         }
@@ -238,11 +242,15 @@ impl Segments {
         })
     }
 
-    /// A repair has written a segment up to `place`, which may lie behind its former end.
-    pub(crate) fn lengthen(&mut self, place: Place) {
-        if let Some(segment) = self.list.iter_mut().find(|segment| segment.base == place.segment) {
-            self.bytes += place.position.saturating_sub(segment.bytes);
-            segment.bytes = segment.bytes.max(place.position);
+    /// A repair has written a segment up to `location`, which may lie behind its former end.
+    pub(crate) fn lengthen(&mut self, location: Location) {
+        if let Some(segment) = self
+            .list
+            .iter_mut()
+            .find(|segment| segment.base == location.segment)
+        {
+            self.bytes += location.position.saturating_sub(segment.bytes);
+            segment.bytes = segment.bytes.max(location.position);
         }
     }
 }
@@ -276,32 +284,35 @@ mod tests {
     }
 
     #[test]
-    fn a_search_begins_at_the_nearest_known_place_of_the_right_segment() {
+    fn a_search_begins_at_the_nearest_known_location_of_the_right_segment() {
         let (mut segments, now) = (Segments::default(), Duration::ZERO);
-        let place = |mebibytes: usize| Place::default().plus(mebibytes << 20);
+        let location = |mebibytes: usize| Location::default().plus(mebibytes << 20);
         segments.begin_segment(now);
-        segments.extend(end(10), place(1), [Age::zero(now); 2]);
-        segments.extend(end(20), place(2), [Age::zero(now); 2]);
+        segments.extend(end(10), location(1), [Age::zero(now); 2]);
+        segments.extend(end(20), location(2), [Age::zero(now); 2]);
         segments.begin_segment(now);
         let from = |offset, known| segments.find(Offset(offset), known).unwrap().from;
         assert_eq!(
             [from(9, None), from(10, None), from(19, None)],
-            [place(0), place(1), place(1)]
+            [location(0), location(1), location(1)]
         );
-        let known = Some((Offset(15), place(1).plus(7)));
-        assert_eq!([from(14, known), from(15, known)], [place(1), place(1).plus(7)]);
-        assert_eq!(from(20, known), Place::start_of(Offset(20)));
+        let known = Some((Offset(15), location(1).plus(7)));
+        assert_eq!(
+            [from(14, known), from(15, known)],
+            [location(1), location(1).plus(7)]
+        );
+        assert_eq!(from(20, known), Location::start_of(Offset(20)));
     }
 
     #[test]
-    fn damage_is_news_once_and_its_list_is_bounded() {
+    fn damage_is_recorded_once_and_its_list_is_bounded() {
         let mut segments = Segments::default();
         let range = |from, to| Offset(from)..Offset(to);
-        assert!(segments.note_damage(range(3, 5)) && segments.note_damage(range(1, 5)));
-        assert!(!segments.note_damage(range(2, 5)));
+        assert!(segments.record_damage(range(3, 5)) && segments.record_damage(range(1, 5)));
+        assert!(!segments.record_damage(range(2, 5)));
         assert_eq!(segments.damaged(), [range(1, 5)]);
         for from in 1..1000 {
-            assert!(segments.note_damage(range(10 * from, 10 * from + 1)));
+            assert!(segments.record_damage(range(10 * from, 10 * from + 1)));
         }
         assert_eq!(segments.damaged().len(), MAX_DAMAGED);
         assert_eq!(segments.damaged()[MAX_DAMAGED - 1].end, Offset(9991));

@@ -1,13 +1,13 @@
 //! The log of one shard, as its owner uses it. No method here touches the disk or waits for it.
 
-mod cut;
 mod damage;
 mod inbox;
+mod maintenance;
 mod seal;
 mod stall;
-mod turn;
+mod truncate;
 mod unwritten;
-mod upkeep;
+mod write_slot;
 
 use std::{
     fmt, io,
@@ -19,16 +19,17 @@ use std::{
 use felix_wire::{Batch, Nanos, Offset};
 
 use crate::{
-    disk::Disk, frame::Framed, lock, notes::HardState, owner::LogListener, paths::ShardKey, queue::Queue,
-    retention::Retention, segments::Segments, state_file::StateFile, volume::keeper::Job, writer::Writer,
+    disk::Disk, frame::FramedBatch, hard_states::HardState, listener::LogListener, lock, paths::ShardKey,
+    queue::Queue, retention::Retention, segments::Segments, state_file::StateFile, volume::worker::Job,
+    writer::Writer,
 };
-use cut::Pending;
-pub use cut::Truncation;
 pub use inbox::{BatchKind, ReserveError};
-use inbox::{Chores, Inbox};
+use inbox::{Inbox, Tasks};
 use stall::Stall;
-pub(crate) use turn::Turn;
+use truncate::PendingTruncation;
+pub use truncate::Truncation;
 use unwritten::Unwritten;
+pub(crate) use write_slot::WriteSlot;
 
 /// The logs that wait for a thread. A log is in `journal` or in `segments`, never in both.
 #[derive(Default)]
@@ -38,7 +39,7 @@ pub(crate) struct Queues {
     /// For a large commit, or for chores.
     pub(crate) segments: Queue<Arc<ShardLog>>,
     /// For what no commit should wait for.
-    pub(crate) upkeep: Queue<Arc<ShardLog>>,
+    pub(crate) maintenance: Queue<Arc<ShardLog>>,
     /// For what concerns the whole volume.
     pub(crate) jobs: Queue<Job>,
 }
@@ -48,13 +49,13 @@ pub struct ShardLog {
     pub(crate) key: ShardKey,
     pub(crate) disk: Arc<Disk>,
     queues: Arc<Queues>,
-    owner: Weak<dyn LogListener>,
+    listener: Weak<dyn LogListener>,
     /// Locked briefly, and never while the disk or the owner is called.
     shared: Mutex<Shared>,
-    /// Whoever holds this has the log's [`Turn`]. `None` unless the log is open.
+    /// Whoever holds this has the log's [`WriteSlot`]. `None` unless the log is open.
     writer: Mutex<Option<Writer>>,
     /// Held by the thread that does the upkeep. It is taken before `writer`.
-    upkeep: Mutex<()>,
+    maintenance: Mutex<()>,
 }
 
 struct Shared {
@@ -63,7 +64,7 @@ struct Shared {
     failure: Option<String>,
     stall: Option<Stall>,
     /// The cut that precedes the next recovery.
-    cut: Option<Pending>,
+    truncation: Option<PendingTruncation>,
     /// A segment that retention has given up, until its file is gone for good.
     removing: Option<Offset>,
     inbox: Inbox,
@@ -73,8 +74,8 @@ struct Shared {
     is_sealed: bool,
     is_learner: bool,
     /// Since when the log is in a queue or has its turn.
-    turn_asked_at: Option<Duration>,
-    waits_for_upkeep: bool,
+    write_slot_requested_at: Option<Duration>,
+    is_maintenance_queued: bool,
     /// For how many ticks nothing has changed. `None` if the state file has it all.
     unsaved_for: Option<u32>,
     /// What the next upkeep writes to the state file.
@@ -154,7 +155,7 @@ impl AppendPermit<'_> {
     /// Appends the batch that the room was reserved for. It begins where the one before has ended.
     pub fn append(mut self, batch: Batch) {
         self.shared.inbox.push(batch);
-        self.log.ask_for_turn(self.shared);
+        self.log.request_write_slot(self.shared);
     }
 }
 
@@ -162,7 +163,7 @@ impl ShardLog {
     pub(crate) fn new(
         key: ShardKey,
         retention: Retention,
-        owner: Weak<dyn LogListener>,
+        listener: Weak<dyn LogListener>,
         disk: Arc<Disk>,
         queues: Arc<Queues>,
     ) -> Self {
@@ -170,7 +171,7 @@ impl ShardLog {
             state: ShardState::Opening,
             failure: None,
             stall: None,
-            cut: None,
+            truncation: None,
             removing: None,
             inbox: Inbox::default(),
             segments: Segments::default(),
@@ -178,8 +179,8 @@ impl ShardLog {
             retention,
             is_sealed: false,
             is_learner: false,
-            turn_asked_at: None,
-            waits_for_upkeep: false,
+            write_slot_requested_at: None,
+            is_maintenance_queued: false,
             unsaved_for: None,
             to_save: None,
             saved_to: Offset::ZERO,
@@ -188,10 +189,10 @@ impl ShardLog {
             key,
             disk,
             queues,
-            owner,
+            listener,
             shared: Mutex::new(shared),
             writer: Mutex::default(),
-            upkeep: Mutex::default(),
+            maintenance: Mutex::default(),
         }
     }
 
@@ -199,7 +200,7 @@ impl ShardLog {
     pub fn reserve(
         self: &Arc<Self>,
         length: usize,
-        need: BatchKind,
+        kind: BatchKind,
     ) -> Result<AppendPermit<'_>, ReserveError> {
         let mut shared = self.shared();
         match shared.state {
@@ -209,9 +210,9 @@ impl ShardLog {
             ShardState::Opening => return Err(ReserveError::Pending),
             ShardState::Failed | ShardState::Unreadable => return Err(ReserveError::Failed),
         }
-        if let Err(no_room) = shared.inbox.ask_for_room(length, need) {
-            self.ask_for_turn(shared);
-            return Err(no_room);
+        if let Err(error) = shared.inbox.request_capacity(length, kind) {
+            self.request_write_slot(shared);
+            return Err(error);
         }
         Ok(AppendPermit { log: self, shared })
     }
@@ -221,26 +222,26 @@ impl ShardLog {
     pub fn reserve_for(
         self: &Arc<Self>,
         batch: &Batch,
-        need: BatchKind,
+        kind: BatchKind,
     ) -> Result<AppendPermit<'_>, ReserveError> {
-        let AppendPermit { mut shared, .. } = self.reserve(batch.len(), need)?;
+        let AppendPermit { mut shared, .. } = self.reserve(batch.len(), kind)?;
         let span = |first: Nanos| Duration::from_nanos(batch.append_time().0.saturating_sub(first.0));
         if shared
             .inbox
             .first_time
             .is_some_and(|first| shared.retention.closes(span(first)))
         {
-            shared.inbox.chores.close_segment = true;
-            shared.inbox.chores.reserve = true;
-            self.ask_for_turn(shared);
+            shared.inbox.tasks.close_segment = true;
+            shared.inbox.tasks.reserve = true;
+            self.request_write_slot(shared);
             return Err(ReserveError::Pending);
         }
         Ok(AppendPermit { log: self, shared })
     }
 
     /// Has a note of an open log made safe, before or after the batches that wait. Gives its serial number for [`LogListener::hard_state_synced`].
-    pub fn save_hard_state(self: &Arc<Self>, note: HardState) -> u64 {
-        let (serial, is_first) = self.disk.notes.push(self, note);
+    pub fn save_hard_state(self: &Arc<Self>, hard_state: HardState) -> u64 {
+        let (serial, is_first) = self.disk.hard_states.push(self, hard_state);
         if is_first {
             self.queues.journal.push(None);
         }
@@ -249,7 +250,7 @@ impl ShardLog {
 
     /// The last note that was written. The one that a log is opened with is safe.
     pub fn hard_state(&self) -> HardState {
-        self.disk.notes.of(self.key)
+        self.disk.hard_states.of(self.key)
     }
 
     /// A number that rises while the volume finishes syncs, however long this log waits for its turn. It is never 0.
@@ -264,7 +265,7 @@ impl ShardLog {
 
     /// For how long the log has been waiting for a thread to finish its commits, reservations and new segments.
     pub fn write_slot_time(&self) -> Duration {
-        let asked_at = self.shared().turn_asked_at;
+        let asked_at = self.shared().write_slot_requested_at;
         asked_at.map_or(Duration::ZERO, |then| {
             self.disk.machine.monotonic_time().saturating_sub(then)
         })
@@ -272,7 +273,7 @@ impl ShardLog {
 
     /// For how long the oldest file operation on the volume has been running. Time in a queue does not count.
     pub fn longest_operation(&self) -> Duration {
-        self.disk.watched.longest_operation()
+        self.disk.instrumented.longest_operation()
     }
 
     /// The records of a learner leave a second margin of free space, so that the other logs refuse no record because of them.
@@ -307,18 +308,18 @@ impl ShardLog {
     }
 
     /// Looks at the segments, and at the batches that the file of the last one does not have yet.
-    pub(crate) fn contents<T>(&self, look: impl FnOnce(&Segments, &[Framed]) -> T) -> T {
+    pub(crate) fn contents<T>(&self, inspect: impl FnOnce(&Segments, &[FramedBatch]) -> T) -> T {
         let shared = self.shared();
-        look(&shared.segments, shared.unwritten.batches())
+        inspect(&shared.segments, shared.unwritten.batches())
     }
 
-    pub(crate) fn segments<T>(&self, look: impl FnOnce(&Segments) -> T) -> T {
-        look(&self.shared().segments)
+    pub(crate) fn segments<T>(&self, inspect: impl FnOnce(&Segments) -> T) -> T {
+        inspect(&self.shared().segments)
     }
 
     /// Fails for new damage in a failed or stalled log, so that nobody skips those records: the kernel may have dropped pages that
     /// the journal brings back.
-    pub(crate) fn note_damage(&self, range: Range<Offset>) -> io::Result<()> {
+    pub(crate) fn record_damage(&self, range: Range<Offset>) -> io::Result<()> {
         let mut shared = self.shared();
         if let Some(failure) = &shared.failure
             && !shared.segments.is_damaged(&range)
@@ -330,7 +331,7 @@ impl ShardLog {
         if !shared.segments.is_damaged(&range) {
             shared.check_not_waiting()?;
         }
-        if shared.segments.note_damage(range.clone()) {
+        if shared.segments.record_damage(range.clone()) {
             shared.unsaved_for.get_or_insert(0);
             drop(shared);
             tracing::error!(shard = %self.key, from = range.start.0, to = range.end.0, "records of the log are damaged");
@@ -339,16 +340,16 @@ impl ShardLog {
     }
 
     /// Puts the log into the queue of the thread that can do what waits, unless it is in a queue or has its turn.
-    fn ask_for_turn(self: &Arc<Self>, mut shared: MutexGuard<'_, Shared>) {
+    fn request_write_slot(self: &Arc<Self>, mut shared: MutexGuard<'_, Shared>) {
         let bytes = shared.inbox.journal_bytes();
-        let has_chores = shared.inbox.chores != Chores::default();
-        let may_work = shared.state == ShardState::Open && !shared.waits_for_keeper();
-        if shared.turn_asked_at.is_some() || !may_work || (bytes == 0 && !has_chores) {
+        let has_tasks = shared.inbox.tasks != Tasks::default();
+        let may_work = shared.state == ShardState::Open && !shared.waits_for_retry();
+        if shared.write_slot_requested_at.is_some() || !may_work || (bytes == 0 && !has_tasks) {
             return;
         }
-        shared.turn_asked_at = Some(self.disk.machine.monotonic_time());
+        shared.write_slot_requested_at = Some(self.disk.machine.monotonic_time());
         drop(shared);
-        if has_chores || bytes > self.disk.sizes.small_commit {
+        if has_tasks || bytes > self.disk.sizes.small_commit {
             self.queues.segments.push(Arc::clone(self));
         } else {
             self.queues.journal.push(Some(Arc::clone(self)));
@@ -356,15 +357,15 @@ impl ShardLog {
     }
 
     /// The thread that took the log from a queue is done with it.
-    pub(crate) fn end_turn(self: &Arc<Self>) {
+    pub(crate) fn release_write_slot(self: &Arc<Self>) {
         let mut shared = self.shared();
-        shared.turn_asked_at = None;
-        self.ask_for_turn(shared);
+        shared.write_slot_requested_at = None;
+        self.request_write_slot(shared);
     }
 
-    pub(crate) fn tell(&self, news: impl FnOnce(&dyn LogListener)) {
-        if let Some(owner) = self.owner.upgrade() {
-            news(&*owner);
+    pub(crate) fn notify(&self, callback: impl FnOnce(&dyn LogListener)) {
+        if let Some(listener) = self.listener.upgrade() {
+            callback(&*listener);
         }
     }
 

@@ -12,10 +12,10 @@ use felix_wire::{Nanos, Offset, Term};
 
 use crate::{
     disk::Disk,
-    frame::{MAX_INDEX, Place, checksum},
+    frame::{Location, MAX_INDEX, checksum},
+    listener::End,
     machine::{Access, Machine, if_found},
     markers,
-    owner::End,
     paths::ShardKey,
 };
 
@@ -27,7 +27,7 @@ const MAX_BYTES: u64 = 256 << 20;
 pub(crate) struct StateFile {
     pub(crate) end: End,
     /// Where the batch behind `end` begins, unless it has begun a new segment.
-    pub(crate) place: Place,
+    pub(crate) location: Location,
     pub(crate) damaged: Vec<Range<Offset>>,
     /// What the owner of the log gave.
     pub(crate) summary: Vec<u8>,
@@ -65,7 +65,7 @@ impl StateFile {
     }
 
     pub(crate) fn encode(&self, shard: ShardKey) -> Vec<u8> {
-        let mut out = head(shard);
+        let mut out = header(shard);
         for field in [
             self.end.offset.0,
             self.end.index,
@@ -74,7 +74,7 @@ impl StateFile {
         ] {
             out.put_u64_le(field);
         }
-        self.place.encode(&mut out);
+        self.location.encode(&mut out);
         out.put_u32_le(self.damaged.len() as u32);
         for range in &self.damaged {
             out.put_u64_le(range.start.0);
@@ -90,7 +90,7 @@ impl StateFile {
         if u32::from_le_bytes(*sum) != checksum(covered) {
             return None;
         }
-        let rest = &mut covered.strip_prefix(&head(shard)[..])?;
+        let rest = &mut covered.strip_prefix(&header(shard)[..])?;
         let field = |rest: &mut &[u8]| rest.try_get_u64_le().ok();
         Some(Self {
             end: End {
@@ -99,7 +99,7 @@ impl StateFile {
                 term: Term(field(rest)?),
                 time: Nanos(field(rest)?),
             },
-            place: Place::decode(rest)?,
+            location: Location::decode(rest)?,
             damaged: (0..rest.try_get_u32_le().ok()?)
                 .map(|_| Some(Offset(field(rest)?)..Offset(field(rest)?)))
                 .collect::<Option<_>>()?,
@@ -108,11 +108,11 @@ impl StateFile {
     }
 }
 
-fn head(shard: ShardKey) -> Vec<u8> {
-    let mut head = MAGIC.to_vec();
-    head.put_u128_le(shard.incarnation.0);
-    head.put_u32_le(shard.shard.0);
-    head
+fn header(shard: ShardKey) -> Vec<u8> {
+    let mut header = MAGIC.to_vec();
+    header.put_u128_le(shard.incarnation.0);
+    header.put_u32_le(shard.shard.0);
+    header
 }
 
 #[cfg(test)]
@@ -134,7 +134,7 @@ mod tests {
                 term: Term(2),
                 time: Nanos(77),
             },
-            place: Place::start_of(Offset(3)).plus(500),
+            location: Location::start_of(Offset(3)).plus(500),
             damaged: vec![Offset(1)..Offset(2), Offset(4)..Offset(6)],
             summary: b"producers".to_vec(),
         };

@@ -11,17 +11,17 @@ use std::time::Duration;
 use bytes::{Buf, BufMut};
 use felix_wire::Offset;
 
-use crate::frame::Place;
+use crate::frame::Location;
 pub use export::Export;
 pub use import::Import;
 
 /// What stands before the bytes of a piece.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Head {
+struct Header {
     /// Retention has removed the segments below this offset.
     first: Offset,
     /// Where the bytes belong, or where the log ends.
-    place: Place,
+    location: Location,
     content: Content,
 }
 
@@ -35,7 +35,7 @@ enum Content {
     State,
 }
 
-impl Head {
+impl Header {
     fn before(self, bytes: &[u8]) -> Vec<u8> {
         let (kind, age) = match self.content {
             Content::Part => (0, Duration::ZERO),
@@ -44,7 +44,7 @@ impl Head {
         };
         let mut piece = Vec::new();
         piece.put_u64_le(self.first.0);
-        self.place.encode(&mut piece);
+        self.location.encode(&mut piece);
         piece.put_u8(kind);
         piece.put_u64_le(age.as_nanos().try_into().unwrap_or(u64::MAX));
         piece.put_slice(bytes);
@@ -54,7 +54,7 @@ impl Head {
     fn decode(piece: &mut &[u8]) -> Option<Self> {
         Some(Self {
             first: Offset(piece.try_get_u64_le().ok()?),
-            place: Place::decode(piece)?,
+            location: Location::decode(piece)?,
             content: match (piece.try_get_u8().ok()?, piece.try_get_u64_le().ok()?) {
                 (0, _) => Content::Part,
                 (1, age) => Content::LastPart(Duration::from_nanos(age)),
@@ -76,18 +76,18 @@ mod tests {
             ("last-part", Content::LastPart(Duration::from_nanos(4))),
             ("state", Content::State),
         ] {
-            let head = Head {
+            let header = Header {
                 first: Offset(1),
-                place: Place::start_of(Offset(2)).plus(3),
+                location: Location::start_of(Offset(2)).plus(3),
                 content,
             };
             let path = format!("../../tests/released/0.2.0/peers/move/{name}.bin");
             let released = std::fs::read(path).unwrap();
-            assert_eq!(head.before(b"bytes of a file"), released);
+            assert_eq!(header.before(b"bytes of a file"), released);
             let mut rest = &released[..];
             assert_eq!(
-                (Head::decode(&mut rest), rest),
-                (Some(head), &b"bytes of a file"[..])
+                (Header::decode(&mut rest), rest),
+                (Some(header), &b"bytes of a file"[..])
             );
         }
     }

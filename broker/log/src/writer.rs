@@ -5,8 +5,8 @@ use std::{io, sync::Arc};
 use felix_wire::{Batch, Offset};
 
 use crate::{
-    disk::{Disk, write_in_place},
-    frame::{Framed, Place},
+    disk::{Disk, write_at_locations},
+    frame::{FramedBatch, Location},
     machine::{Access, File, is_out_of_space},
     paths::ShardKey,
     segments::Segments,
@@ -16,7 +16,7 @@ use crate::{
 pub(crate) struct Writer {
     shard: ShardKey,
     /// Where the next batch goes.
-    place: Place,
+    location: Location,
     /// The number of the last batch.
     index: u64,
     /// Space is reserved up to this position.
@@ -27,12 +27,12 @@ pub(crate) struct Writer {
 
 impl Writer {
     pub(crate) fn new(shard: ShardKey, segments: &Segments) -> Self {
-        let place = segments.end_place();
+        let location = segments.end_location();
         Self {
             shard,
-            place,
+            location,
             index: segments.end().index,
-            reserved: place.position,
+            reserved: location.position,
             needs_segment: segments.last().is_none(),
         }
     }
@@ -46,29 +46,29 @@ impl Writer {
     }
 
     /// Gives batches their numbers and places.
-    pub(crate) fn frame(&mut self, batches: Vec<Batch>) -> Vec<Framed> {
+    pub(crate) fn frame(&mut self, batches: Vec<Batch>) -> Vec<FramedBatch> {
         let frame = |batch| {
             self.index += 1;
-            let framed = Framed {
-                place: self.place,
+            let framed = FramedBatch {
+                location: self.location,
                 index: self.index,
                 batch,
             };
-            self.place = framed.behind();
+            self.location = framed.after();
             framed
         };
         batches.into_iter().map(frame).collect()
     }
 
     /// Takes back the numbers and places from this batch on.
-    pub(crate) const fn rewind(&mut self, first: &Framed) {
-        (self.place, self.index) = (first.place, first.index - 1);
+    pub(crate) const fn rewind(&mut self, first: &FramedBatch) {
+        (self.location, self.index) = (first.location, first.index - 1);
     }
 
     /// Writes batches without a sync. Gives the descriptor that a sync has to use to learn of their failure.
-    pub(crate) fn write(&self, disk: &Disk, batches: &[Framed]) -> io::Result<Arc<dyn File>> {
+    pub(crate) fn write(&self, disk: &Disk, batches: &[FramedBatch]) -> io::Result<Arc<dyn File>> {
         let file = self.file(disk)?;
-        write_in_place(&*file, batches)?;
+        write_at_locations(&*file, batches)?;
         Ok(file)
     }
 
@@ -85,7 +85,7 @@ impl Writer {
     /// Closes the segment, all of which is safe, and begins one at `base`. Says whether the disk had space for that.
     pub(crate) fn begin_segment(&mut self, disk: &Disk, base: Offset) -> io::Result<bool> {
         if !self.needs_segment {
-            self.file(disk)?.truncate(self.place.position)?;
+            self.file(disk)?.truncate(self.location.position)?;
             disk.close_last_segment(self.shard);
             self.needs_segment = true;
         }
@@ -94,11 +94,11 @@ impl Writer {
             created => created?,
         };
         disk.sync_folder(self.shard)?;
-        (self.place, self.reserved, self.needs_segment) = (Place::start_of(base), 0, false);
+        (self.location, self.reserved, self.needs_segment) = (Location::start_of(base), 0, false);
         Ok(true)
     }
 
     fn file(&self, disk: &Disk) -> io::Result<Arc<dyn File>> {
-        disk.last_segment(self.shard, self.place.segment)
+        disk.last_segment(self.shard, self.location.segment)
     }
 }

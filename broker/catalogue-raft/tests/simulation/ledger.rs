@@ -27,7 +27,7 @@ impl Document for Ledger {
         let members = self
             .members
             .iter()
-            .map(|(id, presence)| 3 * id + *presence as u64);
+            .map(|(id, availability)| 3 * id + *availability as u64);
         [self.version, self.hash]
             .into_iter()
             .chain(members)

@@ -7,8 +7,8 @@ use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use crate::ledger::Ledger;
 
-const STORMS: usize = 3;
-const STORM_ROUNDS: usize = 100;
+const FAULT_PHASES: usize = 3;
+const FAULT_ROUNDS: usize = 100;
 /// Without faults, all has to be well after so many rounds.
 const CALM_ROUNDS: usize = 400;
 
@@ -26,23 +26,23 @@ pub(crate) enum Break {
 #[derive(Default)]
 struct Broker {
     /// `None` while it is down.
-    group: Option<RaftNode<Ledger>>,
+    node: Option<RaftNode<Ledger>>,
     boot_id: u64,
     file: Option<Vec<u8>>,
     backup: Option<Vec<u8>>,
 }
 
 pub(crate) struct World {
-    chance: Xoshiro256PlusPlus,
+    rng: Xoshiro256PlusPlus,
     fault: Option<Break>,
-    is_stormy: bool,
+    injects_faults: bool,
     brokers: BTreeMap<u64, Broker>,
     last_id: u64,
     /// Sender, receiver and bytes.
-    under_way: Vec<(u64, u64, Vec<u8>)>,
+    in_flight: Vec<(u64, u64, Vec<u8>)>,
     cut: BTreeSet<(u64, u64)>,
     /// What the peers together have heard of each disk.
-    witness: RollbackDetector,
+    detector: RollbackDetector,
     /// Every version that any broker has shown.
     history: BTreeMap<u64, Ledger>,
     /// For each ticket, the newest version that had been shown when it was drawn.
@@ -53,37 +53,37 @@ impl World {
     /// Grows a group from one member to between three and six, and returns its history.
     pub(crate) fn run(seed: u64, fault: Option<Break>) -> BTreeMap<u64, Ledger> {
         let mut world = Self {
-            chance: Xoshiro256PlusPlus::seed_from_u64(seed),
+            rng: Xoshiro256PlusPlus::seed_from_u64(seed),
             fault,
-            is_stormy: false,
+            injects_faults: false,
             brokers: BTreeMap::new(),
             last_id: 0,
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             cut: BTreeSet::new(),
-            witness: RollbackDetector::default(),
+            detector: RollbackDetector::default(),
             history: BTreeMap::new(),
             reads: Vec::new(),
         };
         (0..3 + seed % 4).for_each(|_| world.add_broker());
         world.start(1);
-        world.drive(1, |group| {
-            group.bootstrap(
+        world.drive(1, |node| {
+            node.bootstrap(
                 Ledger::default().next(0, [(1, Availability::Available)].into()),
                 0,
             )
         });
-        for _ in 0..STORMS {
-            world.is_stormy = true;
-            (0..STORM_ROUNDS).for_each(|_| world.round());
-            world.calm_down();
-            world.spoil_a_disk();
+        for _ in 0..FAULT_PHASES {
+            world.injects_faults = true;
+            (0..FAULT_ROUNDS).for_each(|_| world.round());
+            world.heal();
+            world.wipe_or_restore_a_disk();
         }
-        world.calm_down();
+        world.heal();
         world.history
     }
 
-    fn calm_down(&mut self) {
-        self.is_stormy = false;
+    fn heal(&mut self) {
+        self.injects_faults = false;
         self.cut.clear();
         let (before, voters) = (self.newest(), if self.brokers.len() >= 5 { 5 } else { 3 });
         let mut good_rounds = 0;
@@ -92,14 +92,14 @@ impl World {
             let is_well = |log: &Log<Ledger>| {
                 log.voters().len() == voters
                     && log.voters().iter().all(|id| self.brokers.contains_key(id))
-                    && log
-                        .document()
-                        .is_some_and(|ledger| ledger.version > before && ledger.members == self.all_present())
+                    && log.document().is_some_and(|ledger| {
+                        ledger.version > before && ledger.members == self.all_available()
+                    })
             };
             let all_are_well = self
                 .brokers
                 .values()
-                .all(|broker| broker.group.as_ref().is_some_and(|group| is_well(group.log())));
+                .all(|broker| broker.node.as_ref().is_some_and(|node| is_well(node.log())));
             good_rounds = if all_are_well { good_rounds + 1 } else { 0 };
             if good_rounds > 2 {
                 return;
@@ -118,56 +118,56 @@ impl World {
             if self.one_in(12) {
                 self.read(id);
             }
-            if self.brokers[&id].group.is_none() && (!self.is_stormy || self.one_in(3)) {
+            if self.brokers[&id].node.is_none() && (!self.injects_faults || self.one_in(3)) {
                 self.start(id);
             }
         }
         let mut late = Vec::new();
-        while !self.under_way.is_empty() {
-            let index = self.chance.next_u32() as usize % self.under_way.len();
-            let (from, to, bytes) = self.under_way.swap_remove(index);
-            if self.mishap(6) {
+        while !self.in_flight.is_empty() {
+            let index = self.rng.next_u32() as usize % self.in_flight.len();
+            let (from, to, bytes) = self.in_flight.swap_remove(index);
+            if self.fault_one_in(6) {
                 late.push((from, to, bytes.clone()));
                 if !self.one_in(4) {
                     continue;
                 }
             }
-            if !self.cut.contains(&(from, to)) && !self.mishap(20) {
-                self.drive(to, |group| group.receive(from, &bytes));
+            if !self.cut.contains(&(from, to)) && !self.fault_one_in(20) {
+                self.drive(to, |node| node.receive(from, &bytes));
             }
         }
-        self.under_way = late;
+        self.in_flight = late;
     }
 
     fn disturb(&mut self, id: u64) {
-        if self.mishap(60) {
-            self.broker(id).group = None;
+        if self.fault_one_in(60) {
+            self.broker(id).node = None;
         }
-        if self.mishap(60) {
+        if self.fault_one_in(60) {
             self.broker(id).backup = self.broker(id).file.clone();
         }
-        if self.mishap(50) {
+        if self.fault_one_in(50) {
             for link in (1..=self.last_id).flat_map(|other| [(id, other), (other, id)]) {
                 if !self.one_in(4) {
                     self.cut.insert(link);
                 }
             }
         }
-        if self.mishap(15) {
+        if self.fault_one_in(15) {
             self.cut.retain(|(from, to)| ![*from, *to].contains(&id));
         }
     }
 
     /// Wipes a disk, or puts a backup in its place.
-    fn spoil_a_disk(&mut self) {
+    fn wipe_or_restore_a_disk(&mut self) {
         let id = *self
             .brokers
             .keys()
-            .nth(self.chance.next_u32() as usize % self.brokers.len())
+            .nth(self.rng.next_u32() as usize % self.brokers.len())
             .unwrap();
         if self.one_in(2) {
             let broker = self.broker(id);
-            (broker.group, broker.file) = (None, broker.backup.clone());
+            (broker.node, broker.file) = (None, broker.backup.clone());
             if self.try_start(id) {
                 return;
             }
@@ -191,9 +191,9 @@ impl World {
             .file
             .as_ref()
             .map_or_else(Log::empty, |file| Log::decode(file).unwrap());
-        let boot_id = self.chance.next_u64();
+        let boot_id = self.rng.next_u64();
         let is_trusted = self
-            .witness
+            .detector
             .check_handshake(
                 id,
                 SyncCounter {
@@ -208,7 +208,7 @@ impl World {
             return false;
         }
         let broker = self.broker(id);
-        (broker.boot_id, broker.group) = (boot_id, Some(RaftNode::open(id, log, boot_id)));
+        (broker.boot_id, broker.node) = (boot_id, Some(RaftNode::open(id, log, boot_id)));
         true
     }
 
@@ -216,81 +216,81 @@ impl World {
     fn propose(&mut self, id: u64) {
         let Some(ledger) = self
             .broker(id)
-            .group
+            .node
             .as_ref()
-            .and_then(|group| group.log().document().cloned())
+            .and_then(|node| node.log().document().cloned())
         else {
             return;
         };
-        let mut members = self.all_present();
+        let mut members = self.all_available();
         for known in ledger.members.keys() {
-            if self.mishap(12) || (self.is_stormy && !members.contains_key(known)) {
+            if self.fault_one_in(12) || (self.injects_faults && !members.contains_key(known)) {
                 members.insert(*known, Availability::Silent);
-            } else if self.mishap(12) {
+            } else if self.fault_one_in(12) {
                 members.insert(*known, Availability::Leaving);
             }
         }
-        let change = ledger.next(self.chance.next_u64(), members).encode();
-        self.drive(id, |group| group.propose(&change));
+        let change = ledger.next(self.rng.next_u64(), members).encode();
+        self.drive(id, |node| node.propose(&change));
     }
 
     fn read(&mut self, id: u64) {
-        let ticket = self.reads.len() as u64;
+        let read_id = self.reads.len() as u64;
         self.reads.push(self.newest());
-        self.drive(id, |group| group.read(ticket));
+        self.drive(id, |node| node.read(read_id));
         if self.fault == Some(Break::ReadsAlone)
             && self
                 .broker(id)
-                .group
+                .node
                 .as_ref()
-                .is_some_and(|group| group.leader() == Some(id))
+                .is_some_and(|node| node.leader() == Some(id))
         {
-            self.show(id, &[ticket]);
+            self.show(id, &[read_id]);
         }
     }
 
     /// Gives a broker an input and carries out what follows, unless the power fails during the write.
     fn drive(&mut self, id: u64, input: impl FnOnce(&mut RaftNode<Ledger>)) {
         let Some(Broker {
-            group: Some(group),
+            node: Some(node),
             boot_id,
             ..
         }) = self.brokers.get_mut(&id)
         else {
             return;
         };
-        input(group);
-        let output = group.take_output().unwrap();
-        let mark = SyncCounter {
+        input(node);
+        let output = node.take_output().unwrap();
+        let counter = SyncCounter {
             boot_id: *boot_id,
-            syncs: group.log().syncs(),
+            syncs: node.log().syncs(),
         };
         let messages = output.messages.into_iter().map(|(to, bytes)| (id, to, bytes));
         if let Some(mut file) = output.file {
-            if self.mishap(25) {
+            if self.fault_one_in(25) {
                 if self.fault == Some(Break::WritesInPlace) {
-                    file.truncate(self.chance.next_u32() as usize % file.len());
+                    file.truncate(self.rng.next_u32() as usize % file.len());
                 }
                 // A torn file was not renamed yet, so the old one counts.
                 if self.one_in(2) {
                     self.broker(id).file = Some(file);
                 }
-                self.under_way
+                self.in_flight
                     .extend(messages.filter(|_| self.fault == Some(Break::SendsBeforeSync)));
-                self.broker(id).group = None;
+                self.broker(id).node = None;
                 return;
             }
             self.broker(id).file = Some(file);
         }
         if messages.len() > 0 {
-            self.witness.observe(id, mark);
+            self.detector.observe(id, counter);
         }
-        self.under_way.extend(messages);
+        self.in_flight.extend(messages);
         self.show(id, &output.reads);
     }
 
-    fn show(&mut self, id: u64, tickets: &[u64]) {
-        let log = self.brokers[&id].group.as_ref().unwrap().log();
+    fn show(&mut self, id: u64, read_ids: &[u64]) {
+        let log = self.brokers[&id].node.as_ref().unwrap().log();
         let too_new = (self.fault == Some(Break::ShowsUncommitted))
             .then(|| log.newest_document())
             .flatten();
@@ -305,14 +305,14 @@ impl World {
             "brokers disagree"
         );
         assert!(
-            tickets
+            read_ids
                 .iter()
-                .all(|ticket| self.reads[*ticket as usize] <= ledger.version),
+                .all(|read_id| self.reads[*read_id as usize] <= ledger.version),
             "a read is stale"
         );
     }
 
-    fn all_present(&self) -> BTreeMap<u64, Availability> {
+    fn all_available(&self) -> BTreeMap<u64, Availability> {
         self.brokers
             .keys()
             .map(|id| (*id, Availability::Available))
@@ -328,10 +328,10 @@ impl World {
     }
 
     fn one_in(&mut self, cases: u32) -> bool {
-        self.chance.next_u32().is_multiple_of(cases)
+        self.rng.next_u32().is_multiple_of(cases)
     }
 
-    fn mishap(&mut self, cases: u32) -> bool {
-        self.is_stormy && self.one_in(cases)
+    fn fault_one_in(&mut self, cases: u32) -> bool {
+        self.injects_faults && self.one_in(cases)
     }
 }

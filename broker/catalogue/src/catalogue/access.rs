@@ -68,7 +68,7 @@ impl Catalogue {
                 .streams
                 .iter()
                 .filter_map(|(name, entry)| put.streams.get(name).or(entry.spec.access.as_ref()));
-            check_room("streams", lists.flatten())?;
+            check_total_size("streams", lists.flatten())?;
             trust
                 .insert(self.authentication.clone().unwrap_or_default())
                 .set_spec(put.spec, now);
@@ -89,11 +89,11 @@ impl Catalogue {
     }
 
     /// Keeps the keys that were fetched from an identity provider, unless it was changed or removed meanwhile.
-    pub fn put_provider_keys(&mut self, asked: &Issuer, keys: ProviderKeys) {
+    pub fn put_provider_keys(&mut self, requested: &Issuer, node_ids: ProviderKeys) {
         let changed = self
             .authentication
             .as_mut()
-            .is_some_and(|trust| trust.set_keys(asked, keys));
+            .is_some_and(|trust| trust.set_keys(requested, node_ids));
         self.version += u64::from(changed);
     }
 
@@ -106,7 +106,7 @@ impl Catalogue {
         }
         check_rules(field, rules)?;
         let others = self.streams.iter().filter(|(name, _)| *name != stream);
-        check_room(
+        check_total_size(
             field,
             others
                 .filter_map(|(_, entry)| entry.spec.access.as_ref())
@@ -116,7 +116,7 @@ impl Catalogue {
     }
 }
 
-fn check_room<'a>(field: &str, all: impl Iterator<Item = &'a Rule>) -> Result<(), Invalid> {
+fn check_total_size<'a>(field: &str, all: impl Iterator<Item = &'a Rule>) -> Result<(), Invalid> {
     if all.map(Rule::bytes).sum::<usize>() <= MAX_RULE_BYTES {
         return Ok(());
     }

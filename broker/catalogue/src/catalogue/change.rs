@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Catalogue, StreamEntry, cluster::Cluster};
 
 /// The document remembers the ids of so many changes, for brokers that learn of their own change from a later document.
-const REMEMBERED: usize = 32;
+const MAX_REMEMBERED_CHANGES: usize = 32;
 
 /// The difference between two documents.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ impl Catalogue {
         (self.version, self.authentication, self.cluster) =
             (change.to, change.authentication, change.cluster);
         self.changes.insert(change.from, change.id);
-        if self.changes.len() > REMEMBERED {
+        if self.changes.len() > MAX_REMEMBERED_CHANGES {
             self.changes.pop_first();
         }
     }

@@ -14,15 +14,16 @@ pub const MAX_BROKERS: usize = 9;
 /// Most brokers, with those whose volumes were lost and that nobody has removed.
 const MAX_MEMBERS: usize = 32;
 /// A recovery skips more versions than its broker can have missed, so that no life of a shard comes twice.
-const VERSION_LEAP: u64 = 1_000_000_000;
+const VERSION_JUMP: u64 = 1_000_000_000;
 /// It skips terms too, since the logs of other brokers may have seen later ones.
-const TERM_LEAP: u32 = 100_000;
+const TERM_JUMP: u32 = 100_000;
 
 /// The brokers of a cluster, each under its key: a number that stands for its id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Cluster {
-    founding: u64,
+    #[serde(rename = "founding")]
+    bootstrap_id: u64,
     pub(super) members: BTreeMap<u64, Member>,
     removed: BTreeSet<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -69,7 +70,7 @@ pub struct Member {
 impl Catalogue {
     /// The random number that was drawn when the cluster was founded; 0 for a broker without peers.
     pub fn bootstrap_id(&self) -> u64 {
-        self.cluster.as_ref().map_or(0, |cluster| cluster.founding)
+        self.cluster.as_ref().map_or(0, |cluster| cluster.bootstrap_id)
     }
 
     /// The level that all brokers have.
@@ -106,15 +107,15 @@ impl Catalogue {
     }
 
     /// Turns the catalogue of a broker without peers into that of a cluster, in which this broker has all shards.
-    pub fn bootstrap(&mut self, founding: u64, broker: u64, contact: Contact) {
-        let founder = Member {
+    pub fn bootstrap(&mut self, bootstrap_id: u64, broker: u64, contact: Contact) {
+        let first_member = Member {
             contact,
             deleted: std::mem::take(&mut self.deleted),
             ..Member::default()
         };
         self.cluster = Some(Cluster {
-            founding,
-            members: [(broker, founder)].into(),
+            bootstrap_id,
+            members: [(broker, first_member)].into(),
             removed: BTreeSet::new(),
             level: None,
         });
@@ -126,7 +127,7 @@ impl Catalogue {
     /// Makes this document later than any that other brokers have. All brokers then have to note their start again.
     /// Of two recoveries, that with the higher `rank` is the later one.
     pub fn recover(&mut self, rank: u16) {
-        self.version += VERSION_LEAP * (1 + u64::from(rank));
+        self.version += VERSION_JUMP * (1 + u64::from(rank));
         let version = self.version;
         for (_, shard) in self.shards_mut().filter(|(class, _)| class.has_logs()) {
             // The move may have been finished, so the folder of its target stays.
@@ -134,7 +135,7 @@ impl Catalogue {
             match &mut shard.replicas {
                 // The group may have followed a change that is lost, and has to be steered back.
                 Some(replicas) => replicas.changed = version,
-                None => shard.term = shard.term.saturating_add(TERM_LEAP),
+                None => shard.term = shard.term.saturating_add(TERM_JUMP),
             }
         }
         for member in self
@@ -168,7 +169,7 @@ impl Catalogue {
         if known.is_some_and(|member| member.contact.id == contact.id) {
             return Ok(());
         }
-        let objection = if known.is_some() || cluster.removed.contains(&broker) {
+        let reason = if known.is_some() || cluster.removed.contains(&broker) {
             "this id was used before; move the data directory aside, so that the broker joins as a new one"
                 .to_owned()
         } else if cluster.members.values().filter(|member| !member.silent).count() >= MAX_BROKERS {
@@ -188,7 +189,7 @@ impl Catalogue {
         };
         Err(SpecError {
             field: "join",
-            message: objection,
+            message: reason,
         }
         .into())
     }
@@ -219,9 +220,9 @@ impl Catalogue {
     }
 
     /// Notes that these runs of these brokers have fallen silent. Their memory shards begin a new life on other brokers.
-    pub fn record_silent(&mut self, runs: &[(u64, u64)]) {
+    pub fn record_silent(&mut self, boot_ids: &[(u64, u64)]) {
         let mut is_new_status = false;
-        for (broker, boot_id) in runs {
+        for (broker, boot_id) in boot_ids {
             if let Some(member) = self
                 .member_mut(*broker)
                 .filter(|member| member.boot_id == *boot_id && !member.silent)

@@ -35,7 +35,7 @@ impl Catalogue {
                     sealed: false,
                 });
             } else {
-                let former = shard.replace_copy(
+                let former = shard.replace_replica(
                     from,
                     ReplicaEntry {
                         id: version,
@@ -49,17 +49,17 @@ impl Catalogue {
         });
     }
 
-    /// Wants a leaving copy again in the place of the new one on `target`, if one of the `takers` has such a copy.
-    pub(super) fn turn_back(&mut self, at: &ShardRef, target: u64, takers: &[u64]) {
+    /// Wants a leaving copy again in the place of the new one on `target`, if one of the `targets` has such a copy.
+    pub(super) fn revert_move(&mut self, at: &ShardRef, target: u64, targets: &[u64]) {
         self.change_shard(at, |shard, version| {
             let staying = *shard
                 .replicas
                 .as_ref()?
                 .leaving
                 .iter()
-                .find(|copy| takers.contains(&copy.broker))?;
+                .find(|replica| targets.contains(&replica.broker))?;
             // The new copy may vote already, so it goes on until the group has settled.
-            let new = shard.replace_copy(target, staying, version)?;
+            let new = shard.replace_replica(target, staying, version)?;
             shard.replicas.as_mut()?.leaving.push(new);
             Some(())
         });
@@ -111,8 +111,8 @@ impl Catalogue {
         self.cancel_move(at, since);
         let members = self.members();
         let mut in_turn = members.range(refused_by..).chain(members.range(..refused_by));
-        let next = in_turn.find(|(key, member)| {
-            member.takes_shards() && self.is_free_of(**key, &self.streams[&at.stream], at.shard)
+        let next = in_turn.find(|(node_id, member)| {
+            member.accepts_shards() && self.is_free_of(**node_id, &self.streams[&at.stream], at.shard)
         });
         if let Some((&to, _)) = next
             && members.get(&from).is_some_and(|member| member.draining)

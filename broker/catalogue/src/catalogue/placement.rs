@@ -7,26 +7,29 @@ use crate::{SpecError, StreamClass};
 
 /// How many of something each broker has.
 #[derive(Default)]
-pub(super) struct Tally(BTreeMap<u64, isize>);
+pub(super) struct Counts(BTreeMap<u64, isize>);
 
-impl Tally {
+impl Counts {
     /// Counts the brokers that lead shards or are preferred to.
     pub(super) fn leaders<'a>(shards: impl IntoIterator<Item = &'a ShardEntry>) -> Self {
-        let mut tally = Self::default();
-        shards.into_iter().for_each(|shard| tally.add(shard.broker, 1));
-        tally
+        let mut counts = Self::default();
+        shards.into_iter().for_each(|shard| counts.add(shard.broker, 1));
+        counts
     }
 
     /// Counts copies where they will be when all moves are over.
     pub(super) fn replicas<'a>(shards: impl IntoIterator<Item = &'a ShardEntry>) -> Self {
-        let mut tally = Self::default();
+        let mut counts = Self::default();
         for shard in shards {
             match &shard.replicas {
-                Some(replicas) => replicas.wanted.iter().for_each(|copy| tally.add(copy.broker, 1)),
-                None => tally.add(shard.moving.map_or(shard.broker, |moving| moving.to), 1),
+                Some(replicas) => replicas
+                    .wanted
+                    .iter()
+                    .for_each(|replica| counts.add(replica.broker, 1)),
+                None => counts.add(shard.moving.map_or(shard.broker, |moving| moving.to), 1),
             }
         }
-        tally
+        counts
     }
 
     pub(super) fn of(&self, broker: u64) -> isize {
@@ -40,7 +43,7 @@ impl Tally {
 
 impl Member {
     /// Whether it runs and stays.
-    pub(super) const fn takes_shards(&self) -> bool {
+    pub(super) const fn accepts_shards(&self) -> bool {
         !self.silent && !self.draining && self.boot_id != 0
     }
 }
@@ -60,34 +63,34 @@ impl Catalogue {
         self.place_shards_avoiding(&[]);
     }
 
-    pub(super) fn place_shards_avoiding(&mut self, away: &[u64]) {
+    pub(super) fn place_shards_avoiding(&mut self, unreachable: &[u64]) {
         let Some(cluster) = &self.cluster else { return };
-        let mut of_all = Tally::leaders(self.streams.values().flat_map(|entry| &entry.shards));
+        let mut of_all = Counts::leaders(self.streams.values().flat_map(|entry| &entry.shards));
         for class in [StreamClass::Durable, StreamClass::Memory] {
-            let mut of_class = Tally::replicas(self.shards_of(class));
+            let mut of_class = Counts::replicas(self.shards_of(class));
             for entry in self
                 .streams
                 .values_mut()
                 .filter(|entry| entry.spec.class == class)
             {
-                let mut of_stream = Tally::replicas(&entry.shards);
+                let mut of_stream = Counts::replicas(&entry.shards);
                 for shard in &mut entry.shards {
                     let former = cluster.members.get(&shard.broker);
                     if former.is_some_and(|member| !member.silent || class.has_logs()) {
                         continue;
                     }
-                    let tallies = [&mut of_stream, &mut of_class, &mut of_all];
-                    let best = cluster.members.iter().min_by_key(|(key, member)| {
+                    let all_counts = [&mut of_stream, &mut of_class, &mut of_all];
+                    let best = cluster.members.iter().min_by_key(|(node_id, member)| {
                         (
                             member.silent,
                             member.boot_id == 0,
-                            away.contains(key),
+                            unreachable.contains(node_id),
                             member.draining,
-                            tallies.each_ref().map(|tally| tally.of(**key)),
+                            all_counts.each_ref().map(|counts| counts.of(**node_id)),
                         )
                     });
                     let Some((&broker, _)) = best else { return };
-                    tallies.into_iter().for_each(|tally| tally.add(broker, 1));
+                    all_counts.into_iter().for_each(|counts| counts.add(broker, 1));
                     if shard.broker != 0 {
                         shard.incarnation_version = self.version;
                     }
@@ -98,23 +101,23 @@ impl Catalogue {
     }
 
     /// Deals out the copies of a new quorum stream in turn, beginning with the brokers that have the fewest.
-    pub(super) fn place_copies(
+    pub(super) fn place_replicas(
         &self,
         shards: &mut [ShardEntry],
         version: u64,
-        away: &[u64],
+        unreachable: &[u64],
     ) -> Result<(), SpecError> {
-        let mut brokers = self.brokers_for_copies(away)?.into_iter().cycle();
+        let mut brokers = self.brokers_for_replicas(unreachable)?.into_iter().cycle();
         let (mut of_stream, mut of_class) = (
-            Tally::default(),
-            Tally::leaders(self.shards_of(StreamClass::Quorum)),
+            Counts::default(),
+            Counts::leaders(self.shards_of(StreamClass::Quorum)),
         );
         for shard in shards {
             let mut chosen: [u64; REPLICATION_FACTOR] =
                 std::array::from_fn(|_| brokers.next().unwrap_or_default());
-            chosen.sort_by_key(|key| (of_stream.of(*key), of_class.of(*key)));
+            chosen.sort_by_key(|node_id| (of_stream.of(*node_id), of_class.of(*node_id)));
             (shard.broker, shard.placed) = (chosen[0], version);
-            shard.replicas = Some(Replicas::founded(chosen, version));
+            shard.replicas = Some(Replicas::initial(chosen, version));
             of_stream.add(shard.broker, 1);
             of_class.add(shard.broker, 1);
         }
@@ -122,7 +125,7 @@ impl Catalogue {
     }
 
     /// At least three brokers. One that is away is among them only if it has to be.
-    fn brokers_for_copies(&self, away: &[u64]) -> Result<Vec<u64>, SpecError> {
+    fn brokers_for_replicas(&self, unreachable: &[u64]) -> Result<Vec<u64>, SpecError> {
         let refuse = |message| {
             Err(SpecError {
                 field: "spec.class",
@@ -143,14 +146,21 @@ impl Catalogue {
         if self.level() < REPLICATION_LEVEL {
             return refuse("is quorum, which not all brokers are known to support; upgrade the older ones, and start those that are down".to_owned());
         }
-        let replicas = Tally::replicas(self.shards_of(StreamClass::Quorum));
-        let runs = |key: &u64, member: &Member| member.takes_shards() && !away.contains(key);
-        staying.sort_by_key(|(key, member)| (!runs(key, member), member.silent, replicas.of(**key)));
-        let running = staying.partition_point(|(key, member)| runs(key, member));
+        let replicas = Counts::replicas(self.shards_of(StreamClass::Quorum));
+        let is_running =
+            |node_id: &u64, member: &Member| member.accepts_shards() && !unreachable.contains(node_id);
+        staying.sort_by_key(|(node_id, member)| {
+            (
+                !is_running(node_id, member),
+                member.silent,
+                replicas.of(**node_id),
+            )
+        });
+        let running = staying.partition_point(|(node_id, member)| is_running(node_id, member));
         Ok(staying
             .iter()
             .take(running.max(REPLICATION_FACTOR))
-            .map(|(key, _)| **key)
+            .map(|(node_id, _)| **node_id)
             .collect())
     }
 }

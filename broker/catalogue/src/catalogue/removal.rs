@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use super::{
     Catalogue, ChangeError, Member, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, ShardEntry,
-    ShardRef, placement::Tally, replicas::MAJORITY,
+    ShardRef, placement::Counts, replicas::MAJORITY,
 };
 use crate::{BrokerStatuses, SpecError, StreamClass};
 
-const STREAMS_NAMED: usize = 10;
+const MAX_STREAMS_NAMED: usize = 10;
 
 fn refusal(message: impl Into<String>) -> ChangeError {
     SpecError {
@@ -32,7 +32,7 @@ impl Catalogue {
         let staying = self
             .members()
             .iter()
-            .filter(|(key, other)| **key != broker && other.takes_shards())
+            .filter(|(node_id, other)| **node_id != broker && other.accepts_shards())
             .count();
         if draining && staying < REPLICATION_FACTOR {
             let name = &member.contact.name;
@@ -49,9 +49,9 @@ impl Catalogue {
 
     /// Whether a broker has nothing on its volume that the cluster needs or that it is about to remove.
     pub fn is_emptied(&self, broker: u64) -> bool {
-        let is_tidy =
+        let is_cleaned_up =
             |member: &Member| member.silent || (member.dropped.is_empty() && member.deleted.is_empty());
-        self.streams_on(broker).next().is_none() && self.members().get(&broker).is_none_or(is_tidy)
+        self.streams_on(broker).next().is_none() && self.members().get(&broker).is_none_or(is_cleaned_up)
     }
 
     /// Forgets a broker for good. Its memory shards begin a new life on others.
@@ -74,7 +74,7 @@ impl Catalogue {
                 "broker {name} is still being drained; wait until GET /api/v1/cluster calls it empty"
             )));
         }
-        let held: Vec<_> = self.streams_on(broker).take(STREAMS_NAMED).collect();
+        let held: Vec<_> = self.streams_on(broker).take(MAX_STREAMS_NAMED).collect();
         if !held.is_empty() {
             let held = held.join(", ");
             return Err(refusal(format!(
@@ -90,23 +90,23 @@ impl Catalogue {
     ///
     /// # Errors
     /// It is unknown or not silent, a quorum shard would have no majority, or no broker can take a copy. Nothing is changed then.
-    pub fn remove_lost_broker(&mut self, broker: u64, census: &BrokerStatuses) -> Result<(), ChangeError> {
+    pub fn remove_lost_broker(&mut self, broker: u64, statuses: &BrokerStatuses) -> Result<(), ChangeError> {
         if self.has_removed(broker) {
             return Ok(());
         }
         self.check_silent(broker)?;
-        let is_up = |key| self.members().get(&key).is_some_and(|member| !member.silent);
+        let is_up = |node_id| self.members().get(&node_id).is_some_and(|member| !member.silent);
         let needs_it = |(at, shard): &(ShardRef, &ShardEntry)| {
             let replicas = shard.replicas.as_ref().filter(|_| shard.is_held_by(broker));
             replicas.is_some_and(|replicas| {
                 let by_catalogue = || {
                     let voters = replicas
                         .all()
-                        .filter(|copy| replicas.has_voted(*copy) && is_up(copy.broker));
+                        .filter(|replica| replicas.has_voted(*replica) && is_up(replica.broker));
                     voters.count() >= MAJORITY
                 };
                 let is_there = |id| replicas.broker_of(id).is_some_and(is_up);
-                !census
+                !statuses
                     .are_majority(at, replicas, is_there)
                     .unwrap_or_else(by_catalogue)
             })
@@ -145,21 +145,21 @@ impl Catalogue {
     }
 
     fn replace_broker(&mut self, lost: u64) -> Result<(), ChangeError> {
-        let takers: Vec<_> = self
+        let targets: Vec<_> = self
             .members()
             .iter()
-            .filter(|(_, member)| member.takes_shards())
-            .map(|(key, _)| *key)
+            .filter(|(_, member)| member.accepts_shards())
+            .map(|(node_id, _)| *node_id)
             .collect();
         let [mut replicas, mut durable] =
-            [StreamClass::Quorum, StreamClass::Durable].map(|class| Tally::replicas(self.shards_of(class)));
+            [StreamClass::Quorum, StreamClass::Durable].map(|class| Counts::replicas(self.shards_of(class)));
         let held = self.stored_shards().filter(|(_, shard)| shard.is_held_by(lost));
         for (at, shard) in held.map(|(at, shard)| (at, shard.clone())).collect::<Vec<_>>() {
             self.check_level()?;
             let replaced = if shard.replicas.is_some() {
-                self.replace_copy_on(&at, lost, &takers, &mut replicas)
+                self.replace_replica_on(&at, lost, &targets, &mut replicas)
             } else {
-                self.begin_anew(&at, &takers, &mut durable)
+                self.restart_empty(&at, &targets, &mut durable)
             };
             replaced.ok_or_else(|| refusal(format!("no running broker can take its copy of {at}; start a new broker in its place, and try again")))?;
         }
@@ -167,15 +167,21 @@ impl Catalogue {
         Ok(())
     }
 
-    fn replace_copy_on(&mut self, at: &ShardRef, lost: u64, takers: &[u64], tally: &mut Tally) -> Option<()> {
+    fn replace_replica_on(
+        &mut self,
+        at: &ShardRef,
+        lost: u64,
+        targets: &[u64],
+        counts: &mut Counts,
+    ) -> Option<()> {
         let replicas = self.shard(at)?.replicas.as_ref()?;
-        if replicas.leaving.iter().any(|copy| copy.broker == lost) {
+        if replicas.leaving.iter().any(|replica| replica.broker == lost) {
             return self.change_shard(at, |shard, _| {
                 shard
                     .replicas
                     .as_mut()?
                     .leaving
-                    .retain(|copy| copy.broker != lost);
+                    .retain(|replica| replica.broker != lost);
                 Some(())
             });
         }
@@ -184,22 +190,22 @@ impl Catalogue {
             .leaving
             .iter()
             .copied()
-            .find(|copy| !self.members()[&copy.broker].silent);
+            .find(|replica| !self.members()[&replica.broker].silent);
         let new = staying.or_else(|| {
             Some(ReplicaEntry {
                 id: self.version + 1,
-                broker: self.choose_taker(at, takers, tally)?,
+                broker: self.choose_target(at, targets, counts)?,
             })
         })?;
         self.change_shard(at, |shard, version| {
-            shard.replace_copy(lost, new, version).map(drop)
+            shard.replace_replica(lost, new, version).map(drop)
         })
     }
 
-    fn begin_anew(&mut self, at: &ShardRef, takers: &[u64], tally: &mut Tally) -> Option<()> {
-        let heir = self.choose_taker(at, takers, tally)?;
+    fn restart_empty(&mut self, at: &ShardRef, targets: &[u64], counts: &mut Counts) -> Option<()> {
+        let target = self.choose_target(at, targets, counts)?;
         self.change_shard(at, |shard, version| {
-            (shard.broker, shard.placed) = (heir, version);
+            (shard.broker, shard.placed) = (target, version);
             shard.term += 1;
             shard.losses += 1;
             Some(())
@@ -214,12 +220,16 @@ impl Catalogue {
             shard.broker = seed
                 .filter(|seed| replicas.on(*seed).is_some())
                 .unwrap_or(shard.broker);
-            if replicas.wanted.iter().all(|copy| copy.broker != shard.broker) {
+            if replicas
+                .wanted
+                .iter()
+                .all(|replica| replica.broker != shard.broker)
+            {
                 replicas.wanted[0].broker = shard.broker;
             }
             replicas.leaving.clear();
-            for (back, copy) in (0..).zip(&mut replicas.wanted) {
-                copy.id = version - back;
+            for (back, replica) in (0..).zip(&mut replicas.wanted) {
+                replica.id = version - back;
             }
             (replicas.seed, replicas.changed) = (replicas.on(shard.broker)?.id, version);
             shard.losses += 1;

@@ -47,7 +47,7 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    pub(super) fn founded(brokers: [u64; REPLICATION_FACTOR], version: u64) -> Self {
+    pub(super) fn initial(brokers: [u64; REPLICATION_FACTOR], version: u64) -> Self {
         Self {
             wanted: std::array::from_fn(|index| ReplicaEntry {
                 id: index as u64 + 1,
@@ -67,12 +67,14 @@ impl Replicas {
 
     /// The copy that a broker has.
     pub fn on(&self, broker: u64) -> Option<ReplicaEntry> {
-        self.all().find(|copy| copy.broker == broker)
+        self.all().find(|replica| replica.broker == broker)
     }
 
     /// The broker that has a copy.
     pub fn broker_of(&self, id: u64) -> Option<u64> {
-        self.all().find(|copy| copy.id == id).map(|copy| copy.broker)
+        self.all()
+            .find(|replica| replica.id == id)
+            .map(|replica| replica.broker)
     }
 
     /// Whether the group is known to consist of the wanted copies.
@@ -81,22 +83,28 @@ impl Replicas {
     }
 
     /// Whether a copy voted when the group was last settled.
-    pub(crate) const fn has_voted(&self, copy: ReplicaEntry) -> bool {
-        copy.id <= self.applied
+    pub(crate) const fn has_voted(&self, replica: ReplicaEntry) -> bool {
+        replica.id <= self.applied
     }
 }
 
 impl ShardEntry {
     /// Wants `new` in the place of the copy on the broker `from`, and returns that one.
-    pub(super) fn replace_copy(
+    pub(super) fn replace_replica(
         &mut self,
         from: u64,
         new: ReplicaEntry,
         version: u64,
     ) -> Option<ReplicaEntry> {
         let replicas = self.replicas.as_mut()?;
-        let former = std::mem::replace(replicas.wanted.iter_mut().find(|copy| copy.broker == from)?, new);
-        replicas.leaving.retain(|copy| copy.broker != new.broker);
+        let former = std::mem::replace(
+            replicas
+                .wanted
+                .iter_mut()
+                .find(|replica| replica.broker == from)?,
+            new,
+        );
+        replicas.leaving.retain(|replica| replica.broker != new.broker);
         replicas.changed = version;
         if self.broker == from {
             self.broker = new.broker;
@@ -107,16 +115,16 @@ impl ShardEntry {
 
 impl Catalogue {
     /// Whether [`Self::record_replica_status`] would change anything.
-    pub fn is_new_status(&self, at: &ShardRef, report: &ReplicaStatus) -> bool {
+    pub fn is_new_status(&self, at: &ShardRef, status: &ReplicaStatus) -> bool {
         let Some(replicas) = self.shard(at).and_then(|shard| shard.replicas.as_ref()) else {
             return false;
         };
-        if report.is_lost {
-            return replicas.wanted.iter().any(|copy| copy.id == report.id);
+        if status.is_lost {
+            return replicas.wanted.iter().any(|replica| replica.id == status.id);
         }
         !replicas.is_applied()
-            && report.changed == replicas.changed
-            && report
+            && status.changed == replicas.changed
+            && status
                 .leader_status
                 .as_ref()
                 .is_some_and(|leader_status| leader_status.is_applied)
@@ -124,15 +132,15 @@ impl Catalogue {
 
     /// Gives a new id to a wanted copy that has lost something, so that nobody counts on what it has answered. Strikes out the leaving
     /// copies if a leader says that its group consists of the wanted ones.
-    pub fn record_replica_status(&mut self, at: &ShardRef, report: &ReplicaStatus) {
-        if !self.is_new_status(at, report) {
+    pub fn record_replica_status(&mut self, at: &ShardRef, status: &ReplicaStatus) {
+        if !self.is_new_status(at, status) {
             return;
         }
         self.change_shard(at, |shard, version| {
             let replicas = shard.replicas.as_mut()?;
-            if report.is_lost {
-                let broker = replicas.broker_of(report.id)?;
-                shard.replace_copy(broker, ReplicaEntry { id: version, broker }, version)?;
+            if status.is_lost {
+                let broker = replicas.broker_of(status.id)?;
+                shard.replace_replica(broker, ReplicaEntry { id: version, broker }, version)?;
             } else {
                 (replicas.applied, replicas.seed) = (replicas.changed, 0);
                 replicas.leaving.clear();

@@ -44,7 +44,7 @@ impl ShardEntry {
     /// If a broker has a copy, the version of the catalogue that has asked for its folder.
     pub fn placed_on(&self, broker: u64) -> Option<u64> {
         match &self.replicas {
-            Some(replicas) => replicas.on(broker).map(|copy| copy.id.max(self.placed)),
+            Some(replicas) => replicas.on(broker).map(|replica| replica.id.max(self.placed)),
             None => (self.broker == broker).then_some(self.placed),
         }
     }
@@ -56,7 +56,7 @@ impl ShardEntry {
             .replicas
             .iter()
             .flat_map(Replicas::all)
-            .map(|copy| copy.broker);
+            .map(|replica| replica.broker);
         replicas.chain(only).chain(self.moving.map(|moving| moving.to))
     }
 

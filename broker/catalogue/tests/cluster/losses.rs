@@ -17,11 +17,11 @@ fn a_new_broker_takes_the_place_of_a_lost_one_and_nothing_else_moves() {
     world.silence(2);
     assert_refused(world.give_up(2), "start a new broker");
     world.start(4);
-    assert!(world.come_to_rest().is_empty());
+    assert!(world.run_until_stable().is_empty());
     assert_refused(world.0.remove_broker(2, false), "volumeLost=true");
     world.give_up(2).unwrap();
     world.give_up(2).unwrap();
-    assert_eq!(world.come_to_rest(), [9]);
+    assert_eq!(world.run_until_stable(), [9]);
     assert!(
         world
             .0
@@ -31,7 +31,7 @@ fn a_new_broker_takes_the_place_of_a_lost_one_and_nothing_else_moves() {
 }
 
 #[test]
-fn a_copy_stays_if_the_target_of_its_move_is_lost() {
+fn a_replica_stays_if_the_target_of_its_move_is_lost() {
     let (mut world, at) = World::with_one_shard();
     let before = world.replicas(&at).wanted;
     world.start(4);
@@ -45,7 +45,7 @@ fn a_copy_stays_if_the_target_of_its_move_is_lost() {
 #[test]
 fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
     let (mut world, at) = World::with_one_shard();
-    let census = |replicas: &[(u64, u64, u64)]| {
+    let statuses = |replicas: &[(u64, u64, u64)]| {
         BrokerStatuses::new(replicas.iter().map(|&(broker, id, last_term)| {
             let replicas = vec![(
                 at.clone(),
@@ -69,7 +69,7 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
     world.silence(1);
     world.start(4);
     assert!(
-        census(&[(2, 2, 90), (3, 3, 10)])
+        statuses(&[(2, 2, 90), (3, 3, 10)])
             .seeds(&world.0, &[1])
             .unwrap()
             .is_empty()
@@ -83,17 +83,20 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
         },
     );
     assert_refused(world.give_up(1), "without a majority");
-    assert_refused(census(&[(3, 3, 10)]).seeds(&world.0, &[1]), "b2 (2) says nothing");
+    assert_refused(
+        statuses(&[(3, 3, 10)]).seeds(&world.0, &[1]),
+        "b2 (2) says nothing",
+    );
     let newest = world.0.version();
-    let seeds = census(&[(2, newest, 90), (3, 3, 10)])
+    let seeds = statuses(&[(2, newest, 90), (3, 3, 10)])
         .seeds(&world.0, &[1])
         .unwrap();
     world.0.recover_shards(&[1], &seeds).unwrap();
     let replicas = world.replicas(&at);
     assert_eq!(replicas.broker_of(replicas.seed), Some(2));
-    assert!(replicas.all().all(|copy| copy.id > newest));
+    assert!(replicas.all().all(|replica| replica.id > newest));
     assert!(
-        census(&[(2, replicas.seed, 90)])
+        statuses(&[(2, replicas.seed, 90)])
             .seeds(&world.0, &[1])
             .unwrap()
             .is_empty()
@@ -101,16 +104,16 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
 }
 
 /// What the brokers that are up say of their copies, given the voters that each of them knows.
-fn census_of(world: &World, at: &ShardRef, knows: impl Fn(u64) -> Voters) -> BrokerStatuses {
+fn statuses_of(world: &World, at: &ShardRef, knows: impl Fn(u64) -> Voters) -> BrokerStatuses {
     let replicas = world.replicas(at);
     BrokerStatuses::new(world.up().into_iter().map(|broker| {
-        let report = replicas.on(broker).map(|copy| ReplicaStatus {
-            id: copy.id,
+        let status = replicas.on(broker).map(|replica| ReplicaStatus {
+            id: replica.id,
             next_offset: knows(broker).since,
             voters: Some(knows(broker)),
             ..ReplicaStatus::default()
         });
-        let replicas = report.map(|report| (at.clone(), report)).into_iter().collect();
+        let replicas = status.map(|status| (at.clone(), status)).into_iter().collect();
         (
             broker,
             BrokerStatus {
@@ -133,7 +136,12 @@ fn two_lost_volumes_are_judged_by_the_voters_at_each_step_of_a_move() {
             world.plan();
             world.0.set_draining(3, false).unwrap();
             let replicas = world.replicas(&at);
-            let ids = |brokers: &[u64]| brokers.iter().map(|key| replicas.on(*key).unwrap().id).collect();
+            let ids = |brokers: &[u64]| {
+                brokers
+                    .iter()
+                    .map(|node_id| replicas.on(*node_id).unwrap().id)
+                    .collect()
+            };
             let knows = |broker| {
                 // The copy that leaves hears nothing of the last step.
                 let step = if broker == 3 { step.min(1) } else { step };
@@ -150,20 +158,20 @@ fn two_lost_volumes_are_judged_by_the_voters_at_each_step_of_a_move() {
             (5..=6).for_each(|broker| world.start(broker));
             let is_down = |voters: &[u64]| lost.iter().all(|broker| voters.contains(broker));
             let has_stopped = is_down(steps[step].0) || is_down(steps[step].1);
-            let (census, case) = (
-                census_of(&world, &at, knows),
+            let (statuses, case) = (
+                statuses_of(&world, &at, knows),
                 format!("{lost:?} lost at step {step}"),
             );
-            let given_up = world.0.clone().remove_lost_broker(lost[0], &census);
+            let given_up = world.0.clone().remove_lost_broker(lost[0], &statuses);
             assert_eq!(given_up.is_err(), has_stopped, "{case}: {given_up:?}");
-            let seeds = census.seeds(&world.0, &lost).unwrap();
+            let seeds = statuses.seeds(&world.0, &lost).unwrap();
             assert_eq!(seeds.contains_key(&at), has_stopped, "{case}");
         }
     }
 }
 
 #[test]
-fn a_recovered_shard_that_loses_its_majority_before_it_has_settled_is_recovered_again() {
+fn a_recovered_shard_that_loses_its_majority_before_its_membership_is_applied_is_recovered_again() {
     let (mut world, at) = World::with_one_shard();
     world
         .0
@@ -173,14 +181,14 @@ fn a_recovered_shard_that_loses_its_majority_before_it_has_settled_is_recovered_
     (2..=3).for_each(|broker| world.silence(broker));
     for (current, has_stopped) in [
         (vec![replicas.seed], false),
-        (replicas.all().map(|copy| copy.id).collect(), true),
+        (replicas.all().map(|replica| replica.id).collect(), true),
     ] {
-        let census = census_of(&world, &at, |_| Voters {
+        let statuses = statuses_of(&world, &at, |_| Voters {
             current: current.clone(),
             ..Voters::default()
         });
         assert_eq!(
-            census.seeds(&world.0, &[2, 3]).unwrap().contains_key(&at),
+            statuses.seeds(&world.0, &[2, 3]).unwrap().contains_key(&at),
             has_stopped
         );
     }

@@ -18,7 +18,7 @@ enum Event {
     Drain(u64, bool),
     Remove(u64),
     LoseVolume(u64),
-    LoseCopies(u64),
+    LoseReplicas(u64),
     Plan,
     Finish,
     RemoveFolders,
@@ -30,39 +30,46 @@ fn stream() -> impl Strategy<Value = (StreamClass, u16)> {
 
 fn event() -> impl Strategy<Value = Event> {
     use Event::*;
-    (1..8_u64, stream()).prop_flat_map(|(key, (class, shards))| {
+    (1..8_u64, stream()).prop_flat_map(|(node_id, (class, shards))| {
         let of_brokers = [
-            Start(key),
-            Start(key),
-            Silence(key),
-            Drain(key, true),
-            Drain(key, false),
-            Remove(key),
+            Start(node_id),
+            Start(node_id),
+            Silence(node_id),
+            Drain(node_id, true),
+            Drain(node_id, false),
+            Remove(node_id),
         ];
         let of_shards = [Put(class, shards), Plan, Plan, Plan, Finish, RemoveFolders];
-        select([&of_brokers[..], &of_shards, &[LoseVolume(key), LoseCopies(key)]].concat())
+        select(
+            [
+                &of_brokers[..],
+                &of_shards,
+                &[LoseVolume(node_id), LoseReplicas(node_id)],
+            ]
+            .concat(),
+        )
     })
 }
 
 fn happen(world: &mut World, event: Event) {
     match event {
         Event::Put(class, shards) => drop(world.put(class, shards)),
-        Event::Start(key) => world.start(key),
+        Event::Start(node_id) => world.start(node_id),
         // Somebody has to be there to note the silence.
         Event::Silence(_) | Event::LoseVolume(_) if world.up().len() < 3 => {}
-        Event::Silence(key) => world.silence(key),
-        Event::Drain(key, draining) => drop(world.0.set_draining(key, draining)),
-        Event::Remove(key) => drop(world.0.remove_broker(key, false)),
-        Event::LoseVolume(key) => {
-            world.silence(key);
-            world.give_up(key).ok();
+        Event::Silence(node_id) => world.silence(node_id),
+        Event::Drain(node_id, draining) => drop(world.0.set_draining(node_id, draining)),
+        Event::Remove(node_id) => drop(world.0.remove_broker(node_id, false)),
+        Event::LoseVolume(node_id) => {
+            world.silence(node_id);
+            world.give_up(node_id).ok();
         }
-        Event::LoseCopies(key) => {
+        Event::LoseReplicas(node_id) => {
             for (at, shard) in world.shards() {
                 let id = shard
                     .replicas
-                    .and_then(|replicas| replicas.on(key))
-                    .map_or(0, |copy| copy.id);
+                    .and_then(|replicas| replicas.on(node_id))
+                    .map_or(0, |replica| replica.id);
                 world.0.record_replica_status(
                     &at,
                     &ReplicaStatus {
@@ -82,8 +89,8 @@ fn happen(world: &mut World, event: Event) {
 fn check(before: &Catalogue, after: &Catalogue) {
     assert!(after == before || after.version() > before.version());
     for (at, shard) in after.stored_shards() {
-        let is_dropped = |key| {
-            after.members()[&key]
+        let is_dropped = |node_id| {
+            after.members()[&node_id]
                 .dropped
                 .contains(&(at.incarnation.clone(), at.shard))
         };
@@ -97,23 +104,28 @@ fn check(before: &Catalogue, after: &Catalogue) {
         );
         let Some(former) = before.shard(&at) else { continue };
         assert!(
-            former
-                .holders()
-                .all(|key| shard.is_held_by(key) || after.has_removed(key) || is_dropped(key))
+            former.holders().all(|node_id| shard.is_held_by(node_id)
+                || after.has_removed(node_id)
+                || is_dropped(node_id))
         );
         if let (Some(former), Some(replicas)) = (&former.replicas, &shard.replicas) {
-            assert!(replicas.wanted.iter().any(|copy| copy.broker == shard.broker));
             assert!(
                 replicas
-                    .all()
-                    .all(|copy| former.on(copy.broker) == Some(copy) || copy.id > before.version()),
+                    .wanted
+                    .iter()
+                    .any(|replica| replica.broker == shard.broker)
+            );
+            assert!(
+                replicas.all().all(
+                    |replica| former.on(replica.broker) == Some(replica) || replica.id > before.version()
+                ),
                 "an id comes again"
             );
             assert!(
                 replicas.is_applied()
                     || former
                         .all()
-                        .all(|copy| shard.is_held_by(copy.broker) || after.has_removed(copy.broker))
+                        .all(|replica| shard.is_held_by(replica.broker) || after.has_removed(replica.broker))
             );
         }
     }
@@ -127,20 +139,20 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn moves_end_with_even_parts_and_empty_drained_brokers(events in vec(event(), 0..80)) {
+    fn moves_end_with_balanced_shards_and_empty_drained_brokers(events in vec(event(), 0..80)) {
         let mut world = World::new(3);
         for event in [Event::Put(Quorum, 7), Event::Put(Durable, 7)].into_iter().chain(events) {
             let before = world.0.clone();
             happen(&mut world, event);
             check(&before, &world.0);
         }
-        world.come_to_rest();
-        (1..=9).for_each(|key| world.start(key));
+        world.run_until_stable();
+        (1..=9).for_each(|node_id| world.start(node_id));
         prop_assume!(world.preferred().len() >= 3);
-        world.come_to_rest();
+        world.run_until_stable();
         assert_eq!(world.0.moving_shards(), 0);
         assert!(spread(&world.held(Quorum)) <= 1 && spread(&world.held(Durable)) <= 1);
-        assert!(world.0.members().iter().all(|(key, member)| !member.draining || world.0.is_emptied(*key)));
+        assert!(world.0.members().iter().all(|(node_id, member)| !member.draining || world.0.is_emptied(*node_id)));
     }
 
     #[test]
@@ -148,7 +160,7 @@ proptest! {
         let mut world = World::new(brokers);
         for (class, shards) in streams {
             world.put(class, shards).unwrap();
-            assert_eq!(world.come_to_rest().iter().sum::<usize>(), 0);
+            assert_eq!(world.run_until_stable().iter().sum::<usize>(), 0);
         }
     }
 }
@@ -160,7 +172,7 @@ fn a_thousand_shards_go_from_three_to_five_brokers_and_back_without_a_needless_m
     world.put(Durable, 60).unwrap();
     world.start(4);
     world.start(5);
-    let steps = world.come_to_rest();
+    let steps = world.run_until_stable();
     assert_eq!((steps.iter().sum(), steps.iter().max()), (1224, Some(&40)));
     assert!(steps.len() < 50, "{steps:?}");
     assert_eq!(
@@ -170,7 +182,7 @@ fn a_thousand_shards_go_from_three_to_five_brokers_and_back_without_a_needless_m
     for broker in [5, 4] {
         world.0.set_draining(broker, true).unwrap();
         assert_refused(world.0.remove_broker(broker, false), "still being drained");
-        world.come_to_rest();
+        world.run_until_stable();
         assert_refused(world.0.remove_broker(broker, true), "still being drained");
         world.0.remove_broker(broker, false).unwrap();
     }
@@ -182,7 +194,7 @@ fn a_thousand_shards_go_from_three_to_five_brokers_and_back_without_a_needless_m
 }
 
 #[test]
-fn a_move_goes_elsewhere_if_its_target_dies_and_a_late_report_settles_nothing() {
+fn a_move_goes_elsewhere_if_its_target_dies_and_a_late_status_changes_nothing() {
     let (mut world, at) = World::with_one_shard();
     world.start(4);
     world.start(5);
@@ -193,12 +205,12 @@ fn a_move_goes_elsewhere_if_its_target_dies_and_a_late_report_settles_nothing() 
     world.plan();
     world.0.record_replica_status(&at, &late);
     assert!(!world.0.is_emptied(3));
-    world.come_to_rest();
+    world.run_until_stable();
     assert_eq!(Vec::from_iter(world.0.shard(&at).unwrap().holders()), [1, 2, 5]);
 }
 
 #[test]
-fn moves_turn_back_if_their_only_target_dies_or_is_drained() {
+fn moves_are_reverted_if_their_only_target_dies_or_is_drained() {
     for event in [Event::Silence(4), Event::Drain(4, true)] {
         let mut world = World::new(3);
         world.put(Quorum, 8).unwrap();
@@ -220,7 +232,7 @@ fn nothing_new_is_written_while_a_broker_is_older() {
     world.start(4);
     assert_refused(world.put(Quorum, 1), "upgrade the older ones");
     assert_refused(world.0.set_draining(4, true), "upgrade the older ones");
-    assert!(world.come_to_rest().is_empty());
+    assert!(world.run_until_stable().is_empty());
     let document = serde_json::to_string(&world.0).unwrap();
     for field in ["level", "copies", "moving", "losses", "dropped", "draining"] {
         assert!(!document.contains(field), "{field}");
@@ -264,7 +276,7 @@ fn a_new_stream_avoids_a_broker_that_is_away_but_not_yet_silent() {
 }
 
 #[test]
-fn a_full_target_gives_its_new_copies_back_and_gets_no_others() {
+fn a_full_target_gives_its_new_replicas_back_and_gets_no_others() {
     let mut world = World::new(3);
     world.put(Quorum, 4).unwrap();
     world.start(4);
@@ -276,7 +288,7 @@ fn a_full_target_gives_its_new_copies_back_and_gets_no_others() {
         world.remove_folders();
         assert_eq!(world.held(Quorum), [4, 4, 4, 0]);
     }
-    world.come_to_rest();
+    world.run_until_stable();
     assert_eq!(world.held(Quorum), [3; 4]);
 }
 
@@ -288,7 +300,10 @@ fn a_drain_waits_for_a_full_target_only_if_it_has_no_other() {
         world.0.set_draining(3, true).unwrap();
         for _ in 0..2 {
             world.0.plan_moves_avoiding(&world.up(), &[4].into());
-            assert_eq!(world.replicas(&at).wanted.map(|copy| copy.broker), [1, 2, target]);
+            assert_eq!(
+                world.replicas(&at).wanted.map(|replica| replica.broker),
+                [1, 2, target]
+            );
         }
     }
 }

@@ -13,9 +13,10 @@ fn may_stop(group: Option<[&[u64]; 3]>, catalogue_voters: &[u64], stopping: u64)
     world.0.set_draining(3, true).unwrap();
     world.plan();
     let leader_status = group.map(|lists| {
-        let [voters, outgoing, caught_up] = lists.map(|keys| {
-            keys.iter()
-                .map(|key| world.replicas(&at).on(*key).unwrap().id)
+        let [voters, outgoing, caught_up] = lists.map(|node_ids| {
+            node_ids
+                .iter()
+                .map(|node_id| world.replicas(&at).on(*node_id).unwrap().id)
                 .collect()
         });
         LeaderStatus {
@@ -32,19 +33,19 @@ fn may_stop(group: Option<[&[u64]; 3]>, catalogue_voters: &[u64], stopping: u64)
             ..ReplicaStatus::default()
         },
     )];
-    let census = BrokerStatuses::new((1..=5).map(|key| {
+    let statuses = BrokerStatuses::new((1..=5).map(|node_id| {
         (
-            key,
+            node_id,
             BrokerStatus {
-                is_stopping: key == stopping,
+                is_stopping: node_id == stopping,
                 replicas: std::mem::take(&mut replicas),
             },
         )
     }));
     (1..=5)
-        .filter(|key| {
-            census
-                .reason_not_to_stop(&world.0, catalogue_voters, *key)
+        .filter(|node_id| {
+            statuses
+                .reason_not_to_stop(&world.0, catalogue_voters, *node_id)
                 .is_none()
         })
         .collect()
@@ -75,18 +76,18 @@ fn a_broker_that_stops_counts_neither_for_shards_nor_for_the_catalogue() {
 }
 
 #[test]
-fn a_failed_copy_does_not_hold_up_the_restart_that_cures_it() {
+fn a_failed_replica_does_not_block_the_restart_that_cures_it() {
     let (world, at) = World::with_one_shard();
-    let census = BrokerStatuses::new((1..=3).map(|key| {
+    let statuses = BrokerStatuses::new((1..=3).map(|node_id| {
         let replicas = vec![(
             at.clone(),
             ReplicaStatus {
-                has_failed: key < 3,
+                has_failed: node_id < 3,
                 ..ReplicaStatus::default()
             },
         )];
         (
-            key,
+            node_id,
             BrokerStatus {
                 replicas,
                 ..BrokerStatus::default()
@@ -94,7 +95,7 @@ fn a_failed_copy_does_not_hold_up_the_restart_that_cures_it() {
         )
     }));
     assert_eq!(
-        [1, 2, 3].map(|key| census.reason_not_to_stop(&world.0, OLD, key).is_none()),
+        [1, 2, 3].map(|node_id| statuses.reason_not_to_stop(&world.0, OLD, node_id).is_none()),
         [true, true, false]
     );
 }

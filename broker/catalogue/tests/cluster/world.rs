@@ -19,7 +19,7 @@ fn contact(broker: u64) -> Contact {
 
 /// What the leader says when its group has arrived.
 pub(crate) fn applied_status(replicas: &Replicas) -> ReplicaStatus {
-    let voters = replicas.wanted.map(|copy| copy.id).to_vec();
+    let voters = replicas.wanted.map(|replica| replica.id).to_vec();
     ReplicaStatus {
         id: voters[0],
         changed: replicas.changed,
@@ -78,7 +78,7 @@ impl World {
         &mut self,
         class: StreamClass,
         shards: u16,
-        away: &[u64],
+        unreachable: &[u64],
     ) -> Result<(), ChangeError> {
         let name = &format!("s{}", self.0.streams().len());
         let spec = StreamSpec {
@@ -96,7 +96,7 @@ impl World {
                     incarnation: name,
                     now_ms: 0,
                 },
-                away,
+                unreachable,
             )
             .map(drop)
     }
@@ -117,7 +117,7 @@ impl World {
             .members()
             .iter()
             .filter(|(_, member)| !member.silent)
-            .map(|(key, _)| *key)
+            .map(|(node_id, _)| *node_id)
             .collect()
     }
 
@@ -139,7 +139,7 @@ impl World {
             }
             if let Some(replicas) = shard
                 .replicas
-                .filter(|replicas| replicas.wanted.iter().all(|copy| up.contains(&copy.broker)))
+                .filter(|replicas| replicas.wanted.iter().all(|replica| up.contains(&replica.broker)))
             {
                 self.0.record_replica_status(&at, &applied_status(&replicas));
             }
@@ -155,7 +155,7 @@ impl World {
     }
 
     /// Returns the number of moves in each step.
-    pub(crate) fn come_to_rest(&mut self) -> Vec<usize> {
+    pub(crate) fn run_until_stable(&mut self) -> Vec<usize> {
         let mut steps = Vec::new();
         while steps.len() < 200 {
             let before = self.0.version();
@@ -177,16 +177,16 @@ impl World {
     }
 
     pub(crate) fn preferred(&self) -> Vec<usize> {
-        self.count(StreamClass::Quorum, |shard, key| shard.broker == key)
+        self.count(StreamClass::Quorum, |shard, node_id| shard.broker == node_id)
     }
 
     fn count(&self, class: StreamClass, counts: impl Fn(&ShardEntry, u64) -> bool) -> Vec<usize> {
         let staying = self.0.members().iter().filter(|(_, member)| !member.draining);
         staying
-            .map(|(key, _)| {
+            .map(|(node_id, _)| {
                 self.0
                     .shards_of(class)
-                    .filter(|shard| counts(shard, *key))
+                    .filter(|shard| counts(shard, *node_id))
                     .count()
             })
             .collect()

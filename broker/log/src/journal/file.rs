@@ -14,30 +14,30 @@ use std::{
 
 use bytes::BufMut;
 
-use super::head::{self, COPY_LEN, HEAD_LEN, KEY_LEN, Key, PROGRESS_AT, STOPPED, commit_marker};
+use super::header::{self, COPY_LEN, HEADER_LEN, PROGRESS_AT, SALT_LEN, STOPPED, Salt, commit_marker};
 use crate::{
-    disk::{CommitFile, Disk, write_with_heads},
-    frame::{self, FRAME_LEN, Framed, Place},
+    disk::{CommitFile, Disk, write_with_headers},
+    frame::{self, FRAME_LEN, FramedBatch, Location},
+    hard_states::{HARD_STATE_LEN, HardStateEntry},
     machine::{Access, File},
-    notes::{NOTE_LEN, Numbered},
 };
 
-pub(super) const SEAL_LEN: usize = 4;
+pub(super) const ENTRY_CHECKSUM_LEN: usize = 4;
 /// The bytes before the batch of an entry: the seal, the key, the batch's place, and its frame.
-pub(crate) const ENTRY_HEAD_LEN: usize = SEAL_LEN + KEY_LEN + size_of::<Place>() + FRAME_LEN;
+pub(crate) const ENTRY_HEADER_LEN: usize = ENTRY_CHECKSUM_LEN + SALT_LEN + size_of::<Location>() + FRAME_LEN;
 /// What a note takes in a journal file.
-pub(crate) const NOTE_ENTRY_LEN: usize = ENTRY_HEAD_LEN + NOTE_LEN;
+pub(crate) const HARD_STATE_ENTRY_LEN: usize = ENTRY_HEADER_LEN + HARD_STATE_LEN;
 /// No journal file is longer, so no more of one is read.
 pub(super) const MAX_LEN: u64 = 64 << 20;
 /// The length of a file without room for entries.
-const MIN_LEN: u64 = (HEAD_LEN + COPY_LEN) as u64;
+const MIN_LEN: u64 = (HEADER_LEN + COPY_LEN) as u64;
 
 /// A journal file that can be written.
 #[derive(Debug)]
 pub(crate) struct JournalFile {
     pub(crate) path: PathBuf,
     file: Arc<dyn File>,
-    key: Key,
+    salt: Salt,
     position: u64,
     /// The position that the head has been told.
     progress: u64,
@@ -51,7 +51,7 @@ impl JournalFile {
         disk.replace(&path, |file| {
             write_zeros(file, length)?;
             // A file without a head counts as damaged.
-            write_new_key(disk, file, length).map(drop)
+            write_new_salt(disk, file, length).map(drop)
         })?;
         Self::reset(disk, path)
     }
@@ -60,44 +60,48 @@ impl JournalFile {
     pub(crate) fn reset(disk: &Disk, path: PathBuf) -> io::Result<Self> {
         let length = disk.machine.info(&path)?.length.clamp(MIN_LEN, MAX_LEN);
         let file = disk.machine.open(&path, Access::Write)?;
-        let key = write_new_key(disk, &*file, length)?;
+        let salt = write_new_salt(disk, &*file, length)?;
         file.sync()?;
         Ok(Self {
             path,
             file,
-            key,
-            position: HEAD_LEN as u64,
-            progress: HEAD_LEN as u64,
+            salt,
+            position: HEADER_LEN as u64,
+            progress: HEADER_LEN as u64,
             length,
         })
     }
 
     /// The bytes that the entries of the next commit may take.
-    pub(crate) const fn room(&self) -> u64 {
+    pub(crate) const fn capacity(&self) -> u64 {
         self.length
-            .saturating_sub(self.position + (KEY_LEN + COPY_LEN) as u64)
+            .saturating_sub(self.position + (SALT_LEN + COPY_LEN) as u64)
     }
 
     /// Appends an entry for each note and each batch, and syncs.
     pub(crate) fn commit(
         &mut self,
         disk: &Disk,
-        notes: impl Iterator<Item = Numbered>,
-        batches: &[Framed],
+        hard_states: impl Iterator<Item = HardStateEntry>,
+        batches: &[FramedBatch],
     ) -> io::Result<()> {
-        let mut bytes = commit_marker(self.key).to_vec();
+        let mut bytes = commit_marker(self.salt).to_vec();
         let mut is_awaited = !batches.is_empty();
-        for note in notes {
-            is_awaited |= note.is_of_replica();
-            let mut body = [0; NOTE_LEN];
-            note.encode(&mut &mut body[..]);
-            bytes.put_slice(&entry_head(self.key, Place::default(), frame::of_note(&body)));
+        for hard_state in hard_states {
+            is_awaited |= hard_state.is_of_replica();
+            let mut body = [0; HARD_STATE_LEN];
+            hard_state.encode(&mut &mut body[..]);
+            bytes.put_slice(&entry_header(
+                self.salt,
+                Location::default(),
+                frame::of_hard_state(&body),
+            ));
             bytes.put_slice(&body);
         }
         self.file.write_at(self.position, &mut [IoSlice::new(&bytes)])?;
         self.position += bytes.len() as u64;
         if !batches.is_empty() {
-            write_entries(&*self.file, self.key, self.position, batches)?;
+            write_entries(&*self.file, self.salt, self.position, batches)?;
             self.position += entry_bytes(batches);
         }
         if !is_awaited {
@@ -111,7 +115,7 @@ impl JournalFile {
     /// syncs that.
     pub(crate) fn record_progress(&mut self) -> io::Result<()> {
         if self.progress < self.position {
-            write_progress(&*self.file, self.key, self.position)?;
+            write_progress(&*self.file, self.salt, self.position)?;
             self.progress = self.position;
         }
         Ok(())
@@ -119,7 +123,7 @@ impl JournalFile {
 
     /// Tells the head that both files are empty, and stay so until the next start.
     pub(crate) fn record_stop(self) -> io::Result<()> {
-        write_progress(&*self.file, self.key, STOPPED)?;
+        write_progress(&*self.file, self.salt, STOPPED)?;
         self.file.sync()
     }
 }
@@ -135,55 +139,55 @@ fn write_zeros(file: &dyn File, length: u64) -> io::Result<()> {
 }
 
 /// What batches take in a journal file.
-pub(crate) fn entry_bytes(batches: &[Framed]) -> u64 {
+pub(crate) fn entry_bytes(batches: &[FramedBatch]) -> u64 {
     batches
         .iter()
-        .map(|framed| (ENTRY_HEAD_LEN + framed.batch.len()) as u64)
+        .map(|framed| (ENTRY_HEADER_LEN + framed.batch.len()) as u64)
         .sum()
 }
 
 /// Makes a file with just these entries.
-pub(crate) fn write_whole(disk: &Disk, path: &Path, batches: &[Framed]) -> io::Result<()> {
+pub(crate) fn write_whole(disk: &Disk, path: &Path, batches: &[FramedBatch]) -> io::Result<()> {
     let bytes = entry_bytes(batches);
     disk.replace(path, |file| {
-        let key = write_new_key(disk, file, MIN_LEN + bytes)?;
-        write_entries(file, key, HEAD_LEN as u64, batches)?;
-        write_progress(file, key, HEAD_LEN as u64 + bytes)
+        let salt = write_new_salt(disk, file, MIN_LEN + bytes)?;
+        write_entries(file, salt, HEADER_LEN as u64, batches)?;
+        write_progress(file, salt, HEADER_LEN as u64 + bytes)
     })
 }
 
-fn write_new_key(disk: &Disk, file: &dyn File, length: u64) -> io::Result<Key> {
-    let key = disk.machine.random().clamp(1, u64::MAX - 1).to_le_bytes();
-    file.write_at(0, &mut [IoSlice::new(&head::encode(key, length))])?;
-    let spare = head::encode_copy(key, length);
+fn write_new_salt(disk: &Disk, file: &dyn File, length: u64) -> io::Result<Salt> {
+    let salt = disk.machine.random().clamp(1, u64::MAX - 1).to_le_bytes();
+    file.write_at(0, &mut [IoSlice::new(&header::encode(salt, length))])?;
+    let spare = header::encode_copy(salt, length);
     file.write_at(length - COPY_LEN as u64, &mut [IoSlice::new(&spare)])?;
-    Ok(key)
+    Ok(salt)
 }
 
-fn write_progress(file: &dyn File, key: Key, position: u64) -> io::Result<()> {
-    let progress = head::encode_progress(key, position);
+fn write_progress(file: &dyn File, salt: Salt, position: u64) -> io::Result<()> {
+    let progress = header::encode_progress(salt, position);
     file.write_at(PROGRESS_AT as u64, &mut [IoSlice::new(&progress)])
 }
 
-fn write_entries(file: &dyn File, key: Key, position: u64, batches: &[Framed]) -> io::Result<()> {
-    write_with_heads(file, position, batches, |framed| {
-        entry_head(key, framed.place, framed.frame())
+fn write_entries(file: &dyn File, salt: Salt, position: u64, batches: &[FramedBatch]) -> io::Result<()> {
+    write_with_headers(file, position, batches, |framed| {
+        entry_header(salt, framed.location, framed.frame())
     })
 }
 
-fn entry_head(key: Key, place: Place, frame: [u8; FRAME_LEN]) -> [u8; ENTRY_HEAD_LEN] {
-    let mut head = [0; ENTRY_HEAD_LEN];
-    let mut out = &mut head[SEAL_LEN..];
-    out.put_slice(&key);
-    place.encode(&mut out);
+fn entry_header(salt: Salt, location: Location, frame: [u8; FRAME_LEN]) -> [u8; ENTRY_HEADER_LEN] {
+    let mut header = [0; ENTRY_HEADER_LEN];
+    let mut out = &mut header[ENTRY_CHECKSUM_LEN..];
+    out.put_slice(&salt);
+    location.encode(&mut out);
     out.put_slice(&frame);
-    let seal = frame::checksum(&head[SEAL_LEN..]);
-    head[..SEAL_LEN].copy_from_slice(&seal.to_le_bytes());
-    head
+    let entry_checksum = frame::checksum(&header[ENTRY_CHECKSUM_LEN..]);
+    header[..ENTRY_CHECKSUM_LEN].copy_from_slice(&entry_checksum.to_le_bytes());
+    header
 }
 
-pub(super) fn is_sealed(entry: &[u8]) -> bool {
+pub(super) fn has_valid_checksum(entry: &[u8]) -> bool {
     entry
-        .get(SEAL_LEN..ENTRY_HEAD_LEN)
+        .get(ENTRY_CHECKSUM_LEN..ENTRY_HEADER_LEN)
         .is_some_and(|covered| entry.starts_with(&frame::checksum(covered).to_le_bytes()))
 }

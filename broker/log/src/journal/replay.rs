@@ -15,11 +15,11 @@ use super::{
 };
 use crate::{
     audit::{Audit, PossibleLoss},
-    disk::{Disk, write_in_place},
-    frame::Framed,
-    machine::{Access, File, copy_of, if_found, is_out_of_space, is_resource_exhausted},
+    disk::{Disk, write_at_locations},
+    frame::FramedBatch,
+    hard_states::{self, HardStateEntry},
+    machine::{Access, File, clone_error, if_found, is_out_of_space, is_resource_exhausted},
     markers,
-    notes::{self, Numbered},
     paths::ShardKey,
 };
 
@@ -47,27 +47,27 @@ pub(crate) fn empty_all(disk: &Disk, failures: &mut Failures) -> io::Result<Vec<
             }
         }
     }
-    let saved_notes = audit.read_notes()?;
-    if !saved_notes.is_empty() {
-        disk.mark(&disk.root.join(notes::FILE))?;
+    let saved_hard_states = audit.read_hard_states()?;
+    if !saved_hard_states.is_empty() {
+        disk.create_marker(&disk.root.join(hard_states::FILE))?;
     }
-    disk.notes.learn(saved_notes);
-    let mut notes = Vec::new();
+    disk.hard_states.merge(saved_hard_states);
+    let mut hard_states = Vec::new();
     for name in audit.journals() {
         let contents = audit.read_journal(&name)?;
-        notes.extend(contents.notes);
+        hard_states.extend(contents.hard_states);
         replay(disk, &contents.batches, failures)?;
     }
     for damage in &audit.damage {
         tracing::error!(folder = %disk.root.display(), "{damage}");
     }
     // The notes remember a loss before its evidence is removed.
-    if audit.cost() == PossibleLoss::Nothing {
-        save_notes(disk, &notes)?;
+    if audit.possible_loss() == PossibleLoss::Nothing {
+        save_hard_states(disk, &hard_states)?;
     } else {
-        disk.notes.learn(notes);
-        disk.notes.distrust(audit.shards(), audit.cost());
-        disk.notes.save(disk)?;
+        disk.hard_states.merge(hard_states);
+        disk.hard_states.invalidate(audit.shards(), audit.possible_loss());
+        disk.hard_states.save(disk)?;
     }
     clear_files(disk, &audit)
 }
@@ -91,7 +91,7 @@ fn clear_files(disk: &Disk, audit: &Audit<'_>) -> io::Result<Vec<JournalFile>> {
     disk.machine.sync_folder(&disk.root)?;
     let reset = |name| {
         let path = disk.root.join(name);
-        if disk.mark(&path)? {
+        if disk.create_marker(&path)? {
             disk.machine.sync_folder(&disk.root)?;
         }
         JournalFile::reset(disk, path)
@@ -102,7 +102,7 @@ fn clear_files(disk: &Disk, audit: &Audit<'_>) -> io::Result<Vec<JournalFile>> {
 /// Empties a journal file. The segments of shards in `failures` are not touched, and shards that fail are added.
 pub(crate) fn empty(disk: &Disk, path: PathBuf, failures: &mut Failures) -> io::Result<JournalFile> {
     let contents = read(&*disk.machine, &path, true)?;
-    save_notes(disk, &contents.notes)?;
+    save_hard_states(disk, &contents.hard_states)?;
     replay(disk, &contents.batches, failures)?;
     if contents.loses_entries {
         // Only this file proves that the segments may lack something.
@@ -111,21 +111,23 @@ pub(crate) fn empty(disk: &Disk, path: PathBuf, failures: &mut Failures) -> io::
     JournalFile::reset(disk, path)
 }
 
-fn save_notes(disk: &Disk, notes: &[Numbered]) -> io::Result<()> {
-    if notes.is_empty() {
+fn save_hard_states(disk: &Disk, hard_states: &[HardStateEntry]) -> io::Result<()> {
+    if hard_states.is_empty() {
         return Ok(());
     }
-    disk.notes.learn(notes.iter().copied());
-    match disk.notes.save(disk) {
+    disk.hard_states.merge(hard_states.iter().copied());
+    match disk.hard_states.save(disk) {
         // Logs without replicas open on a full disk.
-        Err(error) if is_out_of_space(&error) && !notes.iter().any(Numbered::is_of_replica) => Ok(()),
+        Err(error) if is_out_of_space(&error) && !hard_states.iter().any(HardStateEntry::is_of_replica) => {
+            Ok(())
+        }
         saved => saved,
     }
 }
 
 /// Makes these entries of a file safe somewhere else.
-fn replay(disk: &Disk, entries: &[Framed], failures: &mut Failures) -> io::Result<()> {
-    let segment_of = |entry: &Framed| (ShardKey::of(&entry.batch), entry.place.segment);
+fn replay(disk: &Disk, entries: &[FramedBatch], failures: &mut Failures) -> io::Result<()> {
+    let segment_of = |entry: &FramedBatch| (ShardKey::of(&entry.batch), entry.location.segment);
     let mut kept = Vec::new();
     for batches in entries.chunk_by(|one, next| segment_of(one) == segment_of(next)) {
         let shard = ShardKey::of(&batches[0].batch);
@@ -136,7 +138,7 @@ fn replay(disk: &Disk, entries: &[Framed], failures: &mut Failures) -> io::Resul
             let error = no_failure.insert(error);
             if is_resource_exhausted(error) {
                 // The entries stay where they are until the next try.
-                return Err(copy_of(error));
+                return Err(clone_error(error));
             }
         }
         kept.extend_from_slice(batches);
@@ -150,16 +152,16 @@ fn replay(disk: &Disk, entries: &[Framed], failures: &mut Failures) -> io::Resul
 
 /// The segment has most of these bytes already unless there was a crash. But it may have been closed since they were written, and
 /// then nobody would hear that they never reached the disk.
-fn write_again(disk: &Disk, shard: ShardKey, batches: &[Framed]) -> io::Result<()> {
-    let Some(segment) = if_found(open_or_replace(disk, shard, batches[0].place.segment))? else {
+fn write_again(disk: &Disk, shard: ShardKey, batches: &[FramedBatch]) -> io::Result<()> {
+    let Some(segment) = if_found(open_or_replace(disk, shard, batches[0].location.segment))? else {
         // The removal has to last, or the segment could come back without these batches.
         return if_found(disk.machine.sync_folder(&shard.folder(&disk.root))).map(drop);
     };
     let modified = disk
         .machine
-        .info(&shard.segment(&disk.root, batches[0].place.segment))?
+        .info(&shard.segment(&disk.root, batches[0].location.segment))?
         .modified;
-    write_in_place(&*segment, batches)?;
+    write_at_locations(&*segment, batches)?;
     // After a restart a closed segment ages from this time, which a power loss may have set back. If this fails, the segment is only
     // kept for longer.
     let times = batches.iter().map(|framed| framed.batch.append_time());

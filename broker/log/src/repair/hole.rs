@@ -6,8 +6,8 @@ use felix_wire::{Batch, Offset, Term};
 
 use super::RepairResponse;
 use crate::{
-    disk::write_in_place,
-    frame::{FRAME_LEN, Framed, Place},
+    disk::write_at_locations,
+    frame::{FRAME_LEN, FramedBatch, Location},
     machine::{Access, if_found},
     paths::ShardKey,
     reader::before_unwritten,
@@ -17,19 +17,19 @@ use crate::{
 };
 
 /// The point between two batches: the number of the later one, and the term of the earlier one.
-type Seam = (u64, Term);
+type Boundary = (u64, Term);
 
 /// What is left of a hole.
 #[derive(Debug)]
 pub struct Hole {
     log: Arc<ShardLog>,
     offsets: Range<Offset>,
-    place: Place,
+    location: Location,
     end_position: u64,
     /// A closed segment may have lost its end, or the segment behind it.
     may_grow: bool,
-    before: Option<Seam>,
-    behind: Option<Seam>,
+    before: Option<Boundary>,
+    after: Option<Boundary>,
     /// Nobody knows the length of a batch that no copy has. The batches behind it are measured first, and then placed by the end of
     /// the hole. These are the offset and the bytes that the measuring has reached.
     measured: Option<(Offset, u64)>,
@@ -44,10 +44,10 @@ impl Hole {
             .awaits_repair_from(from)
             .filter(|suspect| *suspect < committed)
         {
-            let hole = Self::survey(log, suspect)?;
+            let hole = Self::scan(log, suspect)?;
             log.change_damage(|segments| segments.clear_damage(suspect..hole.offsets.start));
             if hole.offsets.contains(&suspect) {
-                log.note_damage(hole.offsets.clone())?;
+                log.record_damage(hole.offsets.clone())?;
                 return Ok(Some(hole).filter(|hole| hole.offsets.end <= committed));
             }
         }
@@ -55,7 +55,7 @@ impl Hole {
     }
 
     /// The first hole that ends behind `suspect` in its segment, or else an empty one at the end of that.
-    fn survey(log: &Arc<ShardLog>, suspect: Offset) -> io::Result<Self> {
+    fn scan(log: &Arc<ShardLog>, suspect: Offset) -> io::Result<Self> {
         let found = log.contents(|segments, unwritten| {
             let whole = segments
                 .find(suspect, None)
@@ -63,7 +63,7 @@ impl Hole {
             Some((
                 before_unwritten(whole, unwritten),
                 whole.end_offset,
-                segments.end_place().segment,
+                segments.end_location().segment,
             ))
         });
         let (written, end, last) = found.ok_or_else(|| io::Error::other("the log has been cut"))?;
@@ -71,23 +71,24 @@ impl Hole {
         let mut hole = Self {
             log: Arc::clone(log),
             offsets: base..written.end_offset,
-            place: Place::start_of(base),
+            location: Location::start_of(base),
             end_position: written.end_position,
             may_grow: base != last,
             before: None,
-            behind: None,
+            after: None,
             measured: None,
         };
         if suspect >= written.end_offset {
             hole.offsets = end..end;
         } else if let Some(file) = if_found(log.disk.open_segment(log.key, base, Access::Read))? {
-            let mut scanner = Scanner::new(file, log.key, hole.place, hole.end_position);
+            let mut scanner = Scanner::new(file, log.key, hole.location, hole.end_position);
             while let Some(good) = scanner.next()?
                 && good.batch.next_offset() <= written.end_offset
             {
                 if good.batch.base_offset() > suspect.max(hole.offsets.start) {
-                    (hole.offsets.end, hole.end_position) = (good.batch.base_offset(), good.place.position);
-                    (hole.behind, hole.may_grow) = (Some(seam_before(&good)), false);
+                    (hole.offsets.end, hole.end_position) =
+                        (good.batch.base_offset(), good.location.position);
+                    (hole.after, hole.may_grow) = (Some(boundary_before(&good)), false);
                     break;
                 }
                 hole.pass(&good);
@@ -103,13 +104,13 @@ impl Hole {
 
     /// Takes what all other copies together offer for [`Self::wanted`], and says how many batches that has repaired. After an
     /// error the hole has to be found again.
-    pub fn take(&mut self, offer: RepairResponse) -> io::Result<u64> {
+    pub fn take(&mut self, response: RepairResponse) -> io::Result<u64> {
         let (log, wanted) = (Arc::clone(&self.log), self.wanted());
         let _files = log.hold_files()?;
         if !log.segments(|segments| self.is_in(segments)) {
             return Err(io::Error::other("the damaged segment has been removed"));
         }
-        match offer {
+        match response {
             RepairResponse::Later => Err(io::Error::other(
                 "a copy that may have the records cannot give them now; bring its broker back",
             )),
@@ -132,12 +133,12 @@ impl Hole {
                 self.measure(&batches);
                 Ok(0)
             }
-            RepairResponse::Batches(_) | RepairResponse::NothingBefore(_) => Err(misfit()),
+            RepairResponse::Batches(_) | RepairResponse::NothingBefore(_) => Err(mismatch()),
         }
     }
 
     fn is_in(&self, segments: &Segments) -> bool {
-        segments.first_offset() <= self.place.segment && segments.is_damaged(&self.offsets)
+        segments.first_offset() <= self.location.segment && segments.is_damaged(&self.offsets)
     }
 
     fn measure(&mut self, batches: &[(u64, Batch)]) {
@@ -147,49 +148,57 @@ impl Hole {
                 .map(|(_, bytes)| (batch.next_offset(), bytes + (FRAME_LEN + batch.len()) as u64));
         }
         if let Some((_, bytes)) = self.measured.take_if(|(offset, _)| *offset >= self.offsets.end) {
-            self.place.position = self.place.position.max(self.end_position.saturating_sub(bytes));
+            self.location.position = self
+                .location
+                .position
+                .max(self.end_position.saturating_sub(bytes));
         }
     }
 
     fn fill(&mut self, batches: Vec<(u64, Batch)>) -> io::Result<u64> {
         let (from, mut row) = (self.offsets.start, Vec::new());
         for (index, batch) in batches {
-            let framed = Framed {
-                place: self.place,
+            let framed = FramedBatch {
+                location: self.location,
                 index,
                 batch,
             };
             if !self.fits(&framed) {
-                return Err(misfit());
+                return Err(mismatch());
             }
             self.pass(&framed);
             row.push(framed);
         }
         self.write(&row).inspect_err(|error| self.log.fail(error))?;
         self.log.change_damage(|segments| {
-            segments.lengthen(self.place);
+            segments.lengthen(self.location);
             segments.clear_damage(from..self.offsets.start);
         });
         Ok(row.len() as u64)
     }
 
-    fn fits(&self, framed: &Framed) -> bool {
+    fn fits(&self, framed: &FramedBatch) -> bool {
         let (batch, end) = (&framed.batch, self.offsets.end);
-        let closes = batch.next_offset() == end && self.behind.is_none_or(|seam| seam == seam_behind(framed));
+        let closes = batch.next_offset() == end
+            && self
+                .after
+                .is_none_or(|boundary| boundary == boundary_after(framed));
         ShardKey::of(batch) == self.log.key
             && batch.base_offset() == self.offsets.start
-            && self.before.is_none_or(|seam| seam == seam_before(framed))
+            && self
+                .before
+                .is_none_or(|boundary| boundary == boundary_before(framed))
             && (batch.next_offset() < end || closes)
-            && (self.may_grow || framed.behind().position <= self.end_position)
+            && (self.may_grow || framed.after().position <= self.end_position)
     }
 
-    fn pass(&mut self, good: &Framed) {
-        (self.offsets.start, self.place, self.before) =
-            (good.batch.next_offset(), good.behind(), Some(seam_behind(good)));
+    fn pass(&mut self, good: &FramedBatch) {
+        (self.offsets.start, self.location, self.before) =
+            (good.batch.next_offset(), good.after(), Some(boundary_after(good)));
     }
 
-    fn write(&self, row: &[Framed]) -> io::Result<()> {
-        let (disk, key, base) = (&self.log.disk, self.log.key, self.place.segment);
+    fn write(&self, row: &[FramedBatch]) -> io::Result<()> {
+        let (disk, key, base) = (&self.log.disk, self.log.key, self.location.segment);
         let before = if_found(disk.machine.info(&key.segment(&disk.root, base)))?;
         // A missing last segment is not made again: the log would go on writing to the file that was removed.
         let access = if before.is_none() && self.may_grow {
@@ -198,8 +207,8 @@ impl Hole {
             Access::Write
         };
         let file = disk.open_segment(key, base, access)?;
-        write_in_place(&*file, row)?;
-        if base != self.log.segments(Segments::end_place).segment {
+        write_at_locations(&*file, row)?;
+        if base != self.log.segments(Segments::end_location).segment {
             // A closed segment ages from this time after a restart. If this fails, it is only kept for longer.
             let times = row.iter().map(|framed| framed.batch.append_time());
             file.set_modified(
@@ -215,15 +224,15 @@ impl Hole {
     }
 }
 
-fn seam_before(framed: &Framed) -> Seam {
+fn boundary_before(framed: &FramedBatch) -> Boundary {
     (framed.index, framed.batch.stamp().previous_term)
 }
 
-fn seam_behind(framed: &Framed) -> Seam {
+fn boundary_after(framed: &FramedBatch) -> Boundary {
     (framed.index.wrapping_add(1), framed.batch.stamp().term)
 }
 
-fn misfit() -> io::Error {
+fn mismatch() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         "the batches of another copy do not fit between their neighbours",

@@ -8,23 +8,30 @@ use std::{
 use felix_wire::Offset;
 
 use super::ShardLog;
-use crate::{lock, notes::HardState, segments::Segments};
+use crate::{hard_states::HardState, lock, segments::Segments};
 
 impl ShardLog {
     /// Whether there are other copies from which it can be repaired.
     pub fn is_replicated(&self) -> bool {
-        self.owner.upgrade().is_some_and(|owner| owner.is_replicated())
+        self.listener
+            .upgrade()
+            .is_some_and(|listener| listener.is_replicated())
     }
 
     /// Has the end of an open log noted, so that a later loss of its last batches is not taken for a torn write. A replica takes
     /// its own notes.
-    pub(super) fn note_end(self: &Arc<Self>) {
-        let note = HardState {
+    pub(super) fn save_end(self: &Arc<Self>) {
+        let hard_state = HardState {
             synced_to: self.segments(|segments| segments.end().offset),
             ..HardState::default()
         };
-        if self.owner.upgrade().is_some_and(|owner| !owner.is_replicated()) && self.hard_state() != note {
-            self.save_hard_state(note);
+        if self
+            .listener
+            .upgrade()
+            .is_some_and(|listener| !listener.is_replicated())
+            && self.hard_state() != hard_state
+        {
+            self.save_hard_state(hard_state);
         }
     }
 
@@ -40,7 +47,7 @@ impl ShardLog {
 
     /// Until this is dropped, no segment of an open log is removed. Commits go on.
     pub(crate) fn hold_files(&self) -> io::Result<MutexGuard<'_, ()>> {
-        let held = lock(&self.upkeep);
+        let held = lock(&self.maintenance);
         self.check_open().map(|()| held)
     }
 

@@ -3,8 +3,8 @@
 use felix_wire::{Batch, Nanos};
 
 use crate::{
-    frame::{FRAME_LEN, Framed},
-    journal::{ENTRY_HEAD_LEN, file::entry_bytes},
+    frame::{FRAME_LEN, FramedBatch},
+    journal::{ENTRY_HEADER_LEN, file::entry_bytes},
 };
 
 /// What room is asked for.
@@ -21,7 +21,7 @@ pub enum BatchKind {
 /// Why a log does not take a batch now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReserveError {
-    /// Room is being made. Ask again after [`LogListener::capacity_changed`](crate::Owner::room_changed).
+    /// Room is being made. Ask again after [`LogListener::capacity_changed`](crate::LogListener::room_changed).
     Pending,
     /// The disk is full, or the log has stalled for another lack. It tries again at each tick.
     Full,
@@ -38,7 +38,7 @@ struct Request {
 
 /// What a turn has to do beside a small commit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Chores {
+pub(super) struct Tasks {
     pub(super) reserve: bool,
     pub(super) close_segment: bool,
     pub(super) save: bool,
@@ -52,9 +52,9 @@ pub(super) struct Inbox {
     /// What the batches would take in the journal.
     journal_bytes: u64,
     /// Bytes that are reserved in the segment and not yet given to a batch.
-    pub(super) room: u64,
+    pub(super) capacity: u64,
     /// More is reserved when less room than this is left, so that publishers need not wait for it.
-    pub(super) low_room: u64,
+    pub(super) low_capacity: u64,
     /// So many bytes were reserved ahead the last time. It doubles while the shard is busy.
     pub(super) step: u64,
     /// The append time of the first batch that was taken for the segment.
@@ -62,39 +62,39 @@ pub(super) struct Inbox {
     /// Whether batches were taken that are not yet safe.
     pub(super) is_committing: bool,
     requests: [Request; 3],
-    pub(super) chores: Chores,
+    pub(super) tasks: Tasks,
 }
 
 impl Inbox {
     /// Looks for room for a batch of `length` bytes, and asks for some if there is none.
-    pub(super) fn ask_for_room(&mut self, length: usize, need: BatchKind) -> Result<(), ReserveError> {
-        let (bytes, request) = ((FRAME_LEN + length) as u64, &mut self.requests[need as usize]);
+    pub(super) fn request_capacity(&mut self, length: usize, kind: BatchKind) -> Result<(), ReserveError> {
+        let (bytes, request) = ((FRAME_LEN + length) as u64, &mut self.requests[kind as usize]);
         if request.is_refused {
             return Err(ReserveError::Full);
         }
-        if bytes <= self.room {
+        if bytes <= self.capacity {
             return Ok(());
         }
         request.bytes = request.bytes.max(bytes);
-        self.chores.reserve = true;
+        self.tasks.reserve = true;
         Err(ReserveError::Pending)
     }
 
     pub(super) fn push(&mut self, batch: Batch) {
         let bytes = (FRAME_LEN + batch.len()) as u64;
-        assert!(bytes <= self.room, "room is reserved before a batch is taken");
-        self.room -= bytes;
-        if self.room < self.low_room {
-            (self.low_room, self.chores.reserve) = (0, true);
+        assert!(bytes <= self.capacity, "room is reserved before a batch is taken");
+        self.capacity -= bytes;
+        if self.capacity < self.low_capacity {
+            (self.low_capacity, self.tasks.reserve) = (0, true);
         }
-        self.journal_bytes += (ENTRY_HEAD_LEN + batch.len()) as u64;
+        self.journal_bytes += (ENTRY_HEADER_LEN + batch.len()) as u64;
         self.first_time.get_or_insert_with(|| batch.append_time());
         self.batches.push(batch);
     }
 
     /// Takes no more batches for this segment.
     pub(super) const fn end_segment(&mut self) {
-        (self.room, self.first_time) = (0, None);
+        (self.capacity, self.first_time) = (0, None);
     }
 
     pub(super) const fn journal_bytes(&self) -> u64 {
@@ -108,20 +108,20 @@ impl Inbox {
     }
 
     /// Puts the batches of a commit that has failed before those that wait.
-    pub(super) fn put_back(&mut self, taken: &[Framed]) {
+    pub(super) fn put_back(&mut self, taken: &[FramedBatch]) {
         self.journal_bytes += entry_bytes(taken);
         self.is_committing = false;
         self.batches
             .splice(..0, taken.iter().map(|framed| framed.batch.clone()));
     }
 
-    pub(super) const fn requested(&self, need: BatchKind) -> u64 {
-        self.requests[need as usize].bytes
+    pub(super) const fn requested(&self, kind: BatchKind) -> u64 {
+        self.requests[kind as usize].bytes
     }
 
     /// Notes whether room was found. A request that was refused is kept, to be tried again.
-    pub(super) fn answer(&mut self, need: BatchKind, is_granted: bool) {
-        let request = &mut self.requests[need as usize];
+    pub(super) fn resolve_request(&mut self, kind: BatchKind, is_granted: bool) {
+        let request = &mut self.requests[kind as usize];
         *request = if is_granted {
             Request::default()
         } else {
@@ -132,8 +132,8 @@ impl Inbox {
         };
     }
 
-    pub(super) const fn is_refused(&self, need: BatchKind) -> bool {
-        self.requests[need as usize].is_refused
+    pub(super) const fn is_refused(&self, kind: BatchKind) -> bool {
+        self.requests[kind as usize].is_refused
     }
 
     pub(super) fn is_full(&self) -> bool {

@@ -16,7 +16,7 @@ impl ShardLog {
     /// Takes batches again.
     pub fn unseal(&self) {
         self.shared().is_sealed = false;
-        self.tell(|owner| owner.capacity_changed());
+        self.notify(|listener| listener.capacity_changed());
     }
 
     /// Whether the log is between [`Self::seal`] and [`Self::unseal`].
@@ -38,18 +38,20 @@ impl ShardLog {
 
     /// Writes all that a sealed log has taken to its segment. Gives its first offset, and the state file for its end. Blocks.
     pub(crate) fn final_state(self: &Arc<Self>) -> io::Result<(Offset, StateFile)> {
-        let owner = self
-            .owner
+        let listener = self
+            .listener
             .upgrade()
             .ok_or_else(|| io::Error::other("the shard has ended"))?;
-        let mut turn = self.turn();
+        let mut write_slot = self.write_slot();
         self.check_open()?;
-        turn.commit_to_segment().inspect_err(|error| turn.fail(error))?;
-        let summary = owner.summary();
+        write_slot
+            .commit_to_segment()
+            .inspect_err(|error| write_slot.fail(error))?;
+        let summary = listener.summary();
         Ok(self.segments(|segments| {
             let state = StateFile {
                 end: segments.end(),
-                place: segments.end_place(),
+                location: segments.end_location(),
                 damaged: segments.damaged().to_vec(),
                 summary,
             };

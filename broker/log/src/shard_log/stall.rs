@@ -7,8 +7,8 @@ use std::{io, sync::Arc};
 
 use super::{BatchKind, ShardLog, ShardState, Shared};
 use crate::{
-    machine::{copy_of, is_out_of_space},
-    notes::Numbered,
+    hard_states::HardStateEntry,
+    machine::{clone_error, is_out_of_space},
 };
 
 #[derive(Debug)]
@@ -17,22 +17,22 @@ pub(super) struct Stall {
     /// Until the keeper ends this wait, the log gets no turn, and its files may lack batches that only the journal has.
     waits: bool,
     /// The newest note that could not be written.
-    note: Option<Numbered>,
+    hard_state: Option<HardStateEntry>,
 }
 
 impl Shared {
-    pub(super) fn waits_for_keeper(&self) -> bool {
+    pub(super) fn waits_for_retry(&self) -> bool {
         self.stall.as_ref().is_some_and(|stall| stall.waits)
     }
 
     /// Fails with the lack while the log waits for the keeper.
     pub(super) fn check_not_waiting(&self) -> io::Result<()> {
         let waiting = self.stall.as_ref().filter(|stall| stall.waits);
-        waiting.map_or(Ok(()), |stall| Err(copy_of(&stall.error)))
+        waiting.map_or(Ok(()), |stall| Err(clone_error(&stall.error)))
     }
 
     /// Whether the disk has no room even for a control batch.
-    pub(super) fn lacks_all_space(&self) -> bool {
+    pub(super) fn is_completely_full(&self) -> bool {
         self.inbox.is_refused(BatchKind::Control)
             || self
                 .stall
@@ -42,27 +42,30 @@ impl Shared {
 }
 
 impl ShardLog {
-    /// Stalls the log, and has `note` written at the next try.
-    pub(crate) fn stall(&self, error: &io::Error, note: Option<Numbered>) {
-        self.disk.note_lack(error);
+    /// Stalls the log, and has `hard_state` written at the next try.
+    pub(crate) fn stall(&self, error: &io::Error, hard_state: Option<HardStateEntry>) {
+        self.disk.report_exhaustion(error);
         let mut shared = self.shared();
         if !matches!(shared.state, ShardState::Opening | ShardState::Open) {
             return;
         }
-        let former = shared.stall.take().and_then(|stall| stall.note);
+        let former = shared.stall.take().and_then(|stall| stall.hard_state);
         shared.stall = Some(Stall {
-            error: copy_of(error),
+            error: clone_error(error),
             waits: true,
-            note: note.into_iter().chain(former).max_by_key(|note| note.serial),
+            hard_state: hard_state
+                .into_iter()
+                .chain(former)
+                .max_by_key(|hard_state| hard_state.serial),
         });
         drop(shared);
-        self.tell(|owner| owner.capacity_changed());
+        self.notify(|listener| listener.capacity_changed());
     }
 
     /// Whether the log is open and waits for [`Self::retry`].
     pub(crate) fn awaits_retry(&self) -> bool {
         let shared = self.shared();
-        shared.state == ShardState::Open && shared.waits_for_keeper()
+        shared.state == ShardState::Open && shared.waits_for_retry()
     }
 
     /// Tries again what has failed. The journal must hold no batch of the log.
@@ -70,11 +73,11 @@ impl ShardLog {
         let mut shared = self.shared();
         let Some(stall) = &mut shared.stall else { return };
         stall.waits = false;
-        let note = stall.note;
-        shared.inbox.chores.reserve = true;
-        shared.inbox.chores.sync_segment = true;
-        self.ask_for_turn(shared);
-        if note.is_some_and(|note| self.disk.notes.push_again(self, note)) {
+        let hard_state = stall.hard_state;
+        shared.inbox.tasks.reserve = true;
+        shared.inbox.tasks.sync_segment = true;
+        self.request_write_slot(shared);
+        if hard_state.is_some_and(|hard_state| self.disk.hard_states.push_again(self, hard_state)) {
             self.queues.journal.push(None);
         }
     }
@@ -83,22 +86,27 @@ impl ShardLog {
     pub(crate) fn hard_state_synced(self: &Arc<Self>, serial: u64) {
         let mut shared = self.shared();
         let stall = shared.stall.as_mut();
-        if stall.is_some_and(|stall| stall.note.take_if(|note| note.serial <= serial).is_some()) {
+        if stall.is_some_and(|stall| {
+            stall
+                .hard_state
+                .take_if(|hard_state| hard_state.serial <= serial)
+                .is_some()
+        }) {
             // The end of this turn ends the stall.
-            shared.inbox.chores.reserve = true;
-            self.ask_for_turn(shared);
+            shared.inbox.tasks.reserve = true;
+            self.request_write_slot(shared);
         } else {
             drop(shared);
         }
-        self.tell(|owner| owner.hard_state_synced(serial));
+        self.notify(|listener| listener.hard_state_synced(serial));
     }
 
     /// Follows each turn that has succeeded.
     pub(super) fn end_stall(&self) {
-        let is_over = |stall: &mut Stall| !stall.waits && stall.note.is_none();
+        let is_over = |stall: &mut Stall| !stall.waits && stall.hard_state.is_none();
         if self.shared().stall.take_if(is_over).is_some() {
             tracing::info!(shard = %self.key, "the log takes records again");
-            self.tell(|owner| owner.capacity_changed());
+            self.notify(|listener| listener.capacity_changed());
         }
     }
 }

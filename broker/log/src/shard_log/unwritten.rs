@@ -6,14 +6,14 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use crate::{frame::Framed, sizes::Sizes};
+use crate::{frame::FramedBatch, sizes::Sizes};
 
 /// About what a batch takes in memory beside its bytes.
 const OVERHEAD: usize = 192;
 
 #[derive(Debug)]
 pub(super) struct Unwritten {
-    batches: Vec<Framed>,
+    batches: Vec<FramedBatch>,
     bytes: u64,
     /// The bytes of all logs of the volume.
     total: Arc<AtomicU64>,
@@ -28,11 +28,11 @@ impl Unwritten {
         }
     }
 
-    pub(super) fn batches(&self) -> &[Framed] {
+    pub(super) fn batches(&self) -> &[FramedBatch] {
         &self.batches
     }
 
-    pub(super) fn extend(&mut self, batches: &[Framed]) {
+    pub(super) fn extend(&mut self, batches: &[FramedBatch]) {
         let bytes: u64 = batches
             .iter()
             .map(|framed| (framed.batch.len() + OVERHEAD) as u64)

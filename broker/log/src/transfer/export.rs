@@ -2,9 +2,9 @@
 
 use std::{io, sync::Arc};
 
-use super::{Content, Head};
+use super::{Content, Header};
 use crate::{
-    frame::{Framed, Place},
+    frame::{FramedBatch, Location},
     journal::{read::read, replay::FILES},
     machine::{Access, if_found},
     paths::ShardKey,
@@ -19,7 +19,7 @@ pub struct Export {
     log: Arc<ShardLog>,
     piece_bytes: u64,
     /// Where the next piece begins, unless retention is faster.
-    next: Place,
+    next: Location,
     /// Whether a piece of that segment was given. An empty segment needs one too.
     has_begun: bool,
     is_complete: bool,
@@ -31,7 +31,7 @@ impl Export {
         Self {
             log,
             piece_bytes,
-            next: Place::default(),
+            next: Location::default(),
             has_begun: false,
             is_complete: false,
         }
@@ -66,14 +66,14 @@ impl Export {
             }
             let (first, state) = self.log.final_state()?;
             // Otherwise the last batches were only written now, or a segment was closed meanwhile.
-            if state.place == self.next && (self.has_begun || state.place == Place::default()) {
+            if state.location == self.next && (self.has_begun || state.location == Location::default()) {
                 self.is_complete = true;
-                let head = Head {
+                let header = Header {
                     first,
-                    place: state.place,
+                    location: state.location,
                     content: Content::State,
                 };
-                return Ok(Some(head.before(&state.encode(self.log.key))));
+                return Ok(Some(header.before(&state.encode(self.log.key))));
             }
         }
         Ok(None)
@@ -85,32 +85,32 @@ impl Export {
             (
                 rest.next(),
                 rest.next(),
-                unwritten.first().map(|first| first.place.position),
+                unwritten.first().map(|first| first.location.position),
             )
         });
         let Some(segment) = found else {
             return self.log.check_open().map(|()| None);
         };
-        let place = self.next.max(Place::start_of(segment.base));
+        let location = self.next.max(Location::start_of(segment.base));
         let end = unwritten.filter(|_| later.is_none()).unwrap_or(segment.bytes);
-        let bytes = self.read(place, end)?;
+        let bytes = self.read(location, end)?;
         // These are asked after the read, so that a file that was removed meanwhile does not arrive as damage.
         let first = self.log.segments(Segments::first_offset);
         self.log.check_open()?;
-        let behind = place.plus(bytes.len());
-        let content = if let Some(later) = later.filter(|_| behind.position == end) {
-            (self.next, self.has_begun) = (Place::start_of(later.base), false);
+        let after = location.plus(bytes.len());
+        let content = if let Some(later) = later.filter(|_| after.position == end) {
+            (self.next, self.has_begun) = (Location::start_of(later.base), false);
             Content::LastPart(segment.age.at(self.log.disk.machine.monotonic_time()))
-        } else if behind == self.next && self.has_begun {
+        } else if after == self.next && self.has_begun {
             return Ok(None);
         } else {
-            (self.next, self.has_begun) = (behind, true);
+            (self.next, self.has_begun) = (after, true);
             Content::Part
         };
         Ok(Some(
-            Head {
+            Header {
                 first,
-                place,
+                location,
                 content,
             }
             .before(&bytes),
@@ -118,7 +118,7 @@ impl Export {
     }
 
     /// Reads good batches in a row, or else what lies before the next good one.
-    fn read(&self, from: Place, mut end: u64) -> io::Result<Vec<u8>> {
+    fn read(&self, from: Location, mut end: u64) -> io::Result<Vec<u8>> {
         let (disk, key) = (&self.log.disk, self.log.key);
         let mut bytes = Vec::new();
         let file = if_found(disk.open_segment(key, from.segment, Access::Read))?;
@@ -127,8 +127,8 @@ impl Export {
             while (bytes.len() as u64) < self.piece_bytes
                 && let Some(framed) = scanner.next()?
             {
-                if framed.place != from.plus(bytes.len()) {
-                    end = framed.place.position;
+                if framed.location != from.plus(bytes.len()) {
+                    end = framed.location.position;
                     break;
                 }
                 append(&mut bytes, &framed);
@@ -146,15 +146,15 @@ impl Export {
                 .iter()
                 .filter(|entry| ShardKey::of(&entry.batch) == key)
             {
-                if entry.place.segment != from.segment
-                    || !(from.position..end).contains(&entry.place.position)
+                if entry.location.segment != from.segment
+                    || !(from.position..end).contains(&entry.location.position)
                 {
                     continue;
                 }
-                if entry.place == from.plus(bytes.len()) {
+                if entry.location == from.plus(bytes.len()) {
                     append(&mut bytes, entry);
                 } else {
-                    end = entry.place.position;
+                    end = entry.location.position;
                 }
             }
         }
@@ -169,7 +169,7 @@ impl Export {
     }
 }
 
-fn append(bytes: &mut Vec<u8>, framed: &Framed) {
+fn append(bytes: &mut Vec<u8>, framed: &FramedBatch) {
     bytes.extend_from_slice(&framed.frame());
     bytes.extend_from_slice(framed.batch.bytes());
 }

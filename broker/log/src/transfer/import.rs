@@ -8,10 +8,10 @@ use std::{
 
 use felix_wire::{Nanos, Offset};
 
-use super::{Content, Head};
+use super::{Content, Header};
 use crate::{
     disk::Disk,
-    frame::Place,
+    frame::Location,
     machine::{Access, File, if_found},
     paths::ShardKey,
     volume::Volume,
@@ -26,7 +26,7 @@ pub struct Import {
     key: ShardKey,
     segments: VecDeque<Offset>,
     /// The segment that is not closed yet, and where it ends.
-    open: Option<(Arc<dyn File>, Place)>,
+    open: Option<(Arc<dyn File>, Location)>,
     unsynced_bytes: usize,
     is_complete: bool,
 }
@@ -56,19 +56,19 @@ impl Import {
 
     /// Takes the next piece of an [`Export`](super::Export).
     pub fn take(&mut self, mut piece: &[u8]) -> io::Result<()> {
-        let head = Head::decode(&mut piece)
+        let header = Header::decode(&mut piece)
             .filter(|_| !self.is_complete)
-            .ok_or_else(out_of_place)?;
-        self.open.take_if(|(_, end)| end.segment < head.first);
-        while let Some(base) = self.segments.pop_front_if(|base| *base < head.first) {
+            .ok_or_else(out_of_order)?;
+        self.open.take_if(|(_, end)| end.segment < header.first);
+        while let Some(base) = self.segments.pop_front_if(|base| *base < header.first) {
             self.disk
                 .machine
                 .remove(&self.key.segment(&self.disk.root, base))?;
         }
-        match head.content {
-            Content::State => self.complete(head.place, piece),
-            Content::Part | Content::LastPart(_) if head.place.segment < head.first => Ok(()),
-            Content::Part => self.write(head.place, piece).map(drop),
+        match header.content {
+            Content::State => self.complete(header.location, piece),
+            Content::Part | Content::LastPart(_) if header.location.segment < header.first => Ok(()),
+            Content::Part => self.write(header.location, piece).map(drop),
             Content::LastPart(age) => {
                 let closed_at = self
                     .disk
@@ -76,7 +76,8 @@ impl Import {
                     .wall_time()
                     .0
                     .saturating_sub(age.as_nanos() as u64);
-                self.write(head.place, piece)?.set_modified(Nanos(closed_at))?;
+                self.write(header.location, piece)?
+                    .set_modified(Nanos(closed_at))?;
                 self.sync()?;
                 self.open = None;
                 Ok(())
@@ -90,20 +91,21 @@ impl Import {
         self.open.as_ref().map_or(Ok(()), |(file, _)| file.sync())
     }
 
-    fn write(&mut self, place: Place, bytes: &[u8]) -> io::Result<Arc<dyn File>> {
+    fn write(&mut self, location: Location, bytes: &[u8]) -> io::Result<Arc<dyn File>> {
         check_space(&self.disk, bytes.len() as u64)?;
         let file = match self.open.take() {
-            Some((file, end)) if end == place => file,
-            None if place.position == 0 && self.segments.back() < Some(&place.segment) => {
-                self.segments.push_back(place.segment);
-                self.disk.open_segment(self.key, place.segment, Access::Create)?
+            Some((file, end)) if end == location => file,
+            None if location.position == 0 && self.segments.back() < Some(&location.segment) => {
+                self.segments.push_back(location.segment);
+                self.disk
+                    .open_segment(self.key, location.segment, Access::Create)?
             }
-            Some(_) | None => return Err(out_of_place()),
+            Some(_) | None => return Err(out_of_order()),
         };
         if !bytes.is_empty() {
-            file.write_at(place.position, &mut [IoSlice::new(bytes)])?;
+            file.write_at(location.position, &mut [IoSlice::new(bytes)])?;
         }
-        self.open = Some((Arc::clone(&file), place.plus(bytes.len())));
+        self.open = Some((Arc::clone(&file), location.plus(bytes.len())));
         self.unsynced_bytes += bytes.len();
         if self.unsynced_bytes >= UNSYNCED_BYTES {
             self.sync()?;
@@ -111,9 +113,9 @@ impl Import {
         Ok(file)
     }
 
-    fn complete(&mut self, end: Place, state: &[u8]) -> io::Result<()> {
-        if self.open.as_ref().map_or_else(Place::default, |(_, end)| *end) != end {
-            return Err(out_of_place());
+    fn complete(&mut self, end: Location, state: &[u8]) -> io::Result<()> {
+        if self.open.as_ref().map_or_else(Location::default, |(_, end)| *end) != end {
+            return Err(out_of_order());
         }
         self.sync()?;
         // This syncs the folder too, and so the names of the segments.
@@ -140,7 +142,7 @@ fn check_space(disk: &Disk, bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-fn out_of_place() -> io::Error {
+fn out_of_order() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         "a piece of the log does not follow the one before",

@@ -20,7 +20,7 @@ pub(crate) fn check_expiry(broker: &Broker) {
     for shard in &broker.shards {
         let (model, status) = (&shard.clients().model, shard.log.status());
         let is_sound =
-            !model.ages_are_unknown && !model.may_leap && model.entries.iter().all(|entry| !entry.is_flipped);
+            !model.ages_are_unknown && !model.may_jump && model.entries.iter().all(|entry| !entry.is_flipped);
         let is_old = model.entries.last().is_some_and(|newest| {
             let age = Duration::from_nanos(now.0.saturating_sub(newest.batch.append_time().0));
             age >= model.retention.age && newest.offsets.end == status.offsets.end
@@ -138,14 +138,14 @@ fn records_that_a_follower_gets_late_and_together_keep_their_ages() {
     let leader = with_record(SMALL);
     leader.machine.state().pass(3 * HOUR);
     assert!(publish(&leader, 0..1, SMALL));
-    let (shard, owner) = (&leader.shards[0], Arc::new(Follower) as Arc<dyn LogListener>);
+    let (shard, listener) = (&leader.shards[0], Arc::new(Follower) as Arc<dyn LogListener>);
     let follower = Broker::new(FakeMachine::new(1), SIZES);
     follower.machine.state().pass(7 * HOUR);
     follower.volume().create(shard.key.incarnation, [0]).unwrap();
     let retention = shard.clients().model.retention;
     let log = follower
         .volume()
-        .log(shard.key, retention, Arc::downgrade(&owner));
+        .log(shard.key, retention, Arc::downgrade(&listener));
     follower.volume().open(&log);
     for entry in &shard.clients().model.entries {
         let append = || {

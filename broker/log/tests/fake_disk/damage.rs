@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Bytes before each batch in the journal.
-const JOURNAL_HEAD: usize = 48;
+const ENTRY_HEADER: usize = 48;
 
 impl Broker {
     /// Harms a file of a broker that has ended, and tells the models what they have to allow. They allow no gap unless `check`
@@ -30,7 +30,7 @@ impl Broker {
         harm.apply(&mut state.files, path);
         drop(state);
         if matches!(harm, Harm::Missing) {
-            self.note_missing_segment(path);
+            self.record_missing_segment(path);
         }
         let is_named = self.check_names_damage();
         let is_journal = path.contains("/journal-");
@@ -47,16 +47,16 @@ impl Broker {
         if is_journal && lost.start < 1024 {
             lost.end = usize::MAX;
         }
-        let head = if is_journal { JOURNAL_HEAD } else { FRAME };
+        let head = if is_journal { ENTRY_HEADER } else { FRAME };
         for (key, clients) in &self.catalogue {
             let model = &mut clients.lock().unwrap().model;
-            model.may_leap |= is_named && (is_journal || path.contains(&key.to_string()));
+            model.may_jump |= is_named && (is_journal || path.contains(&key.to_string()));
             let mut follows_loss = false;
             for entry in &mut model.entries {
                 let mut places = memmem::find_iter(&bytes, &entry.batch.bytes()[..HEADER_LEN]);
                 let is_hit = places
                     .any(|at| at.saturating_sub(head) < lost.end && lost.start < at + entry.batch.len());
-                let is_recent = entry.offsets.end > model.vouched;
+                let is_recent = entry.offsets.end > model.checkpointed;
                 if is_hit && is_recent && looks_torn {
                     model.may_end_at.get_or_insert(entry.offsets.start);
                 }
@@ -68,7 +68,7 @@ impl Broker {
     }
 
     /// Marks the batches that a missing file had, if it was a segment.
-    fn note_missing_segment(&self, path: &str) {
+    fn record_missing_segment(&self, path: &str) {
         for (key, clients) in &self.catalogue {
             let folder = format!("{ROOT}/{key}/");
             let base_of = |path: &str| {
@@ -98,7 +98,7 @@ impl Broker {
     }
 
     /// Lets a tick take effect. All that was acknowledged before it is outside the window from then on.
-    pub(crate) fn tick_and_vouch(&self) {
+    pub(crate) fn tick_and_checkpoint(&self) {
         let promised: Vec<Offset> = self
             .shards
             .iter()
@@ -108,7 +108,7 @@ impl Broker {
         self.settle();
         if self.machine.state().failures == 0 {
             for (shard, promised) in self.shards.iter().zip(promised) {
-                shard.clients().model.vouched = promised;
+                shard.clients().model.checkpointed = promised;
             }
         }
     }
@@ -131,7 +131,7 @@ fn segment(broker: &Broker, base: u64) -> String {
 }
 
 #[test]
-fn the_entries_behind_a_zeroed_head_are_kept() {
+fn the_entries_after_a_zeroed_header_are_kept() {
     let mut broker = broker(1, SIZES);
     assert!((0..30).all(|_| publish(&broker, 0..1, SMALL)));
     broker.end(POWER_LOSS);
@@ -143,7 +143,7 @@ fn the_entries_behind_a_zeroed_head_are_kept() {
 }
 
 #[test]
-fn append_times_do_not_go_back_behind_a_leap() {
+fn append_times_do_not_go_back_after_an_offset_jump() {
     let mut broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, LARGE));
     let path = segment(&broker, 0);
@@ -158,7 +158,7 @@ fn append_times_do_not_go_back_behind_a_leap() {
 }
 
 #[test]
-fn a_hole_in_the_journal_is_told_to_a_shard_that_has_no_entry_behind_it() {
+fn a_hole_in_the_journal_is_reported_to_a_shard_that_has_no_entry_after_it() {
     let mut broker = broker(2, SIZES);
     assert!(publish(&broker, 0..1, SMALL) && (0..10).all(|_| publish(&broker, 1..2, SMALL)));
     broker.end(POWER_LOSS);
@@ -173,7 +173,7 @@ fn a_hole_in_the_journal_is_told_to_a_shard_that_has_no_entry_behind_it() {
 }
 
 #[test]
-fn no_gap_comes_of_files_that_held_no_records() {
+fn damage_to_files_without_records_causes_no_gap() {
     for harm in [Harm::Zeros(0..4096), Harm::CutAt(100), Harm::Missing] {
         for name in [
             "journal-0",
@@ -186,7 +186,7 @@ fn no_gap_comes_of_files_that_held_no_records() {
             }
             let mut broker = broker(1, SIZES);
             assert!(publish(&broker, 0..1, SMALL));
-            broker.tick_and_vouch();
+            broker.tick_and_checkpoint();
             broker.end(Ending::Stop);
             assert_eq!(
                 damaged_after(&mut broker, &format!("{ROOT}/{name}"), &harm),
@@ -224,7 +224,7 @@ fn a_missing_segment_gets_back_what_the_journal_has() {
 fn a_busy_log_that_is_cut_short_skips_the_offsets_that_it_may_have_used() {
     let mut broker = broker(1, SIZES);
     assert!((0..2).all(|_| publish(&broker, 0..1, LARGE)));
-    broker.tick_and_vouch();
+    broker.tick_and_checkpoint();
     assert!(publish(&broker, 0..1, LARGE));
     let path = segment(&broker, 0);
     broker.end(POWER_LOSS);
@@ -235,7 +235,7 @@ fn a_busy_log_that_is_cut_short_skips_the_offsets_that_it_may_have_used() {
 }
 
 #[test]
-fn entries_that_were_set_aside_are_missed_too() {
+fn a_missing_file_of_kept_entries_is_reported() {
     let mut broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, SMALL));
     fail_for_good(&broker, "write", ".log");

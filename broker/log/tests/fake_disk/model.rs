@@ -26,11 +26,11 @@ pub(crate) struct Model {
     /// The records below were acknowledged or delivered, or a recovery has found them.
     pub(crate) promised: Offset,
     /// The records below were promised before a tick that has taken effect, or before a stop.
-    pub(crate) vouched: Offset,
+    pub(crate) checkpointed: Offset,
     /// Damage from here on looks like a torn write to the next recovery.
     pub(crate) may_end_at: Option<Offset>,
     /// Whether there was damage after which the log cannot know its end.
-    pub(crate) may_leap: bool,
+    pub(crate) may_jump: bool,
     /// Where the log went on after it last lost its end.
     resumed_at: Option<Offset>,
     /// Retention has removed the records below.
@@ -45,9 +45,9 @@ impl Model {
         Self {
             entries: Vec::new(),
             promised: Offset::ZERO,
-            vouched: Offset::ZERO,
+            checkpointed: Offset::ZERO,
             may_end_at: None,
-            may_leap: false,
+            may_jump: false,
             resumed_at: None,
             removed: Offset::ZERO,
             retention,
@@ -133,12 +133,12 @@ impl Model {
         );
     }
 
-    pub(crate) fn told_damaged(&self, range: Range<Offset>) {
+    pub(crate) fn reported_damaged(&self, range: Range<Offset>) {
         // A recovery may have leapt without telling its owner yet.
-        let leaps = self.may_leap && range.end > self.end();
-        let may_be_lost = |entry: &Entry| entry.is_flipped || (leaps && entry.offsets.end > self.promised);
+        let jumps = self.may_jump && range.end > self.end();
+        let may_be_lost = |entry: &Entry| entry.is_flipped || (jumps && entry.offsets.end > self.promised);
         let is_true =
-            (leaps || range.end <= self.end()) && self.within(range.clone()).iter().all(may_be_lost);
+            (jumps || range.end <= self.end()) && self.within(range.clone()).iter().all(may_be_lost);
         assert!(is_true, "good records are told as damaged: {range:?}");
     }
 
@@ -151,7 +151,7 @@ impl Model {
         if is_in_window {
             (self.promised, self.resumed_at) = (end.offset, Some(end.offset));
         } else if end.offset > self.end() {
-            assert!(self.may_leap, "offsets leap without damage");
+            assert!(self.may_jump, "offsets leap without damage");
             for entry in &mut self.entries {
                 entry.is_flipped |= entry.offsets.end > self.promised;
             }

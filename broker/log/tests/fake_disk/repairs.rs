@@ -16,9 +16,9 @@ use crate::{
 const RECORDS: u64 = 20;
 const END: Offset = Offset(RECORDS);
 
-fn copies() -> [Broker; 3] {
+fn replicas() -> [Broker; 3] {
     [8000, 5000, 50_000].map(|bytes| {
-        let mut copy = broker(
+        let mut replica = broker(
             1,
             Sizes {
                 smallest_segment: bytes,
@@ -27,17 +27,17 @@ fn copies() -> [Broker; 3] {
             },
         );
         assert!((0..RECORDS as usize).all(|record| publish(
-            &copy,
+            &replica,
             0..1,
             [SMALL, LARGE][record % 2] + record
         )));
-        copy.restart(Ending::Stop);
-        copy
+        replica.restart(Ending::Stop);
+        replica
     })
 }
 
-fn damage(copy: &Broker, offsets: Range<u64>) {
-    let (mut clients, mut state) = (copy.shards[0].clients(), copy.machine.state());
+fn damage(replica: &Broker, offsets: Range<u64>) {
+    let (mut clients, mut state) = (replica.shards[0].clients(), replica.machine.state());
     for entry in &mut clients.model.entries[offsets.start as usize..offsets.end as usize] {
         entry.is_flipped = true;
         for inode in &mut state.files.inodes {
@@ -50,8 +50,8 @@ fn damage(copy: &Broker, offsets: Range<u64>) {
 }
 
 /// Reads the whole log, checks what is there, and gives the offsets that are not.
-fn missing(copy: &Broker) -> Vec<u64> {
-    let shard = &copy.shards[0];
+fn missing(replica: &Broker) -> Vec<u64> {
+    let shard = &replica.shards[0];
     let is_missing = |offset: &u64| match Reader::new(shard.log.clone()).read(Offset(*offset), 0).unwrap() {
         Read::Gap(_) => true,
         Read::Batches(batches) => {
@@ -64,15 +64,15 @@ fn missing(copy: &Broker) -> Vec<u64> {
 
 /// The donors know that their logs are `committed` so far.
 fn repair([own, others @ ..]: &[Broker; 3], committed: [Offset; 2]) -> io::Result<u64> {
-    let mut donors = others
+    let mut sources = others
         .each_ref()
         .map(|other| RepairSource::new(other.shards[0].log.clone()));
     let mut repaired = 0;
     while let Some(mut hole) = Hole::find(&own.shards[0].log, Offset::ZERO, END)? {
         while !hole.wanted().is_empty() {
-            let offers = donors.iter_mut().zip(committed).map(|(donor, committed)| {
+            let responses = sources.iter_mut().zip(committed).map(|(source, committed)| {
                 RepairResponse::decode(
-                    donor
+                    source
                         .read(hole.wanted().start, committed, 1000)
                         .unwrap()
                         .encode()
@@ -80,41 +80,41 @@ fn repair([own, others @ ..]: &[Broker; 3], committed: [Offset; 2]) -> io::Resul
                 )
                 .unwrap()
             });
-            let offer = offers.fold(RepairResponse::NOTHING, RepairResponse::or);
-            repaired += hole.take(offer)?;
+            let response = responses.fold(RepairResponse::NOTHING, RepairResponse::or);
+            repaired += hole.take(response)?;
         }
     }
     Ok(repaired)
 }
 
 #[test]
-fn only_what_no_copy_has_stays_missing_also_if_a_crash_tears_the_repair() {
+fn only_what_no_replica_has_stays_missing_also_if_a_crash_tears_the_repair() {
     for seed in 0..60 {
-        let (dice, mut copies) = (&mut Dice::new(seed), copies());
-        let ranges = copies.each_ref().map(|copy| {
+        let (dice, mut replicas) = (&mut Dice::new(seed), replicas());
+        let ranges = replicas.each_ref().map(|replica| {
             let from = dice.below(RECORDS / 2);
             let range = from..from + 1 + dice.below(RECORDS - from);
-            damage(copy, range.clone());
+            damage(replica, range.clone());
             range
         });
-        assert_eq!(missing(&copies[0]), Vec::from_iter(ranges[0].clone()));
-        copies[0].restart(Ending::Stop);
-        copies[0].machine.state().fault = Some(Fault {
+        assert_eq!(missing(&replicas[0]), Vec::from_iter(ranges[0].clone()));
+        replicas[0].restart(Ending::Stop);
+        replicas[0].machine.state().fault = Some(Fault {
             operation: "",
             path: "",
             after: dice.below(60),
             kind: FaultKind::Crash,
             loss: Loss::Half,
         });
-        let is_torn = repair(&copies, [END; 2]).is_err();
-        copies[0].machine.state().fault = None;
+        let is_torn = repair(&replicas, [END; 2]).is_err();
+        replicas[0].machine.state().fault = None;
         if is_torn {
-            copies[0].restart(Ending::PowerLoss(Loss::Half));
-            repair(&copies, [END; 2]).unwrap();
+            replicas[0].restart(Ending::PowerLoss(Loss::Half));
+            repair(&replicas, [END; 2]).unwrap();
         }
         let lost =
             Vec::from_iter((0..RECORDS).filter(|offset| ranges.iter().all(|range| range.contains(offset))));
-        let log = &copies[0].shards[0].log;
+        let log = &replicas[0].shards[0].log;
         assert_eq!(
             Vec::from_iter((0..RECORDS).filter(|offset| log.lost_until(Offset(*offset)).is_some())),
             lost,
@@ -130,48 +130,50 @@ fn only_what_no_copy_has_stays_missing_also_if_a_crash_tears_the_repair() {
             lost,
             "seed {seed}"
         );
-        copies[0].restart(POWER_LOSS);
-        assert_eq!(missing(&copies[0]), lost, "seed {seed}");
+        replicas[0].restart(POWER_LOSS);
+        assert_eq!(missing(&replicas[0]), lost, "seed {seed}");
     }
 }
 
 #[test]
-fn nothing_is_given_up_while_a_copy_may_have_it() {
-    let copies = copies();
-    copies[..2].iter().for_each(|copy| damage(copy, 4..5));
-    assert_eq!(missing(&copies[0]), [4]);
-    repair(&copies, [END, Offset(4)]).unwrap_err();
-    assert_eq!(copies[0].shards[0].log.lost_until(Offset(4)), None);
-    assert_eq!(repair(&copies, [END; 2]).unwrap(), 1);
+fn nothing_is_given_up_while_a_replica_may_have_it() {
+    let replicas = replicas();
+    replicas[..2].iter().for_each(|replica| damage(replica, 4..5));
+    assert_eq!(missing(&replicas[0]), [4]);
+    repair(&replicas, [END, Offset(4)]).unwrap_err();
+    assert_eq!(replicas[0].shards[0].log.lost_until(Offset(4)), None);
+    assert_eq!(repair(&replicas, [END; 2]).unwrap(), 1);
 }
 
 #[test]
 fn a_removed_segment_comes_back_and_keeps_its_age() {
     for restarts in [false, true] {
-        let mut copies = copies();
-        assert!(is_kept_after(&copies[0], 5));
-        let folder = format!("logs/{}", copies[0].shards[0].key);
-        let second = copies[0].machine.state().files.list(&folder).remove(1);
-        copies[0]
+        let mut replicas = replicas();
+        assert!(is_kept_after(&replicas[0], 5));
+        let folder = format!("logs/{}", replicas[0].shards[0].key);
+        let second = replicas[0].machine.state().files.list(&folder).remove(1);
+        replicas[0]
             .machine
             .state()
             .files
             .change(vec![(format!("{folder}/{second}"), None)]);
         if restarts {
-            copies[0].restart(Ending::Stop);
+            replicas[0].restart(Ending::Stop);
         }
-        let lost = missing(&copies[0]).len() as u64;
-        assert!(lost > 1 && repair(&copies, [END; 2]).unwrap() == lost && missing(&copies[0]).is_empty());
-        copies[0].restart(POWER_LOSS);
+        let lost = missing(&replicas[0]).len() as u64;
+        assert!(lost > 1 && repair(&replicas, [END; 2]).unwrap() == lost && missing(&replicas[0]).is_empty());
+        replicas[0].restart(POWER_LOSS);
         assert!(
-            missing(&copies[0]).is_empty() && is_kept_after(&copies[0], 2) && !is_kept_after(&copies[0], 1)
+            missing(&replicas[0]).is_empty()
+                && is_kept_after(&replicas[0], 2)
+                && !is_kept_after(&replicas[0], 1)
         );
     }
 }
 
 #[test]
 fn a_batch_of_another_history_is_refused() {
-    let [own, other, _] = copies();
+    let [own, other, _] = replicas();
     damage(&own, 2..3);
     assert_eq!(missing(&own), [2]);
     let mut later = broker(1, SIZES);

@@ -150,7 +150,7 @@ fn a_segment_whose_sync_has_failed_is_not_synced_again() {
 }
 
 #[test]
-fn records_that_a_restart_brings_back_from_the_journal_are_not_told_as_damaged() {
+fn records_that_a_restart_brings_back_from_the_journal_are_not_reported_as_damaged() {
     let mut broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, SMALL));
     fail(&broker, "sync", ".log", FaultKind::Once);
@@ -238,7 +238,7 @@ fn a_start_reads_no_more_of_a_long_log_than_of_a_short_one() {
 #[test]
 fn a_torn_write_does_not_bring_back_an_entry_that_recovery_has_dropped() {
     const JOURNAL: &str = "logs/journal-0";
-    const KEY: usize = 8;
+    const SALT: usize = 8;
     let mut broker = broker(1, SIZES);
     let machine = broker.machine.clone();
     assert!(publish(&broker, 0..1, SMALL));
@@ -256,7 +256,7 @@ fn a_torn_write_does_not_bring_back_an_entry_that_recovery_has_dropped() {
     broker.shards[0].produce(0, vec![SMALL]);
     assert!(!publish(&broker, 0..1, SMALL));
     let bytes = journal();
-    let dropped = memchr::memmem::rfind(&bytes, &bytes[..KEY]).unwrap();
+    let dropped = memchr::memmem::rfind(&bytes, &bytes[..SALT]).unwrap();
     machine.state().files.inodes[inode].write(dropped - SMALL, &[0xff; SMALL]);
     broker.restart(Ending::PowerLoss(Loss::Nothing));
     assert!(publish(&broker, 0..1, LARGE));
@@ -264,13 +264,13 @@ fn a_torn_write_does_not_bring_back_an_entry_that_recovery_has_dropped() {
 
     // Of a new entry at the same position, only the key reaches the disk.
     let bytes = journal();
-    machine.state().files.inodes[inode].write(dropped, &bytes[..KEY]);
+    machine.state().files.inodes[inode].write(dropped, &bytes[..SALT]);
     broker.restart(Ending::PowerLoss(Loss::Nothing));
     broker.shards[0].read_whole_log().unwrap();
 }
 
 #[test]
-fn a_log_that_was_closed_in_order_is_told_from_one_that_has_failed() {
+fn a_clean_close_is_distinguished_from_a_failure() {
     let broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, SMALL));
     assert!(!broker.shards[0].log.status().is_closed());

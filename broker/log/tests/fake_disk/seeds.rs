@@ -159,7 +159,7 @@ impl Run {
             } else {
                 self.dice.pick(&actions)(&mut self);
             }
-            self.allow_leaps_after_flips();
+            self.allow_jumps_after_flips();
         }
         self.finish()
     }
@@ -210,7 +210,7 @@ impl Run {
             status
                 .damaged
                 .into_iter()
-                .for_each(|range| shard.clients().model.told_damaged(range));
+                .for_each(|range| shard.clients().model.reported_damaged(range));
         }
     }
 
@@ -261,7 +261,7 @@ impl Run {
         self.settle();
         let work: [Action; 4] = [Self::act_as_client, Self::act_as_client, Self::step, Self::settle];
         for actions in [self.dice.pick(&[0, 40]), self.dice.pick(&[0, 10, 40])] {
-            self.broker.tick_and_vouch();
+            self.broker.tick_and_checkpoint();
             (0..actions).for_each(|_| self.dice.pick(&work)(self));
         }
         // Only the journal has these records, each in a commit of its own.
@@ -281,7 +281,7 @@ impl Run {
             .filter(|_| matches!(ending, Ending::Stop))
         {
             let model = &mut clients.lock().unwrap().model;
-            model.vouched = model.promised;
+            model.checkpointed = model.promised;
         }
         let state = self.broker.machine.state();
         let file = pick_file(&state.files, &mut self.dice).map(|path| {
@@ -298,9 +298,9 @@ impl Run {
         self.start();
     }
 
-    fn allow_leaps_after_flips(&self) {
+    fn allow_jumps_after_flips(&self) {
         for clients in self.broker.catalogue.values() {
-            clients.lock().unwrap().model.may_leap |= self.has_flipped_journal;
+            clients.lock().unwrap().model.may_jump |= self.has_flipped_journal;
         }
     }
 
@@ -352,11 +352,11 @@ impl Run {
                 self.flip_in(&format!("{ROOT}/{}/state", shard.key), position);
             }
             1 => {
-                let (file, in_first_key) = (self.dice.below(2), self.dice.index(8));
+                let (file, in_first_salt) = (self.dice.below(2), self.dice.index(8));
                 let path = format!("{ROOT}/journal-{file}");
                 // Only a whole head makes up for the flip. In a zeroed one, it would forge a head of release 0.2.0.
-                if !self.has_zeroed_key(&path) {
-                    self.flip_in(&path, in_first_key);
+                if !self.has_zeroed_salt(&path) {
+                    self.flip_in(&path, in_first_salt);
                 }
             }
             _ => {
@@ -368,14 +368,14 @@ impl Run {
                     .may_end_at
                     .map_or(model.promised, |end| end.min(model.promised));
                 let last = model.within(Offset::ZERO..kept).last();
-                let mark = last.map_or(Offset::ZERO, |last| last.batch.stamp().synced);
+                let watermark = last.map_or(Offset::ZERO, |last| last.batch.stamp().synced);
                 drop(clients);
-                self.flip_batch_below(&shard, mark);
+                self.flip_batch_below(&shard, watermark);
             }
         }
     }
 
-    fn has_zeroed_key(&self, journal: &str) -> bool {
+    fn has_zeroed_salt(&self, journal: &str) -> bool {
         let files = &self.broker.machine.state().files;
         files.names.get(journal).is_some_and(|inode| {
             let mut sectors = files.inodes[*inode].cached.chunks(512).take(2);
@@ -384,9 +384,9 @@ impl Run {
     }
 
     /// Damages a batch or its frame: in its segment, in the journal or in both.
-    fn flip_batch_below(&mut self, shard: &Served, mark: Offset) {
+    fn flip_batch_below(&mut self, shard: &Served, watermark: Offset) {
         let model = &mut shard.clients().model;
-        let count = model.within(Offset::ZERO..mark).len();
+        let count = model.within(Offset::ZERO..watermark).len();
         if count == 0 {
             return;
         }
@@ -535,7 +535,7 @@ impl Run {
         for (shard, checked) in self.broker.shards.iter().zip(checked) {
             for finding in checked.unwrap().findings {
                 match finding {
-                    Finding::Damaged(range) => shard.clients().model.told_damaged(range),
+                    Finding::Damaged(range) => shard.clients().model.reported_damaged(range),
                     Finding::DamagedStateFile => {
                         assert!(
                             self.damages_state_files || self.has_harmed_file,
@@ -585,12 +585,12 @@ fn act_as_client(shards: &[Arc<Served>], machine: &FakeMachine, dice: &mut Dice)
                     (0..=dice.below(3)).map(|_| dice.index(longest)).collect(),
                 );
             }
-            let need = if dice.one_in(10) {
+            let kind = if dice.one_in(10) {
                 BatchKind::Control
             } else {
                 BatchKind::Records
             };
-            return shard.send(producer, need, dice.one_in(4));
+            return shard.send(producer, kind, dice.one_in(4));
         }
     };
     let may_fail = read.as_ref().is_err_and(is_resource_exhausted) || machine.state().failures > 0;

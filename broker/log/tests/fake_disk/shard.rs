@@ -68,7 +68,7 @@ impl Clients {
 struct State {
     core: Shard,
     unanswered: VecDeque<Origin>,
-    waits_for_room: bool,
+    waits_for_capacity: bool,
 }
 
 pub(crate) struct Served {
@@ -107,7 +107,7 @@ impl Served {
                 state: Mutex::new(State {
                     core,
                     unanswered: VecDeque::new(),
-                    waits_for_room: false,
+                    waits_for_capacity: false,
                 }),
             }
         });
@@ -132,7 +132,7 @@ impl Served {
 
     pub(crate) fn keeps_somebody_waiting(&self) -> bool {
         let state = self.state();
-        state.waits_for_room || !state.unanswered.is_empty()
+        state.waits_for_capacity || !state.unanswered.is_empty()
     }
 
     pub(crate) fn set_retention(&self, retention: Retention) {
@@ -151,18 +151,18 @@ impl Served {
     }
 
     /// Sends what a producer has no ack for. With `again`, also what the shard has yet to answer.
-    pub(crate) fn send(&self, producer: usize, need: BatchKind, again: bool) {
+    pub(crate) fn send(&self, producer: usize, kind: BatchKind, again: bool) {
         let batches = self.clients().producers[producer].unacknowledged.clone();
         let (mut state, mut effects) = (self.state(), Vec::new());
         for (origin, values) in batches {
             if !again && state.unanswered.contains(&origin) {
                 continue;
             }
-            if !self.offer(
+            if !self.try_append(
                 &mut state,
                 PublisherId(producer as u64),
                 batch(origin, &values),
-                need,
+                kind,
                 &mut effects,
             ) {
                 break;
@@ -173,15 +173,15 @@ impl Served {
     }
 
     /// Says whether the batch is going to be answered.
-    fn offer(
+    fn try_append(
         &self,
         state: &mut State,
         publisher: PublisherId,
         batch: IncomingBatch,
-        need: BatchKind,
+        kind: BatchKind,
         effects: &mut Vec<Effect>,
     ) -> bool {
-        match self.log.reserve(batch.len(), need) {
+        match self.log.reserve(batch.len(), kind) {
             Ok(slot) => {
                 let published = state
                     .core
@@ -198,7 +198,7 @@ impl Served {
                 return !matches!(published, felix_core::Publish::Wait(_));
             }
             Err(ReserveError::Pending) => {
-                state.waits_for_room = true;
+                state.waits_for_capacity = true;
                 return false;
             }
             Err(ReserveError::Full) => {
@@ -215,12 +215,12 @@ impl Served {
     fn act(&self, state: &mut State, effects: Vec<Effect>) {
         for effect in effects {
             if let Effect::Ack { publisher, entry } = effect {
-                self.hear_answer(state, publisher.0 as usize, entry);
+                self.receive_ack(state, publisher.0 as usize, entry);
             }
         }
     }
 
-    fn hear_answer(&self, state: &mut State, producer: usize, entry: AckEntry) {
+    fn receive_ack(&self, state: &mut State, producer: usize, entry: AckEntry) {
         let origin = state.unanswered.pop_front().unwrap();
         let Clients { model, producers } = &mut *self.clients();
         let producer = &mut producers[producer];
@@ -293,7 +293,7 @@ impl Served {
                 let to = gap.to.unwrap();
                 assert!(gap.from == from && to > from, "a reader at {from:?} gets {gap:?}");
                 if gap.reason == GapReason::Damaged {
-                    model.told_damaged(from..to);
+                    model.reported_damaged(from..to);
                 } else {
                     assert!(to <= model.removed, "retention has not removed {gap:?}");
                 }
@@ -318,7 +318,7 @@ impl Served {
         Ok(())
     }
 
-    fn hear_log(&self, report: impl FnOnce(&mut Shard, &mut Vec<Effect>)) {
+    fn apply_log_event(&self, report: impl FnOnce(&mut Shard, &mut Vec<Effect>)) {
         let (mut state, mut effects) = (self.state(), Vec::new());
         report(&mut state.core, &mut effects);
         self.act(&mut state, effects);
@@ -349,16 +349,16 @@ impl LogListener for Served {
     }
 
     fn synced_to(&self, offset: Offset) {
-        self.hear_log(|core, effects| core.synced_to(offset, effects));
+        self.apply_log_event(|core, effects| core.synced_to(offset, effects));
     }
 
     fn failed(&self) {
-        self.hear_log(Shard::sync_failed);
+        self.apply_log_event(Shard::sync_failed);
         self.capacity_changed();
     }
 
     fn capacity_changed(&self) {
-        self.state().waits_for_room = false;
+        self.state().waits_for_capacity = false;
     }
 
     fn summary(&self) -> Vec<u8> {

@@ -6,7 +6,7 @@ use felix_wire::Offset;
 
 use super::RepairResponse;
 use crate::{
-    frame::{Framed, Place},
+    frame::{FramedBatch, Location},
     machine::{Access, if_found},
     reader::before_unwritten,
     scanner::Scanner,
@@ -19,7 +19,7 @@ use crate::{
 pub struct RepairSource {
     log: Arc<ShardLog>,
     /// Where the last offer has ended.
-    known: Option<(Offset, Place)>,
+    known: Option<(Offset, Location)>,
 }
 
 impl RepairSource {
@@ -32,15 +32,15 @@ impl RepairSource {
     pub fn read(&mut self, from: Offset, committed: Offset, bytes: usize) -> io::Result<RepairResponse> {
         // A log that is being opened, or has failed, may have more than it shows.
         let was_open = self.log.check_open().is_ok();
-        let offer = self.look(from, committed, bytes)?;
+        let response = self.read_batches(from, committed, bytes)?;
         Ok(if was_open && self.log.check_open().is_ok() {
-            offer
+            response
         } else {
-            offer.or(RepairResponse::Later)
+            response.or(RepairResponse::Later)
         })
     }
 
-    fn look(&mut self, from: Offset, committed: Offset, bytes: usize) -> io::Result<RepairResponse> {
+    fn read_batches(&mut self, from: Offset, committed: Offset, bytes: usize) -> io::Result<RepairResponse> {
         let log = &self.log;
         let (first, end) = log.segments(|segments| (segments.first_offset(), segments.end().offset));
         if from < first {
@@ -48,25 +48,25 @@ impl RepairSource {
         } else if from >= end {
             return Ok(RepairResponse::NOTHING);
         }
-        let (stretch, unwritten) =
+        let (span, unwritten) =
             log.contents(|segments, unwritten| (segments.find(from, self.known), unwritten.to_vec()));
-        let Some(stretch) = stretch.filter(|_| from < committed) else {
+        let Some(span) = span.filter(|_| from < committed) else {
             return Ok(RepairResponse::Later);
         };
-        let file = if_found(log.disk.open_segment(log.key, stretch.from.segment, Access::Read))?;
-        let written = before_unwritten(stretch, &unwritten).end_position;
-        let mut scanner = file.map(|file| Scanner::new(file, log.key, stretch.from, written));
+        let file = if_found(log.disk.open_segment(log.key, span.from.segment, Access::Read))?;
+        let written = before_unwritten(span, &unwritten).end_position;
+        let mut scanner = file.map(|file| Scanner::new(file, log.key, span.from, written));
         let in_file = std::iter::from_fn(|| scanner.as_mut()?.next().transpose());
-        let (mut batches, mut next, mut taken, mut next_good) = (Vec::new(), from, 0, stretch.end_offset);
+        let (mut batches, mut next, mut taken, mut next_good) = (Vec::new(), from, 0, span.end_offset);
         for framed in in_file.chain(unwritten.into_iter().map(Ok)) {
-            let framed: Framed = framed?;
+            let framed: FramedBatch = framed?;
             let base = framed.batch.base_offset();
-            if base > next || base >= committed.min(stretch.end_offset) || taken > bytes {
+            if base > next || base >= committed.min(span.end_offset) || taken > bytes {
                 next_good = next_good.min(base);
                 break;
             } else if base == next {
                 (next, taken) = (framed.batch.next_offset(), taken + framed.batch.len());
-                self.known = Some((next, framed.behind()));
+                self.known = Some((next, framed.after()));
                 batches.push((framed.index, framed.batch));
             }
         }
@@ -74,7 +74,7 @@ impl RepairSource {
             return Ok(RepairResponse::Batches(batches));
         }
         if from >= log.segments(Segments::first_offset) {
-            log.note_damage(from..next_good)?;
+            log.record_damage(from..next_good)?;
         }
         Ok(RepairResponse::NothingBefore(next_good))
     }

@@ -4,7 +4,7 @@ use std::{io, ops::Range};
 
 use felix_wire::Offset;
 
-use super::survey::{Folder, Survey};
+use super::scan::{LogFolder, Scan};
 use crate::{disk::Disk, machine::Access, paths::ShardKey};
 
 /// A log whose end is lost skips so many offsets. That is more than the journal or a segment can hold, and than a shard takes
@@ -16,7 +16,7 @@ pub const OFFSET_JUMP: u64 = 1 << 32;
 pub(super) fn replace_first_segment(
     disk: &Disk,
     shard: ShardKey,
-    folder: &mut Folder<'_>,
+    folder: &mut LogFolder<'_>,
 ) -> io::Result<Option<Range<Offset>>> {
     let (Some(base), Some(&(next, next_info))) = (folder.missing_first(), folder.segments.first()) else {
         return Ok(None);
@@ -30,23 +30,23 @@ pub(super) fn replace_first_segment(
 }
 
 /// Lets the log go on behind all offsets that it can have acknowledged.
-pub(super) fn leap(
+pub(super) fn jump_offsets(
     disk: &Disk,
     shard: ShardKey,
-    folder: &mut Folder<'_>,
-    survey: &mut Survey,
+    folder: &mut LogFolder<'_>,
+    scan: &mut Scan,
 ) -> io::Result<()> {
-    let end = survey.end.offset;
-    let behind = end.0.checked_add(OFFSET_JUMP).map(Offset);
-    let behind =
-        behind.ok_or_else(|| io::Error::other("the shard has no offsets left; create its stream anew"))?;
+    let end = scan.end.offset;
+    let after = end.0.checked_add(OFFSET_JUMP).map(Offset);
+    let after =
+        after.ok_or_else(|| io::Error::other("the shard has no offsets left; create its stream anew"))?;
     // This comes first, because the other segments hide that the end was lost.
-    add_segment(disk, shard, folder, behind)?;
+    add_segment(disk, shard, folder, after)?;
     disk.sync_folder(shard)?;
-    if survey.ends_in_damage() {
+    if scan.ends_in_damage() {
         add_segment(disk, shard, folder, end)?;
     }
-    survey.lose_until(behind);
+    scan.lose_until(after);
     Ok(())
 }
 
@@ -54,7 +54,7 @@ pub(super) fn leap(
 pub(super) fn add_segment(
     disk: &Disk,
     shard: ShardKey,
-    folder: &mut Folder<'_>,
+    folder: &mut LogFolder<'_>,
     base: Offset,
 ) -> io::Result<()> {
     if let Err(at) = folder.segments.binary_search_by_key(&base, |(base, _)| *base) {

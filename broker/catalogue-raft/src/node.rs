@@ -6,7 +6,7 @@ use raft::{
 };
 use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
 
-use crate::{Availability, Document, Log, message, voters::Step};
+use crate::{Availability, Document, Log, message, voters::MembershipChange};
 
 const HEARTBEAT_TICKS: usize = 2;
 /// A member stays true to a silent leader for so long, and stands for election before twice that time.
@@ -48,9 +48,9 @@ pub enum Halt {
 /// One member.
 pub struct RaftNode<D: Document> {
     node: RawNode<Log<D>>,
-    chance: Xoshiro256PlusPlus,
+    rng: Xoshiro256PlusPlus,
     election_ticks: usize,
-    has_to_write: bool,
+    needs_write: bool,
     is_retired: bool,
     messages: Vec<(u64, Vec<u8>)>,
     /// Tickets, each with the index that has to be applied first.
@@ -75,28 +75,32 @@ impl<D: Document> RaftNode<D> {
             ..Config::new(id)
         };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        let mut group = Self {
+        let mut this = Self {
             node: RawNode::new(&config, log, &logger).expect("the id is not 0"),
-            chance: Xoshiro256PlusPlus::seed_from_u64(seed),
+            rng: Xoshiro256PlusPlus::seed_from_u64(seed),
             election_ticks: ELECTION_TICKS,
-            has_to_write: false,
+            needs_write: false,
             is_retired: false,
             messages: Vec::new(),
             reads: Vec::new(),
             halt: None,
         };
-        if group.log().voters() == [id] {
-            group.node.campaign().ok();
+        if this.log().voters() == [id] {
+            this.node.campaign().ok();
         }
-        group.advance();
-        group
+        this.advance();
+        this
     }
 
     /// Makes this member the only voter, with this document. If it was a member before, the others will follow it and lose what
     /// only they knew. If two do this, the one with the higher `rank` prevails.
     pub fn bootstrap(&mut self, document: D, rank: u16) {
         let id = self.node.raft.id;
-        *self = Self::open(id, self.log().founded(id, document, rank), self.chance.next_u64());
+        *self = Self::open(
+            id,
+            self.log().bootstrapped(id, document, rank),
+            self.rng.next_u64(),
+        );
     }
 
     /// What it keeps.
@@ -114,7 +118,7 @@ impl<D: Document> RaftNode<D> {
     /// Lets a unit of time pass.
     pub fn tick(&mut self) {
         if self.node.raft.election_elapsed == 0 {
-            self.election_ticks = ELECTION_TICKS + self.chance.next_u32() as usize % ELECTION_TICKS;
+            self.election_ticks = ELECTION_TICKS + self.rng.next_u32() as usize % ELECTION_TICKS;
         }
         // The library draws its own at each change of role, from a source that has no seed.
         self.node
@@ -137,8 +141,9 @@ impl<D: Document> RaftNode<D> {
             self.halt = Some(Halt::LostEntries);
         }
         // A request that was passed on once more would seem to come from this member.
-        let is_astray = matches!(kind, MessageType::MsgPropose | MessageType::MsgReadIndex) && !self.leads();
-        if self.halt.is_some() || is_astray || (self.is_retired && kind == MessageType::MsgTimeoutNow) {
+        let is_misrouted =
+            matches!(kind, MessageType::MsgPropose | MessageType::MsgReadIndex) && !self.is_leader();
+        if self.halt.is_some() || is_misrouted || (self.is_retired && kind == MessageType::MsgTimeoutNow) {
             return;
         }
         if kind == MessageType::MsgPropose {
@@ -152,9 +157,7 @@ impl<D: Document> RaftNode<D> {
         if kind == MessageType::MsgReadIndex {
             // The library takes a late answer to a repeated request for a new one, and would confirm later reads with it.
             let request = &mut message.entries[0].data;
-            *request = [request, &self.chance.next_u64().to_le_bytes()[..]]
-                .concat()
-                .into();
+            *request = [request, &self.rng.next_u64().to_le_bytes()[..]].concat().into();
         }
         // It refuses the answers of members that have left.
         self.node.step(message).ok();
@@ -164,7 +167,7 @@ impl<D: Document> RaftNode<D> {
     /// Asks for a change. The proposal may get lost, so it is to be repeated until the document shows what became of it.
     pub fn propose(&mut self, change: &[u8]) {
         let waiting = self.log().unapplied();
-        if !self.leads()
+        if !self.is_leader()
             || (waiting.len() < MAX_UNCOMMITTED && waiting.iter().all(|entry| entry.data != change))
         {
             self.node.propose(Vec::new(), change.to_vec()).ok();
@@ -174,8 +177,8 @@ impl<D: Document> RaftNode<D> {
 
     /// Asks to be told when the document has all changes that are committed now. The request may get lost. A ticket may be used only
     /// once, also after a restart.
-    pub fn read(&mut self, ticket: u64) {
-        self.node.read_index(ticket.to_le_bytes().to_vec());
+    pub fn read(&mut self, read_id: u64) {
+        self.node.read_index(read_id.to_le_bytes().to_vec());
         self.advance();
     }
 
@@ -194,14 +197,14 @@ impl<D: Document> RaftNode<D> {
             return Err(halt);
         }
         let log = self.node.mut_store();
-        let file = std::mem::take(&mut self.has_to_write).then(|| {
+        let file = std::mem::take(&mut self.needs_write).then(|| {
             log.syncs += 1;
             log.encode()
         });
         let reads = self
             .reads
             .extract_if(.., |(_, index)| *index <= log.applied)
-            .map(|(ticket, _)| ticket)
+            .map(|(read_id, _)| read_id)
             .collect();
         self.reads.drain(..self.reads.len().saturating_sub(MAX_READS));
         Ok(Output {
@@ -211,35 +214,36 @@ impl<D: Document> RaftNode<D> {
         })
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.node.raft.state == StateRole::Leader
     }
 
     fn change_members(&mut self) {
         let (raft, log) = (&self.node.raft, self.log());
-        let may_change = self.leads()
+        let may_change = self.is_leader()
             && raft.commit_to_current_term()
             && !raft.has_pending_conf()
             && raft.lead_transferee.is_none();
         let Some(document) = log.document().filter(|_| may_change) else {
             return;
         };
-        let keeps_up = |id| {
+        let is_caught_up = |id| {
             raft.prs()
                 .get(id)
                 .is_some_and(|peer| peer.recent_active && peer.matched >= log.applied)
         };
         let wanted = document.members();
-        let has_to_go = self.is_retired
+        let must_step_down = self.is_retired
             || wanted
                 .get(&raft.id)
                 .is_none_or(|own| *own == Availability::Leaving);
-        let can_lead =
-            |id: &u64| *id != raft.id && wanted.get(id) == Some(&Availability::Available) && keeps_up(*id);
-        if has_to_go && let Some(successor) = log.voters().iter().copied().filter(can_lead).min() {
+        let can_lead = |id: &u64| {
+            *id != raft.id && wanted.get(id) == Some(&Availability::Available) && is_caught_up(*id)
+        };
+        if must_step_down && let Some(successor) = log.voters().iter().copied().filter(can_lead).min() {
             self.node.transfer_leader(successor);
             self.advance();
-        } else if let Some(step) = Step::next(raft.id, &log.members, &wanted, keeps_up) {
+        } else if let Some(step) = MembershipChange::next(raft.id, &log.members, &wanted, is_caught_up) {
             self.node.propose_conf_change(step.encode(), step.change()).ok();
             self.advance();
         }
@@ -258,12 +262,12 @@ impl<D: Document> RaftNode<D> {
             if let Some(state) = ready.hs() {
                 (log.term, log.vote) = (state.term, state.vote);
             }
-            self.has_to_write |= ready.must_sync();
+            self.needs_write |= ready.must_sync();
             for read in ready.take_read_states() {
                 self.reads.extend(
                     read.request_ctx
                         .first_chunk()
-                        .map(|ticket| (u64::from_le_bytes(*ticket), read.index)),
+                        .map(|read_id| (u64::from_le_bytes(*read_id), read.index)),
                 );
             }
             let (early, late, committed) = (
@@ -285,7 +289,7 @@ impl<D: Document> RaftNode<D> {
 
     fn apply(&mut self, entry: &Entry) {
         let is_understood = if entry.entry_type == EntryType::EntryConfChange {
-            self.apply_step(&entry.context).is_some()
+            self.apply_membership_change(&entry.context).is_some()
         } else {
             let document = self.node.mut_store().document.as_mut();
             entry.data.is_empty() || document.is_some_and(|document| document.apply(&entry.data))
@@ -296,13 +300,16 @@ impl<D: Document> RaftNode<D> {
         self.node.mut_store().applied = entry.index;
     }
 
-    fn apply_step(&mut self, step: &[u8]) -> Option<()> {
-        let members = self.node.apply_conf_change(&Step::decode(step)?.change()).ok()?;
+    fn apply_membership_change(&mut self, step: &[u8]) -> Option<()> {
+        let members = self
+            .node
+            .apply_conf_change(&MembershipChange::decode(step)?.change())
+            .ok()?;
         self.node.mut_store().members = members;
         // Other commits are learned again after a restart, but nobody may go back to former voters.
-        self.has_to_write = true;
+        self.needs_write = true;
         // The library lets a leader go on that has lost its vote, and panics at its next commit.
-        if self.leads() && !self.node.raft.promotable() {
+        if self.is_leader() && !self.node.raft.promotable() {
             let term = self.node.raft.term;
             self.node.raft.become_follower(term, INVALID_ID);
         }

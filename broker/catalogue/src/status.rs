@@ -92,7 +92,7 @@ impl BrokerStatus {
     pub fn led_groups(&self) -> impl Iterator<Item = &LeaderStatus> {
         self.replicas
             .iter()
-            .filter_map(|(_, report)| report.leader_status.as_ref())
+            .filter_map(|(_, status)| status.leader_status.as_ref())
     }
 
     /// How many of them have all their copies.
@@ -109,31 +109,31 @@ pub struct BrokerStatuses {
     /// Those that do not stop.
     running: BTreeSet<u64>,
     /// The reports of each shard, with their brokers.
-    reports: BTreeMap<ShardRef, Vec<(u64, ReplicaStatus)>>,
+    by_shard: BTreeMap<ShardRef, Vec<(u64, ReplicaStatus)>>,
 }
 
 impl BrokerStatuses {
     /// Takes statements with the keys of their brokers.
-    pub fn new(statements: impl IntoIterator<Item = (u64, BrokerStatus)>) -> Self {
-        let mut census = Self::default();
-        for (broker, statement) in statements {
-            census.running.extend((!statement.is_stopping).then_some(broker));
-            for (at, report) in statement.replicas {
-                census.reports.entry(at).or_default().push((broker, report));
+    pub fn new(reported: impl IntoIterator<Item = (u64, BrokerStatus)>) -> Self {
+        let mut statuses = Self::default();
+        for (broker, status) in reported {
+            statuses.running.extend((!status.is_stopping).then_some(broker));
+            for (at, status) in status.replicas {
+                statuses.by_shard.entry(at).or_default().push((broker, status));
             }
         }
-        census
+        statuses
     }
 
     /// Says what would have no majority that has caught up if a broker stopped: the catalogue with its `voters`, or a quorum shard
     /// of which that broker has a working copy.
     pub fn reason_not_to_stop(&self, catalogue: &Catalogue, voters: &[u64], broker: u64) -> Option<String> {
-        let stays = |key: u64| key != broker && self.running.contains(&key);
-        let objection = |what: &dyn Display, missing: Vec<u64>| {
+        let stays = |node_id: u64| node_id != broker && self.running.contains(&node_id);
+        let reason = |what: &dyn Display, missing: Vec<u64>| {
             let others = catalogue
                 .members()
                 .iter()
-                .filter(|(key, _)| **key != broker && missing.contains(key));
+                .filter(|(node_id, _)| **node_id != broker && missing.contains(node_id));
             let names: Vec<_> = others.map(|(_, member)| member.contact.name.as_str()).collect();
             let remedy = if names.is_empty() {
                 "more brokers to vote".to_owned()
@@ -143,9 +143,13 @@ impl BrokerStatuses {
             Some(format!("{what} would have no majority; wait for {remedy}"))
         };
         if !has_majority(voters, stays) {
-            return objection(
+            return reason(
                 &"the catalogue",
-                voters.iter().copied().filter(|key| !stays(*key)).collect(),
+                voters
+                    .iter()
+                    .copied()
+                    .filter(|node_id| !stays(*node_id))
+                    .collect(),
             );
         }
         for (at, shard) in catalogue
@@ -154,27 +158,27 @@ impl BrokerStatuses {
         {
             let Some(replicas) = &shard.replicas else { continue };
             if self
-                .reports(&at)
-                .any(|(key, own)| *key == broker && (own.has_failed || own.is_lost))
+                .statuses_of(&at)
+                .any(|(node_id, own)| *node_id == broker && (own.has_failed || own.is_lost))
             {
                 continue;
             }
-            if self.led_groups(&at).next().is_none() {
+            if self.leaders_of(&at).next().is_none() {
                 return Some(format!(
                     "{at} has no leader; wait for its election, and start the brokers that are down"
                 ));
             }
             // A deposed leader may not know it yet, so all who claim the shard have to agree.
-            for leader_status in self.led_groups(&at) {
+            for leader_status in self.leaders_of(&at) {
                 let counts =
                     |id| leader_status.caught_up.contains(&id) && replicas.broker_of(id).is_some_and(stays);
                 if !can_decide(&leader_status.voters, &leader_status.outgoing, counts) {
-                    return objection(
+                    return reason(
                         &at,
                         replicas
                             .all()
-                            .filter(|copy| !counts(copy.id))
-                            .map(|copy| copy.broker)
+                            .filter(|replica| !counts(replica.id))
+                            .map(|replica| replica.broker)
                             .collect(),
                     );
                 }
@@ -195,29 +199,32 @@ impl BrokerStatuses {
         let mut seeds = BTreeMap::new();
         for (at, shard) in catalogue
             .stored_shards()
-            .filter(|(at, _)| self.led_groups(at).next().is_none())
+            .filter(|(at, _)| self.leaders_of(at).next().is_none())
         {
             let Some(replicas) = &shard.replicas else { continue };
-            let reports = || self.reports(&at).filter(|(key, _)| shard.is_held_by(*key));
-            let is_sound = |id| reports().any(|(_, report)| report.id == id && !report.is_lost);
+            let statuses_of = || {
+                self.statuses_of(&at)
+                    .filter(|(node_id, _)| shard.is_held_by(*node_id))
+            };
+            let is_intact = |id| statuses_of().any(|(_, status)| status.id == id && !status.is_lost);
             let by_catalogue = || {
                 let voters = replicas
                     .wanted
                     .iter()
-                    .filter(|copy| replicas.has_voted(**copy) && is_sound(copy.id));
-                voters.count() >= MAJORITY || is_sound(replicas.seed)
+                    .filter(|replica| replicas.has_voted(**replica) && is_intact(replica.id));
+                voters.count() >= MAJORITY || is_intact(replicas.seed)
             };
             if self
-                .are_majority(&at, replicas, is_sound)
+                .are_majority(&at, replicas, is_intact)
                 .unwrap_or_else(by_catalogue)
             {
                 continue;
             }
-            if let Some(mute) = shard
+            if let Some(unreported) = shard
                 .holders()
-                .find(|holder| !lost.contains(holder) && reports().all(|(key, _)| key != holder))
+                .find(|holder| !lost.contains(holder) && statuses_of().all(|(node_id, _)| node_id != holder))
             {
-                let Contact { name, id, .. } = &catalogue.members()[&mute].contact;
+                let Contact { name, id, .. } = &catalogue.members()[&unreported].contact;
                 let message = format!(
                     "broker {name} ({id}) says nothing of its copy of {at}; wait until it serves, or list it if its volume is lost"
                 );
@@ -227,9 +234,9 @@ impl BrokerStatuses {
                 }
                 .into());
             }
-            let best = reports()
-                .max_by_key(|(_, report)| (report.last_term, report.next_offset, !report.is_lost))
-                .map(|(key, _)| *key);
+            let best = statuses_of()
+                .max_by_key(|(_, status)| (status.last_term, status.next_offset, !status.is_lost))
+                .map(|(node_id, _)| *node_id);
             seeds.insert(at, best);
         }
         Ok(seeds)
@@ -237,8 +244,8 @@ impl BrokerStatuses {
 
     /// The brokers that have no space for a copy that moves to them.
     pub fn full_targets(&self) -> BTreeSet<u64> {
-        let reports = self.reports.values().flatten();
-        let full = reports.filter(|(_, report)| report.is_full_learner);
+        let statuses_of = self.by_shard.values().flatten();
+        let full = statuses_of.filter(|(_, status)| status.is_full_learner);
         full.map(|(broker, _)| *broker).collect()
     }
 
@@ -250,27 +257,27 @@ impl BrokerStatuses {
         counts: impl Fn(u64) -> bool,
     ) -> Option<bool> {
         let listed = || {
-            self.reports(at)
-                .map(|(_, report)| report)
-                .filter(|report| replicas.broker_of(report.id).is_some())
+            self.statuses_of(at)
+                .map(|(_, status)| status)
+                .filter(|status| replicas.broker_of(status.id).is_some())
         };
         let newest = listed()
-            .filter(|report| !report.is_lost)
-            .filter_map(|report| report.voters.as_ref())
+            .filter(|status| !status.is_lost)
+            .filter_map(|status| status.voters.as_ref())
             .max_by_key(|voters| voters.since)?;
-        let is_lost = |id| listed().any(|report| report.id == id && report.is_lost);
+        let is_lost = |id| listed().any(|status| status.id == id && status.is_lost);
         Some(can_decide(&newest.current, &newest.outgoing, |id| {
             counts(id) && !is_lost(id)
         }))
     }
 
-    fn reports(&self, at: &ShardRef) -> impl Iterator<Item = &(u64, ReplicaStatus)> {
-        self.reports.get(at).into_iter().flatten()
+    fn statuses_of(&self, at: &ShardRef) -> impl Iterator<Item = &(u64, ReplicaStatus)> {
+        self.by_shard.get(at).into_iter().flatten()
     }
 
-    fn led_groups(&self, at: &ShardRef) -> impl Iterator<Item = &LeaderStatus> {
-        self.reports(at)
-            .filter_map(|(_, report)| report.leader_status.as_ref())
+    fn leaders_of(&self, at: &ShardRef) -> impl Iterator<Item = &LeaderStatus> {
+        self.statuses_of(at)
+            .filter_map(|(_, status)| status.leader_status.as_ref())
     }
 }
 

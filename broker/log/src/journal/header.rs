@@ -5,59 +5,59 @@ use bytes::{Buf, BufMut};
 
 use crate::frame::checksum;
 
-pub(super) const KEY_LEN: usize = 8;
+pub(super) const SALT_LEN: usize = 8;
 /// The first entry begins here.
-pub(super) const HEAD_LEN: usize = 1024;
+pub(super) const HEADER_LEN: usize = 1024;
 /// A copy of the head has the key, the tag, the length of the file and a checksum. The last bytes of the file are a spare copy.
-pub(super) const COPY_LEN: usize = KEY_LEN + HAS_SEALS.len() + 8 + 4;
+pub(super) const COPY_LEN: usize = SALT_LEN + ENTRY_CHECKSUMS_TAG.len() + 8 + 4;
 pub(super) const PROGRESS_AT: usize = 256;
 /// This progress says that the broker has stopped with both files empty.
 pub(super) const STOPPED: u64 = u64::MAX;
 /// The copies are in two sectors, so that a torn write leaves one.
 const COPIES_AT: [usize; 2] = [0, 512];
 /// This follows the keys of a file whose entries have seals.
-const HAS_SEALS: &[u8] = b"SEAL";
+const ENTRY_CHECKSUMS_TAG: &[u8] = b"SEAL";
 
-pub(super) type Key = [u8; KEY_LEN];
+pub(super) type Salt = [u8; SALT_LEN];
 
 /// One copy of a head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Head {
-    pub(super) key: Key,
-    pub(super) has_seals: bool,
+pub(super) struct Header {
+    pub(super) salt: Salt,
+    pub(super) has_entry_checksums: bool,
     /// `None` if release 0.2.0 wrote the head.
     pub(super) length: Option<u64>,
 }
 
-impl Head {
+impl Header {
     /// The readable copies at the beginning of a file. They differ after a torn write.
     pub(super) fn decode_all(file: &[u8]) -> Vec<Self> {
         let copies = COPIES_AT.iter().filter_map(|at| file.get(*at..));
-        let mut heads: Vec<Self> = copies.filter_map(Self::decode).collect();
-        heads.dedup();
-        heads
+        let mut headers: Vec<Self> = copies.filter_map(Self::decode).collect();
+        headers.dedup();
+        headers
     }
 
     /// The copy at the end of a file.
     pub(super) fn decode_spare(file: &[u8]) -> Option<Self> {
-        Self::decode(file.last_chunk::<COPY_LEN>()?).filter(|head| head.length == Some(file.len() as u64))
+        Self::decode(file.last_chunk::<COPY_LEN>()?).filter(|header| header.length == Some(file.len() as u64))
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let copy = bytes.first_chunk::<COPY_LEN>()?;
-        let (key, rest) = copy
+        let (salt, rest) = copy
             .split_first_chunk()
-            .filter(|(key, _)| **key != Key::default())?;
-        let (tag, added) = rest.split_at(HAS_SEALS.len());
+            .filter(|(salt, _)| **salt != Salt::default())?;
+        let (tag, added) = rest.split_at(ENTRY_CHECKSUMS_TAG.len());
         let length = added
             .iter()
             .any(|byte| *byte != 0)
             .then(|| { added }.get_u64_le());
         length
-            .is_none_or(|length| *copy == encode_copy(*key, length))
+            .is_none_or(|length| *copy == encode_copy(*salt, length))
             .then_some(Self {
-                key: *key,
-                has_seals: tag == HAS_SEALS,
+                salt: *salt,
+                has_entry_checksums: tag == ENTRY_CHECKSUMS_TAG,
                 length,
             })
     }
@@ -66,7 +66,7 @@ impl Head {
     pub(super) fn progress(&self, file: &[u8]) -> u64 {
         let stored = file.get(PROGRESS_AT..).unwrap_or_default();
         let position = { stored }.try_get_u64_le().unwrap_or(0);
-        if stored.starts_with(&encode_progress(self.key, position)) {
+        if stored.starts_with(&encode_progress(self.salt, position)) {
             position
         } else {
             0
@@ -76,40 +76,40 @@ impl Head {
 
 /// Whether a bad head looks as failed writes of new keys leave it. They change only key and checksum.
 pub(super) fn is_torn(file: &[u8]) -> bool {
-    let unchanged = KEY_LEN..COPY_LEN - 4;
+    let unchanged = SALT_LEN..COPY_LEN - 4;
     file.last_chunk::<COPY_LEN>()
         .is_some_and(|spare| spare[unchanged.clone()] == file[unchanged])
 }
 
-pub(super) fn encode(key: Key, length: u64) -> [u8; HEAD_LEN] {
-    let mut head = [0; HEAD_LEN];
+pub(super) fn encode(salt: Salt, length: u64) -> [u8; HEADER_LEN] {
+    let mut header = [0; HEADER_LEN];
     for at in COPIES_AT {
-        (&mut head[at..]).put_slice(&encode_copy(key, length));
+        (&mut header[at..]).put_slice(&encode_copy(salt, length));
     }
-    head
+    header
 }
 
-pub(super) fn encode_copy(key: Key, length: u64) -> [u8; COPY_LEN] {
+pub(super) fn encode_copy(salt: Salt, length: u64) -> [u8; COPY_LEN] {
     let mut copy = [0; COPY_LEN];
     let (covered, mut sum) = copy.split_at_mut(COPY_LEN - 4);
     let mut out = &mut *covered;
-    out.put_slice(&key);
-    out.put_slice(HAS_SEALS);
+    out.put_slice(&salt);
+    out.put_slice(ENTRY_CHECKSUMS_TAG);
     out.put_u64_le(length);
     sum.put_u32_le(checksum(covered));
     copy
 }
 
-pub(super) fn encode_progress(key: Key, position: u64) -> Vec<u8> {
+pub(super) fn encode_progress(salt: Salt, position: u64) -> Vec<u8> {
     let position = position.to_le_bytes();
     [
         &position[..],
-        &checksum([key, position].as_flattened()).to_le_bytes(),
+        &checksum([salt, position].as_flattened()).to_le_bytes(),
     ]
     .concat()
 }
 
 /// What each commit begins with. It proves that all before it was synced.
-pub(super) fn commit_marker(key: Key) -> Key {
-    key.map(|byte| !byte)
+pub(super) fn commit_marker(salt: Salt) -> Salt {
+    salt.map(|byte| !byte)
 }

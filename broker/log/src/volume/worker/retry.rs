@@ -2,15 +2,15 @@
 
 use std::{io, mem, sync::Arc};
 
-use super::Keeper;
+use super::VolumeWorker;
 use crate::{
-    machine::{copy_of, is_resource_exhausted},
+    machine::{clone_error, is_resource_exhausted},
     shard_log::{ShardLog, Truncation},
 };
 
-impl Keeper {
+impl VolumeWorker {
     pub(super) fn retry(&mut self) {
-        if self.start_lack.take().is_some() {
+        if self.start_exhaustion.take().is_some() {
             self.unreplayed.retain(|_, error| !is_resource_exhausted(error));
             self.start();
             for log in self.logs.clone().into_values() {
@@ -32,22 +32,25 @@ impl Keeper {
                 Err(error) => log.fail(&error),
             }
         }
-        for (log, cut) in mem::take(&mut self.cuts) {
-            self.cut(log, cut);
+        for (log, truncation) in mem::take(&mut self.truncations) {
+            self.truncate(log, truncation);
         }
         Ok(())
     }
 
-    pub(super) fn cut(&mut self, log: Arc<ShardLog>, cut: Truncation) {
+    pub(super) fn truncate(&mut self, log: Arc<ShardLog>, truncation: Truncation) {
         match self.take_out_of_journal(log.key, false) {
-            Ok(()) => log.begin_cut(cut),
-            Err(error) if is_resource_exhausted(&error) => self.cuts.push((log, cut)),
+            Ok(()) => log.begin_truncation(truncation),
+            Err(error) if is_resource_exhausted(&error) => self.truncations.push((log, truncation)),
             Err(error) => log.fail(&error),
         }
     }
 
     /// Fails while the journal of the former process waits to be emptied.
     pub(super) fn check_started(&self) -> io::Result<()> {
-        self.start_lack.as_ref().map(copy_of).map_or(Ok(()), Err)
+        self.start_exhaustion
+            .as_ref()
+            .map(clone_error)
+            .map_or(Ok(()), Err)
     }
 }

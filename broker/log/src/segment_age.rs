@@ -5,28 +5,28 @@ use std::{io, time::Duration};
 
 use crate::{
     disk::Disk,
-    frame::Place,
-    life::start_of_offset_epoch,
+    frame::Location,
     machine::{Access, is_resource_exhausted},
+    offset_epoch::start_of_offset_epoch,
     paths::ShardKey,
-    retention::{Age, Moment},
+    retention::{Age, ClockReading},
     scanner::Scanner,
     segments::Segment,
 };
 
 /// What it takes to date the oldest segment of a log.
-pub(crate) struct Dating<'a> {
+pub(crate) struct AgeProbe<'a> {
     pub(crate) disk: &'a Disk,
     pub(crate) shard: ShardKey,
     /// When the log was opened. Later jumps of the clock have no effect.
-    pub(crate) opened: Moment,
+    pub(crate) opened: ClockReading,
     pub(crate) now: Duration,
 }
 
-impl Dating<'_> {
+impl AgeProbe<'_> {
     /// Learns enough of `segment` to tell whether it is as old as `limit`. Times never go back in a log, so the first batches of
     /// the two segments mostly do. A whole segment is read only while the limit lies between them. Blocks.
-    pub(crate) fn date(&self, segment: Segment, next: Segment, limit: Duration) -> io::Result<Segment> {
+    pub(crate) fn probe_age(&self, segment: Segment, next: Segment, limit: Duration) -> io::Result<Segment> {
         let first = self.age_in(segment, None)?;
         if let Some(first) = first.filter(|first| first.at(self.now) < limit) {
             return Ok(Segment { first, ..segment });
@@ -41,7 +41,7 @@ impl Dating<'_> {
         };
         Ok(Segment {
             age,
-            is_dated: true,
+            has_exact_age: true,
             ..segment
         })
     }
@@ -50,11 +50,11 @@ impl Dating<'_> {
     fn age_in(&self, segment: Segment, before: Option<Segment>) -> io::Result<Option<Age>> {
         let search = || {
             let file = self.disk.open_segment(self.shard, segment.base, Access::Read)?;
-            let mut scanner = Scanner::new(file, self.shard, Place::start_of(segment.base), segment.bytes);
+            let mut scanner = Scanner::new(file, self.shard, Location::start_of(segment.base), segment.bytes);
             if before.is_none() {
                 scanner.read_ahead_at_most(0);
             }
-            let mut before_leap = None;
+            let mut before_jump = None;
             while let Some(framed) = scanner.next()? {
                 let (end, age) = (
                     framed.batch.next_offset(),
@@ -63,10 +63,10 @@ impl Dating<'_> {
                 if before.is_none_or(|next| end == next.base) {
                     return Ok(age);
                 }
-                before_leap =
+                before_jump =
                     age.filter(|_| before.is_some_and(|next| next.base == start_of_offset_epoch(next.base)));
             }
-            io::Result::Ok(before_leap)
+            io::Result::Ok(before_jump)
         };
         // Retention must be able to remove a segment that cannot be read.
         search().or_else(|error| {

@@ -25,7 +25,7 @@ use crate::{
 pub(crate) const FILE: &str = "notes";
 /// The keeper may use the usual name at the same time.
 pub(crate) const TEMPORARY: &str = "notes.tmp";
-pub(crate) const NOTE_LEN: usize = 16 + 4 + 6 * 8;
+pub(crate) const HARD_STATE_LEN: usize = 16 + 4 + 6 * 8;
 const MAGIC: &[u8] = b"FLXN\x01\0\0\0";
 /// This is enough for a million logs, so no more is read.
 const MAX_BYTES: u64 = 64 << 20;
@@ -64,16 +64,16 @@ impl HardState {
 
 /// A note as it is stored.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Numbered {
+pub(crate) struct HardStateEntry {
     shard: ShardKey,
     /// The highest one counts, because the files of the journal have no order.
     pub(crate) serial: u64,
-    note: HardState,
+    hard_state: HardState,
 }
 
-impl Numbered {
+impl HardStateEntry {
     pub(crate) const fn is_of_replica(&self) -> bool {
-        self.note.replica > 0
+        self.hard_state.replica > 0
     }
 
     pub(crate) fn encode(&self, out: &mut impl BufMut) {
@@ -85,22 +85,22 @@ impl Numbered {
             vote,
             synced_to,
             committed,
-        } = self.note;
+        } = self.hard_state;
         for field in [self.serial, replica, term.0, vote, synced_to.0, committed] {
             out.put_u64_le(field);
         }
     }
 
     /// `None` if the serial number leaves no room for later notes.
-    pub(crate) fn decode(bytes: &[u8; NOTE_LEN]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8; HARD_STATE_LEN]) -> Option<Self> {
         let mut rest = &bytes[..];
-        let numbered = Self {
+        let entry = Self {
             shard: ShardKey {
                 incarnation: Incarnation(rest.get_u128_le()),
                 shard: ShardId(rest.get_u32_le()),
             },
             serial: rest.get_u64_le(),
-            note: HardState {
+            hard_state: HardState {
                 replica: rest.get_u64_le(),
                 term: Term(rest.get_u64_le()),
                 vote: rest.get_u64_le(),
@@ -108,15 +108,15 @@ impl Numbered {
                 committed: rest.get_u64_le(),
             },
         };
-        (numbered.serial <= u64::MAX / 2).then_some(numbered)
+        (entry.serial <= u64::MAX / 2).then_some(entry)
     }
 }
 
 /// Notes on their way to the disk, each with the log that waits for it.
-pub(crate) type Waiting = Vec<(Numbered, Arc<ShardLog>)>;
+pub(crate) type Waiting = Vec<(HardStateEntry, Arc<ShardLog>)>;
 
 #[derive(Default)]
-pub(crate) struct Notes {
+pub(crate) struct HardStates {
     /// Never locked while the disk is called.
     state: Mutex<State>,
     /// Held while the file is written.
@@ -126,46 +126,54 @@ pub(crate) struct Notes {
 #[derive(Default)]
 struct State {
     serial: u64,
-    safe: BTreeMap<ShardKey, Numbered>,
-    waiting: BTreeMap<ShardKey, (Numbered, Weak<ShardLog>)>,
+    synced: BTreeMap<ShardKey, HardStateEntry>,
+    waiting: BTreeMap<ShardKey, (HardStateEntry, Weak<ShardLog>)>,
 }
 
-impl Notes {
+impl HardStates {
     /// Whether the volume has had a note since the start.
     pub(crate) fn are_used(&self) -> bool {
         lock(&self.state).serial > 0
     }
 
-    pub(crate) fn are_none_safe(&self) -> bool {
-        lock(&self.state).safe.is_empty()
+    pub(crate) fn are_none_synced(&self) -> bool {
+        lock(&self.state).synced.is_empty()
     }
 
     pub(crate) fn of(&self, shard: ShardKey) -> HardState {
         lock(&self.state)
-            .safe
+            .synced
             .get(&shard)
-            .map(|safe| safe.note)
+            .map(|synced| synced.hard_state)
             .unwrap_or_default()
     }
 
     /// Takes a note in place of the log's last one that still waits. Gives its serial number, and whether no other note waited.
-    pub(crate) fn push(&self, log: &Arc<ShardLog>, note: HardState) -> (u64, bool) {
+    pub(crate) fn push(&self, log: &Arc<ShardLog>, hard_state: HardState) -> (u64, bool) {
         let mut state = lock(&self.state);
         state.serial += 1;
         let (shard, serial, is_first) = (log.key, state.serial, state.waiting.is_empty());
-        state
-            .waiting
-            .insert(shard, (Numbered { shard, serial, note }, Arc::downgrade(log)));
+        state.waiting.insert(
+            shard,
+            (
+                HardStateEntry {
+                    shard,
+                    serial,
+                    hard_state,
+                },
+                Arc::downgrade(log),
+            ),
+        );
         (serial, is_first)
     }
 
     /// Takes a note that could not be written, unless a newer one waits. Says whether no other note waited.
-    pub(crate) fn push_again(&self, log: &Arc<ShardLog>, note: Numbered) -> bool {
+    pub(crate) fn push_again(&self, log: &Arc<ShardLog>, hard_state: HardStateEntry) -> bool {
         let waiting = &mut lock(&self.state).waiting;
         let is_first = waiting.is_empty();
         waiting
             .entry(log.key)
-            .or_insert_with(|| (note, Arc::downgrade(log)));
+            .or_insert_with(|| (hard_state, Arc::downgrade(log)));
         is_first
     }
 
@@ -173,17 +181,17 @@ impl Notes {
         let waiting = mem::take(&mut lock(&self.state).waiting);
         waiting
             .into_values()
-            .filter_map(|(note, log)| Some((note, log.upgrade()?)))
+            .filter_map(|(hard_state, log)| Some((hard_state, log.upgrade()?)))
             .collect()
     }
 
-    pub(crate) fn learn(&self, notes: impl IntoIterator<Item = Numbered>) {
+    pub(crate) fn merge(&self, hard_states: impl IntoIterator<Item = HardStateEntry>) {
         let mut state = lock(&self.state);
-        for note in notes {
-            state.serial = state.serial.max(note.serial);
-            let known = state.safe.entry(note.shard).or_insert(note);
-            if known.serial < note.serial {
-                *known = note;
+        for hard_state in hard_states {
+            state.serial = state.serial.max(hard_state.serial);
+            let known = state.synced.entry(hard_state.shard).or_insert(hard_state);
+            if known.serial < hard_state.serial {
+                *known = hard_state;
             }
         }
     }
@@ -191,15 +199,15 @@ impl Notes {
     /// The journal must hold no note of these shards.
     pub(crate) fn forget(&self, disk: &Disk, is_gone: impl Fn(ShardKey) -> bool) -> io::Result<()> {
         let forgotten: Vec<_> = lock(&self.state)
-            .safe
+            .synced
             .extract_if(.., |shard, _| is_gone(*shard))
-            .map(|(_, note)| note)
+            .map(|(_, hard_state)| hard_state)
             .collect();
         if forgotten.is_empty() {
             return Ok(());
         }
         // The file still has them, which the next try has to know.
-        self.save(disk).inspect_err(|_| self.learn(forgotten))
+        self.save(disk).inspect_err(|_| self.merge(forgotten))
     }
 
     pub(crate) fn drop_waiting(&self, shard: ShardKey) {
@@ -207,15 +215,19 @@ impl Notes {
     }
 
     /// Replaces the notes of all logs, and of `shards`, with ones that tell of a loss. It is not known here which logs have replicas.
-    pub(crate) fn distrust(&self, shards: impl Iterator<Item = ShardKey>, cost: PossibleLoss) {
+    pub(crate) fn invalidate(&self, shards: impl Iterator<Item = ShardKey>, possible_loss: PossibleLoss) {
         let mut state = lock(&self.state);
         state.serial += 1;
-        let known: Vec<ShardKey> = state.safe.keys().copied().collect();
+        let known: Vec<ShardKey> = state.synced.keys().copied().collect();
         for shard in shards.chain(known) {
-            let last = state.safe.get(&shard).map(|safe| safe.note).unwrap_or_default();
-            let note = HardState {
+            let last = state
+                .synced
+                .get(&shard)
+                .map(|synced| synced.hard_state)
+                .unwrap_or_default();
+            let hard_state = HardState {
                 replica: 0,
-                vote: if cost == PossibleLoss::Records {
+                vote: if possible_loss == PossibleLoss::Records {
                     HardState::END_LOST
                 } else {
                     last.vote
@@ -224,19 +236,29 @@ impl Notes {
                 ..last
             };
             let serial = state.serial;
-            state.safe.insert(shard, Numbered { shard, serial, note });
+            state.synced.insert(
+                shard,
+                HardStateEntry {
+                    shard,
+                    serial,
+                    hard_state,
+                },
+            );
         }
     }
 
     /// Writes the file, unless the volume has never had a note.
     pub(crate) fn save(&self, disk: &Disk) -> io::Result<()> {
-        let _alone = lock(&self.file);
+        let _guard = lock(&self.file);
         let state = lock(&self.state);
         if state.serial == 0 {
             return Ok(());
         }
         let mut bytes = MAGIC.to_vec();
-        state.safe.values().for_each(|note| note.encode(&mut bytes));
+        state
+            .synced
+            .values()
+            .for_each(|hard_state| hard_state.encode(&mut bytes));
         drop(state);
         bytes.put_u32_le(checksum(&bytes));
         disk.replace_through(TEMPORARY, &disk.root.join(FILE), |file| {
@@ -252,7 +274,7 @@ impl Notes {
 }
 
 /// The notes in the file, if there is one; `None` if it is damaged.
-pub(crate) fn read(machine: &dyn Machine, root: &Path) -> io::Result<Option<Vec<Numbered>>> {
+pub(crate) fn read(machine: &dyn Machine, root: &Path) -> io::Result<Option<Vec<HardStateEntry>>> {
     let path = root.join(FILE);
     let Some(info) = if_found(machine.info(&path))? else {
         return Ok(Some(Vec::new()));
@@ -264,5 +286,5 @@ pub(crate) fn read(machine: &dyn Machine, root: &Path) -> io::Result<Option<Vec<
         .split_last_chunk()
         .filter(|(covered, sum)| u32::from_le_bytes(**sum) == checksum(covered))
         .and_then(|(covered, _)| covered.strip_prefix(MAGIC));
-    Ok(body.and_then(|body| body.as_chunks().0.iter().map(Numbered::decode).collect()))
+    Ok(body.and_then(|body| body.as_chunks().0.iter().map(HardStateEntry::decode).collect()))
 }

@@ -7,8 +7,8 @@ use felix_wire::Offset;
 
 use super::{Inbox, ShardLog, ShardState};
 use crate::{
-    disk::Disk, frame::Place, lock, machine::Access, owner::End, recovery::survey::Folder, scanner::Scanner,
-    state_file::StateFile, volume::keeper::Job,
+    disk::Disk, frame::Location, listener::End, lock, machine::Access, recovery::scan::LogFolder,
+    scanner::Scanner, state_file::StateFile, volume::worker::Job,
 };
 
 /// What is taken off a log.
@@ -24,111 +24,125 @@ pub enum Truncation {
 
 /// A cut that the files do not show yet.
 #[derive(Clone, Debug)]
-pub(super) enum Pending {
-    Asked(Truncation),
+pub(super) enum PendingTruncation {
+    Requested(Truncation),
     /// The batch of [`Truncation::From`] was found here. A second try might not find it any more.
-    At(Place),
+    At(Location),
 }
 
 impl ShardLog {
     /// Has the log cut and recovered again. All that it has taken must be safe, and its note must not reach beyond the new end.
-    /// Nobody uses it until [`LogListener::opened`](crate::Owner::opened), and its old readers are of no use any more.
-    pub fn truncate(self: &Arc<Self>, cut: Truncation) {
-        self.queues.jobs.push(Job::Truncation(Arc::clone(self), cut));
+    /// Nobody uses it until [`LogListener::opened`](crate::LogListener::opened), and its old readers are of no use any more.
+    pub fn truncate(self: &Arc<Self>, truncation: Truncation) {
+        self.queues
+            .jobs
+            .push(Job::Truncation(Arc::clone(self), truncation));
     }
 
     /// The journal must hold nothing of this log, or it would write the old batches over the new ones.
-    pub(crate) fn begin_cut(self: &Arc<Self>, cut: Truncation) {
-        let _alone = lock(&self.upkeep);
-        let mut turn = self.turn();
-        if turn.writer.take().is_none() {
+    pub(crate) fn begin_truncation(self: &Arc<Self>, truncation: Truncation) {
+        let _guard = lock(&self.maintenance);
+        let mut write_slot = self.write_slot();
+        if write_slot.writer.take().is_none() {
             return;
         }
         self.disk.close_last_segment(self.key);
         let mut shared = self.shared();
-        (shared.inbox, shared.to_save, shared.cut) = (Inbox::default(), None, Some(Pending::Asked(cut)));
+        (shared.inbox, shared.to_save, shared.truncation) = (
+            Inbox::default(),
+            None,
+            Some(PendingTruncation::Requested(truncation)),
+        );
         shared.unwritten.clear();
         if shared.state == ShardState::Open {
             shared.state = ShardState::Opening;
         }
         drop(shared);
-        self.ask_for_upkeep();
+        self.request_maintenance();
     }
 
     /// Changes the files, if a cut has begun. It can be repeated after an error.
-    pub(super) fn finish_cut(&self) -> io::Result<()> {
-        let Some(pending) = self.shared().cut.clone() else {
+    pub(super) fn finish_truncation(&self) -> io::Result<()> {
+        let Some(pending) = self.shared().truncation.clone() else {
             return Ok(());
         };
         match pending {
-            Pending::Asked(Truncation::From(offset)) => {
-                let place = self.place_of(offset)?;
-                self.shared().cut = Some(Pending::At(place));
-                self.cut_files(place)?;
+            PendingTruncation::Requested(Truncation::From(offset)) => {
+                let location = self.location_of(offset)?;
+                self.shared().truncation = Some(PendingTruncation::At(location));
+                self.truncate_files(location)?;
             }
-            Pending::At(place) => self.cut_files(place)?,
-            Pending::Asked(Truncation::Skip(end, summary)) => StateFile {
+            PendingTruncation::At(location) => self.truncate_files(location)?,
+            PendingTruncation::Requested(Truncation::Skip(end, summary)) => StateFile {
                 end,
-                place: Place::start_of(end.offset),
+                location: Location::start_of(end.offset),
                 damaged: self.status().damaged,
                 summary,
             }
             .save(&self.disk, self.key)?,
-            Pending::Asked(Truncation::All(end, summary)) => self.disown_files(end, summary)?,
+            PendingTruncation::Requested(Truncation::All(end, summary)) => {
+                self.invalidate_segments(end, summary)?
+            }
         }
-        self.shared().cut = None;
+        self.shared().truncation = None;
         Ok(())
     }
 
     /// Recovery removes the segments, so that a crash leaves either the old log or the new one.
-    fn disown_files(&self, end: End, summary: Vec<u8>) -> io::Result<()> {
+    fn invalidate_segments(&self, end: End, summary: Vec<u8>) -> io::Result<()> {
         self.disk
             .machine
             .create_folder(&self.key.folder(&self.disk.root))?;
         self.disk.machine.sync_folder(&self.disk.root)?;
         let state = StateFile {
             end,
-            place: Place::NOWHERE,
+            location: Location::NOWHERE,
             damaged: Vec::new(),
             summary,
         };
         state.save(&self.disk, self.key)
     }
 
-    fn place_of(&self, offset: Offset) -> io::Result<Place> {
+    fn location_of(&self, offset: Offset) -> io::Result<Location> {
         let no_batch = || {
             io::Error::other(format!(
                 "the log cannot be cut at offset {}, where no good batch begins",
                 offset.0
             ))
         };
-        let stretch = self
+        let span = self
             .segments(|segments| segments.find(offset, None))
             .ok_or_else(no_batch)?;
         let file = self
             .disk
-            .open_segment(self.key, stretch.from.segment, Access::Read)?;
-        let mut scanner = Scanner::new(file, self.key, stretch.from, stretch.end_position);
+            .open_segment(self.key, span.from.segment, Access::Read)?;
+        let mut scanner = Scanner::new(file, self.key, span.from, span.end_position);
         loop {
             let framed = scanner.next()?.ok_or_else(no_batch)?;
             if framed.batch.base_offset() == offset {
-                return Ok(framed.place);
+                return Ok(framed.location);
             }
         }
     }
 
-    fn cut_files(&self, place: Place) -> io::Result<()> {
+    fn truncate_files(&self, location: Location) -> io::Result<()> {
         let Disk { machine, root, .. } = &*self.disk;
         // An earlier try may have removed a segment without a sync.
         self.disk.sync_folder(self.key)?;
         // The folder may have an empty segment that a stalled log could not begin.
-        let found = Folder::list(&**machine, root, self.key)?.segments;
-        for (base, _) in found.iter().rev().take_while(|(base, _)| *base > place.segment) {
+        let found = LogFolder::list(&**machine, root, self.key)?.segments;
+        for (base, _) in found
+            .iter()
+            .rev()
+            .take_while(|(base, _)| *base > location.segment)
+        {
             machine.remove(&self.key.segment(root, *base))?;
             self.disk.sync_folder(self.key)?;
         }
-        let file = self.disk.open_segment(self.key, place.segment, Access::Write)?;
-        file.truncate(place.position)?;
+        let file = self
+            .disk
+            .open_segment(self.key, location.segment, Access::Write)?;
+        file.truncate(location.position)?;
         file.sync()
     }
 }

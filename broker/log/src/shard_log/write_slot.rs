@@ -8,41 +8,41 @@ use std::{
 use super::{BatchKind, ShardLog, ShardState};
 use crate::{
     disk::CommitFile,
-    frame::Framed,
+    frame::FramedBatch,
+    listener::End,
     lock,
     machine::is_resource_exhausted,
-    owner::End,
-    retention::{Age, Moment},
+    retention::{Age, ClockReading},
     state_file::StateFile,
     writer::Writer,
 };
 
 /// The right to write a log.
-pub(crate) struct Turn<'a> {
+pub(crate) struct WriteSlot<'a> {
     pub(crate) log: &'a Arc<ShardLog>,
     pub(super) writer: MutexGuard<'a, Option<Writer>>,
 }
 
 impl ShardLog {
     /// Waits until no other thread writes the log.
-    pub(crate) fn turn(self: &Arc<Self>) -> Turn<'_> {
-        Turn {
+    pub(crate) fn write_slot(self: &Arc<Self>) -> WriteSlot<'_> {
+        WriteSlot {
             log: self,
             writer: lock(&self.writer),
         }
     }
 
-    /// Like [`Turn::fail`], from outside of a turn.
+    /// Like [`WriteSlot::fail`], from outside of a turn.
     pub(crate) fn fail(self: &Arc<Self>, error: &io::Error) {
         if is_resource_exhausted(error) {
             return self.stall(error, None);
         }
         // First, so that a busy log gets no further turns while this waits for one.
-        self.note_failure(error);
-        self.turn().end_writing();
+        self.record_failure(error);
+        self.write_slot().end_writing();
     }
 
-    fn note_failure(&self, error: &io::Error) {
+    fn record_failure(&self, error: &io::Error) {
         let mut shared = self.shared();
         let (state, message) = match shared.state {
             ShardState::Opening => (
@@ -61,10 +61,10 @@ impl ShardLog {
     }
 }
 
-impl Turn<'_> {
+impl WriteSlot<'_> {
     /// Does all that waits, but leaves a small commit to the journal.
     pub(crate) fn work(&mut self) {
-        if self.log.shared().waits_for_keeper() {
+        if self.log.shared().waits_for_retry() {
             return;
         }
         match self.try_work() {
@@ -74,19 +74,19 @@ impl Turn<'_> {
     }
 
     fn try_work(&mut self) -> io::Result<()> {
-        let chores = mem::take(&mut self.log.shared().inbox.chores);
+        let tasks = mem::take(&mut self.log.shared().inbox.tasks);
         let has_batches =
-            self.waiting_bytes() > 0 || self.log.segments(|segments| segments.end_place().position > 0);
-        if chores.close_segment && has_batches {
+            self.waiting_bytes() > 0 || self.log.segments(|segments| segments.end_location().position > 0);
+        if tasks.close_segment && has_batches {
             self.begin_segment()?;
         }
-        if chores.reserve {
-            self.answer_requests()?;
+        if tasks.reserve {
+            self.serve_requests()?;
         }
-        if chores.sync_segment || self.waiting_bytes() > self.log.disk.sizes.small_commit {
+        if tasks.sync_segment || self.waiting_bytes() > self.log.disk.sizes.small_commit {
             self.commit_to_segment()?;
         }
-        if chores.save {
+        if tasks.save {
             self.write_unwritten()?;
             self.prepare_state_file();
         }
@@ -100,14 +100,14 @@ impl Turn<'_> {
 
     /// Has the next commit synced in the segment, however small it is.
     pub(crate) fn avoid_journal(&self) {
-        self.log.shared().inbox.chores.sync_segment = true;
+        self.log.shared().inbox.tasks.sync_segment = true;
     }
 
-    /// Takes the batches that wait, if they need at most `room` bytes of the journal.
-    pub(crate) fn take_for_journal(&mut self, room: u64) -> io::Result<Vec<Framed>> {
+    /// Takes the batches that wait, if they need at most `capacity` bytes of the journal.
+    pub(crate) fn take_for_journal(&mut self, capacity: u64) -> io::Result<Vec<FramedBatch>> {
         let log = self.log;
         let mut shared = log.shared();
-        if shared.waits_for_keeper() || !(1..=room).contains(&shared.inbox.journal_bytes()) {
+        if shared.waits_for_retry() || !(1..=capacity).contains(&shared.inbox.journal_bytes()) {
             return Ok(Vec::new());
         }
         let batches = shared.inbox.take_batches();
@@ -151,7 +151,7 @@ impl Turn<'_> {
     }
 
     /// The batches that were taken last are not safe. A later commit gives them the same places, and writes them again.
-    pub(crate) fn put_back(&mut self, taken: &[Framed]) {
+    pub(crate) fn put_back(&mut self, taken: &[FramedBatch]) {
         if let (Some(writer), Some(first)) = (&mut *self.writer, taken.first()) {
             writer.rewind(first);
             self.log.shared().inbox.put_back(taken);
@@ -159,13 +159,13 @@ impl Turn<'_> {
     }
 
     /// The batches that were taken last are safe in `file` now.
-    pub(crate) fn confirm(&self, written: &[Framed], file: CommitFile) {
+    pub(crate) fn confirm(&self, written: &[FramedBatch], file: CommitFile) {
         let (Some(first), Some(last)) = (written.first(), written.last()) else {
             return;
         };
         let (end, now) = (
-            End::behind(&last.batch, last.index),
-            Moment::now(&*self.log.disk.machine),
+            End::after(&last.batch, last.index),
+            ClockReading::now(&*self.log.disk.machine),
         );
         let is_replicated = self.log.is_replicated();
         let mut shared = self.log.shared();
@@ -174,29 +174,29 @@ impl Turn<'_> {
                 shared
                     .segments
                     .opened
-                    .age_of_copied(framed.batch.append_time(), now)
+                    .age_of_replicated(framed.batch.append_time(), now)
             } else {
-                Age::zero(now.steady)
+                Age::zero(now.monotonic)
             }
         });
         // Readers have to find the batches here before the ring may let them go.
-        shared.segments.extend(end, last.behind(), ages);
+        shared.segments.extend(end, last.after(), ages);
         if file == CommitFile::Journal {
             shared.unwritten.extend(written);
         }
         shared.inbox.is_committing = false;
         shared.unsaved_for = Some(0);
         drop(shared);
-        self.log.tell(|owner| owner.synced_to(end.offset));
+        self.log.notify(|listener| listener.synced_to(end.offset));
     }
 
-    fn answer_requests(&mut self) -> io::Result<()> {
+    fn serve_requests(&mut self) -> io::Result<()> {
         let was_full = self.log.shared().inbox.is_full();
-        for need in [BatchKind::Records, BatchKind::Control, BatchKind::Replicated] {
-            let bytes = self.log.shared().inbox.requested(need);
+        for kind in [BatchKind::Records, BatchKind::Control, BatchKind::Replicated] {
+            let bytes = self.log.shared().inbox.requested(kind);
             if bytes > 0 {
-                let is_granted = self.make_room(bytes, need)?;
-                self.log.shared().inbox.answer(need, is_granted);
+                let is_granted = self.ensure_capacity(bytes, kind)?;
+                self.log.shared().inbox.resolve_request(kind, is_granted);
             }
         }
         let is_full = self.log.shared().inbox.is_full();
@@ -210,24 +210,24 @@ impl Turn<'_> {
             (true, false) => tracing::info!(shard = %self.log.key, "the disk has space again"),
             (false, false) | (true, true) => {}
         }
-        self.log.tell(|owner| owner.capacity_changed());
+        self.log.notify(|listener| listener.capacity_changed());
         Ok(())
     }
 
     /// Makes room for `bytes`, in a new segment if they do not fit this one. Says whether the disk had the space.
-    fn make_room(&mut self, bytes: u64, need: BatchKind) -> io::Result<bool> {
-        let mut room = self.log.shared().inbox.room;
-        if room >= bytes {
+    fn ensure_capacity(&mut self, bytes: u64, kind: BatchKind) -> io::Result<bool> {
+        let mut capacity = self.log.shared().inbox.capacity;
+        if capacity >= bytes {
             return Ok(true);
         }
-        let used = self.writer()?.reserved() - room;
+        let used = self.writer()?.reserved() - capacity;
         if self.writer()?.needs_segment() || (used > 0 && used + bytes > self.segment_bytes()) {
             if !self.begin_segment()? {
                 return Ok(false);
             }
-            room = 0;
+            capacity = 0;
         }
-        self.reserve(bytes - room, need)
+        self.reserve(bytes - capacity, kind)
     }
 
     fn reserve_ahead(&mut self) -> io::Result<()> {
@@ -239,15 +239,15 @@ impl Turn<'_> {
             let is_reserved = self.reserve(bytes, BatchKind::Records)?;
             let inbox = &mut self.log.shared().inbox;
             inbox.step = if is_reserved { step } else { 0 };
-            inbox.low_room = inbox.step / 2;
+            inbox.low_capacity = inbox.step / 2;
         }
         Ok(())
     }
 
-    fn reserve(&mut self, bytes: u64, need: BatchKind) -> io::Result<bool> {
+    fn reserve(&mut self, bytes: u64, kind: BatchKind) -> io::Result<bool> {
         let log = self.log;
         let is_learner = log.shared().is_learner;
-        let is_allowed = match need {
+        let is_allowed = match kind {
             BatchKind::Records | BatchKind::Replicated if is_learner => {
                 log.disk.has_space_for(bytes + log.disk.sizes.margin)?
             }
@@ -259,14 +259,14 @@ impl Turn<'_> {
         };
         let is_reserved = is_allowed && self.writer()?.reserve(&log.disk, bytes)?;
         if is_reserved {
-            log.shared().inbox.room += bytes;
+            log.shared().inbox.capacity += bytes;
         }
         Ok(is_reserved)
     }
 
     fn segment_bytes(&self) -> u64 {
         let shared = self.log.shared();
-        let closed_bytes = shared.segments.bytes() - shared.segments.end_place().position;
+        let closed_bytes = shared.segments.bytes() - shared.segments.end_location().position;
         shared.retention.segment_bytes(closed_bytes, &self.log.disk.sizes)
     }
 
@@ -294,23 +294,23 @@ impl Turn<'_> {
 
     /// No commit is under way during a turn, so the owner's summary and the end of the log belong together.
     pub(super) fn prepare_state_file(&self) {
-        self.log.tell(|owner| {
+        self.log.notify(|listener| {
             // One that waits to be committed stays. Under steady load, the newest would never be.
-            if owner.is_replicated() && self.log.shared().to_save.is_some() {
+            if listener.is_replicated() && self.log.shared().to_save.is_some() {
                 return;
             }
-            let summary = owner.summary();
+            let summary = listener.summary();
             let mut shared = self.log.shared();
             let segments = &shared.segments;
             shared.to_save = Some(StateFile {
                 end: segments.end(),
-                place: segments.end_place(),
+                location: segments.end_location(),
                 damaged: segments.damaged().to_vec(),
                 summary,
             });
             shared.unsaved_for = None;
         });
-        self.log.ask_for_upkeep();
+        self.log.request_maintenance();
     }
 
     /// Stalls the log after a lack. Any other error ends all writing, because the disk cannot be trusted.
@@ -318,7 +318,7 @@ impl Turn<'_> {
         if is_resource_exhausted(error) {
             return self.log.stall(error, None);
         }
-        self.log.note_failure(error);
+        self.log.record_failure(error);
         self.end_writing();
     }
 
@@ -326,7 +326,7 @@ impl Turn<'_> {
         *self.writer = None;
         self.log.shared().inbox.take_batches();
         self.log.disk.close_last_segment(self.log.key);
-        self.log.tell(|owner| owner.failed());
+        self.log.notify(|listener| listener.failed());
     }
 
     fn writer(&mut self) -> io::Result<&mut Writer> {

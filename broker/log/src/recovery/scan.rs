@@ -9,18 +9,18 @@ use std::{collections::VecDeque, io, ops::Range, path::Path};
 use felix_wire::Offset;
 
 use crate::{
-    frame::{Framed, Place},
-    life::start_of_offset_epoch,
+    frame::{FramedBatch, Location},
+    listener::End,
     machine::{Access, FileInfo, Machine},
     markers,
-    owner::End,
+    offset_epoch::start_of_offset_epoch,
     paths::{ShardKey, segment_base},
     scanner::Scanner,
     state_file::StateFile,
 };
 
 /// The segments of a log, as its folder has them.
-pub(crate) struct Folder<'a> {
+pub(crate) struct LogFolder<'a> {
     machine: &'a dyn Machine,
     root: &'a Path,
     shard: ShardKey,
@@ -29,22 +29,22 @@ pub(crate) struct Folder<'a> {
     /// The first segment, according to its marker.
     pub(crate) marked_first: Option<Offset>,
     /// The mark of a replicated log, in place of those in its batches: they may be older than this copy.
-    pub(crate) synced_to: Option<Offset>,
+    pub(crate) replica_watermark: Option<Offset>,
 }
 
 /// What a survey has found so far.
-pub(crate) struct Survey {
+pub(crate) struct Scan {
     pub(crate) end: End,
     /// Where the last batch that is kept ends, or the beginning of the last segment.
-    pub(crate) place: Place,
+    pub(crate) location: Location,
     pub(crate) damaged: Vec<Range<Offset>>,
-    mark: Offset,
+    watermark: Offset,
     trusts_batches: bool,
     /// The ends and places of the batches that are kept beyond the mark.
-    unsure: VecDeque<(Offset, Place)>,
+    unsynced: VecDeque<(Offset, Location)>,
 }
 
-impl<'a> Folder<'a> {
+impl<'a> LogFolder<'a> {
     pub(crate) fn list(machine: &'a dyn Machine, root: &'a Path, shard: ShardKey) -> io::Result<Self> {
         let names = machine.list(&shard.folder(root))?;
         let mut bases: Vec<Offset> = names.iter().filter_map(|name| segment_base(name)).collect();
@@ -57,7 +57,7 @@ impl<'a> Folder<'a> {
             shard,
             segments,
             marked_first: markers::first_offset(&names),
-            synced_to: None,
+            replica_watermark: None,
         })
     }
 
@@ -69,114 +69,121 @@ impl<'a> Folder<'a> {
 
     /// A segment that is known to have followed all others. Only logs without replicas never give one up.
     pub(crate) fn missing_last(&self, state: &StateFile) -> Option<Offset> {
-        let saved = (state.end.offset > Offset::ZERO).then_some(state.place.segment);
+        let saved = (state.end.offset > Offset::ZERO).then_some(state.location.segment);
         saved
             .max(self.marked_first)
             .filter(|known| self.segments.last().is_none_or(|(base, _)| base < known))
     }
 
     /// The beginning of the segment that holds `offset`, or else of the first one.
-    pub(crate) fn start_for(&self, offset: Offset) -> (End, Place) {
+    pub(crate) fn start_for(&self, offset: Offset) -> (End, Location) {
         let holder = self.segments.iter().rfind(|(base, _)| *base <= offset);
         let base = holder
             .or_else(|| self.segments.first())
             .map_or_else(|| self.marked_first.unwrap_or_default(), |(base, _)| *base);
         let mut end = End::default();
         end.skip_to(base);
-        (end, Place::start_of(base))
+        (end, Location::start_of(base))
     }
 
-    pub(crate) fn reaches(&self, place: Place) -> bool {
+    pub(crate) fn reaches(&self, location: Location) -> bool {
         self.segments
             .iter()
-            .any(|(base, info)| *base == place.segment && info.length >= place.position)
+            .any(|(base, info)| *base == location.segment && info.length >= location.position)
     }
 
-    /// Reads from a point to the end of the log, which was safe up to `mark` at least. `kept` sees each batch that stays.
-    pub(crate) fn survey(
+    /// Reads from a point to the end of the log, which was safe up to `watermark` at least. `kept` sees each batch that stays.
+    pub(crate) fn scan(
         &self,
-        (end, place): (End, Place),
-        mark: Offset,
-        mut kept: impl FnMut(&Framed) -> io::Result<()>,
-    ) -> io::Result<Survey> {
-        let mark = self.segments.last().map_or(mark, |(base, _)| mark.max(*base));
-        let mut survey = Survey {
+        (end, location): (End, Location),
+        watermark: Offset,
+        mut kept: impl FnMut(&FramedBatch) -> io::Result<()>,
+    ) -> io::Result<Scan> {
+        let watermark = self
+            .segments
+            .last()
+            .map_or(watermark, |(base, _)| watermark.max(*base));
+        let mut scan = Scan {
             end,
-            place,
+            location,
             damaged: Vec::new(),
-            mark: mark.max(self.synced_to.unwrap_or_default()),
-            trusts_batches: self.synced_to.is_none(),
-            unsure: VecDeque::new(),
+            watermark: watermark.max(self.replica_watermark.unwrap_or_default()),
+            trusts_batches: self.replica_watermark.is_none(),
+            unsynced: VecDeque::new(),
         };
         let mut segments = self
             .segments
             .iter()
-            .filter(|(base, _)| *base >= place.segment)
+            .filter(|(base, _)| *base >= location.segment)
             .peekable();
         while let Some(&(base, info)) = segments.next() {
             let limit = segments.peek().map_or(Offset(u64::MAX), |(next, _)| *next);
-            survey.place = survey.place.max(Place::start_of(base));
-            survey.lose_until(base);
+            scan.location = scan.location.max(Location::start_of(base));
+            scan.lose_until(base);
             let file = self
                 .machine
                 .open(&self.shard.segment(self.root, base), Access::Read)?;
-            let mut scanner = Scanner::new(file, self.shard, survey.place, info.length);
+            let mut scanner = Scanner::new(file, self.shard, scan.location, info.length);
             while let Some(framed) = scanner.next()?
                 && framed.batch.next_offset() <= limit
-                && survey.take(&framed, &scanner)?
+                && scan.take(&framed, &scanner)?
             {
                 kept(&framed)?;
             }
         }
-        survey.lose_until(survey.mark);
-        Ok(survey)
+        scan.lose_until(scan.watermark);
+        Ok(scan)
     }
 }
 
-impl Survey {
+impl Scan {
     /// Where the first batch begins that is kept but may never have been synced.
-    pub(crate) fn unsure_from(&self) -> Option<Place> {
-        self.unsure.front().map(|(_, place)| *place)
+    pub(crate) fn unsynced_from(&self) -> Option<Location> {
+        self.unsynced.front().map(|(_, location)| *location)
     }
 
     /// Whether the last batches of the last segment are damaged.
     pub(crate) fn ends_in_damage(&self) -> bool {
         self.damaged
             .last()
-            .is_some_and(|last| last.end == self.end.offset && last.end > self.place.segment)
+            .is_some_and(|last| last.end == self.end.offset && last.end > self.location.segment)
     }
 
     /// Takes the next good batch, unless the log has ended before it.
-    fn take(&mut self, framed: &Framed, rest: &Scanner) -> io::Result<bool> {
+    fn take(&mut self, framed: &FramedBatch, rest: &Scanner) -> io::Result<bool> {
         let base = framed.batch.base_offset();
         if base < self.end.offset {
             return Ok(false);
         }
-        self.raise_mark(framed);
+        self.raise_watermark(framed);
         if base > self.end.offset {
             // A later batch may still show that what is missing had been safe.
             let mut rest = rest.clone();
-            while self.mark < base {
+            while self.watermark < base {
                 let Some(later) = rest.next()? else {
                     return Ok(false);
                 };
-                self.raise_mark(&later);
+                self.raise_watermark(&later);
             }
             self.lose_until(base);
         }
-        self.end = End::behind(&framed.batch, framed.index);
-        self.place = framed.behind();
-        if self.end.offset > self.mark {
-            self.unsure.push_back((self.end.offset, framed.place));
+        self.end = End::after(&framed.batch, framed.index);
+        self.location = framed.after();
+        if self.end.offset > self.watermark {
+            self.unsynced.push_back((self.end.offset, framed.location));
         }
         Ok(true)
     }
 
-    fn raise_mark(&mut self, framed: &Framed) {
+    fn raise_watermark(&mut self, framed: &FramedBatch) {
         if self.trusts_batches {
-            self.mark = self.mark.max(framed.batch.stamp().synced);
+            self.watermark = self.watermark.max(framed.batch.stamp().synced);
         }
-        while self.unsure.pop_front_if(|(end, _)| *end <= self.mark).is_some() {}
+        while self
+            .unsynced
+            .pop_front_if(|(end, _)| *end <= self.watermark)
+            .is_some()
+        {}
     }
 
     pub(super) fn lose_until(&mut self, offset: Offset) {

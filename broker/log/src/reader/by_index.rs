@@ -6,9 +6,9 @@ use felix_wire::{Batch, Offset};
 
 use super::{Read, Reader, before_unwritten};
 use crate::{
-    frame::Framed,
+    frame::FramedBatch,
+    listener::End,
     machine::{Access, if_found},
-    owner::End,
     scanner::Scanner,
     segments::Segments,
 };
@@ -81,7 +81,7 @@ impl Reader {
                 framed.index >= index
             })?;
             if let Some(found) = found {
-                self.known = Some((found.batch.base_offset(), found.place));
+                self.known = Some((found.batch.base_offset(), found.location));
                 return Ok((good_to, end_before(&found)));
             }
         }
@@ -89,22 +89,26 @@ impl Reader {
     }
 
     /// The first good batch that is wanted, from about `from` to the end of that segment's file.
-    fn scan(&self, from: Offset, mut is_wanted: impl FnMut(&Framed) -> bool) -> io::Result<Option<Framed>> {
-        let stretch = self
+    fn scan(
+        &self,
+        from: Offset,
+        mut is_wanted: impl FnMut(&FramedBatch) -> bool,
+    ) -> io::Result<Option<FramedBatch>> {
+        let span = self
             .log
             .contents(|segments, unwritten| Some(before_unwritten(segments.find(from, None)?, unwritten)));
-        let Some(stretch) = stretch else { return Ok(None) };
-        let Some(file) = if_found(self.log.disk.open_segment(
-            self.log.key,
-            stretch.from.segment,
-            Access::Read,
-        ))?
+        let Some(span) = span else { return Ok(None) };
+        let Some(file) = if_found(
+            self.log
+                .disk
+                .open_segment(self.log.key, span.from.segment, Access::Read),
+        )?
         else {
             return Ok(None);
         };
-        let mut scanner = Scanner::new(file, self.log.key, stretch.from, stretch.end_position);
+        let mut scanner = Scanner::new(file, self.log.key, span.from, span.end_position);
         while let Some(framed) = scanner.next()?
-            && framed.batch.next_offset() <= stretch.end_offset
+            && framed.batch.next_offset() <= span.end_offset
         {
             if is_wanted(&framed) {
                 return Ok(Some(framed));
@@ -114,7 +118,7 @@ impl Reader {
     }
 }
 
-fn end_before(framed: &Framed) -> End {
+fn end_before(framed: &FramedBatch) -> End {
     let stamp = framed.batch.stamp();
     End {
         offset: stamp.base_offset,

@@ -53,7 +53,7 @@ pub struct RollbackDetector {
 }
 
 impl RollbackDetector {
-    /// Judges a peer by the mark with which it has `started`. `living` is the run of that id to which a connection is open.
+    /// Judges a peer by the mark with which it has `started`. `connected` is the run of that id to which a connection is open.
     ///
     /// # Errors
     /// See [`UntrustedDisk`]; nothing is remembered then.
@@ -61,7 +61,7 @@ impl RollbackDetector {
         &mut self,
         id: u64,
         started: SyncCounter,
-        living: Option<u64>,
+        connected: Option<u64>,
     ) -> Result<(), UntrustedDisk> {
         let known = self.peers.entry(id).or_insert(started);
         if known.boot_id == started.boot_id {
@@ -73,7 +73,7 @@ impl RollbackDetector {
                 known: known.syncs,
             });
         }
-        if living == Some(known.boot_id) {
+        if connected == Some(known.boot_id) {
             return Err(UntrustedDisk::Duplicate);
         }
         *known = started;
@@ -81,13 +81,13 @@ impl RollbackDetector {
     }
 
     /// Notes the mark of a message. Returns false if another run of its sender was met since; the message does not count then.
-    pub fn observe(&mut self, id: u64, mark: SyncCounter) -> bool {
+    pub fn observe(&mut self, id: u64, counter: SyncCounter) -> bool {
         let known = self
             .peers
             .get_mut(&id)
-            .filter(|known| known.boot_id == mark.boot_id);
+            .filter(|known| known.boot_id == counter.boot_id);
         known
-            .map(|known| known.syncs = known.syncs.max(mark.syncs))
+            .map(|known| known.syncs = known.syncs.max(counter.syncs))
             .is_some()
     }
 
@@ -103,7 +103,7 @@ impl RollbackDetector {
         file.numbers(
             self.peers
                 .iter()
-                .flat_map(|(id, mark)| [*id, mark.boot_id, mark.syncs]),
+                .flat_map(|(id, counter)| [*id, counter.boot_id, counter.syncs]),
         );
         file.into_file()
     }
@@ -139,34 +139,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_restart_is_told_from_an_older_copy_and_from_a_twin() {
-        let mark = |boot_id, syncs| SyncCounter { boot_id, syncs };
-        let mut witness = RollbackDetector::default();
-        assert_eq!(witness.check_handshake(7, mark(1, 10), None), Ok(()));
-        assert!(witness.observe(7, mark(1, 12)) && witness.observe(7, mark(1, 11)));
-        let mut witness = RollbackDetector::decode(&witness.encode()).unwrap();
-        assert_eq!(witness.check_handshake(7, mark(1, 10), Some(1)), Ok(()));
+    fn a_restart_is_distinguished_from_a_restored_disk_and_from_a_duplicate() {
+        let counter = |boot_id, syncs| SyncCounter { boot_id, syncs };
+        let mut detector = RollbackDetector::default();
+        assert_eq!(detector.check_handshake(7, counter(1, 10), None), Ok(()));
+        assert!(detector.observe(7, counter(1, 12)) && detector.observe(7, counter(1, 11)));
+        let mut detector = RollbackDetector::decode(&detector.encode()).unwrap();
+        assert_eq!(detector.check_handshake(7, counter(1, 10), Some(1)), Ok(()));
         assert_eq!(
-            witness.check_handshake(7, mark(2, 11), None),
+            detector.check_handshake(7, counter(2, 11), None),
             Err(UntrustedDisk::Restored { found: 11, known: 12 })
         );
         assert_eq!(
-            witness.check_handshake(7, mark(2, 12), Some(1)),
+            detector.check_handshake(7, counter(2, 12), Some(1)),
             Err(UntrustedDisk::Duplicate)
         );
-        assert!(!witness.observe(7, mark(2, 12)));
-        assert_eq!(witness.check_handshake(7, mark(2, 12), None), Ok(()));
-        assert!(!witness.observe(7, mark(1, 13)));
+        assert!(!detector.observe(7, counter(2, 12)));
+        assert_eq!(detector.check_handshake(7, counter(2, 12), None), Ok(()));
+        assert!(!detector.observe(7, counter(1, 13)));
     }
 
     #[test]
     fn a_file_with_any_byte_changed_or_missing_is_damaged() {
         let file = RollbackDetector::default().encode();
-        for place in 0..file.len() {
+        for position in 0..file.len() {
             let mut changed = file.clone();
-            changed[place] ^= 1;
+            changed[position] ^= 1;
             assert_eq!(RollbackDetector::decode(&changed), Err(FileError::Damaged));
-            assert_eq!(RollbackDetector::decode(&file[..place]), Err(FileError::Damaged));
+            assert_eq!(
+                RollbackDetector::decode(&file[..position]),
+                Err(FileError::Damaged)
+            );
         }
     }
 }

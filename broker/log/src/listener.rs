@@ -60,7 +60,7 @@ pub struct End {
 }
 
 impl End {
-    pub(crate) fn behind(batch: &Batch, index: u64) -> Self {
+    pub(crate) fn after(batch: &Batch, index: u64) -> Self {
         Self {
             offset: batch.next_offset(),
             index,

@@ -15,7 +15,7 @@ use super::{Access, File, FileInfo, Machine, OUT_OF_FILES, Space, is_out_of_file
 use crate::lock;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Watched {
+pub(crate) struct Instrumented {
     machine: Arc<dyn Machine>,
     running: Arc<Mutex<Running>>,
 }
@@ -27,7 +27,7 @@ struct Running {
     began: BTreeMap<u64, Duration>,
 }
 
-impl Watched {
+impl Instrumented {
     pub(crate) fn new(machine: Arc<dyn Machine>) -> Self {
         Self {
             machine,
@@ -65,12 +65,12 @@ fn name(error: &io::Error, verb: &str, path: &Path) -> io::Error {
     io::Error::new(kind, format!("cannot {verb} {}: {error}{remedy}", path.display()))
 }
 
-impl Machine for Watched {
+impl Machine for Instrumented {
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(WatchedFile {
+        Ok(Arc::new(InstrumentedFile {
             file: self.run("open", path, || self.machine.open(path, access))?,
             path: path.to_owned(),
-            watch: self.clone(),
+            machine: self.clone(),
         }))
     }
 
@@ -120,19 +120,19 @@ impl Machine for Watched {
 }
 
 #[derive(Debug)]
-struct WatchedFile {
+struct InstrumentedFile {
     file: Arc<dyn File>,
     path: PathBuf,
-    watch: Watched,
+    machine: Instrumented,
 }
 
-impl WatchedFile {
+impl InstrumentedFile {
     fn run<T>(&self, verb: &str, operation: impl FnOnce(&dyn File) -> io::Result<T>) -> io::Result<T> {
-        self.watch.run(verb, &self.path, || operation(&*self.file))
+        self.machine.run(verb, &self.path, || operation(&*self.file))
     }
 }
 
-impl File for WatchedFile {
+impl File for InstrumentedFile {
     fn read_at(&self, position: u64, length: usize) -> io::Result<Bytes> {
         self.run("read", |file| file.read_at(position, length))
     }

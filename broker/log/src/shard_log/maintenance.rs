@@ -6,11 +6,11 @@ use felix_wire::Offset;
 
 use super::{ShardLog, ShardState};
 use crate::{
-    dating::Dating,
     lock,
     machine::{if_found, is_resource_exhausted},
     recovery::{Recovered, recover},
-    retention::Moment,
+    retention::ClockReading,
+    segment_age::AgeProbe,
     segments::Segments,
     writer::Writer,
 };
@@ -23,7 +23,7 @@ impl ShardLog {
         if shared.state != ShardState::Open {
             if shared.state == ShardState::Opening && shared.stall.is_some() {
                 drop(shared);
-                self.ask_for_upkeep();
+                self.request_maintenance();
             }
             return 0;
         }
@@ -33,15 +33,15 @@ impl ShardLog {
             .map_or(0, |ticks| mem::replace(ticks, ticks.saturating_add(1)));
         let last = shared.segments.last();
         let closes = last.is_some_and(|last| last.bytes > 0 && shared.retention.closes(last.first.at(now)));
-        shared.inbox.chores.close_segment |= closes;
-        shared.inbox.chores.reserve |= shared.inbox.is_full();
+        shared.inbox.tasks.close_segment |= closes;
+        shared.inbox.tasks.reserve |= shared.inbox.is_full();
         let is_due = shared.segments.expired(&shared.retention, now).is_some()
-            || shared.segments.undated(&shared.retention, now).is_some();
+            || shared.segments.needs_age_probe(&shared.retention, now).is_some();
         let is_unfinished = shared.to_save.is_some() || shared.removing.is_some();
-        self.ask_for_turn(shared);
-        self.note_end();
+        self.request_write_slot(shared);
+        self.save_end();
         if is_unfinished || is_due {
-            self.ask_for_upkeep();
+            self.request_maintenance();
         }
         quiet_for
     }
@@ -49,20 +49,20 @@ impl ShardLog {
     /// Has the state file of a log written that has fallen quiet.
     pub(crate) fn save_soon(self: &Arc<Self>) {
         let mut shared = self.shared();
-        shared.inbox.chores.save = true;
+        shared.inbox.tasks.save = true;
         shared.inbox.step = 0;
-        self.ask_for_turn(shared);
+        self.request_write_slot(shared);
     }
 
-    pub(crate) fn ask_for_upkeep(self: &Arc<Self>) {
-        if !mem::replace(&mut self.shared().waits_for_upkeep, true) {
-            self.queues.upkeep.push(Arc::clone(self));
+    pub(crate) fn request_maintenance(self: &Arc<Self>) {
+        if !mem::replace(&mut self.shared().is_maintenance_queued, true) {
+            self.queues.maintenance.push(Arc::clone(self));
         }
     }
 
-    pub(crate) fn do_upkeep(self: &Arc<Self>) {
-        let _alone = lock(&self.upkeep);
-        self.shared().waits_for_upkeep = false;
+    pub(crate) fn run_maintenance(self: &Arc<Self>) {
+        let _guard = lock(&self.maintenance);
+        self.shared().is_maintenance_queued = false;
         let state = self.shared().state;
         let done = match state {
             ShardState::Opening => self.open(),
@@ -75,37 +75,37 @@ impl ShardLog {
             Ok(()) => {}
             // Commits do not depend on this work, and the next tick asks for it again.
             Err(error) if is_resource_exhausted(&error) && state != ShardState::Opening => {
-                self.disk.note_lack(&error)
+                self.disk.report_exhaustion(&error)
             }
             Err(error) => self.fail(&error),
         }
     }
 
     fn open(self: &Arc<Self>) -> io::Result<()> {
-        let Some(owner) = self.owner.upgrade() else {
+        let Some(listener) = self.listener.upgrade() else {
             return Ok(());
         };
-        let mut turn = self.turn();
-        self.finish_cut()?;
+        let mut write_slot = self.write_slot();
+        self.finish_truncation()?;
         let Recovered {
             mut segments,
             is_saved,
             saved_to,
-        } = recover(&self.disk, self.key, &*owner, || {
-            self.queues.upkeep.is_closed() || self.state() != ShardState::Opening
+        } = recover(&self.disk, self.key, &*listener, || {
+            self.queues.maintenance.is_closed() || self.state() != ShardState::Opening
         })?;
-        segments.opened = Moment::now(&*self.disk.machine);
-        *turn.writer = Some(Writer::new(self.key, &segments));
+        segments.opened = ClockReading::now(&*self.disk.machine);
+        *write_slot.writer = Some(Writer::new(self.key, &segments));
         // First, because the owner may take a note at once, which may stall the log again.
         self.shared().stall = None;
-        owner.opened(segments.end());
+        listener.opened(segments.end());
         let mut shared = self.shared();
         (shared.state, shared.segments) = (ShardState::Open, segments);
         (shared.saved_to, shared.removing) = (saved_to, None);
         shared.unsaved_for = (!is_saved).then_some(0);
         drop(shared);
-        self.note_end();
-        owner.capacity_changed();
+        self.save_end();
+        listener.capacity_changed();
         Ok(())
     }
 
@@ -113,16 +113,16 @@ impl ShardLog {
     pub(crate) fn close(self: &Arc<Self>, saves: bool) {
         // This makes a recovery give up. One that is just done opens the log again, so the state is set once more.
         self.shared().state = ShardState::Failed;
-        let _alone = lock(&self.upkeep);
+        let _guard = lock(&self.maintenance);
         self.shared().state = ShardState::Failed;
-        let mut turn = self.turn();
-        if turn.writer.is_some() {
-            let closed = turn.commit_to_segment().and_then(|()| {
+        let mut write_slot = self.write_slot();
+        if write_slot.writer.is_some() {
+            let closed = write_slot.commit_to_segment().and_then(|()| {
                 if !saves {
                     return Ok(());
                 }
                 if self.shared().unsaved_for.is_some() {
-                    turn.prepare_state_file();
+                    write_slot.prepare_state_file();
                 }
                 self.write_state_file()
             });
@@ -131,8 +131,8 @@ impl ShardLog {
                 self.shared().failure = (!is_resource_exhausted(&error)).then(|| error.to_string());
             }
         }
-        turn.end_writing();
-        self.disk.notes.drop_waiting(self.key);
+        write_slot.end_writing();
+        self.disk.hard_states.drop_waiting(self.key);
         // The files may be removed now, which a reader must not take for damage.
         let mut shared = self.shared();
         shared.segments = Segments::new(Vec::new(), shared.segments.end());
@@ -144,9 +144,9 @@ impl ShardLog {
             return Ok(());
         };
         if !self
-            .owner
+            .listener
             .upgrade()
-            .is_some_and(|owner| owner.is_committed(state.end))
+            .is_some_and(|listener| listener.is_committed(state.end))
         {
             let mut shared = self.shared();
             if shared.to_save.replace(state).is_some() {
@@ -156,7 +156,7 @@ impl ShardLog {
         }
         match state.save(&self.disk, self.key) {
             Err(error) if is_resource_exhausted(&error) => {
-                self.disk.note_lack(&error);
+                self.disk.report_exhaustion(&error);
                 self.shared().unsaved_for.get_or_insert(0);
                 Ok(())
             }
@@ -166,37 +166,37 @@ impl ShardLog {
 
     fn find_expired(&self) -> io::Result<Option<Range<Offset>>> {
         let (now, retention) = (self.disk.machine.monotonic_time(), self.shared().retention);
-        let (undated, opened) =
-            self.segments(|segments| (segments.undated(&retention, now), segments.opened));
-        if let Some((oldest, next)) = undated {
-            let dating = Dating {
+        let (needs_age_probe, opened) =
+            self.segments(|segments| (segments.needs_age_probe(&retention, now), segments.opened));
+        if let Some((oldest, next)) = needs_age_probe {
+            let probe = AgeProbe {
                 disk: &self.disk,
                 shard: self.key,
                 opened,
                 now,
             };
-            let dated = dating.date(oldest, next, retention.age)?;
-            self.shared().segments.replace_oldest(dated);
+            let probed = probe.probe_age(oldest, next, retention.age)?;
+            self.shared().segments.replace_oldest(probed);
         }
         Ok(self.segments(|segments| segments.expired(&retention, now)))
     }
 
     fn remove_expired(&self) -> io::Result<()> {
-        let Some(owner) = self.owner.upgrade() else {
+        let Some(listener) = self.listener.upgrade() else {
             return Ok(());
         };
         self.finish_removal()?;
         while let Some(offsets) = self.find_expired()?
-            && (owner.may_remove_below(offsets.end) || self.shared().lacks_all_space())
+            && (listener.may_remove_below(offsets.end) || self.shared().is_completely_full())
         {
             // Only the state file knows the members then, and it has nothing that is not committed.
-            if owner.is_replicated() && self.shared().saved_to < offsets.end {
+            if listener.is_replicated() && self.shared().saved_to < offsets.end {
                 break;
             }
             // First, so that no reader takes the missing file for damage.
             self.shared().segments.remove_oldest();
             self.shared().removing = Some(offsets.start);
-            owner.removed_below(offsets.end);
+            listener.removed_below(offsets.end);
             self.finish_removal()?;
         }
         Ok(())

@@ -14,7 +14,7 @@ use crate::{
     scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, publish, read_all},
 };
 
-fn lack(broker: &Broker, (operation, path): (&'static str, &'static str), after: u64, kind: FaultKind) {
+fn exhaust(broker: &Broker, (operation, path): (&'static str, &'static str), after: u64, kind: FaultKind) {
     broker.machine.state().fault = Some(Fault {
         operation,
         path,
@@ -52,7 +52,7 @@ fn work(broker: &mut Broker) {
 }
 
 #[test]
-fn the_logs_go_on_after_a_lack_at_any_call() {
+fn the_logs_resume_after_exhaustion_at_any_call() {
     let sizes = Sizes {
         journal_file: 4000,
         open_segments: 1,
@@ -62,7 +62,7 @@ fn the_logs_go_on_after_a_lack_at_any_call() {
         for (what, calls) in [(Lack::Space, 1), (Lack::Files, 5)] {
             println!("{what:?} at call {call}");
             let mut broker = broker(2, sizes);
-            lack(&broker, ("", ""), call, FaultKind::Lack(what, calls));
+            exhaust(&broker, ("", ""), call, FaultKind::Lack(what, calls));
             work(&mut broker);
             if broker.machine.state().fault.is_some_and(|fault| fault.after > 0) {
                 return assert!(call > 200, "only {call} calls");
@@ -87,7 +87,7 @@ fn the_logs_go_on_after_a_lack_at_any_call() {
 fn a_stalled_log_refuses_records_and_names_the_file() {
     let broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, SMALL));
-    lack(
+    exhaust(
         &broker,
         ("sync", ".log"),
         0,

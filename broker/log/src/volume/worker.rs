@@ -32,16 +32,16 @@ pub(crate) enum Job {
     Remove(Incarnation, Box<dyn FnOnce(io::Result<()>) + Send>),
 }
 
-pub(super) struct Keeper {
+pub(super) struct VolumeWorker {
     disk: Arc<Disk>,
     journal: Arc<Journal>,
     logs: BTreeMap<ShardKey, Arc<ShardLog>>,
     /// Why the journal of the former process could not be emptied.
     journal_failure: Option<io::Error>,
     /// What it has lacked for that, if the next tick tries again.
-    start_lack: Option<io::Error>,
+    start_exhaustion: Option<io::Error>,
     /// The cuts that wait for the journal to be emptied. A log has one at most.
-    cuts: Vec<(Arc<ShardLog>, Truncation)>,
+    truncations: Vec<(Arc<ShardLog>, Truncation)>,
     /// The shards of which the journal still holds entries of the former process.
     unreplayed: Failures,
     /// The journal files that there has been no space for.
@@ -50,15 +50,15 @@ pub(super) struct Keeper {
     has_left_file: bool,
 }
 
-impl Keeper {
+impl VolumeWorker {
     pub(super) fn new(disk: Arc<Disk>, journal: Arc<Journal>) -> Self {
         Self {
             disk,
             journal,
             logs: BTreeMap::new(),
             journal_failure: None,
-            start_lack: None,
-            cuts: Vec::new(),
+            start_exhaustion: None,
+            truncations: Vec::new(),
             unreplayed: Failures::new(),
             missing_files: Vec::new(),
             has_left_file: false,
@@ -70,7 +70,7 @@ impl Keeper {
             Job::Start => self.start(),
             Job::Open(log) => self.open(log),
             Job::EmptyJournal => drop(self.empty_journal()),
-            Job::Truncation(log, cut) => self.cut(log, cut),
+            Job::Truncation(log, truncation) => self.truncate(log, truncation),
             Job::RemoveShard(key, done) => done(self.remove_shard(key)),
             Job::Tick => self.tick(),
             Job::Remove(incarnation, done) => done(self.remove(incarnation)),
@@ -88,8 +88,8 @@ impl Keeper {
                 self.create_journal();
             }
             Err(error) if is_resource_exhausted(&error) => {
-                self.disk.note_lack(&error);
-                self.start_lack = Some(error);
+                self.disk.report_exhaustion(&error);
+                self.start_exhaustion = Some(error);
             }
             Err(error) => {
                 self.journal_failure = Some(io::Error::other(format!(
@@ -116,17 +116,17 @@ impl Keeper {
     }
 
     /// Why a log cannot be opened before the next start.
-    pub(super) fn obstacle(&self, key: ShardKey) -> Option<&io::Error> {
+    pub(super) fn open_error(&self, key: ShardKey) -> Option<&io::Error> {
         self.journal_failure
             .as_ref()
-            .or(self.start_lack.as_ref())
+            .or(self.start_exhaustion.as_ref())
             .or_else(|| self.unreplayed.get(&key))
     }
 
     fn open(&mut self, log: Arc<ShardLog>) {
-        match self.obstacle(log.key) {
+        match self.open_error(log.key) {
             Some(error) => log.fail(error),
-            None => log.ask_for_upkeep(),
+            None => log.request_maintenance(),
         }
         self.logs.insert(log.key, log);
     }
@@ -136,10 +136,10 @@ impl Keeper {
         while let Some(path) = self.journal.take_full() {
             let failure = |log: &Arc<ShardLog>| Some((log.key, io::Error::other(log.status().failure?)));
             let mut failures: Failures = self.logs.values().filter_map(failure).collect();
-            let mut lack = None;
+            let mut exhaustion = None;
             match replay::empty(&self.disk, path.clone(), &mut failures) {
                 Ok(file) => self.journal.add_empty(&self.disk, file),
-                Err(error) if is_resource_exhausted(&error) => lack = Some(error),
+                Err(error) if is_resource_exhausted(&error) => exhaustion = Some(error),
                 Err(error) => {
                     self.has_left_file = true;
                     tracing::error!(%error, "a journal file cannot be emptied, and is left for the next start")
@@ -150,8 +150,8 @@ impl Keeper {
                     log.fail(error);
                 }
             }
-            if let Some(error) = lack {
-                self.disk.note_lack(&error);
+            if let Some(error) = exhaustion {
+                self.disk.report_exhaustion(&error);
                 self.journal.keep_full(path);
                 return Err(error);
             }
@@ -159,10 +159,10 @@ impl Keeper {
         Ok(())
     }
 
-    /// Makes sure that no batch which the journal has of a shard is ever written again, and if `notes_too` no note.
-    fn take_out_of_journal(&mut self, key: ShardKey, notes_too: bool) -> io::Result<()> {
+    /// Makes sure that no batch which the journal has of a shard is ever written again, and if `with_hard_states` no note.
+    fn take_out_of_journal(&mut self, key: ShardKey, with_hard_states: bool) -> io::Result<()> {
         self.check_started()?;
-        if self.journal.holds(key, notes_too) {
+        if self.journal.holds(key, with_hard_states) {
             self.journal.close();
         }
         self.empty_journal()?;
@@ -192,19 +192,19 @@ impl Keeper {
         machine.sync_folder(root)?;
         match self.take_out_of_journal(key, true) {
             // A broker with a failed log can still be drained. A copy that returns gets no segment before the next start.
-            Err(error) if !is_resource_exhausted(&error) && self.disk.notes.of(key).replica > 0 => {
+            Err(error) if !is_resource_exhausted(&error) && self.disk.hard_states.of(key).replica > 0 => {
                 self.unreplayed.insert(key, error);
                 return Ok(());
             }
             taken => taken?,
         }
         self.logs.remove(&key);
-        self.disk.notes.forget(&self.disk, |shard| shard == key)
+        self.disk.hard_states.forget(&self.disk, |shard| shard == key)
     }
 
     fn tick(&mut self) {
         self.retry();
-        if self.start_lack.is_some() {
+        if self.start_exhaustion.is_some() {
             return;
         }
         self.create_journal();
@@ -228,12 +228,12 @@ impl Keeper {
         }
         machine.sync_folder(root)?;
         self.check_started()?;
-        if self.disk.notes.are_used() {
+        if self.disk.hard_states.are_used() {
             self.journal.close();
             self.empty_journal()?;
         }
         self.disk
-            .notes
+            .hard_states
             .forget(&self.disk, |shard| shard.incarnation == incarnation)
     }
 
