@@ -1,5 +1,5 @@
-//! The fields that files and messages are made of. They are encoded here, so that the library's protobuf parser never sees foreign
-//! bytes.
+//! The binary encoding of the fields in Raft's files and messages. It is our own, so that the protobuf parser of raft-rs never
+//! sees bytes from a disk or the network.
 
 use bytes::{Buf, BufMut, Bytes};
 use crc_fast::CrcAlgorithm;
@@ -12,12 +12,12 @@ const FORMAT: u64 = 1;
 /// Why a file cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
-    /// It does not hold what was written.
+    /// The file's checksum or magic bytes are wrong.
     #[error(
         "it is damaged; move the data directory aside, so that the broker joins as a new one, and keep it: it has the only copy of its durable shards"
     )]
     Damaged,
-    /// It is whole, but not understood.
+    /// The file is intact, but has a format that this version does not know.
     #[error("a later version has written it; use that version")]
     LaterFormat,
 }
@@ -54,7 +54,7 @@ impl Writer {
         }
     }
 
-    /// Of a change of members only the [`MembershipChange`] is written, which the entry has as its context.
+    /// Writes log entries. Of a configuration change only the [`MembershipChange`] is written, which is the entry's context.
     pub(crate) fn entries(&mut self, entries: &[Entry]) {
         self.numbers([entries.len() as u64]);
         for entry in entries {

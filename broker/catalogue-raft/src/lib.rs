@@ -1,8 +1,8 @@
-//! Keeps one document the same on all brokers of a cluster, with the Raft of raft-rs. An entry is one change, and the document is the
-//! snapshot.
+//! Replicates one document (the catalogue) to all brokers of a cluster, with raft-rs. A log entry is one change of the document,
+//! and the document itself is the snapshot.
 //!
-//! Nothing here reads a clock, a file or a socket. The caller gives a [`RaftNode`] ticks and messages, and carries out its [`Output`].
-//! Raft relies on disks that forget nothing; a [`RollbackDetector`] finds those that did.
+//! Nothing here reads a clock, a file or a socket. The caller gives a [`RaftNode`] ticks and messages, and carries out its
+//! [`Output`]. Raft assumes that disks never lose synced data; a [`RollbackDetector`] finds disks that did.
 
 mod codec;
 mod log;
@@ -18,28 +18,29 @@ pub use log::Log;
 pub use node::{Halt, Output, RaftNode};
 pub use rollback::{RollbackDetector, SyncCounter, UntrustedDisk};
 
-/// What a group keeps.
+/// The state machine that the Raft group replicates.
 pub trait Document: Clone {
-    /// Its bytes, for the disk and for members that are far behind.
+    /// Serialises the document, for the disk and as a snapshot for members that are far behind.
     fn encode(&self) -> Vec<u8>;
 
     /// Reads what [`Self::encode`] has written.
     fn decode(bytes: &[u8]) -> Option<Self>;
 
-    /// Makes a change, and returns false if it is not understood. A change may come twice, and must then have no effect.
+    /// Applies a change, and returns false if its format is unknown. A change may arrive twice, and must have no effect the
+    /// second time.
     fn apply(&mut self, change: &[u8]) -> bool;
 
-    /// The ids of those who shall have a copy, none of which is 0. The group follows this by itself.
+    /// The node ids of the desired members, none of which is 0. The leader changes the group's membership to match.
     fn members(&self) -> BTreeMap<u64, Availability>;
 }
 
-/// Whether a member can be counted on.
+/// Whether a member is fit to be a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Availability {
-    /// It may be given a vote.
+    /// The member may be made a voter.
     Available,
-    /// It has been silent for long, so another member gets its vote if there is one.
+    /// The member has been unreachable for a long time, so another one replaces it as a voter if possible.
     Silent,
-    /// It is about to leave, so it gives up the leadership and its vote.
+    /// The member is about to leave, so it gives up the leadership and its vote.
     Leaving,
 }

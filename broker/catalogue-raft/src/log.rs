@@ -1,5 +1,5 @@
-//! What a member keeps: its vote, the document, and the entries around it. On the disk this is one file that is replaced as a whole,
-//! so a file that is not whole is always damaged, and never the remains of a crash.
+//! The Raft storage of one member: its hard state, the document, and the latest log entries. On disk this is one file that is
+//! replaced atomically, so an incomplete file is always damage, and never the remains of a crash.
 
 use raft::{
     GetEntriesContext, RaftState, Storage, StorageError,
@@ -12,13 +12,14 @@ use crate::{
 };
 
 const MAGIC: &[u8; 8] = b"FELIXGRP";
-/// So many applied entries stay in memory for members that lag. Who lags more gets the document.
+/// Maximum number of applied entries that stay in memory for lagging members. A member that lags further gets a snapshot.
 const MAX_KEPT_ENTRIES: u64 = 8;
 const MAX_KEPT_BYTES: usize = 1 << 20;
-/// A group that is founded again skips more terms and entries than its founder can have missed.
+/// The number of terms and log indexes that a group skips when it is bootstrapped again. It is more than the bootstrapping member
+/// can have missed.
 const BOOTSTRAP_JUMP: u64 = 1 << 32;
 
-/// The state of one member.
+/// The persistent state of one member.
 #[derive(Clone, Debug)]
 pub struct Log<D> {
     pub(crate) syncs: u64,
@@ -34,7 +35,7 @@ pub struct Log<D> {
 }
 
 impl<D: Document> Log<D> {
-    /// The state of one who waits to be made a member.
+    /// The state of a node that is not yet a member.
     pub fn empty() -> Self {
         Self {
             syncs: 0,
@@ -92,17 +93,17 @@ impl<D: Document> Log<D> {
         file.into_file()
     }
 
-    /// How often the file was written.
+    /// How often the file was written. It is part of the broker's [`SyncCounter`](crate::SyncCounter).
     pub const fn syncs(&self) -> u64 {
         self.syncs
     }
 
-    /// The document with all changes that are known to be committed; `None` for one who is no member yet.
+    /// The document with all changes that are known to be committed; `None` on a node that is not yet a member.
     pub const fn document(&self) -> Option<&D> {
         self.document.as_ref()
     }
 
-    /// The document with all changes that may be committed.
+    /// The document with all changes in the log, including those that are not known to be committed.
     pub fn newest_document(&self) -> Option<D> {
         let mut document = self.document.clone()?;
         for entry in self
@@ -120,7 +121,8 @@ impl<D: Document> Log<D> {
         &self.members.voters
     }
 
-    /// The state of the only voter of a group, which outranks all that this member's former group has decided.
+    /// The state of the only voter of a new group. Its term and index are higher than any that this member's former group has
+    /// reached.
     pub(crate) fn bootstrapped(&self, id: u64, document: D, rank: u16) -> Self {
         let jump = if self.document.is_some() {
             BOOTSTRAP_JUMP * (1 + u64::from(rank))
@@ -151,7 +153,7 @@ impl<D: Document> Log<D> {
         }
     }
 
-    /// Returns false if the document is not understood.
+    /// Installs a snapshot. Returns false if its document cannot be decoded.
     pub(crate) fn install(&mut self, snapshot: &Snapshot) -> bool {
         let Some(document) = D::decode(&snapshot.data) else {
             return false;

@@ -1,11 +1,11 @@
-//! The bytes of Raft's messages. They name no sender and no receiver, since the connection does.
+//! The encoding of Raft's messages. It has no sender and no receiver, because the connection identifies them.
 
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
 
 use crate::codec::{Reader, Writer};
 
-/// The number of a kind is its place in this list.
+/// A message type is encoded as its position in this list.
 const KINDS: [MessageType; 13] = [
     MessageType::MsgPropose,
     MessageType::MsgAppend,
@@ -22,7 +22,7 @@ const KINDS: [MessageType; 13] = [
     MessageType::MsgTimeoutNow,
 ];
 
-/// `None` for a kind that never leaves its member.
+/// Returns `None` for a local message type, which is never sent.
 pub(crate) fn encode(message: &Message) -> Option<Vec<u8>> {
     let kind = KINDS.iter().position(|kind| *kind == message.msg_type)?;
     let mut out = Writer::default();
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn messages_have_the_bytes_of_0_2_0() {
-        // Kinds that are added later come behind these.
+        // Types that are added later must follow these.
         for kind in KINDS.iter().take(13) {
             let path = format!("../../tests/released/0.2.0/peers/catalogue-raft/{kind:?}.bin");
             let released = std::fs::read(path).unwrap();

@@ -1,4 +1,5 @@
-//! One member of the group: takes ticks, messages and proposals, and says what is to be written and sent.
+//! [`RaftNode`]: one member of the Raft group, as a wrapper around raft-rs. It takes ticks, messages and proposals, and returns
+//! what has to be written and sent.
 
 use raft::{
     Config, INVALID_ID, RawNode, SnapshotStatus, StateRole,
@@ -9,43 +10,45 @@ use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
 use crate::{Availability, Document, Log, message, voters::MembershipChange};
 
 const HEARTBEAT_TICKS: usize = 2;
-/// A member stays true to a silent leader for so long, and stands for election before twice that time.
+/// The election timeout. A member refuses to vote for others for this long after it has heard from its leader, and stands for
+/// election before twice this time.
 const ELECTION_TICKS: usize = 6;
-/// A leader drops proposals while so many entries are not committed.
+/// Maximum number of uncommitted entries. The leader drops further proposals.
 const MAX_UNCOMMITTED: usize = 16;
-/// A message has at most so many bytes of entries, or one entry.
+/// Maximum bytes of entries in a message, unless it has only one entry.
 const MESSAGE_BYTES: u64 = 256 << 10;
 const MESSAGES_IN_FLIGHT: usize = 8;
-/// Of the reads that wait for entries, only so many of the newest are kept.
+/// Maximum number of reads that wait for entries to be applied. The oldest are dropped.
 const MAX_READS: usize = 16;
 
-/// What the caller has to do. **The file comes first:** until it is safe, no message may leave and the document may not be shown.
+/// What the caller has to do. **Write the file first:** until it is synced, no message may be sent and the document may not be
+/// used.
 #[derive(Debug, Default)]
 pub struct Output {
-    /// The bytes that replace the member's file, all or nothing.
+    /// The new contents of the member's file, which must be replaced atomically.
     pub file: Option<Vec<u8>>,
     /// Messages with their receivers. They may be lost, repeated or reordered.
     pub messages: Vec<(u64, Vec<u8>)>,
-    /// The tickets of [`RaftNode::read`] for which the document is new enough now.
+    /// The ids of the calls of [`RaftNode::read`] for which the document is now up to date.
     pub reads: Vec<u64>,
 }
 
-/// Why a member takes no further part.
+/// Why a member has stopped for good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Halt {
-    /// The leader counts on entries that it does not have.
+    /// The leader relies on entries that this member has acknowledged and no longer has.
     #[error(
         "the data directory is an older copy: it lacks changes that this broker has confirmed; put the newest one back, or move this one aside, so that the broker joins as a new one"
     )]
     LostEntries,
-    /// It does not understand a change or a document.
+    /// A change or a document has a format that this version does not know.
     #[error(
         "the catalogue has a change that this version does not understand; run the version of the other brokers"
     )]
     UnknownFormat,
 }
 
-/// One member.
+/// One member of the Raft group.
 pub struct RaftNode<D: Document> {
     node: RawNode<Log<D>>,
     rng: Xoshiro256PlusPlus,
@@ -53,13 +56,13 @@ pub struct RaftNode<D: Document> {
     needs_write: bool,
     is_retired: bool,
     messages: Vec<(u64, Vec<u8>)>,
-    /// Tickets, each with the index that has to be applied first.
+    /// The ids of the pending reads, each with the log index that has to be applied first.
     reads: Vec<(u64, u64)>,
     halt: Option<Halt>,
 }
 
 impl<D: Document> RaftNode<D> {
-    /// Opens a member with what it has kept. Its time-outs follow from `seed`.
+    /// Starts a member from its stored state. Its election timeouts are derived from `seed`.
     ///
     /// # Panics
     /// If `id` is 0.
@@ -92,8 +95,8 @@ impl<D: Document> RaftNode<D> {
         this
     }
 
-    /// Makes this member the only voter, with this document. If it was a member before, the others will follow it and lose what
-    /// only they knew. If two do this, the one with the higher `rank` prevails.
+    /// Makes this member the only voter, with this document. If it was a member before, the others will follow it, and lose the
+    /// changes that only they have. If two members do this, the one with the higher `rank` wins.
     pub fn bootstrap(&mut self, document: D, rank: u16) {
         let id = self.node.raft.id;
         *self = Self::open(
@@ -103,24 +106,25 @@ impl<D: Document> RaftNode<D> {
         );
     }
 
-    /// What it keeps.
+    /// The member's persistent state.
     pub fn log(&self) -> &Log<D> {
         self.node.store()
     }
 
-    /// The leader, if it has lately heard of one.
+    /// The leader, if this member has heard from one recently.
     pub fn leader(&self) -> Option<u64> {
         let raft = &self.node.raft;
-        // A learner never stands for election, so the library lets it believe in its leader for ever.
+        // Check the time too: a learner never stands for election, so raft-rs never clears its `leader_id`.
         (raft.leader_id != INVALID_ID && raft.election_elapsed < 2 * ELECTION_TICKS).then_some(raft.leader_id)
     }
 
-    /// Lets a unit of time pass.
+    /// Advances the member's clock by one tick.
     pub fn tick(&mut self) {
         if self.node.raft.election_elapsed == 0 {
             self.election_ticks = ELECTION_TICKS + self.rng.next_u32() as usize % ELECTION_TICKS;
         }
-        // The library draws its own at each change of role, from a source that has no seed.
+        // Set the timeout at every tick. raft-rs draws its own at each change of role, from an unseeded source, which would make
+        // simulations unrepeatable.
         self.node
             .raft
             .set_randomized_election_timeout(self.election_ticks);
@@ -128,7 +132,7 @@ impl<D: Document> RaftNode<D> {
         self.advance();
     }
 
-    /// Takes a message of another member. One that cannot be read is dropped.
+    /// Handles a message from another member. One that cannot be decoded is dropped.
     pub fn receive(&mut self, from: u64, bytes: &[u8]) {
         let Some(mut message) = message::decode(bytes) else {
             return;
@@ -136,11 +140,11 @@ impl<D: Document> RaftNode<D> {
         let raft = &self.node.raft;
         (message.from, message.to) = (from, raft.id);
         let kind = message.msg_type;
-        // A leader names only what this member has answered for. The library would panic.
+        // A heartbeat's commit index never exceeds what this member has acknowledged, so entries were lost. raft-rs would panic.
         if kind == MessageType::MsgHeartbeat && message.commit > raft.raft_log.last_index() {
             self.halt = Some(Halt::LostEntries);
         }
-        // A request that was passed on once more would seem to come from this member.
+        // Only the leader takes forwarded requests. If they were forwarded again, they would seem to come from this member.
         let is_misrouted =
             matches!(kind, MessageType::MsgPropose | MessageType::MsgReadIndex) && !self.is_leader();
         if self.halt.is_some() || is_misrouted || (self.is_retired && kind == MessageType::MsgTimeoutNow) {
@@ -150,21 +154,22 @@ impl<D: Document> RaftNode<D> {
             return self.propose(&message.entries[0].data);
         }
         if kind == MessageType::MsgRequestPreVoteResponse && message.reject {
-            // A refusal says what is committed, but the library drops one of an older term. If only a former voter knows that it has
-            // lost its vote, the others would ask for it for ever.
+            // A rejection carries the commit index, but raft-rs drops a rejection of an older term. If only a former voter knew
+            // that it has lost its vote, the others would then ask it for a vote for ever.
             message.term = message.term.max(raft.term);
         }
         if kind == MessageType::MsgReadIndex {
-            // The library takes a late answer to a repeated request for a new one, and would confirm later reads with it.
+            // Make the request's context unique. Otherwise raft-rs would take a late response to a repeated request for a new
+            // one, and confirm later reads with it.
             let request = &mut message.entries[0].data;
             *request = [request, &self.rng.next_u64().to_le_bytes()[..]].concat().into();
         }
-        // It refuses the answers of members that have left.
+        // An error is ignored: raft-rs returns one for responses from members that have left.
         self.node.step(message).ok();
         self.advance();
     }
 
-    /// Asks for a change. The proposal may get lost, so it is to be repeated until the document shows what became of it.
+    /// Proposes a change. The proposal may get lost, so repeat it until the document shows its outcome.
     pub fn propose(&mut self, change: &[u8]) {
         let waiting = self.log().unapplied();
         if !self.is_leader()
@@ -175,19 +180,19 @@ impl<D: Document> RaftNode<D> {
         }
     }
 
-    /// Asks to be told when the document has all changes that are committed now. The request may get lost. A ticket may be used only
-    /// once, also after a restart.
+    /// Begins a linearizable read (ReadIndex): [`Output::reads`] lists `read_id` once the document has all changes that are
+    /// committed now. The request may get lost. An id may be used only once, even across restarts.
     pub fn read(&mut self, read_id: u64) {
         self.node.read_index(read_id.to_le_bytes().to_vec());
         self.advance();
     }
 
-    /// From now on it hands the leadership to another voter whenever it has it, and has none handed to it.
+    /// From now on, this member transfers the leadership to another voter whenever it has it, and ignores transfers to itself.
     pub const fn retire(&mut self) {
         self.is_retired = true;
     }
 
-    /// What follows from the inputs since the last call.
+    /// Returns the effects of all inputs since the last call.
     ///
     /// # Errors
     /// See [`Halt`].
@@ -249,7 +254,8 @@ impl<D: Document> RaftNode<D> {
         }
     }
 
-    /// Tells the library at once that all is written. That is safe because nothing gets out before the next file.
+    /// Processes raft-rs's `Ready`, and reports it as persisted at once. That is safe, because the caller sends nothing before it
+    /// has written the next file.
     fn advance(&mut self) {
         while self.halt.is_none() && self.node.has_ready() {
             let mut ready = self.node.ready();
@@ -306,9 +312,10 @@ impl<D: Document> RaftNode<D> {
             .apply_conf_change(&MembershipChange::decode(step)?.change())
             .ok()?;
         self.node.mut_store().members = members;
-        // Other commits are learned again after a restart, but nobody may go back to former voters.
+        // Persist the new membership. After a restart other commits are learned again, but a member must never go back to former
+        // voters.
         self.needs_write = true;
-        // The library lets a leader go on that has lost its vote, and panics at its next commit.
+        // Step down: raft-rs lets a leader continue after it has lost its vote, and then panics at the next commit.
         if self.is_leader() && !self.node.raft.promotable() {
             let term = self.node.raft.term;
             self.node.raft.become_follower(term, INVALID_ID);
@@ -320,7 +327,7 @@ impl<D: Document> RaftNode<D> {
         self.messages
             .extend(message::encode(message).map(|bytes| (message.to, bytes)));
         if message.msg_type == MessageType::MsgSnapshot {
-            // If it is lost, the member refuses the next entries and gets another.
+            // Report success at once. If the snapshot is lost, the member rejects the next entries and gets another one.
             self.node.report_snapshot(message.to, SnapshotStatus::Finish);
         }
     }

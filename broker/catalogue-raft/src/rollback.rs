@@ -1,4 +1,5 @@
-//! Remembers how far the disk of each peer has come, and so knows a disk that was restored or copied.
+//! Detects a peer whose disk was restored from a backup or cloned. Each broker has a counter that rises with its syncs, and its
+//! peers remember the highest value that they have seen.
 
 use std::collections::BTreeMap;
 
@@ -9,30 +10,30 @@ use crate::{
 
 const MAGIC: &[u8; 8] = b"FELIXWIT";
 
-/// What a broker says about its disk.
+/// What a broker reports about its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncCounter {
-    /// A random number that was drawn at its start.
+    /// A random number that identifies the broker's process.
     pub boot_id: u64,
-    /// A number that rises on its disk with each sync.
+    /// A counter on its disk that rises with each sync.
     pub syncs: u64,
 }
 
-/// Why a peer is not listened to.
+/// Why a peer is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UntrustedDisk {
-    /// Its disk has gone back in time.
+    /// Its disk has been rolled back to an earlier state.
     #[error(
         "{} {found}, and a peer has seen it at {known}; put the newest one back, or move this one aside, so that the broker joins as a new one",
         Self::RESTORED
     )]
     Restored {
-        /// The number with which it has started.
+        /// The sync counter with which it has started.
         found: u64,
-        /// The highest number that it has named before.
+        /// The highest sync counter that it has reported before.
         known: u64,
     },
-    /// Another process has its id.
+    /// Another process has the same node id.
     #[error(
         "another broker with the same id is running; if this data directory is a copy, move it aside, so that the broker joins as a new one"
     )]
@@ -40,20 +41,21 @@ pub enum UntrustedDisk {
 }
 
 impl UntrustedDisk {
-    /// The words with which [`Self::Restored`] begins. Brokers of 0.2.0 know it by them, so they must not change.
+    /// The beginning of the text of [`Self::Restored`]. Brokers of 0.2.0 recognise the error by it, so it must not change.
     pub const RESTORED: &str = "the data directory is an older copy: it stands at sync";
 }
 
-/// The newest mark of each peer.
+/// The newest [`SyncCounter`] of each peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RollbackDetector {
-    /// The syncs of the own disk that the group's file does not count.
+    /// The syncs of this broker's disk that the Raft file does not count.
     pub own_syncs: u64,
     peers: BTreeMap<u64, SyncCounter>,
 }
 
 impl RollbackDetector {
-    /// Judges a peer by the mark with which it has `started`. `connected` is the run of that id to which a connection is open.
+    /// Checks a peer by the counter with which it has `started`. `connected` is the boot id of a process with the same node id to
+    /// which a connection is open.
     ///
     /// # Errors
     /// See [`UntrustedDisk`]; nothing is remembered then.
@@ -80,7 +82,8 @@ impl RollbackDetector {
         Ok(())
     }
 
-    /// Notes the mark of a message. Returns false if another run of its sender was met since; the message does not count then.
+    /// Records the counter in a message. Returns false if a handshake with another process of the same node has happened since;
+    /// the message must then be ignored.
     pub fn observe(&mut self, id: u64, counter: SyncCounter) -> bool {
         let known = self
             .peers
@@ -91,12 +94,12 @@ impl RollbackDetector {
             .is_some()
     }
 
-    /// Forgets the peers that no longer matter.
+    /// Forgets the peers for which `matters` returns false.
     pub fn retain(&mut self, matters: impl Fn(u64) -> bool) {
         self.peers.retain(|id, _| matters(*id));
     }
 
-    /// The bytes of its file.
+    /// Encodes the detector for its file, which is named `marks`.
     pub fn encode(&self) -> Vec<u8> {
         let mut file = Writer::for_file(MAGIC);
         file.numbers([self.own_syncs, self.peers.len() as u64]);
@@ -108,7 +111,7 @@ impl RollbackDetector {
         file.into_file()
     }
 
-    /// Reads its file.
+    /// Decodes the detector from its file.
     ///
     /// # Errors
     /// See [`FileError`].

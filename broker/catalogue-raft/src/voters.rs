@@ -1,4 +1,5 @@
-//! Decides who votes: one member, three from three members on, and five from five on. The others learn. One member changes at a time.
+//! Decides which members are voters: one in a group of one or two, three in a group of three or four, and five in a larger one.
+//! The others are learners. The membership changes by one member at a time.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use crate::{
     codec::{Reader, Writer},
 };
 
-/// What becomes of one member.
+/// A change of one member's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MembershipChange {
     Promote(u64),
@@ -18,7 +19,8 @@ pub(crate) enum MembershipChange {
 }
 
 impl MembershipChange {
-    /// The leader's next step towards the `wanted` members. `is_caught_up` says whether a member answers and has all entries.
+    /// The leader's next change towards the `wanted` members. `is_caught_up` returns whether a member responds and has all
+    /// entries.
     pub(crate) fn next(
         leader: u64,
         now: &ConfState,
@@ -66,7 +68,7 @@ impl MembershipChange {
         if voters > size {
             return weakest.map(Self::MakeLearner);
         }
-        // An even number of voters bears no more failures than one voter fewer, so it is only passed through.
+        // An even number of voters tolerates no more failures than one voter fewer, so it is only a transitional state.
         if voters.is_multiple_of(2) {
             return spare()
                 .min()
@@ -118,12 +120,12 @@ impl MembershipChange {
 mod tests {
     use super::*;
 
-    /// The voters after all steps, if the members are numbered from 1 on and the first one leads.
+    /// The voters after all changes, if the members are numbered from 1 and the first one leads.
     fn settle(voters: u64, members: u64, silent: &[u64]) -> Vec<u64> {
         settle_with(voters, members, (silent, Availability::Silent), silent)
     }
 
-    /// No step may leave the majority to those that are `down`.
+    /// Also asserts that the voters that are not `down` have a majority after each change.
     fn settle_with(
         voters: u64,
         members: u64,

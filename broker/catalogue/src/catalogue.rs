@@ -1,4 +1,5 @@
-//! The document: which streams exist, whose they are and which life of their name this is; and the rules of change.
+//! [`Catalogue`]: the document that lists the streams with their owners and incarnations, and the rules for changing it. The
+//! submodules add brokers, placement and access rules.
 
 mod access;
 mod change;
@@ -24,20 +25,20 @@ pub(crate) use replicas::MAJORITY;
 pub use replicas::{REPLICATION_FACTOR, ReplicaEntry, Replicas};
 pub use shard::{ShardEntry, ShardRef};
 
-/// Most streams that one catalogue holds: the document is rewritten as a whole on each change.
+/// Maximum number of streams. The document is rewritten as a whole on each change.
 const MAX_STREAMS: usize = 10_000;
-/// Longest owner, in bytes: two Kubernetes names (253 each) and a kind fit.
+/// Maximum length of an owner in bytes. Two Kubernetes names (253 each) and a kind fit.
 const MAX_OWNER_BYTES: usize = 600;
-/// The format of a document without logs. Brokers that know no durable streams can still read it.
+/// The format of a document without logs. Brokers that do not support durable streams can still read it.
 pub(crate) const FIRST_FORMAT: u32 = 1;
 /// The format of a document with logs.
 const LOGS_FORMAT: u32 = 2;
-/// The format of a document with authentication. Brokers that would let everybody in refuse it.
+/// The format of a document with authentication. Older brokers, which would let every client in, refuse it.
 pub(crate) const FORMAT: u32 = 3;
 /// The format of a cluster's document, and the latest one.
 pub(crate) const CLUSTER_FORMAT: u32 = 4;
 
-/// The truth about a cluster, as one document.
+/// The metadata of a cluster, as one versioned document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Catalogue {
@@ -51,20 +52,20 @@ pub struct Catalogue {
     authentication: Option<Trust>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster: Option<cluster::Cluster>,
-    /// In a cluster, the ids of the latest changes by the version that they were made to.
+    /// In a cluster, the ids of the latest changes, by the version that each was applied to.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     changes: BTreeMap<u64, u64>,
 }
 
-/// One stream as the catalogue knows it.
+/// The catalogue's entry for one stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct StreamEntry {
-    /// This life of the name: 32 hexadecimal digits, new for each life.
+    /// Distinguishes this stream from earlier ones of the same name: 32 hexadecimal digits.
     pub incarnation: String,
-    /// Who may change the stream; nobody when it was released.
+    /// Who may change the stream; `None` after the owner has released it.
     pub owner: Option<String>,
-    /// What it is asked to be.
+    /// The stream's configuration.
     pub spec: StreamSpec,
     /// When the stream was first created, in milliseconds since 1970.
     pub created_at_ms: u64,
@@ -72,7 +73,7 @@ pub struct StreamEntry {
     pub shards: Vec<ShardEntry>,
 }
 
-/// Such a field is left out, so that brokers which do not know it can read the document.
+/// Fields with their default value are not serialised, so that brokers which do not know them can read the document.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -82,11 +83,11 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 pub struct PutStream<'a> {
     /// The stream's name, already checked against the name grammar.
     pub name: &'a str,
-    /// Who asks.
+    /// The owner that makes the request.
     pub owner: &'a str,
-    /// The version that the asker has seen; `None` means any.
+    /// The version that the caller has seen; `None` means any.
     pub expected_version: Option<u64>,
-    /// What the stream shall be.
+    /// The desired configuration.
     pub spec: StreamSpec,
     /// The incarnation to use if the stream is new.
     pub incarnation: &'a str,
@@ -111,18 +112,18 @@ pub enum ChangeError {
     /// Another owner holds the stream.
     #[error("the stream belongs to {owner}; ask its owner, or let it release the stream")]
     OwnedByAnother {
-        /// Who holds it.
+        /// That owner.
         owner: String,
     },
-    /// The catalogue has moved on since the asker looked.
+    /// The catalogue has changed since the caller read it.
     #[error("the catalogue is at version {actual}, not {expected}; read it again")]
     VersionConflict {
-        /// What the asker has seen.
+        /// The version that the caller has seen.
         expected: u64,
         /// The version of the catalogue.
         actual: u64,
     },
-    /// A field that cannot change differs.
+    /// The request would change an immutable field.
     #[error("{field} cannot change; delete the stream and create it anew")]
     Immutable {
         /// Path of the field.
@@ -131,7 +132,7 @@ pub enum ChangeError {
     /// A field is out of bounds.
     #[error(transparent)]
     Invalid(#[from] SpecError),
-    /// A rule, or a field of the authentication, cannot be taken.
+    /// A rule, or a field of the authentication, is invalid.
     #[error(transparent)]
     Access(#[from] Invalid),
     /// There is no such stream.
@@ -204,7 +205,7 @@ impl Catalogue {
         }
     }
 
-    /// Creates a stream, or changes one of the same owner or of nobody.
+    /// Creates a stream, or changes one that has the same owner or none.
     ///
     /// # Errors
     /// See [`ChangeError`]; the document is then unchanged.
@@ -212,7 +213,8 @@ impl Catalogue {
         self.put_stream_avoiding(put, &[])
     }
 
-    /// Like [`Self::put_stream`]. The brokers that are `unreachable` count as silent, which the document notes only after seconds.
+    /// Like [`Self::put_stream`], but new shards avoid the `unreachable` brokers. The document marks a broker as silent only
+    /// after several seconds.
     ///
     /// # Errors
     /// See [`ChangeError`]; the document is then unchanged.
@@ -301,7 +303,7 @@ impl Catalogue {
         member.map_or(&mut self.deleted, |member| &mut member.deleted)
     }
 
-    /// Lets go of a stream without removing it: the next put adopts it. Says whether anything changed.
+    /// Gives up the ownership of a stream without removing it; the next put adopts it. Returns whether anything changed.
     ///
     /// # Errors
     /// See [`ChangeError`]; the document is then unchanged.
@@ -319,8 +321,8 @@ impl Catalogue {
         Ok(changed)
     }
 
-    /// A broker without peers has started. Memory streams begin a new life, because their records are gone, and durable ones a new term.
-    /// Says whether there is any stream.
+    /// Records that a broker without peers has started. Memory streams get a new incarnation, because their records are gone, and
+    /// durable ones a new term. Returns whether there is any stream.
     pub fn restart_streams(&mut self, mut incarnation: impl FnMut() -> String) -> bool {
         for entry in self.streams.values_mut() {
             match entry.spec.class {
@@ -337,8 +339,9 @@ impl Catalogue {
         changed
     }
 
-    /// A broker's volume was restored from a backup so many times. That counts as a loss for each shard that it leads or should lead.
-    /// `before` gives a shard's losses in the backup, so that a start which is repeated counts nothing twice.
+    /// Records that a broker's volume was restored from a backup `restores` times. Each restore counts as a loss for every shard
+    /// that the broker leads or should lead. `before` returns a shard's losses in the backup, so that a repeated start counts
+    /// nothing twice.
     pub fn record_restores(&mut self, broker: u64, restores: u32, before: impl Fn(&ShardRef) -> Option<u32>) {
         let mut has_changed = false;
         for (name, entry) in &mut self.streams {

@@ -17,7 +17,7 @@ use crate::{
 
 const FILE: &str = "catalogue.json";
 const TEMPORARY: &str = "catalogue.json.tmp";
-/// By POSIX, a rename that fails with any other error has changed nothing.
+/// According to POSIX, a rename that fails with any other error has changed nothing.
 const EIO: i32 = 5;
 
 /// The catalogue in a directory that no other process writes to.
@@ -29,7 +29,7 @@ pub struct FileStore {
 #[derive(Debug)]
 struct Shared {
     directory: PathBuf,
-    /// Serialises writers; holds the reason once the state of the disk is unknown.
+    /// Serialises writers. Once the state of the disk is unknown, it holds the reason.
     writer: Mutex<Option<String>>,
     newest: watch::Sender<Arc<Catalogue>>,
 }
@@ -42,7 +42,7 @@ pub enum OpenError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system says.
+        /// The error of the operating system.
         source: io::Error,
     },
     /// The document does not parse.
@@ -63,7 +63,7 @@ pub enum OpenError {
         /// The format that it has.
         found: u32,
     },
-    /// The catalogue is kept by a cluster.
+    /// The catalogue is replicated by a cluster, and is not in this file.
     #[error(
         "{path} belongs to a broker with peers, which cannot run alone; set peer_ca, peer_cert and peer_key"
     )]
@@ -97,10 +97,10 @@ impl FileStore {
         }
     }
 
-    /// Replaces the catalogue in `directory` by a file with which no broker starts alone. Blocks.
+    /// Replaces the catalogue in `directory` with a stub that prevents any broker from starting without peers. Blocks.
     ///
     /// # Errors
-    /// What the system says.
+    /// The errors of the file system.
     pub fn mark_clustered(directory: &Path) -> io::Result<()> {
         write_temporary(directory, &serde_json::json!({ "format": CLUSTER_FORMAT }))?;
         rename_and_sync(directory)
@@ -153,7 +153,7 @@ impl Store for FileStore {
         Box::pin(async move {
             let written = tokio::task::spawn_blocking(move || shared.swap(expected, next)).await;
             written.unwrap_or_else(|error| match error.try_into_panic() {
-                // File and memory may differ now, so the caller must not go on.
+                // File and memory may differ now, so the caller must not continue.
                 Ok(panic) => std::panic::resume_unwind(panic),
                 Err(error) => Err(SwapError::Unknown(error.to_string())),
             })
@@ -174,7 +174,7 @@ impl Shared {
         assert!(next.version() > expected, "a change raises the version");
         let written = with_reserve(&self.directory, || write_temporary(&self.directory, &next));
         let bytes = written.map_err(SwapError::Failed)?;
-        // It is opened first, so that a lack of open files changes nothing.
+        // Open the directory before the rename, so that running out of file descriptors changes nothing.
         let directory = File::open(&self.directory).map_err(SwapError::Failed)?;
         let renamed = fs::rename(self.directory.join(TEMPORARY), self.directory.join(FILE));
         let synced = match renamed {
@@ -183,12 +183,12 @@ impl Shared {
             Err(error) => return Err(SwapError::Failed(error)),
         };
         if let Err(error) = synced {
-            // After a lack the disk is sound, and the next change replaces whichever file it has.
-            let is_resource_exhausted = matches!(
+            // If space or memory ran out, the disk still works, and the next change replaces whichever file it has.
+            let is_exhausted = matches!(
                 error.kind(),
                 io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::OutOfMemory
             );
-            *unknown = (!is_resource_exhausted).then(|| error.to_string());
+            *unknown = (!is_exhausted).then(|| error.to_string());
             return Err(SwapError::Unknown(error.to_string()));
         }
         if next.has_logs() {
@@ -201,7 +201,7 @@ impl Shared {
 }
 
 fn parse(path: &Path, bytes: &[u8]) -> Result<Catalogue, OpenError> {
-    /// Read first, so that a later form is refused as such rather than as damage.
+    /// Parsed first, so that a later format is reported as such and not as damage.
     #[derive(serde::Deserialize)]
     struct FormatOnly {
         format: u32,
@@ -223,14 +223,14 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<Catalogue, OpenError> {
         });
     }
     let catalogue: Catalogue = serde_json::from_slice(bytes).map_err(damaged)?;
-    // A broker must not open its doors because a part of the file was lost.
+    // A broker must not let every client in because a part of the file was lost.
     if header.format == FORMAT && catalogue.trust().is_none() {
         return Err(damaged(serde::de::Error::missing_field("authentication")));
     }
     Ok(catalogue)
 }
 
-/// Gives the length of the document.
+/// Writes and syncs the temporary file. Returns the length of the document.
 fn write_temporary(directory: &Path, catalogue: &impl serde::Serialize) -> io::Result<usize> {
     let bytes = serde_json::to_vec(catalogue)?;
     let mut file = File::create(directory.join(TEMPORARY))?;
@@ -239,7 +239,7 @@ fn write_temporary(directory: &Path, catalogue: &impl serde::Serialize) -> io::R
     Ok(bytes.len())
 }
 
-/// The rename is the moment of change; the sync of the directory makes it last.
+/// The rename is the atomic change, and the sync of the directory makes it durable.
 fn rename_and_sync(directory: &Path) -> io::Result<()> {
     fs::rename(directory.join(TEMPORARY), directory.join(FILE))?;
     File::open(directory)?.sync_all()

@@ -1,8 +1,8 @@
 //! The catalogue of a Felix cluster: one versioned document behind compare-and-swap.
 //!
-//! [`Catalogue`] is the document and the rules for changing it, without any IO. [`Store`] is where it lives: it swaps
-//! a whole document against the version that the writer has seen, and lets readers watch. [`FileStore`] is the store
-//! of a single broker.
+//! [`Catalogue`] is the document and the rules for changing it, without any IO. A [`Store`] keeps it: it swaps the whole document
+//! if the version is the one that the writer has seen, and lets readers watch for changes. [`FileStore`] is the store of a single
+//! broker.
 
 mod catalogue;
 mod file;

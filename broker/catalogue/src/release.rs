@@ -1,10 +1,10 @@
-//! The releases whose formats a broker can write. A broker that is held at an older one leaves the way back to it open.
+//! The releases whose formats a broker can write. A broker whose formats are held at an older release can be rolled back to it.
 
 use std::{fmt, str::FromStr};
 
 use crate::REPLICATION_LEVEL;
 
-/// A release of Felix, as far as its formats are concerned. Patch releases bring no formats.
+/// A release of Felix, as far as its formats are concerned. Patch releases add no formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Release {
@@ -19,7 +19,7 @@ impl Release {
     pub const CURRENT: Self = Self::V0_3;
     const ALL: [Self; 2] = [Self::V0_2, Self::V0_3];
 
-    /// The highest level of a cluster that this release can take part in.
+    /// The highest feature level of a cluster that this release can take part in.
     pub const fn level(self) -> u32 {
         match self {
             Self::V0_2 | Self::V0_3 => REPLICATION_LEVEL,
@@ -41,10 +41,10 @@ impl fmt::Display for Release {
 }
 
 impl FromStr for Release {
-    /// What is expected instead.
+    /// A description of the accepted values.
     type Err = String;
 
-    /// Takes `0.2.0`, `0.2`, `v0.2.1` and the like.
+    /// Accepts `0.2.0`, `0.2`, `v0.2.1` and the like.
     fn from_str(text: &str) -> Result<Self, String> {
         let version = text.trim().trim_start_matches(['v', 'V']);
         let is_named = |release: &Self| match version.strip_prefix(release.major_and_minor()) {

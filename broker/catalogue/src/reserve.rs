@@ -1,5 +1,5 @@
-//! A file that only takes space, and is given up when the volume is full. Streams can then still be deleted or given a shorter
-//! retention, and the broker can start, whoever has filled the volume.
+//! The reserve: a file that only occupies space, and is deleted when the volume is full. Streams can then still be deleted or
+//! given a shorter retention, and the broker can start, whatever has filled the volume.
 
 use std::{
     fs::{self, OpenOptions},
@@ -9,7 +9,7 @@ use std::{
 
 /// The name of the file in the data directory.
 pub const RESERVE_FILE: &str = "reserve";
-/// Bytes beside those for a catalogue: for its growth, and for the small files that a start writes.
+/// Bytes in addition to those for one catalogue: for its growth, and for the small files that are written at startup.
 const SPARE_BYTES: u64 = 256 << 10;
 
 /// Makes the reserve large enough for one more catalogue of this length, as far as there is space.
@@ -27,11 +27,12 @@ pub fn refill_reserve(directory: &Path, catalogue_bytes: usize) {
         }
         io::Result::Ok(())
     };
-    // The next change of the catalogue tries again.
+    // An error is ignored: the next change of the catalogue tries again.
     append().ok();
 }
 
-/// Calls `write`, and once more without the reserve of `directory` if it fails. The next change of the catalogue makes a new reserve.
+/// Calls `write`. If that fails, it deletes the reserve in `directory` and calls `write` once more. The next change of the
+/// catalogue creates a new reserve.
 pub fn with_reserve<T, E>(directory: &Path, write: impl Fn() -> Result<T, E>) -> Result<T, E> {
     write().or_else(|error| match fs::remove_file(directory.join(RESERVE_FILE)) {
         Ok(()) => write(),

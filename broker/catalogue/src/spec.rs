@@ -1,11 +1,11 @@
-//! What a stream is asked to be: class, shards, ring, retention and the default for slow subscribers, with their bounds.
+//! The configuration of a stream, and its validation: class, shards, ring, retention and the defaults for slow subscribers.
 
 use std::time::Duration;
 
 use felix_access::Rule;
 use serde::{Deserialize, Serialize};
 
-/// Most shards that one stream may have.
+/// Maximum number of shards of a stream.
 pub const MAX_SHARDS: u16 = 64;
 /// Smallest ring of one shard, in bytes: less could not hold a few batches of ordinary records.
 pub const MIN_RING_BYTES: u64 = 64 * 1024;
@@ -16,7 +16,7 @@ pub const MIN_WINDOW_BYTES: u64 = 4 * 1024;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 const DEFAULT_AGE_SECONDS: u64 = 7 * DAY_SECONDS;
-/// A shorter age, or fewer bytes, is more likely a mistaken unit than a wish.
+/// A shorter age, or fewer bytes, is more likely a mistaken unit than intended.
 const MIN_AGE_SECONDS: u64 = 60;
 const MIN_RETENTION_BYTES: u64 = 1024 * 1024;
 const MAX_AGE_SECONDS: u64 = 36_600 * DAY_SECONDS;
@@ -67,12 +67,12 @@ impl RetentionSpec {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SlowSubscriberPolicy {
-    /// The oldest undelivered bytes of one window are kept, later records are skipped until there is room.
+    /// The oldest undelivered bytes of one window are kept. Later records are skipped until the window has space again.
     #[default]
     DropNew,
-    /// The newest bytes of one window are kept, what is older is skipped.
+    /// The newest bytes of one window are kept, and older records are skipped.
     DropOld,
-    /// Publishers are paced until the subscription has caught up.
+    /// Publishers are slowed down until the subscription has caught up.
     Block,
 }
 
@@ -94,7 +94,7 @@ impl SlowSubscriberPolicy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OverloadPolicy {
-    /// They are paced: the broker does not read on until there is memory.
+    /// They are slowed down: the broker stops reading until there is memory.
     #[default]
     Pace,
     /// Their batches are refused with `Overloaded`, and what follows them with `SequenceGap`, so that order is kept.
@@ -105,11 +105,11 @@ pub enum OverloadPolicy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct SlowSubscriberSpec {
-    /// The policy of subscriptions that name none.
+    /// The policy of subscriptions that choose none.
     pub policy: SlowSubscriberPolicy,
-    /// The window of subscriptions that name none, in bytes; at most the ring.
+    /// The window of subscriptions that choose none, in bytes; at most the ring.
     pub window_bytes: u64,
-    /// Whether a subscription may pace the stream's publishers.
+    /// Whether a subscription may slow down the stream's publishers.
     pub allow_block: bool,
 }
 
@@ -123,7 +123,7 @@ impl Default for SlowSubscriberSpec {
     }
 }
 
-/// What a stream is asked to be.
+/// The configuration of a stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct StreamSpec {
@@ -140,7 +140,7 @@ pub struct StreamSpec {
     /// What a durable stream keeps.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionSpec>,
-    /// Who may use the stream, beside those whom the rules for all streams name. Only for brokers that check tokens.
+    /// Who may use the stream, in addition to the rules for all streams. Only for brokers that check tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Vec<Rule>>,
 }
@@ -240,7 +240,7 @@ impl StreamSpec {
         Ok(())
     }
 
-    /// The first field that differs although it cannot change, if any.
+    /// The first immutable field that differs in `next`, if any.
     pub fn immutable_difference(&self, next: &Self) -> Option<&'static str> {
         if self.class != next.class {
             Some("spec.class")

@@ -1,4 +1,5 @@
-//! What the copies of quorum shards say about themselves, and what follows from that.
+//! The status that brokers report for their replicas of quorum shards, and the decisions that are based on it: whether a broker
+//! may stop, and from which replica a shard is recovered.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,16 +12,16 @@ use crate::{
     Catalogue, ChangeError, Contact, REPLICATION_FACTOR, Replicas, ShardRef, SpecError, catalogue::MAJORITY,
 };
 
-/// What one copy of a quorum shard says about itself.
+/// The status that one replica of a quorum shard reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaStatus {
-    /// Its id in the shard's group.
+    /// Its id in the shard's Raft group.
     pub id: u64,
     /// The [`crate::Replicas::changed`] that it follows.
     pub changed: u64,
-    /// Whether it has lost something, and waits for a new id.
+    /// Whether it has lost data, and waits for a new id.
     pub is_lost: bool,
-    /// Whether its log has failed or contradicts the leader's, which lasts until its broker is restarted.
+    /// Whether its log has failed or has diverged from the leader's. This lasts until its broker is restarted.
     pub has_failed: bool,
     /// Whether it is a learner, and its volume has no space for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -29,40 +30,41 @@ pub struct ReplicaStatus {
     pub last_term: u64,
     /// The offset at which its log ends.
     pub next_offset: u64,
-    /// Its group, if it leads and serves.
+    /// The status of its Raft group, if it is the leader and serves clients.
     #[serde(rename = "lead")]
     pub leader_status: Option<LeaderStatus>,
-    /// The voters that it knows to be committed, if it is a member by its own log. Brokers of 0.2.0 do not say.
+    /// The voters that it knows to be committed, if its own log lists it as a member. Brokers of 0.2.0 do not report this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub voters: Option<Voters>,
 }
 
-/// Who decides in a group. The catalogue cannot tell, because it learns of a change only when all copies have noted it.
+/// The voters of a Raft group. The catalogue does not know them during a change, because it learns of one only when all replicas
+/// have persisted it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voters {
-    /// The number of the batch that has put them in force.
+    /// The log index of the batch that established them.
     pub since: u64,
     /// Their ids.
     pub current: Vec<u64>,
-    /// During a joint change, the ids of the former voters.
+    /// During joint consensus, the ids of the former voters.
     pub outgoing: Vec<u64>,
 }
 
-/// A group as its leader sees it. The lists hold ids, and only changes of members that are committed count.
+/// A Raft group as its leader sees it. The lists hold replica ids, and reflect only committed changes of membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderStatus {
     /// The voters.
     pub voters: Vec<u64>,
-    /// During a joint change, the former voters.
+    /// During joint consensus, the former voters.
     pub outgoing: Vec<u64>,
     /// The members that do not vote.
     pub learners: Vec<u64>,
     /// The members that are alive, can write and have caught up, the leader included.
     pub caught_up: Vec<u64>,
-    /// Whether the members are the wanted copies, and all of them have noted that.
+    /// Whether the members are the wanted replicas, and all of them have persisted that.
     #[serde(rename = "is_settled")]
     pub is_applied: bool,
-    /// How many records the slowest member lacks.
+    /// The lag of the slowest member, in records.
     pub lag_records: u64,
 }
 
@@ -77,25 +79,25 @@ impl LeaderStatus {
     }
 }
 
-/// What one broker says about itself.
+/// The status that one broker reports.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct BrokerStatus {
     /// Whether it has begun to stop.
     pub is_stopping: bool,
-    /// Its copies of quorum shards.
+    /// Its replicas of quorum shards.
     #[serde(rename = "copies")]
     pub replicas: Vec<(ShardRef, ReplicaStatus)>,
 }
 
 impl BrokerStatus {
-    /// The groups that it leads.
+    /// The Raft groups that it leads.
     pub fn led_groups(&self) -> impl Iterator<Item = &LeaderStatus> {
         self.replicas
             .iter()
             .filter_map(|(_, status)| status.leader_status.as_ref())
     }
 
-    /// How many of them have all their copies.
+    /// The number of those groups in which three voters have caught up.
     pub fn fully_replicated_shards(&self) -> usize {
         self.led_groups()
             .filter(|leader_status| leader_status.is_fully_replicated())
@@ -103,17 +105,17 @@ impl BrokerStatus {
     }
 }
 
-/// The statements of the brokers that have answered.
+/// The statuses of all brokers that have responded.
 #[derive(Debug, Default)]
 pub struct BrokerStatuses {
-    /// Those that do not stop.
+    /// The brokers that are not stopping.
     running: BTreeSet<u64>,
-    /// The reports of each shard, with their brokers.
+    /// The replica statuses of each shard, with the node ids of their brokers.
     by_shard: BTreeMap<ShardRef, Vec<(u64, ReplicaStatus)>>,
 }
 
 impl BrokerStatuses {
-    /// Takes statements with the keys of their brokers.
+    /// Collects statuses, each with the node id of its broker.
     pub fn new(reported: impl IntoIterator<Item = (u64, BrokerStatus)>) -> Self {
         let mut statuses = Self::default();
         for (broker, status) in reported {
@@ -125,8 +127,8 @@ impl BrokerStatuses {
         statuses
     }
 
-    /// Says what would have no majority that has caught up if a broker stopped: the catalogue with its `voters`, or a quorum shard
-    /// of which that broker has a working copy.
+    /// Returns why a broker must not stop now: the catalogue with its `voters`, or a quorum shard of which the broker has a
+    /// working replica, would be left without a majority that has caught up.
     pub fn reason_not_to_stop(&self, catalogue: &Catalogue, voters: &[u64], broker: u64) -> Option<String> {
         let stays = |node_id: u64| node_id != broker && self.running.contains(&node_id);
         let reason = |what: &dyn Display, missing: Vec<u64>| {
@@ -168,7 +170,7 @@ impl BrokerStatuses {
                     "{at} has no leader; wait for its election, and start the brokers that are down"
                 ));
             }
-            // A deposed leader may not know it yet, so all who claim the shard have to agree.
+            // A deposed leader may not know it yet, so check the view of every replica that claims to lead.
             for leader_status in self.leaders_of(&at) {
                 let counts =
                     |id| leader_status.caught_up.contains(&id) && replicas.broker_of(id).is_some_and(stays);
@@ -187,10 +189,11 @@ impl BrokerStatuses {
         None
     }
 
-    /// The quorum shards that have neither a leader nor a majority, each with the broker of its newest log if there is one.
+    /// The quorum shards that have neither a leader nor a majority, and so need disaster recovery. Each comes with its seed: the
+    /// broker that has its newest log, if there is one.
     ///
     /// # Errors
-    /// A broker that is not among the `lost` ones has not told of its copy of such a shard, which may be the best one.
+    /// A broker that is not among the `lost` ones has not reported its replica of such a shard, which may be the newest.
     pub fn seeds(
         &self,
         catalogue: &Catalogue,
@@ -242,14 +245,15 @@ impl BrokerStatuses {
         Ok(seeds)
     }
 
-    /// The brokers that have no space for a copy that moves to them.
+    /// The brokers that have no space for a replica that is moving to them.
     pub fn full_targets(&self) -> BTreeSet<u64> {
         let statuses_of = self.by_shard.values().flatten();
         let full = statuses_of.filter(|(_, status)| status.is_full_learner);
         full.map(|(broker, _)| *broker).collect()
     }
 
-    /// Whether the copies that count can decide, by the newest voters that a listed copy knows. `None` if no copy names any.
+    /// Whether the intact replicas for which `counts` holds are a majority of the newest voters that any listed replica knows.
+    /// `None` if no replica reports voters.
     pub(crate) fn are_majority(
         &self,
         at: &ShardRef,
@@ -281,7 +285,8 @@ impl BrokerStatuses {
     }
 }
 
-/// During a joint change, a decision needs most of the outgoing voters too.
+/// Whether the voters for which `counts` holds are a quorum. During joint consensus, that needs a majority of the outgoing voters
+/// too.
 fn can_decide(voters: &[u64], outgoing: &[u64], counts: impl Fn(u64) -> bool) -> bool {
     has_majority(voters, &counts) && (outgoing.is_empty() || has_majority(outgoing, &counts))
 }

@@ -1,5 +1,5 @@
-//! Reads the files that all logs share, the journal and the notes, and finds their damage. It changes nothing. A start and
-//! [`check`](crate::check()) use it alike.
+//! Finds damage in the files that all logs share: the journal and the hard states. It only reads. Startup and the offline
+//! [`check`](crate::check()) both use it.
 
 use std::{fmt, io, path::Path};
 
@@ -14,36 +14,36 @@ use crate::{
     paths::ShardKey,
 };
 
-/// A file beside the folders of the logs that is not as it was written.
+/// Damage to a file that all logs share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileDamage {
     /// The name of the file.
     pub name: String,
-    /// What has happened to it.
+    /// The kind of damage.
     pub fault: Fault,
-    /// What that may have cost.
+    /// What may have been lost with it.
     pub possible_loss: PossibleLoss,
 }
 
-/// What has happened to a file.
+/// The kind of damage to a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// It is gone.
+    /// The file is missing.
     Missing,
-    /// It is shorter than it was made.
+    /// The file is shorter than when it was created.
     CutShort,
-    /// Its bytes are wrong from this position on.
+    /// The file's bytes are wrong from this position on.
     DamagedAt(u64),
-    /// Its checksum is wrong.
+    /// The file's checksum is wrong.
     Damaged,
 }
 
-/// What damage to a shared file may have cost. Each includes the ones before it.
+/// What may have been lost through damage to a shared file. Each variant includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PossibleLoss {
     /// Nothing.
     Nothing,
-    /// The notes of any log, and with them the votes of every replica.
+    /// The hard state of any log, including the vote of every replica.
     HardStates,
     /// The newest records of any log.
     Records,
@@ -74,13 +74,14 @@ pub(crate) struct Audit<'a> {
     names: Vec<String>,
     /// Whether the last process kept all markers up to date. Release 0.2.0 removes files without their markers.
     pub(crate) trusts_markers: bool,
-    /// Whether the last process stopped with an empty journal. Every start replaces both heads before it commits.
+    /// Whether the last process stopped cleanly, with an empty journal. This is never stale, because every start rewrites the
+    /// headers of both journal files before its first commit.
     has_stopped: bool,
     pub(crate) damage: Vec<FileDamage>,
 }
 
 impl<'a> Audit<'a> {
-    /// Finds the files that are missing.
+    /// Lists the folder `root`, and reports the shared files that are missing.
     pub(crate) fn begin(machine: &'a dyn Machine, root: &'a Path) -> io::Result<Self> {
         let mut names = if_found(machine.list(root))?.unwrap_or_default();
         names.sort_unstable();
@@ -152,7 +153,7 @@ impl<'a> Audit<'a> {
         Ok(hard_states.unwrap_or_default())
     }
 
-    /// The cost of all damage that was found so far.
+    /// The worst possible loss from the damage that was found so far.
     pub(crate) fn possible_loss(&self) -> PossibleLoss {
         let losses = self.damage.iter().map(|damage| damage.possible_loss);
         losses.max().unwrap_or(PossibleLoss::Nothing)

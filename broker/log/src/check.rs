@@ -1,4 +1,5 @@
-//! Reads every batch of logs that no broker uses, and says what is damaged. It changes nothing.
+//! The offline check behind `felix-broker check`: reads every batch of logs that no broker has open, and reports damage. It only
+//! reads.
 
 use std::{collections::BTreeMap, io, ops::Range, path::Path};
 
@@ -13,41 +14,41 @@ use crate::{
     state_file::{Loaded, StateFile},
 };
 
-/// What a log holds.
+/// The result of checking one log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checked {
     /// The offsets of its segments.
     pub offsets: Range<Offset>,
-    /// How many good batches these have.
+    /// The number of intact batches in them.
     pub batches: u64,
-    /// What is not as it should be.
+    /// The problems that were found.
     pub findings: Vec<Finding>,
 }
 
-/// Something that is not as it should be.
+/// A problem in a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// These records were safe once, and are lost.
+    /// These records were synced once, and are now lost.
     Damaged(Range<Offset>),
-    /// The last segment, which began at this offset, is missing. Nobody knows where it ended.
+    /// The last segment, which began at this offset, is missing. Its end is unknown.
     MissingLastSegment(Offset),
     /// The state file is damaged. That loses no record.
     DamagedStateFile,
     /// The state file is missing. That loses no record.
     MissingStateFile,
-    /// So many bytes behind the last good batch are not known to have been safe. A crash leaves such bytes.
+    /// The number of bytes after the last intact batch that were perhaps never synced. A crash leaves such a torn write.
     IncompleteWrite(u64),
 }
 
-/// The batches that the journal has of one log.
+/// The batches of one log that are in the journal.
 #[derive(Default)]
 struct InJournal {
     offsets: Vec<Range<Offset>>,
-    /// The highest of their marks.
+    /// The highest `synced` offset that is stamped into these batches.
     synced: Offset,
 }
 
-/// Checks the journal and the notes in the folder `root`.
+/// Checks the journal and the hard states in the folder `root`.
 pub fn check_shared_files(machine: &dyn Machine, root: &Path) -> io::Result<Vec<FileDamage>> {
     let mut audit = Audit::begin(machine, root)?;
     audit.read_hard_states()?;
@@ -57,7 +58,7 @@ pub fn check_shared_files(machine: &dyn Machine, root: &Path) -> io::Result<Vec<
     Ok(audit.damage)
 }
 
-/// Checks logs in the folder `root`, each when the iterator comes to it.
+/// Checks the logs of `shards` in the folder `root`. The iterator is lazy: each log is read when its item is requested.
 pub fn check<'a>(
     machine: &'a dyn Machine,
     root: &'a Path,
@@ -118,7 +119,7 @@ fn check_log(
         batches += 1;
         Ok(())
     })?;
-    // The next start repairs what the journal has.
+    // Batches that are still in the journal are not lost: the next start writes them to the segment again.
     let lost = scan
         .damaged
         .iter()
@@ -138,7 +139,7 @@ fn check_log(
     })
 }
 
-/// The parts of `range` that none of `others` covers. These are in order.
+/// The parts of `range` that none of `others` covers. `others` must be sorted.
 fn without(mut range: Range<Offset>, others: &[Range<Offset>]) -> Vec<Range<Offset>> {
     let mut parts = Vec::new();
     for other in others {

@@ -1,4 +1,5 @@
-//! The folder that all logs share, and the operations on its files that several parts of the log need.
+//! [`Disk`]: the folder that holds all logs, with the cache of open segments and the file operations that the other modules
+//! share.
 
 use std::{
     collections::BTreeMap,
@@ -23,12 +24,12 @@ use crate::{
     sizes::Sizes,
 };
 
-/// Batches were made safe with one sync.
+/// A group commit: batches that were made durable with one sync. It is reported to the observer of the volume, for metrics.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupCommit {
     /// The file that was synced.
     pub file: CommitFile,
-    /// How many batches there were.
+    /// The number of batches.
     pub batches: u64,
     /// Their length in bytes.
     pub bytes: u64,
@@ -36,7 +37,7 @@ pub struct GroupCommit {
     pub sync_time: Duration,
 }
 
-/// The kind of file in which a commit is made safe.
+/// The kind of file that a group commit syncs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommitFile {
     /// The journal, for small commits of any number of shards.
@@ -45,24 +46,24 @@ pub enum CommitFile {
     Segment,
 }
 
-/// A lack strikes many logs at each tick, so it is logged once in this time.
+/// Minimum time between two warnings about exhausted resources. Exhaustion hits many logs at every tick.
 const EXHAUSTION_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) type Observer = Box<dyn Fn(GroupCommit) + Send + Sync>;
 
 pub(crate) struct Disk {
     pub(crate) machine: Arc<dyn Machine>,
-    /// The same machine, which also knows how long its operations take.
+    /// The same object as `machine`, with its concrete type, which knows how long the running operations have taken.
     pub(crate) instrumented: Instrumented,
     pub(crate) root: PathBuf,
     pub(crate) sizes: Sizes,
-    /// The memory of the batches that wait to be written to their segments.
+    /// The memory of all batches that are in the journal and not yet written to their segments.
     pub(crate) unwritten_bytes: Arc<AtomicU64>,
     pub(crate) hard_states: HardStates,
-    /// Rises with each sync of a commit or a folder.
+    /// Counts the syncs of group commits and of folders.
     pub(crate) progress: AtomicU64,
     observer: Observer,
-    /// The last segments of some shards.
+    /// A bounded cache of open files: the last segment of each of some shards.
     open: Mutex<BTreeMap<ShardKey, Arc<dyn File>>>,
     exhaustion_logged_at: Mutex<Option<Duration>>,
 }
@@ -94,7 +95,7 @@ impl Disk {
             .inspect_err(|error| self.close_segments_if_out_of_files(error))
     }
 
-    /// Logs an error that [`crate::is_resource_exhausted`] holds for, and frees what the next try may need.
+    /// Logs an error for which [`crate::is_resource_exhausted`] holds, and frees what a retry may need.
     pub(crate) fn report_exhaustion(&self, error: &io::Error) {
         self.close_segments_if_out_of_files(error);
         let (now, mut logged_at) = (self.machine.monotonic_time(), lock(&self.exhaustion_logged_at));
@@ -104,21 +105,21 @@ impl Disk {
         }
     }
 
-    /// The segments that stay open between commits may be why no file can be opened.
+    /// Empties the cache of open segments if `error` says that the process has run out of file descriptors.
     fn close_segments_if_out_of_files(&self, error: &io::Error) {
         if is_out_of_files(error) {
             let _closed_after_the_lock = mem::take(&mut *lock(&self.open));
         }
     }
 
-    /// The segment that a shard writes to. It may stay open until [`Self::close_last_segment`].
+    /// Opens the segment that a shard appends to. The file may stay cached until [`Self::close_last_segment`].
     pub(crate) fn last_segment(&self, shard: ShardKey, base: Offset) -> io::Result<Arc<dyn File>> {
         if let Some(file) = lock(&self.open).get(&shard) {
             return Ok(Arc::clone(file));
         }
         let file = self.open_segment(shard, base, Access::Write)?;
         let mut open = lock(&self.open);
-        // If the least recently used one were closed, shards that take turns would never find theirs open.
+        // Evict a random file. With LRU, shards that write in rotation would never find their file open.
         let closed = (open.len() >= self.sizes.open_segments).then(|| {
             let any = self.machine.random() as usize % open.len().max(1);
             let key = *open.keys().nth(any)?;
@@ -134,14 +135,14 @@ impl Disk {
         let _closed_after_the_lock = lock(&self.open).remove(&shard);
     }
 
-    /// Makes the names in a shard's folder last.
+    /// Syncs a shard's folder, which makes the creation, renaming and removal of its files durable.
     pub(crate) fn sync_folder(&self, shard: ShardKey) -> io::Result<()> {
         self.machine
             .sync_folder(&shard.folder(&self.root))
             .map(|()| self.count_sync())
     }
 
-    /// Syncs a file to which `batches` were written.
+    /// Syncs a file to which `batches` were written, and reports the group commit to the observer.
     pub(crate) fn commit(
         &self,
         file: &dyn File,
@@ -164,12 +165,12 @@ impl Disk {
         self.progress.fetch_add(1, Relaxed);
     }
 
-    /// Whether the margin stays free if so many bytes more are used.
+    /// Whether `bytes` more can be used while the margin of free space is kept.
     pub(crate) fn has_space_for(&self, bytes: u64) -> io::Result<bool> {
         Ok(self.machine.space(&self.root)?.free >= bytes + self.sizes.margin)
     }
 
-    /// Makes a file that is whole or absent after a crash, in place of any file of that name, and then its marker.
+    /// Creates or replaces a file atomically (write, sync, rename, sync of the folder), and then creates its marker.
     pub(crate) fn replace(
         &self,
         path: &Path,
@@ -178,7 +179,7 @@ impl Disk {
         self.replace_through(TEMPORARY, path, write)
     }
 
-    /// Like [`Self::replace`], with another name for the file until it is whole.
+    /// Like [`Self::replace`], with the given name for the temporary file.
     pub(crate) fn replace_through(
         &self,
         temporary: &str,
@@ -188,7 +189,7 @@ impl Disk {
         let temporary = path.with_file_name(temporary);
         let file = self.machine.open(&temporary, Access::Create)?;
         if let Err(error) = write(&*file).and_then(|()| file.sync()) {
-            // A file that stays is overwritten the next time.
+            // If the removal fails, the next attempt overwrites the file.
             self.machine.remove(&temporary).ok();
             return Err(error);
         }
@@ -203,10 +204,10 @@ impl Disk {
     }
 }
 
-/// The name of a file until it is whole. One thread at a time makes such files in a folder.
+/// The temporary file of [`Disk::replace`]. One name is enough, because only one thread at a time replaces files in a folder.
 pub(crate) const TEMPORARY: &str = "new.tmp";
 
-/// Writes batches from `position` on, each behind the head that is made for it. The batches are not copied.
+/// Writes batches from `position` on, each after the bytes that `header` returns for it. The batches are not copied.
 pub(crate) fn write_with_headers<const N: usize>(
     file: &dyn File,
     position: u64,
@@ -221,7 +222,7 @@ pub(crate) fn write_with_headers<const N: usize>(
     file.write_at(position, &mut parts)
 }
 
-/// Writes batches to their places in a segment, neighbours with one call.
+/// Writes batches to their locations in a segment. Adjacent batches are written with one call.
 pub(crate) fn write_at_locations(segment: &dyn File, batches: &[FramedBatch]) -> io::Result<()> {
     batches
         .chunk_by(|one, next| one.after() == next.location)

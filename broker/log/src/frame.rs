@@ -1,4 +1,4 @@
-//! The frame that stands before each batch in segments and in the journal.
+//! The frame that precedes each batch in segments and in the journal. It holds the length, the log index and a checksum.
 
 use std::io;
 
@@ -6,9 +6,9 @@ use bytes::{Buf, BufMut};
 use crc_fast::{CrcAlgorithm, Digest};
 use felix_wire::{Batch, HEADER_LEN, MAX_BATCH_BYTES, Offset};
 
-/// Length of a frame in bytes: kind, length, number, checksum.
+/// Length of a frame in bytes: kind, length, log index, checksum.
 pub(crate) const FRAME_LEN: usize = CHECKSUM_AT + 4;
-/// So many bytes are needed to check a frame, because its checksum also covers the header of its batch.
+/// The number of bytes that are needed to verify a frame. Its checksum also covers the header of its batch.
 pub(crate) const CHECKED_LEN: usize = FRAME_LEN + HEADER_LEN;
 /// No log gets this far. A stored log index above it is damage, because counting on from it could overflow.
 pub(crate) const MAX_INDEX: u64 = u64::MAX / 2;
@@ -17,17 +17,17 @@ const KIND_BATCH: u32 = 1;
 /// Only the journal has frames of this kind.
 const KIND_HARD_STATE: u32 = 2;
 
-/// Where a frame lies in the log of a shard.
+/// The location of a frame in the log of a shard: a segment and a byte position in it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Location {
     /// The first offset of the segment.
     pub(crate) segment: Offset,
-    /// Bytes of the segment before the frame.
+    /// The byte position of the frame in the segment.
     pub(crate) position: u64,
 }
 
 impl Location {
-    /// In a state file, this says that all segments are void.
+    /// In a state file, this location tells recovery to discard all segments.
     pub(crate) const NOWHERE: Self = Self {
         segment: Offset::ZERO,
         position: u64::MAX,
@@ -57,7 +57,7 @@ impl Location {
     }
 }
 
-/// A batch with its number and its place.
+/// A batch with its log index and its location.
 #[derive(Clone, Debug)]
 pub(crate) struct FramedBatch {
     pub(crate) location: Location,
@@ -66,7 +66,7 @@ pub(crate) struct FramedBatch {
 }
 
 impl FramedBatch {
-    /// The place of the next frame.
+    /// The location of the next frame.
     pub(crate) fn after(&self) -> Location {
         self.location.plus(FRAME_LEN + self.batch.len())
     }
@@ -76,7 +76,7 @@ impl FramedBatch {
     }
 }
 
-/// The frame of a note. A note is shorter than the header of a batch, so the checksum covers all of it.
+/// The frame of a hard state. A hard state is shorter than a batch header, so the frame's checksum covers all of it.
 pub(crate) fn of_hard_state(hard_state: &[u8]) -> [u8; FRAME_LEN] {
     encode(KIND_HARD_STATE, Location::default(), 0, hard_state)
 }
@@ -92,8 +92,8 @@ fn encode(kind: u32, location: Location, index: u64, body: &[u8]) -> [u8; FRAME_
     frame
 }
 
-/// Gives the number and the length of the batch if `bytes` begin with a frame that was written for this place. A frame of a later
-/// version is an error, so that it is not cut off as a torn one.
+/// Returns the log index and the length of the batch if `bytes` begin with a frame that was written for `location`. A frame of a
+/// later format is an error, so that recovery does not truncate it as a torn write.
 pub(crate) fn decode(location: Location, bytes: &[u8]) -> io::Result<Option<(u64, usize)>> {
     let Some((frame, body)) = bytes.split_at_checked(FRAME_LEN) else {
         return Ok(None);
@@ -104,7 +104,8 @@ pub(crate) fn decode(location: Location, bytes: &[u8]) -> io::Result<Option<(u64
         fields.get_u32_le() as usize,
         fields.get_u64_le(),
     );
-    // The checksum pads a short body with zeros, so it would hold for one that has lost its last zeros.
+    // Check the length first. The checksum pads a short body with zeros, so it would also match a body whose trailing zeros are
+    // missing.
     let Some(body) = body.get(..length.min(HEADER_LEN)) else {
         return Ok(None);
     };
@@ -119,7 +120,7 @@ pub(crate) fn decode(location: Location, bytes: &[u8]) -> io::Result<Option<(u64
     Ok((index <= MAX_INDEX).then_some((index, length)))
 }
 
-/// The place is covered so that a copy of a frame, in a record or after a misdirected write, is not taken for the frame itself.
+/// The checksum covers the location, so that a copy of a frame (inside a record, or from a misdirected write) is not valid.
 fn frame_checksum(location: Location, frame: &[u8], body: &[u8]) -> u32 {
     let mut covered = [0; size_of::<Location>() + CHECKSUM_AT + HEADER_LEN];
     let mut out = &mut covered[..];

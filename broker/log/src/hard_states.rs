@@ -1,5 +1,7 @@
-//! What logs remember beside their batches: how far they were safe, and a replica's votes. A note is made safe in the journal, with the sync of the small commits.
-//! Before the journal forgets it, the newest notes of all logs are written to one file.
+//! The hard states of all logs on a volume: how far each log was synced and, for a replica, Raft's term and vote.
+//!
+//! A hard state is written to the journal, where it shares the sync of the small group commits. Before the journal is emptied,
+//! the newest hard state of every log is written to one file, which is named `notes`.
 
 use std::{
     collections::BTreeMap,
@@ -23,35 +25,36 @@ use crate::{
 };
 
 pub(crate) const FILE: &str = "notes";
-/// The keeper may use the usual name at the same time.
+/// This file has its own temporary name, because the volume worker may use the usual one at the same time.
 pub(crate) const TEMPORARY: &str = "notes.tmp";
 pub(crate) const HARD_STATE_LEN: usize = 16 + 4 + 6 * 8;
 const MAGIC: &[u8] = b"FLXN\x01\0\0\0";
-/// This is enough for a million logs, so no more is read.
+/// Maximum number of bytes that are read from the file. It is enough for a million logs.
 const MAX_BYTES: u64 = 64 << 20;
 
-/// What a copy of a shard has promised to the other copies. A log without replicas uses only `synced_to`.
+/// The persistent Raft state of a replica. A log without replicas uses only `synced_to`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
-    /// The copy that the log belongs to, or 0.
+    /// The id of the replica that the log belongs to, or 0.
     pub replica: u64,
-    /// The highest term that it has heard of.
+    /// The highest term that the replica has seen.
     pub term: Term,
-    /// The copy that it has voted for in this term, or 0.
+    /// The replica that it has voted for in this term, or 0.
     pub vote: u64,
-    /// The log was safe up to here before the note was taken. Recovery takes what is missing below for damage.
+    /// The log was synced up to this offset before the hard state was saved. Recovery treats missing batches below it as damage.
     pub synced_to: Offset,
-    /// The number of a safe batch that is known to be committed.
+    /// The log index of a synced batch that is known to be committed by Raft.
     pub committed: u64,
 }
 
 impl HardState {
-    /// A lost copy notes this as committed, so that no log ever satisfies its note.
+    /// A replica that has lost data stores this as `committed`. No log reaches this index, so the loss is remembered over
+    /// restarts.
     pub const LOST: u64 = u64::MAX;
-    /// This vote says that the journal has lost entries since the log was last opened.
+    /// This value of `vote` means that the journal has lost entries since the log was last opened.
     const END_LOST: u64 = u64::MAX;
 
-    /// Whether the volume has lost notes, so that nobody knows which copy the log belongs to, or what that has promised.
+    /// Whether the volume has lost hard states, so that the log's replica id, term and vote are unknown.
     pub const fn is_invalidated(&self) -> bool {
         self.replica == 0 && self.committed == Self::LOST
     }
@@ -62,11 +65,11 @@ impl HardState {
     }
 }
 
-/// A note as it is stored.
+/// A hard state as it is stored, with its shard and a serial number.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HardStateEntry {
     shard: ShardKey,
-    /// The highest one counts, because the files of the journal have no order.
+    /// The entry with the highest serial number is the valid one. The files of the journal have no order of their own.
     pub(crate) serial: u64,
     hard_state: HardState,
 }
@@ -91,7 +94,7 @@ impl HardStateEntry {
         }
     }
 
-    /// `None` if the serial number leaves no room for later notes.
+    /// Returns `None` if the serial number is so high that later ones could overflow.
     pub(crate) fn decode(bytes: &[u8; HARD_STATE_LEN]) -> Option<Self> {
         let mut rest = &bytes[..];
         let entry = Self {
@@ -112,12 +115,12 @@ impl HardStateEntry {
     }
 }
 
-/// Notes on their way to the disk, each with the log that waits for it.
+/// Hard states that are not yet synced, each with the log that waits for it.
 pub(crate) type Waiting = Vec<(HardStateEntry, Arc<ShardLog>)>;
 
 #[derive(Default)]
 pub(crate) struct HardStates {
-    /// Never locked while the disk is called.
+    /// Never held during a file operation.
     state: Mutex<State>,
     /// Held while the file is written.
     file: Mutex<()>,
@@ -131,7 +134,7 @@ struct State {
 }
 
 impl HardStates {
-    /// Whether the volume has had a note since the start.
+    /// Whether any hard state was loaded or saved since the start.
     pub(crate) fn are_used(&self) -> bool {
         lock(&self.state).serial > 0
     }
@@ -148,7 +151,8 @@ impl HardStates {
             .unwrap_or_default()
     }
 
-    /// Takes a note in place of the log's last one that still waits. Gives its serial number, and whether no other note waited.
+    /// Queues a hard state, replacing one of the same log that is still queued. Returns its serial number, and whether the queue
+    /// was empty.
     pub(crate) fn push(&self, log: &Arc<ShardLog>, hard_state: HardState) -> (u64, bool) {
         let mut state = lock(&self.state);
         state.serial += 1;
@@ -167,7 +171,7 @@ impl HardStates {
         (serial, is_first)
     }
 
-    /// Takes a note that could not be written, unless a newer one waits. Says whether no other note waited.
+    /// Queues a hard state again after its write has failed, unless a newer one is queued. Returns whether the queue was empty.
     pub(crate) fn push_again(&self, log: &Arc<ShardLog>, hard_state: HardStateEntry) -> bool {
         let waiting = &mut lock(&self.state).waiting;
         let is_first = waiting.is_empty();
@@ -196,7 +200,7 @@ impl HardStates {
         }
     }
 
-    /// The journal must hold no note of these shards.
+    /// Removes the hard states of the shards for which `is_gone` holds. The journal must hold no hard state of these shards.
     pub(crate) fn forget(&self, disk: &Disk, is_gone: impl Fn(ShardKey) -> bool) -> io::Result<()> {
         let forgotten: Vec<_> = lock(&self.state)
             .synced
@@ -206,7 +210,7 @@ impl HardStates {
         if forgotten.is_empty() {
             return Ok(());
         }
-        // The file still has them, which the next try has to know.
+        // After a failure the file still has these entries, so keep them in memory for the retry.
         self.save(disk).inspect_err(|_| self.merge(forgotten))
     }
 
@@ -214,7 +218,8 @@ impl HardStates {
         lock(&self.state).waiting.remove(&shard);
     }
 
-    /// Replaces the notes of all logs, and of `shards`, with ones that tell of a loss. It is not known here which logs have replicas.
+    /// Replaces the hard states of all known logs, and of `shards`, with ones that record a loss. This applies to every log,
+    /// because it is not known here which of them are replicas.
     pub(crate) fn invalidate(&self, shards: impl Iterator<Item = ShardKey>, possible_loss: PossibleLoss) {
         let mut state = lock(&self.state);
         state.serial += 1;
@@ -247,7 +252,7 @@ impl HardStates {
         }
     }
 
-    /// Writes the file, unless the volume has never had a note.
+    /// Writes the file, unless the volume has never had a hard state.
     pub(crate) fn save(&self, disk: &Disk) -> io::Result<()> {
         let _guard = lock(&self.file);
         let state = lock(&self.state);
@@ -264,7 +269,8 @@ impl HardStates {
         disk.replace_through(TEMPORARY, &disk.root.join(FILE), |file| {
             file.write_at(0, &mut [IoSlice::new(&bytes)])
         })?;
-        // This keeps the space for the next time: without it the journal of a full disk could not be emptied, and no log opened.
+        // Reserve the space for the next write now. Otherwise the journal could not be emptied on a full disk, and no log could
+        // be opened.
         let spare = disk.machine.open(&disk.root.join(TEMPORARY), Access::Create);
         spare
             .and_then(|spare| spare.reserve(0, 2 * bytes.len() as u64))
@@ -273,7 +279,7 @@ impl HardStates {
     }
 }
 
-/// The notes in the file, if there is one; `None` if it is damaged.
+/// Reads the file. Returns no entries if it does not exist, and `None` if it is damaged.
 pub(crate) fn read(machine: &dyn Machine, root: &Path) -> io::Result<Option<Vec<HardStateEntry>>> {
     let path = root.join(FILE);
     let Some(info) = if_found(machine.info(&path))? else {

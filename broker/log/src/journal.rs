@@ -1,7 +1,7 @@
-//! The journal: it makes the small commits of many shards safe with one sync.
+//! The journal: a write-ahead log that all shards share, so that one sync makes the small group commits of many shards durable.
 //!
-//! It has two files. Commits go to one while the other is emptied. If neither has room, commits are synced in their segments, so
-//! nothing ever waits for the journal.
+//! It has two files. Commits go to one while the other is emptied into the segments. If both are full, commits are synced in
+//! their segments instead, so nothing ever waits for the journal.
 
 pub(crate) mod file;
 mod header;
@@ -31,7 +31,7 @@ use file::{HARD_STATE_ENTRY_LEN, JournalFile, entry_bytes};
 
 #[derive(Default)]
 pub(crate) struct Journal {
-    /// Held by the one thread that commits.
+    /// The file that commits go to. The committing thread holds this lock.
     current: Mutex<Option<Current>>,
     empty: Mutex<Vec<JournalFile>>,
     full: Mutex<Vec<PathBuf>>,
@@ -42,19 +42,19 @@ struct Current {
     file: JournalFile,
     /// The logs that have entries in the file.
     users: BTreeMap<ShardKey, Weak<ShardLog>>,
-    /// Those of them that have batches there, and not only notes.
+    /// Those among them that have batches in the file, and not only hard states.
     with_batches: BTreeSet<ShardKey>,
 }
 
 impl Journal {
-    /// Takes a file into use, unless it is too short for a commit.
+    /// Makes an empty file available for commits, unless it is too short for one.
     pub(crate) fn add_empty(&self, disk: &Disk, file: JournalFile) {
         if file.capacity() >= disk.sizes.small_commit {
             lock(&self.empty).push(file);
         }
     }
 
-    /// A file that is to be emptied.
+    /// Takes a full file, which the caller then empties.
     pub(crate) fn take_full(&self) -> Option<PathBuf> {
         lock(&self.full).pop()
     }
@@ -64,18 +64,19 @@ impl Journal {
         lock(&self.full).push(path);
     }
 
-    /// Takes the current file for full.
+    /// Treats the current file as full.
     pub(crate) fn close(&self) {
         let current = lock(&self.current).take();
         lock(&self.full).extend(current.map(Current::close));
     }
 
-    /// Has the next call of [`Self::commit`] record the progress of the current file. Says whether that is news.
+    /// Makes the next [`Self::commit`] record in the file's header how far the file is synced. Returns false if that was already
+    /// requested.
     pub(crate) fn request_progress_record(&self) -> bool {
         !self.is_progress_due.swap(true, Relaxed)
     }
 
-    /// Ends all commits. If both files are empty, each says so, and the loss of the other then costs nothing.
+    /// Ends all commits. If both files are empty, this is recorded in each, so that the loss of one is known to lose no record.
     pub(crate) fn stop(&self) {
         let files = mem::take(&mut *lock(&self.empty));
         if files.len() == replay::FILES.len()
@@ -85,20 +86,21 @@ impl Journal {
         }
     }
 
-    /// Whether the current file has batches of a shard, or if `with_hard_states` any entry of it.
+    /// Whether the current file has batches of a shard. If `with_hard_states` is set, its hard states count too.
     pub(crate) fn holds(&self, key: ShardKey, with_hard_states: bool) -> bool {
         lock(&self.current).as_ref().is_some_and(|current| {
             current.with_batches.contains(&key) || (with_hard_states && current.users.contains_key(&key))
         })
     }
 
-    /// Commits all notes, and what waits in these logs as far as it is small and fits. Says whether a file has become full.
+    /// Commits all queued hard states, and the queued batches of `logs` if they are small and fit. Returns whether a file has
+    /// become full.
     pub(crate) fn commit(&self, disk: &Disk, logs: &[Arc<ShardLog>]) -> bool {
         let mut current = lock(&self.current);
         if self.is_progress_due.swap(false, Relaxed)
             && let Some(current) = current.as_mut()
         {
-            // The next tick tries again. If the disk has failed, the next commit finds that.
+            // An error is ignored: the next tick tries again, and the next commit notices a failed disk.
             current.file.record_progress().ok();
         }
         let mut hard_states = disk.hard_states.take_waiting();
@@ -114,7 +116,8 @@ impl Journal {
                 with_batches: BTreeSet::new(),
             });
         }
-        // The first notes make the file, while there is space for it.
+        // Write the hard states to their own file if they do not fit into the journal. Do so for the very first ones too, so that
+        // the file is created while there is space for it.
         if (hard_state_bytes > 0 && disk.hard_states.are_none_synced())
             || hard_state_bytes > current.as_ref().map_or(0, |current| current.file.capacity())
         {
@@ -129,7 +132,7 @@ impl Journal {
         match current.take() {
             Some(mut usable) => match usable.commit(disk, write_slots, &hard_states) {
                 Ok(()) => *current = Some(usable),
-                // Nothing may follow entries that are perhaps lost, so the file is emptied first.
+                // No entry may follow entries that are perhaps lost, so the file must be emptied before it is used again.
                 Err(error) if is_resource_exhausted(&error) => {
                     lock(&self.full).push(usable.file.path);
                     has_become_full = true;
@@ -147,7 +150,7 @@ fn report_hard_states(hard_states: &Waiting, failure: Option<&io::Error>) {
     for (hard_state, log) in hard_states {
         match failure {
             None => log.hard_state_synced(hard_state.serial),
-            // Nothing waits for the note of a log without replicas.
+            // A log without replicas does not wait for its hard state.
             Some(_) if !log.is_replicated() => {}
             Some(error) if is_resource_exhausted(error) => log.stall(error, Some(*hard_state)),
             Some(error) => log.fail(error),
@@ -157,12 +160,12 @@ fn report_hard_states(hard_states: &Waiting, failure: Option<&io::Error>) {
 
 impl Current {
     fn close(mut self) -> PathBuf {
-        // Without it, only damage to the last commit goes unnoticed.
+        // An error is ignored: its only effect is that damage to the last commit would go unnoticed.
         self.file.record_progress().ok();
         self.file.path
     }
 
-    /// After an error the file takes no more entries.
+    /// Writes and syncs one group commit. After an error the file must take no more entries.
     fn commit<'a>(
         &mut self,
         disk: &Disk,
@@ -193,7 +196,8 @@ impl Current {
         }
         let entries = hard_states.iter().map(|(hard_state, _)| *hard_state);
         if let Err(error) = self.file.commit(disk, entries.clone(), &batches) {
-            // These fail before anybody else has their turn, who would write behind batches that are not safe.
+            // Fail these logs while their write slots are still held. Otherwise another thread could append after batches that
+            // are not synced.
             for (mut write_slot, own) in written {
                 write_slot.put_back(&batches[own]);
                 write_slot.fail(&error);

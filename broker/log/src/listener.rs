@@ -1,48 +1,50 @@
-//! What a log tells the shard that it belongs to, and what it asks of it.
+//! [`LogListener`]: the callbacks through which a log reports to its shard, and queries it.
 
 use felix_wire::{Batch, Nanos, Offset, Term};
 
 use crate::frame::MAX_INDEX;
 
-/// The shard that a log belongs to. It is called from the log's threads, and may use the log meanwhile.
+/// The shard that a log belongs to. Its methods are called from the log's threads, and may call the log.
 pub trait LogListener: Send + Sync {
-    /// Recovery has found something that the shard has to know again. The oldest comes first.
+    /// Recovery passes the shard's history to it, oldest first, so that the shard can rebuild its state.
     fn replay(&self, replayed: Replayed<'_>);
-    /// Recovery is done. The log takes batches from `end` on, and all before is safe.
+    /// Recovery is done. The log accepts batches from `end` on, and everything before `end` is synced.
     fn opened(&self, end: End);
-    /// The log is safe up to `offset`.
+    /// The log is synced up to `offset`.
     fn synced_to(&self, offset: Offset);
-    /// The log could not be opened, or takes no more batches. Those that were not safe may or may not be stored.
+    /// The log could not be opened, or accepts no more batches. Batches that were not yet synced may or may not be stored.
     fn failed(&self);
-    /// Whoever was told that room is coming may ask again.
+    /// Callers that got [`ReserveError::Pending`](crate::ReserveError::Pending) may try again.
     fn capacity_changed(&self);
-    /// What the shard has learnt from all batches that are safe. A later recovery gives it back in place of those batches.
+    /// A snapshot of the state that the shard has built from all synced batches. A later recovery replays it in place of those
+    /// batches.
     fn summary(&self) -> Vec<u8>;
-    /// Whether retention may remove the batches below `offset` now. If not, the log asks again a tick later, unless the disk is
-    /// too full even for a control batch.
+    /// Whether retention may remove the batches below `offset` now. If not, the log asks again at the next tick. If the disk is
+    /// too full even for a control batch, the log removes them regardless.
     fn may_remove_below(&self, offset: Offset) -> bool;
     /// Retention has removed the batches below `offset`.
     fn removed_below(&self, offset: Offset);
-    /// Whether other brokers stamp batches of this log. Their field `synced` then says nothing about this disk.
+    /// Whether the log is a replica. Other brokers may then have stamped its batches, so their field `synced` says nothing about
+    /// this disk.
     fn is_replicated(&self) -> bool {
         false
     }
-    /// Whether the log will never be cut before `end`. A state file waits for that.
+    /// Whether Raft has committed everything before `end`, so that it will never be truncated. A state file is written only then.
     fn is_committed(&self, _end: End) -> bool {
         true
     }
-    /// The note with this serial number is safe. It stands for all earlier ones, which may still be reported later.
+    /// The hard state with this serial number is synced. It supersedes all earlier ones, which may still be reported later.
     fn hard_state_synced(&self, _serial: u64) {}
 }
 
-/// A part of a shard's past.
+/// A part of a shard's history, as recovery replays it.
 #[derive(Clone, Copy, Debug)]
 pub enum Replayed<'a> {
-    /// What [`LogListener::summary`] once gave. It stands for all batches before the next one.
+    /// An earlier result of [`LogListener::summary`]. It covers all batches before the next replayed one.
     Summary(&'a [u8]),
-    /// A batch that is kept.
+    /// A batch of the log.
     Batch(&'a Batch),
-    /// Batches are missing here, so what was recalled until now may be out of date.
+    /// Batches are missing here, so the state that was replayed so far may be out of date.
     Hole,
 }
 
@@ -51,7 +53,7 @@ pub enum Replayed<'a> {
 pub struct End {
     /// The offset of the next record.
     pub offset: Offset,
-    /// The number of the last batch. Batches are numbered from 1.
+    /// The log index of the last batch. The first batch of a log has index 1.
     pub index: u64,
     /// The term of the last batch, or 0 if none is known.
     pub term: Term,
@@ -69,7 +71,7 @@ impl End {
         }
     }
 
-    /// Moves over missing batches. Each took an offset at least, so no number is used twice.
+    /// Skips missing batches. The index advances by the number of offsets: each batch took at least one, so no index is used twice.
     /// An absurd offset in a file cannot push the index so far that later batches would count as damaged.
     pub(crate) fn skip_to(&mut self, offset: Offset) {
         let headroom = (MAX_INDEX / 2).saturating_sub(self.index);

@@ -1,4 +1,4 @@
-//! What the log needs of its machine: files, two clocks and random numbers.
+//! The log's interface to the operating system: files, two clocks and random numbers. Tests replace it with a fake disk.
 
 mod instrumented;
 mod real;
@@ -18,19 +18,19 @@ use rustix::io::Errno;
 pub(crate) use instrumented::Instrumented;
 pub use real::RealMachine;
 
-/// A file system and clocks. A change of a name lasts once its folder is synced.
+/// A file system and clocks. Creating, renaming or removing a file is durable only after its folder is synced.
 pub trait Machine: Debug + Send + Sync {
     /// Opens a file.
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>>;
-    /// Looks at a file without opening it.
+    /// Returns the metadata of a file without opening it.
     fn info(&self, path: &Path) -> io::Result<FileInfo>;
     /// The names in a folder, in any order.
     fn list(&self, folder: &Path) -> io::Result<Vec<String>>;
-    /// Makes a folder unless it exists.
+    /// Creates a folder unless it exists.
     fn create_folder(&self, folder: &Path) -> io::Result<()>;
-    /// Makes the names in a folder last.
+    /// Syncs a folder, which makes the creation, renaming and removal of its files durable.
     fn sync_folder(&self, folder: &Path) -> io::Result<()>;
-    /// Gives a file another name in the same folder, in place of any file of that name.
+    /// Renames a file within its folder, replacing any file of the new name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
@@ -38,25 +38,25 @@ pub trait Machine: Debug + Send + Sync {
     fn remove_folder(&self, folder: &Path) -> io::Result<()>;
     /// How large and how full the file system of a folder is.
     fn space(&self, folder: &Path) -> io::Result<Space>;
-    /// The time of day, which may jump.
+    /// The wall clock, which may jump.
     fn wall_time(&self) -> Nanos;
-    /// The time since some moment, which never jumps.
+    /// The monotonic clock: the time since an arbitrary moment.
     fn monotonic_time(&self) -> Duration;
-    /// A number that no client can guess.
+    /// A random number that no client can guess.
     fn random(&self) -> u64;
 }
 
-/// An open file. Its bytes and its length last once it is synced.
+/// An open file. Its bytes and its length are durable once it is synced.
 pub trait File: Debug + Send + Sync {
     /// Reads `length` bytes, or fewer where the file ends.
     fn read_at(&self, position: u64, length: usize) -> io::Result<Bytes>;
-    /// Writes all parts, one behind the other.
+    /// Writes all parts, one after the other.
     fn write_at(&self, position: u64, parts: &mut [IoSlice<'_>]) -> io::Result<()>;
-    /// Sets space aside for later writes. The length of the file stays.
+    /// Allocates space for later writes (`fallocate`). The length of the file does not change.
     fn reserve(&self, position: u64, length: u64) -> io::Result<()>;
-    /// Ends the file here, and gives back the space that was reserved behind.
+    /// Truncates the file, and frees the space that was reserved beyond `length`.
     fn truncate(&self, length: u64) -> io::Result<()>;
-    /// Sets the time of the last change.
+    /// Sets the modification time.
     fn set_modified(&self, time: Nanos) -> io::Result<()>;
     /// Waits until bytes and length are on the disk.
     fn sync(&self) -> io::Result<()>;
@@ -65,27 +65,27 @@ pub trait File: Debug + Send + Sync {
 /// What a file is opened for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// To read a file that exists.
+    /// Reads an existing file.
     Read,
-    /// To read and write a file that exists.
+    /// Reads and writes an existing file.
     Write,
-    /// To read and write a file that is empty at first, whether or not it existed.
+    /// Creates the file or truncates an existing one, for reading and writing.
     Create,
 }
 
-/// What the file system says about a file.
+/// The metadata of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileInfo {
     /// Its length in bytes.
     pub length: u64,
-    /// When it was last changed.
+    /// Its modification time.
     pub modified: Nanos,
 }
 
 /// The space of a file system, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Space {
-    /// All of it.
+    /// The total size.
     pub size: u64,
     /// What the broker may still use.
     pub free: u64,
@@ -99,7 +99,8 @@ pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     )
 }
 
-/// The standard library has no kind for `EMFILE` and `ENFILE`, so an error that names its file gets this one.
+/// The error kind that stands for `EMFILE` and `ENFILE`. The standard library has none for them, and the error number is lost
+/// when the file's name is added to an error.
 const OUT_OF_FILES: io::ErrorKind = io::ErrorKind::ResourceBusy;
 
 pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
@@ -109,7 +110,7 @@ pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
     }
 }
 
-/// Whether an operation has failed for lack of space, open files or memory, and may succeed later.
+/// Whether an operation has failed because disk space, file descriptors or memory ran out, so that a retry may succeed.
 pub fn is_resource_exhausted(error: &io::Error) -> bool {
     is_out_of_space(error) || is_out_of_files(error) || error.kind() == io::ErrorKind::OutOfMemory
 }

@@ -1,5 +1,5 @@
-//! Markers: empty files whose names prove that another file was there. Without them, a missing file would look like one that was
-//! never made, or that retention has removed. A marker is made after its file and removed before it.
+//! Marker files: empty files whose names prove that another file existed. Without them, a missing file would look like one that
+//! was never created, or that retention has removed. A marker is created after its file and removed before it.
 
 use std::{
     io,
@@ -14,18 +14,18 @@ use crate::{
     paths::ShardKey,
 };
 
-/// The name of a file follows this.
+/// The prefix of a marker `has-NAME`, which stands for the file `NAME`.
 const HAS: &str = "has-";
-/// The offset of a log's first segment follows this.
+/// The prefix of a marker `first-OFFSET`, which stands for the first segment of a log.
 const FIRST: &str = "first-";
 
-/// The marker of a file.
+/// The path of a file's marker.
 pub(crate) fn of(path: &Path) -> PathBuf {
     let name = path.file_name().unwrap_or_default();
     path.with_file_name(format!("{HAS}{}", name.display()))
 }
 
-/// The name of the file that a marker stands for, if this is the name of one.
+/// If `name` is that of a marker, the name of the file that it stands for.
 pub(crate) fn marked_file(name: &str) -> Option<&str> {
     name.strip_prefix(HAS)
 }
@@ -42,25 +42,25 @@ fn first_offsets(names: &[String]) -> impl Iterator<Item = Offset> {
 }
 
 impl Disk {
-    /// Makes the marker of a file, and says whether that is new. It lasts once its folder is synced.
+    /// Creates the marker of a file, and returns whether it is new. It is durable once its folder is synced.
     pub(crate) fn create_marker(&self, path: &Path) -> io::Result<bool> {
         self.make_marker(&of(path))
     }
 
-    /// Removes a file of the volume's folder after its marker.
+    /// Removes a file in the volume's folder. Its marker is removed first.
     pub(crate) fn remove_marked(&self, path: &Path) -> io::Result<()> {
         if_found(self.machine.remove(&of(path)))?;
         self.machine.sync_folder(&self.root)?;
         if_found(self.machine.remove(path)).map(drop)
     }
 
-    /// Marks the first segment of a log, whose name must be synced.
+    /// Creates the marker of a log's first segment. The folder must have been synced since the segment was created.
     pub(crate) fn mark_first(&self, shard: ShardKey, base: Offset) -> io::Result<()> {
         self.make_marker(&self.first_marker(shard, base))?;
         self.sync_folder(shard)
     }
 
-    /// To be called before the first segment of a log is removed.
+    /// Moves the marker of the first segment to the next one. Call this before the first segment is removed.
     pub(crate) fn move_first_marker(&self, shard: ShardKey, from: Offset, to: Offset) -> io::Result<()> {
         let old = self.first_marker(shard, from);
         match if_found(self.machine.rename(&old, &self.first_marker(shard, to))) {
@@ -84,7 +84,7 @@ impl Disk {
         shard.folder(&self.root).join(format!("{FIRST}{}", base.0))
     }
 
-    /// A full disk must not keep a log from opening, so the marker is then left for the next start.
+    /// A full disk must not keep a log from opening. So without space the marker is not created, and the next start tries again.
     fn make_marker(&self, marker: &Path) -> io::Result<bool> {
         let make = || {
             let is_new = if_found(self.machine.info(marker))?.is_none();

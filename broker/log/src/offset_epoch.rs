@@ -1,5 +1,8 @@
-//! The lives of a log whose only copy was lost. Nobody knows where the lost log ended, so the next one begins far behind any offset
-//! that it can have reached. Every position that a client or a name has kept then lies before the log, and is answered with a gap.
+//! Offset epochs: how a log continues after its data was lost, or restored from a backup.
+//!
+//! The end of the lost log is unknown, so the log continues at the next multiple of 10^15, far beyond any offset that it can have
+//! reached. Every offset that a client or a named subscription has kept then lies before the new epoch, and is answered with a
+//! gap.
 
 use std::io;
 
@@ -13,21 +16,21 @@ use crate::{
     volume::Volume,
 };
 
-/// The offsets of one life. They last for thirty years at a million records a second, and those of the first nine lives are exact
-/// in programs that read JSON numbers as floats.
+/// The number of offsets in an epoch. They last for thirty years at a million records a second. The offsets of the first nine
+/// epochs are exact in programs that read JSON numbers as floats.
 const OFFSETS_PER_EPOCH: u64 = 1_000_000_000_000_000;
 
-/// The first offset of the life that `offset` belongs to. It is 0 unless the log was lost before.
+/// The first offset of the epoch that `offset` belongs to. It is 0 unless the log was lost before.
 pub const fn start_of_offset_epoch(offset: Offset) -> Offset {
     Offset(offset.0 - offset.0 % OFFSETS_PER_EPOCH)
 }
 
-/// How many losses lie before the life that `offset` belongs to.
+/// The number of losses before the epoch that `offset` belongs to.
 pub const fn losses_before(offset: Offset) -> u32 {
     (offset.0 / OFFSETS_PER_EPOCH) as u32
 }
 
-/// The gap for a reader at `from` whose next batch is at `first`, if a loss lies between the two.
+/// The gap for a reader at `from` whose next batch is at `first`, if a new epoch begins between the two.
 pub(crate) fn lost_between(from: Offset, first: Offset) -> Option<Gap> {
     let start = start_of_offset_epoch(first);
     (from < start).then_some(Gap {
@@ -39,8 +42,8 @@ pub(crate) fn lost_between(from: Offset, first: Offset) -> Option<Gap> {
 }
 
 impl Volume {
-    /// How far a log that is not open is known to reach without reading it; `None` if its folder is missing. After a crash the log
-    /// may be up to a segment longer. Blocks.
+    /// A lower bound for the end of a log that is not open, found without reading its segments; `None` if its folder is missing.
+    /// After a crash the log may be up to a segment longer. Blocks.
     pub fn known_end(&self, key: ShardKey) -> io::Result<Option<Offset>> {
         let disk = self.disk();
         let Some(folder) = if_found(LogFolder::list(&*disk.machine, &disk.root, key))? else {
@@ -53,7 +56,8 @@ impl Volume {
         }))
     }
 
-    /// Lets a log that is not open go on behind so many lost lives, unless it has done so. Its records stay. Blocks.
+    /// Makes a log that is not open continue in the epoch after `losses` losses, unless it is there already. Its records stay.
+    /// Blocks.
     pub fn begin_offset_epoch(&self, key: ShardKey, losses: u32) -> io::Result<()> {
         let disk = self.disk();
         let start = OFFSETS_PER_EPOCH.checked_mul(losses.into()).map(Offset);

@@ -1,4 +1,4 @@
-//! The names of the folders of shards and of the files in them.
+//! The names of the shards' folders, and of the files in them.
 
 use std::{
     fmt,
@@ -7,12 +7,12 @@ use std::{
 
 use felix_wire::{Batch, Incarnation, Offset, ShardId};
 
-/// Names the log of one shard. It is displayed as the name of its folder.
+/// Identifies the log of one shard. It is displayed as the name of the log's folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardKey {
-    /// The life of the stream.
+    /// The incarnation of the stream.
     pub incarnation: Incarnation,
-    /// Which shard of it.
+    /// The shard of that stream.
     pub shard: ShardId,
 }
 
@@ -57,7 +57,7 @@ fn segment_name(base: Offset) -> String {
     format!("{:020}.log", base.0)
 }
 
-/// The first offset of the segment of this name, if it is the name of one.
+/// Parses the name of a segment into its first offset. Returns `None` for any other name.
 pub(crate) fn segment_base(name: &str) -> Option<Offset> {
     let base = Offset(name.strip_suffix(".log")?.parse().ok()?);
     (segment_name(base) == name).then_some(base)

@@ -1,4 +1,4 @@
-//! A queue of work that threads wait for. Its users bound it: nothing is in a queue twice.
+//! A blocking work queue for the volume's threads. It needs no bound of its own, because its users never queue an item twice.
 
 use std::{
     collections::VecDeque,
@@ -14,7 +14,7 @@ pub(crate) struct Queue<T> {
 
 struct State<T> {
     items: VecDeque<T>,
-    /// Threads that wait. Waking nobody would still cost a system call.
+    /// The number of waiting threads. It avoids the system call of a wake-up when no thread waits.
     waiting: usize,
     closed: bool,
 }
@@ -54,7 +54,7 @@ impl<T> Queue<T> {
         lock(&self.state).items.drain(..).collect()
     }
 
-    /// Waits until there is an item. Says `false` when the queue is closed.
+    /// Waits until there is an item. Returns false when the queue is closed.
     pub(crate) fn wait(&self) -> bool {
         let mut state = lock(&self.state);
         state.waiting += 1;
@@ -66,7 +66,7 @@ impl<T> Queue<T> {
         !state.closed
     }
 
-    /// Drops all items, and those that come later.
+    /// Drops all items, including those that are pushed later.
     pub(crate) fn close(&self) {
         lock(&self.state).closed = true;
         self.pop_all();

@@ -1,4 +1,4 @@
-//! Reads the safe batches of a log, by offset, number or time. Everything here blocks.
+//! Reads the synced batches of a log, by offset, log index or time. Every function here blocks.
 
 mod by_index;
 
@@ -16,15 +16,15 @@ use crate::{
     shard_log::ShardLog,
 };
 
-/// Each batch counts with so many bytes more than it has, for what a caller puts before it.
+/// Bytes that are added to each batch when the size of a read is counted, for the header that the caller puts before it.
 const BATCH_OVERHEAD_BYTES: usize = 32;
-/// Bytes that a search for a time holds at once.
+/// Maximum number of bytes that a search by time reads at once.
 const SEARCHED_AT_ONCE: usize = 256 << 10;
 
-/// What lies at an offset.
+/// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
-    /// Batches without a hole, of which the first holds the offset. There are none if the log ends there.
+    /// Consecutive batches, of which the first holds the requested offset. The list is empty at the end of the log.
     Batches(Vec<Batch>),
     /// Records that were removed or are damaged.
     Gap(Gap),
@@ -34,14 +34,14 @@ pub enum Read {
 #[derive(Clone, Debug)]
 pub struct Reader {
     log: Arc<ShardLog>,
-    /// Where the last read has ended.
+    /// The offset and location at which the last read ended.
     known: Option<(Offset, Location)>,
-    /// The number and the offset of the batch behind the last read by number.
+    /// The log index and the offset of the batch that follows the last read by index.
     next_index: Option<(u64, Offset)>,
 }
 
 impl Reader {
-    /// A reader of a log that has been opened.
+    /// Creates a reader. The log must have been opened.
     pub const fn new(log: Arc<ShardLog>) -> Self {
         Self {
             log,
@@ -50,7 +50,7 @@ impl Reader {
         }
     }
 
-    /// Reads from an offset on: at most `bytes`, but one batch at least.
+    /// Reads from the offset `from` on: at most `bytes`, but at least one batch.
     pub fn read(&mut self, from: Offset, bytes: usize) -> io::Result<Read> {
         let mut missing_to = from;
         let (span, in_memory) = self.log.contents(|segments, unwritten| {
@@ -70,7 +70,7 @@ impl Reader {
                 Err(next_good) => missing_to = next_good,
             }
         }
-        // This is asked after the read, because retention may have removed the segment meanwhile.
+        // Look up the first offset after the read, because retention may have removed the segment meanwhile.
         let first = self.log.segments(Segments::first_offset);
         if let Some(gap) = lost_between(from, first.max(missing_to)) {
             return Ok(Read::Gap(gap));
@@ -83,7 +83,8 @@ impl Reader {
         } else {
             return Ok(Read::Batches(Vec::new()));
         };
-        // Most offsets of a leap never had a record. A reader may stand among the first of them.
+        // Most offsets of an offset jump never had a record, so the number of lost records is unknown. Half a jump is enough to
+        // count as one, because the reader may stand among its first offsets.
         let is_offset_jump = reason == GapReason::Damaged
             && from.distance_to(to) >= OFFSET_JUMP / 2
             && !self.log.is_replicated();
@@ -99,7 +100,7 @@ impl Reader {
         }))
     }
 
-    /// Gives the batches from `from` on, or else the offset at which it is worth looking again.
+    /// Returns the batches from `from` on. If no intact batch is there, `Err` has the next offset that may have one.
     fn read_span(
         &mut self,
         span: SegmentRange,
@@ -149,7 +150,7 @@ impl Reader {
         })
     }
 
-    /// When the oldest batch that can be read was stored.
+    /// The append time of the oldest batch that can be read.
     pub fn oldest_time(&mut self) -> io::Result<Option<Nanos>> {
         self.first_time_from(Offset::ZERO)
     }
@@ -163,8 +164,8 @@ impl Reader {
         }
     }
 
-    /// The offset behind the last batch that is known to be older than `time`. Whoever reads from there is told of all records that
-    /// are missing and might be of that time or later.
+    /// The offset after the last batch that is known to be older than `time`. A reader that starts there gets a gap for all
+    /// missing records that might be of that time or later.
     pub fn find_time(&mut self, time: Nanos) -> io::Result<Offset> {
         let (end, bases) = self.log.segments(|segments| (segments.end(), segments.bases()));
         let ends_in_damage = self.log.segments(|segments| {
@@ -202,7 +203,7 @@ impl Reader {
     }
 }
 
-/// The part of a stretch that its file has.
+/// Shortens `span` to the part that is written to the segment's file.
 pub(crate) fn before_unwritten(span: SegmentRange, unwritten: &[FramedBatch]) -> SegmentRange {
     let first = unwritten
         .first()
@@ -214,7 +215,8 @@ pub(crate) fn before_unwritten(span: SegmentRange, unwritten: &[FramedBatch]) ->
     })
 }
 
-/// The batches from `from` on if one of them holds it: at most `bytes`, but one at least.
+/// Reads from the batches that are not yet written to their segment, if one of them holds `from`: at most `bytes`, but at least
+/// one batch.
 fn read_unwritten(unwritten: &[FramedBatch], from: Offset, bytes: usize) -> Vec<Batch> {
     if unwritten
         .first()

@@ -1,4 +1,4 @@
-//! Opens the log of a shard. There is no mark of a clean stop, so every opening is a recovery.
+//! Opens the log of a shard. A clean stop leaves no mark, so every opening is a crash recovery.
 
 mod offset_jump;
 pub(crate) mod scan;
@@ -22,22 +22,22 @@ pub use offset_jump::OFFSET_JUMP;
 use offset_jump::{add_segment, jump_offsets, replace_first_segment};
 use scan::{LogFolder, Scan};
 
-/// A log that is safe up to its end.
+/// A log that is synced up to its end.
 pub(crate) struct Recovered {
     pub(crate) segments: Segments,
-    /// Whether the state file says all that is known now.
+    /// Whether the state file is up to date.
     pub(crate) is_saved: bool,
     pub(crate) saved_to: Offset,
 }
 
-/// Finds the end of a log, tells `listener` of its past, and makes it safe. It gives up as soon as `stops` says so.
+/// Finds the end of a log, replays its history to `listener`, and syncs it. Gives up as soon as `stops` returns true.
 pub(crate) fn recover(
     disk: &Disk,
     shard: ShardKey,
     listener: &dyn LogListener,
     stops: impl Fn() -> bool,
 ) -> io::Result<Recovered> {
-    // Folders are made before their stream, so a missing one is lost and not new.
+    // Folders are created before their stream, so a missing folder means a lost log and not a new one.
     let Some(mut folder) = if_found(LogFolder::list(&*disk.machine, &disk.root, shard))? else {
         if !listener.is_replicated() {
             return Err(io::Error::other(format!(
@@ -58,7 +58,7 @@ pub(crate) fn recover(
     let hard_state = disk.hard_states.of(shard);
     folder.replica_watermark = listener.is_replicated().then_some(hard_state.synced_to);
     let mut scan = replay(&folder, &state, hard_state.synced_to, listener, stops)?;
-    // A log that has never had a segment has lost nothing with the journal.
+    // A damaged journal does not count for a log that has never had a segment: it had nothing to lose.
     let is_end_lost = scan.ends_in_damage()
         || folder.missing_last(&state).is_some()
         || (hard_state.is_end_lost() && !folder.segments.is_empty());
@@ -69,7 +69,7 @@ pub(crate) fn recover(
         jump_offsets(disk, shard, &mut folder, &mut scan)?;
         listener.replay(Replayed::Hole);
     } else if scan.ends_in_damage() {
-        // The damaged bytes stay where they are, and the name of a new segment keeps their offsets from being used again.
+        // The damaged bytes stay where they are. The name of a new segment prevents their offsets from being used again.
         add_segment(disk, shard, &mut folder, scan.end.offset)?;
     }
     scan.damaged
@@ -106,12 +106,12 @@ fn truncate_torn_write(
     Ok(())
 }
 
-/// Makes the names of the segments last, and has the first one marked.
+/// Syncs the folder, and makes sure that the marker names the first segment.
 fn sync_names(disk: &Disk, shard: ShardKey, folder: &LogFolder<'_>) -> io::Result<()> {
     let Some(&(first, _)) = folder.segments.first() else {
         return Ok(());
     };
-    // A killed process may have made a segment without syncing its name.
+    // A killed process may have created a segment without syncing the folder.
     disk.sync_folder(shard)?;
     if folder.marked_first != Some(first) {
         disk.unmark_first(shard)?;
@@ -120,14 +120,14 @@ fn sync_names(disk: &Disk, shard: ShardKey, folder: &LogFolder<'_>) -> io::Resul
     Ok(())
 }
 
-/// Replaces all segments with an empty one at the end that the state file names.
+/// Replaces all segments with an empty one that begins at the end in the state file.
 fn reset_segments(
     disk: &Disk,
     shard: ShardKey,
     folder: &mut LogFolder<'_>,
     state: &mut StateFile,
 ) -> io::Result<()> {
-    // A killed process may have left the name of the state file unsynced.
+    // A killed process may have replaced the state file without syncing the folder.
     disk.sync_folder(shard)?;
     disk.unmark_first(shard)?;
     folder.marked_first = None;
@@ -155,7 +155,7 @@ fn load_state(disk: &Disk, shard: ShardKey) -> io::Result<StateFile> {
     })
 }
 
-/// Reads what the state file does not stand for, and gives both to the owner.
+/// Replays to the listener the summary in the state file, and then the batches that the state file does not cover.
 fn replay(
     folder: &LogFolder<'_>,
     state: &StateFile,
@@ -188,22 +188,22 @@ fn replay(
         listener.replay(Replayed::Hole);
     }
     if scan.end.offset == state.end.offset {
-        // The state file knows the last batch even if that is gone.
+        // The state file has the index, term and time of the last batch, even if that batch is gone.
         scan.end = state.end;
     }
-    // Append times must not go back, even if the offsets have leapt past the last batch and the clock was set back.
+    // Append times must not go back, even if the offsets have jumped past the last batch and the clock was set back.
     scan.end.time = scan.end.time.max(state.end.time);
     Ok(scan)
 }
 
-/// Writes again what is kept beyond the mark, cuts the segment behind it, and syncs. After a failed sync the kernel takes pages for
-/// clean that never reached the disk, so a sync alone would prove nothing.
+/// Rewrites the batches above the watermark, truncates the segment after them, and syncs. A sync alone would prove nothing: after
+/// a failed sync, the kernel marks pages as clean that never reached the disk.
 fn rewrite_tail(disk: &Disk, shard: ShardKey, scan: &Scan) -> io::Result<()> {
     let file = disk.open_segment(shard, scan.location.segment, Access::Write)?;
     let mut location = scan.unsynced_from().unwrap_or(scan.location);
     let mut scanner = Scanner::new(file.clone(), shard, location, scan.location.position);
     while location < scan.location {
-        // The kernel may have dropped such pages since they were first read.
+        // The kernel may have dropped such pages since the scan read them.
         let framed = scanner.next()?.filter(|framed| framed.location == location);
         let framed =
             framed.ok_or_else(|| io::Error::other("the end of the log changed while it was read"))?;
@@ -214,7 +214,8 @@ fn rewrite_tail(disk: &Disk, shard: ShardKey, scan: &Scan) -> io::Result<()> {
     file.sync()
 }
 
-/// Only wall time says how old segments are after a restart. Their batches are read when retention needs to know more.
+/// Estimates the ages of the segments by the wall clock, which is the only clock that survives a restart. Retention reads their
+/// batches later if it needs an exact age.
 fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::Result<Vec<Segment>> {
     let (wall_now, now) = (disk.machine.wall_time(), disk.machine.monotonic_time());
     let Some((&(last, last_info), closed)) = found.split_last() else {
@@ -223,7 +224,8 @@ fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::
     let mut segments = Vec::with_capacity(found.len());
     for &(base, info) in closed {
         let age = Age::by_wall_time(info.modified, wall_now, now).unwrap_or_else(|| {
-            // Otherwise each restart would make the segment new again. If this fails, it is only kept for longer.
+            // The file's time lies in the future. Correct it, or each restart would make the segment new again. An error is
+            // ignored: the segment is then only kept for longer.
             disk.open_segment(shard, base, Access::Write)
                 .and_then(|file| file.set_modified(wall_now))
                 .ok();

@@ -1,7 +1,9 @@
-//! Repairs a replicated log with the batches of another copy. A [`Hole`] says what it lacks, and a [`RepairSource`] reads that elsewhere.
+//! Repairs a replica's log with batches from another replica. A [`Hole`] describes what is missing, and a [`RepairSource`] reads
+//! that on the other broker.
 //!
-//! Copies have the same committed batches under the same numbers, but not the same segments. So a batch goes back to the very place
-//! that it had, with a frame made for that place. A repair that a crash tears leaves no more damage than there was.
+//! Replicas have the same committed batches under the same log indexes, but not the same segments. So a batch is written back to
+//! exactly the location that it had, with a new frame for that location. A crash during a repair leaves no more damage than there
+//! was before.
 
 mod hole;
 mod source;
@@ -12,22 +14,22 @@ use felix_wire::{Batch, Offset};
 pub use hole::Hole;
 pub use source::RepairSource;
 
-/// What a copy has at an offset.
+/// A replica's response to a request for the batches at an offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RepairResponse {
-    /// Committed batches in a row, each with its number.
+    /// Consecutive committed batches, each with its log index.
     Batches(Vec<(u64, Batch)>),
-    /// It has nothing from there up to this offset.
+    /// The replica has no batch between the requested offset and this one.
     NothingBefore(Offset),
-    /// It may have the batch, but cannot give it now.
+    /// The replica may have the batch, but cannot send it now.
     Later,
 }
 
 impl RepairResponse {
-    /// What no copy at all offers.
+    /// The response of a replica that has nothing. It is the neutral element of [`Self::or`].
     pub const NOTHING: Self = Self::NothingBefore(Offset(u64::MAX));
 
-    /// What two copies offer together.
+    /// Combines the responses of two replicas into the more useful one.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         match (self, other) {
@@ -37,7 +39,7 @@ impl RepairResponse {
         }
     }
 
-    /// The bytes in which it travels.
+    /// Encodes the response for the peer.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {

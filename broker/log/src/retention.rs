@@ -6,19 +6,19 @@ use felix_wire::Nanos;
 
 use crate::{machine::Machine, sizes::Sizes};
 
-/// A segment holds about this part of what is to be kept, so a log keeps about that much more than it has to.
+/// A segment holds about an eighth of what retention keeps, so a log keeps about an eighth more than it has to.
 const PARTS: u32 = 8;
 
 /// What a log keeps. A segment is removed when either limit allows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// A segment is removed when its last batch is so old.
+    /// A segment is removed when its last batch has reached this age.
     pub age: Duration,
-    /// A segment is removed when the later ones hold so many bytes.
+    /// A segment is removed when the later segments hold at least this many bytes.
     pub bytes: Option<u64>,
 }
 
-/// What both clocks said at one time.
+/// The wall clock and the monotonic clock, read at the same moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ClockReading {
     wall: Nanos,
@@ -33,13 +33,13 @@ impl ClockReading {
         }
     }
 
-    /// The age of what happened at `time`. `None` if that time lies ahead.
+    /// The age of an event at the wall time `time`. `None` if that lies in the future.
     pub(crate) fn age_of(self, time: Nanos) -> Option<Age> {
         Age::by_wall_time(time, self.wall, self.monotonic)
     }
 
-    /// The age of a batch that another broker may have stamped long ago. Of the clock at this moment and at the later one `now`, the
-    /// one counts that makes it younger, so that no jump in between removes it early.
+    /// The age of a batch that another broker may have stamped long ago. The wall clock may have jumped between this reading and
+    /// the later reading `now`. The one that makes the batch younger is used, so that no jump removes it early.
     pub(crate) fn age_of_replicated(self, time: Nanos, now: Self) -> Age {
         let passed = now.monotonic.saturating_sub(self.monotonic).as_nanos() as u64;
         let wall = now.wall.min(Nanos(self.wall.0.saturating_add(passed)));
@@ -49,7 +49,7 @@ impl ClockReading {
     }
 }
 
-/// The age of something, which grows by the clock that cannot jump.
+/// An age that grows with the monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Age {
     known_at: Duration,
@@ -64,13 +64,13 @@ impl Age {
         }
     }
 
-    /// An age that is beyond every limit.
+    /// An unknown age. It exceeds every limit.
     pub(crate) const UNKNOWN: Self = Self {
         known_at: Duration::ZERO,
         then: Duration::MAX,
     };
 
-    /// The age of what happened at `time` before a restart. `None` if that time lies ahead.
+    /// The age of an event at the wall time `time`, which may precede a restart. `None` if that lies in the future.
     pub(crate) fn by_wall_time(time: Nanos, wall_now: Nanos, now: Duration) -> Option<Self> {
         let then = Duration::from_nanos(wall_now.0.checked_sub(time.0)?);
         Some(Self { known_at: now, then })
@@ -90,12 +90,12 @@ impl Retention {
             .clamp(sizes.smallest_segment, sizes.largest_segment)
     }
 
-    /// Whether the last segment is closed because its first batch is so old.
+    /// Whether the last segment has to be closed if its first batch has this `age`.
     pub(crate) fn closes(&self, age: Duration) -> bool {
         age >= self.age / PARTS
     }
 
-    /// Whether a segment is removed whose last batch has this `age`, and behind which the log has `later_bytes`.
+    /// Whether a segment has to be removed if its last batch has this `age`, and the later segments hold `later_bytes`.
     pub(crate) fn removes(&self, age: Duration, later_bytes: u64) -> bool {
         age >= self.age || self.bytes.is_some_and(|bytes| later_bytes >= bytes)
     }

@@ -1,5 +1,4 @@
-//! Reads the good batches of one segment in their order, and steps over everything else. Callers see from the offsets what is
-//! missing.
+//! Reads the intact batches of one segment in order, and skips everything else. Callers see from the offsets what is missing.
 
 use std::{io, sync::Arc};
 
@@ -13,7 +12,7 @@ use crate::{
     paths::ShardKey,
 };
 
-/// Most bytes that are read with one call, unless a batch is larger. A batch keeps its whole piece in memory.
+/// Maximum number of bytes for one read call, unless a batch is larger. A batch keeps the whole buffer of its read in memory.
 const PIECE: usize = 256 << 10;
 /// What every batch begins with.
 const BATCH_MAGIC: &[u8] = b"FLXB";
@@ -25,7 +24,7 @@ pub(crate) struct Scanner {
     location: Location,
     /// Nothing is read from this position on.
     end: u64,
-    /// The bytes from `location` on that have been read.
+    /// The read-ahead buffer: the bytes from `location` on.
     ahead: Bytes,
     piece: usize,
 }
@@ -42,7 +41,7 @@ impl Scanner {
         }
     }
 
-    /// The next good batch.
+    /// The next intact batch.
     pub(crate) fn next(&mut self) -> io::Result<Option<FramedBatch>> {
         while self.fill(CHECKED_LEN, CHECKED_LEN)? {
             let location = self.location;
@@ -51,7 +50,8 @@ impl Scanner {
                 continue;
             };
             let whole = FRAME_LEN + length;
-            // Neighbours often have the same length. Then no piece ends inside a batch, and nothing is read twice.
+            // Read a multiple of this batch's length. Adjacent batches often have the same length, and then no read ends inside a
+            // batch, so nothing is read twice.
             if !self.fill(whole, (self.piece / whole).max(1) * whole + CHECKED_LEN)? {
                 break;
             }
@@ -73,7 +73,7 @@ impl Scanner {
         self.piece = bytes.min(PIECE);
     }
 
-    /// The length of the next batch, if a good frame comes next.
+    /// The length of the next batch, if a valid frame comes next.
     pub(crate) fn peek_length(&mut self) -> io::Result<Option<usize>> {
         if !self.fill(CHECKED_LEN, CHECKED_LEN)? {
             return Ok(None);
@@ -81,7 +81,7 @@ impl Scanner {
         Ok(frame::decode(self.location, &self.ahead)?.map(|(_, length)| length))
     }
 
-    /// Moves to the next place at which a frame might begin.
+    /// Moves to the next position at which a frame might begin.
     fn search(&mut self) -> io::Result<()> {
         self.advance(1);
         while self.fill(CHECKED_LEN, PIECE)? {
@@ -94,7 +94,7 @@ impl Scanner {
         Ok(())
     }
 
-    /// Says whether `needed` bytes are ahead. If they have to be read, it reads `wanted` bytes.
+    /// Returns whether `needed` bytes are in the buffer. If a read is necessary for that, it reads `wanted` bytes.
     fn fill(&mut self, needed: usize, wanted: usize) -> io::Result<bool> {
         let left = self.end.saturating_sub(self.location.position);
         if self.ahead.len() < needed && left >= needed as u64 {

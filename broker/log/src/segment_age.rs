@@ -1,5 +1,5 @@
-//! Finds the age of a segment from before the last recovery by reading its batches. The time of its file may be that of its
-//! closing, a repair, a move or a restore, and counts only if the last batch cannot tell.
+//! Finds the exact age of a segment that was written before the last recovery, by reading its batches. The modification time of
+//! its file may stem from closing it, a repair, a move or a restore. So that time is used only if the last batch gives no age.
 
 use std::{io, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
     segments::Segment,
 };
 
-/// What it takes to date the oldest segment of a log.
+/// Determines the age of the oldest segment of a log.
 pub(crate) struct AgeProbe<'a> {
     pub(crate) disk: &'a Disk,
     pub(crate) shard: ShardKey,
@@ -24,8 +24,9 @@ pub(crate) struct AgeProbe<'a> {
 }
 
 impl AgeProbe<'_> {
-    /// Learns enough of `segment` to tell whether it is as old as `limit`. Times never go back in a log, so the first batches of
-    /// the two segments mostly do. A whole segment is read only while the limit lies between them. Blocks.
+    /// Reads just enough to decide whether `segment` is as old as `limit`. Append times never go back in a log, so the first
+    /// batches of `segment` and `next` usually suffice. The whole segment is read only if the limit lies between their ages.
+    /// Blocks.
     pub(crate) fn probe_age(&self, segment: Segment, next: Segment, limit: Duration) -> io::Result<Segment> {
         let first = self.age_in(segment, None)?;
         if let Some(first) = first.filter(|first| first.at(self.now) < limit) {
@@ -46,7 +47,8 @@ impl AgeProbe<'_> {
         })
     }
 
-    /// The age of a segment's first good batch, or of its batch that ends at `before` or is the last before a new life. `None` if that is missing or lies ahead.
+    /// The age of a segment's first intact batch. If `before` is given, it is the age of the batch that ends at `before`, or of
+    /// the last batch before a new offset epoch. `None` if that batch is missing or its time lies in the future.
     fn age_in(&self, segment: Segment, before: Option<Segment>) -> io::Result<Option<Age>> {
         let search = || {
             let file = self.disk.open_segment(self.shard, segment.base, Access::Read)?;

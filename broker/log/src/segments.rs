@@ -1,4 +1,5 @@
-//! What is known of the safe part of a log: its segments, its end, its damage, and where some recent batches lie.
+//! What is kept in memory about the synced part of a log: its segments, its end, its damage, and the locations of some recent
+//! batches.
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
@@ -10,19 +11,20 @@ use crate::{
     retention::{Age, ClockReading, Retention},
 };
 
-/// Bytes between two places that are remembered. They spare a subscriber that has just left the ring a search through its segment.
+/// The distance in bytes between two hints (remembered locations). With them, a subscriber that has just fallen out of the ring
+/// need not search its segment from the beginning.
 const HINT_DISTANCE: u64 = 1 << 20;
 const MAX_HINTS: usize = 256;
-/// More damaged ranges are joined with their neighbours. Subscribers are still told of each one exactly.
+/// Maximum number of damaged ranges in the list; further ones are merged with their neighbours. Subscribers still get exact gaps.
 const MAX_DAMAGED: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Segment {
     pub(crate) base: Offset,
     pub(crate) bytes: u64,
-    /// Its first batch is at most so old.
+    /// An upper bound for the age of its first batch.
     pub(crate) first: Age,
-    /// The age of its last batch if it `has_exact_age`, or else that of its file.
+    /// The age of its last batch if `has_exact_age` is set, and otherwise that of its file.
     pub(crate) age: Age,
     pub(crate) has_exact_age: bool,
 }
@@ -42,10 +44,10 @@ pub(crate) struct Segments {
     list: VecDeque<Segment>,
     bytes: u64,
     end: End,
-    /// The offset, place and number of some batches.
+    /// The offset, location and log index of some recent batches.
     hints: VecDeque<(Offset, Location, u64)>,
     damaged: Vec<Range<Offset>>,
-    /// Offsets for which a repair has done all that it can.
+    /// Damaged offsets that a repair has given up on.
     given_up: Vec<Range<Offset>>,
 }
 
@@ -110,7 +112,7 @@ impl Segments {
         });
     }
 
-    /// The last segment is safe up to `location` now. The ages are those of the first and the last new batch.
+    /// Records that the last segment is now synced up to `location`. The ages are those of the first and the last new batch.
     pub(crate) fn extend(&mut self, end: End, location: Location, [first, age]: [Age; 2]) {
         let Some(last) = self.list.back_mut() else { return };
         if last.bytes == 0 {
@@ -128,7 +130,7 @@ impl Segments {
         self.end = end;
     }
 
-    /// Where to look for `offset`; `None` if it was removed. `known` is an offset whose place the caller knows.
+    /// Where to look for `offset`; `None` if it was removed. `known` is an additional hint from the caller.
     pub(crate) fn find(&self, offset: Offset, known: Option<(Offset, Location)>) -> Option<SegmentRange> {
         let after = self.list.partition_point(|segment| segment.base <= offset);
         let segment = self.list.get(after.checked_sub(1)?)?;
@@ -147,12 +149,13 @@ impl Segments {
         })
     }
 
-    /// The highest offset that is remembered of a batch with at most this number.
+    /// The offset of the last hint whose log index is at most `index`.
     pub(crate) fn hint_for(&self, index: u64) -> Option<Offset> {
         self.hints.iter().rfind(|hint| hint.2 <= index).map(|hint| hint.0)
     }
 
-    /// The offsets of the oldest segment, if it is to be removed. The last segment stays: its name says where the log goes on.
+    /// The offsets of the oldest segment, if retention has to remove it. The last segment always stays, because its name is the
+    /// offset at which the log continues.
     pub(crate) fn expired(&self, retention: &Retention, now: Duration) -> Option<Range<Offset>> {
         let (oldest, next) = (self.list.front()?, self.list.get(1)?);
         let age = if oldest.has_exact_age {
@@ -165,7 +168,7 @@ impl Segments {
             .then_some(oldest.base..next.base)
     }
 
-    /// The two oldest segments, if only the batches of the first can tell whether it has expired.
+    /// The two oldest segments, if their batches have to be read to decide whether the first has expired.
     pub(crate) fn needs_age_probe(&self, retention: &Retention, now: Duration) -> Option<(Segment, Segment)> {
         let (oldest, next) = (self.list.front()?, self.list.get(1)?);
         let may_be_old = !oldest.has_exact_age && oldest.first.at(now) >= retention.age;
@@ -192,7 +195,7 @@ impl Segments {
             .any(|known| known.start <= range.start && range.end <= known.end)
     }
 
-    /// Notes that offsets cannot be read, and says whether that is news.
+    /// Records that these offsets cannot be read. Returns false if that was already known.
     pub(crate) fn record_damage(&mut self, range: Range<Offset>) -> bool {
         if self.is_damaged(&range) || range.end <= self.first_offset() {
             return false;
@@ -201,7 +204,7 @@ impl Segments {
         true
     }
 
-    /// These offsets can be read again.
+    /// Records that these offsets can be read again.
     pub(crate) fn clear_damage(&mut self, good: Range<Offset>) {
         if good.is_empty() {
             return;
@@ -242,7 +245,7 @@ impl Segments {
         })
     }
 
-    /// A repair has written a segment up to `location`, which may lie behind its former end.
+    /// Records that a repair has written a segment up to `location`, which may lie beyond its former end.
     pub(crate) fn lengthen(&mut self, location: Location) {
         if let Some(segment) = self
             .list
@@ -255,7 +258,7 @@ impl Segments {
     }
 }
 
-/// Adds to an ordered list of at most [`MAX_DAMAGED`] ranges that do not touch.
+/// Adds a range to a sorted list of at most [`MAX_DAMAGED`] ranges. Ranges that touch are merged.
 fn add_range(list: &mut Vec<Range<Offset>>, mut range: Range<Offset>) {
     list.retain(|known| {
         let is_apart = known.end < range.start || range.end < known.start;

@@ -1,4 +1,5 @@
-//! The log of one shard, as its owner uses it. No method here touches the disk or waits for it.
+//! [`ShardLog`]: the log of one shard, as the shard uses it. No method in this file touches the disk or waits for it. The
+//! volume's threads do that work, in the submodules.
 
 mod damage;
 mod inbox;
@@ -31,16 +32,16 @@ pub use truncate::Truncation;
 use unwritten::Unwritten;
 pub(crate) use write_slot::WriteSlot;
 
-/// The logs that wait for a thread. A log is in `journal` or in `segments`, never in both.
+/// The work queues of the volume's threads. A log is in `journal` or in `segments`, never in both.
 #[derive(Default)]
 pub(crate) struct Queues {
-    /// For a small commit. `None` stands for the notes that wait.
+    /// Logs with a small commit. `None` wakes the thread without a log, for queued hard states.
     pub(crate) journal: Queue<Option<Arc<ShardLog>>>,
-    /// For a large commit, or for chores.
+    /// Logs with a large commit, or with [`Tasks`].
     pub(crate) segments: Queue<Arc<ShardLog>>,
-    /// For what no commit should wait for.
+    /// Logs with work that no commit should wait for: recovery, state files and retention.
     pub(crate) maintenance: Queue<Arc<ShardLog>>,
-    /// For what concerns the whole volume.
+    /// Jobs that concern the whole volume.
     pub(crate) jobs: Queue<Job>,
 }
 
@@ -50,22 +51,22 @@ pub struct ShardLog {
     pub(crate) disk: Arc<Disk>,
     queues: Arc<Queues>,
     listener: Weak<dyn LogListener>,
-    /// Locked briefly, and never while the disk or the owner is called.
+    /// Held briefly, and never during a file operation or a call of the listener.
     shared: Mutex<Shared>,
-    /// Whoever holds this has the log's [`WriteSlot`]. `None` unless the log is open.
+    /// The thread that holds this lock has the log's [`WriteSlot`]. `None` unless the log is open.
     writer: Mutex<Option<Writer>>,
-    /// Held by the thread that does the upkeep. It is taken before `writer`.
+    /// Held by the thread that does the maintenance. It is locked before `writer`.
     maintenance: Mutex<()>,
 }
 
 struct Shared {
-    /// Never `Full`, which the inbox and the stall know.
+    /// Never `Full`: that state is derived from `inbox` and `stall`.
     state: ShardState,
     failure: Option<String>,
     stall: Option<Stall>,
-    /// The cut that precedes the next recovery.
+    /// The truncation to carry out before the next recovery.
     truncation: Option<PendingTruncation>,
-    /// A segment that retention has given up, until its file is gone for good.
+    /// A segment that retention has dropped from `segments`, until the removal of its file is synced.
     removing: Option<Offset>,
     inbox: Inbox,
     segments: Segments,
@@ -73,29 +74,29 @@ struct Shared {
     retention: Retention,
     is_sealed: bool,
     is_learner: bool,
-    /// Since when the log is in a queue or has its turn.
+    /// When the log was queued for its write slot. `None` if it is neither queued nor being written.
     write_slot_requested_at: Option<Duration>,
     is_maintenance_queued: bool,
-    /// For how many ticks nothing has changed. `None` if the state file has it all.
+    /// The number of ticks since the last change that the state file lacks. `None` if the state file is up to date.
     unsaved_for: Option<u32>,
-    /// What the next upkeep writes to the state file.
+    /// What the next maintenance writes to the state file.
     to_save: Option<StateFile>,
-    /// The state file stands for the batches below this offset.
+    /// The state file covers the batches below this offset.
     saved_to: Offset,
 }
 
-/// What a log can do.
+/// The state of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShardState {
-    /// It is being recovered.
+    /// The log is being recovered.
     Opening,
-    /// It can be written and read.
+    /// The log can be written and read.
     Open,
-    /// It can be read, and written again as soon as space, open files and memory allow.
+    /// The log can be read. It can be written again as soon as disk space, file descriptors and memory allow.
     Full,
-    /// It can only be read, because a write or a sync has failed or because it was closed.
+    /// The log can only be read, because a write or a sync has failed or because it was closed.
     Failed,
-    /// It could not be opened.
+    /// The log could not be opened.
     Unreadable,
 }
 
@@ -121,16 +122,16 @@ impl ShardState {
     }
 }
 
-/// A log at one moment.
+/// A snapshot of the status of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// What it can do.
+    /// Its state.
     pub state: ShardState,
     /// Why it has failed or is unreadable.
     pub failure: Option<String>,
-    /// The operation that it tries again, because that has lacked space, open files or memory.
+    /// If the log is stalled, the error of the operation that it retries: disk space, file descriptors or memory ran out.
     pub stall_reason: Option<String>,
-    /// The offsets that are kept and safe.
+    /// The offsets that are retained and synced.
     pub offsets: Range<Offset>,
     /// The length of its segments in bytes.
     pub bytes: u64,
@@ -139,20 +140,20 @@ pub struct Status {
 }
 
 impl Status {
-    /// Whether the log was closed in order, as when its broker stops or its shard has moved. It has not failed then.
+    /// Whether the log was closed cleanly, as when its broker stops or its shard has moved. This is no failure.
     pub fn is_closed(&self) -> bool {
         self.state == ShardState::Failed && self.failure.is_none()
     }
 }
 
-/// Room for one batch. The log is locked until this is used or dropped.
+/// The permit to append one batch, for which space is reserved. The log is locked until the permit is used or dropped.
 pub struct AppendPermit<'a> {
     log: &'a Arc<ShardLog>,
     shared: MutexGuard<'a, Shared>,
 }
 
 impl AppendPermit<'_> {
-    /// Appends the batch that the room was reserved for. It begins where the one before has ended.
+    /// Appends the batch that the space was reserved for. Its offsets must follow those of the previous batch.
     pub fn append(mut self, batch: Batch) {
         self.shared.inbox.push(batch);
         self.log.request_write_slot(self.shared);
@@ -196,7 +197,7 @@ impl ShardLog {
         }
     }
 
-    /// Gives room for a batch of `length` bytes, so that its write cannot fail for want of space.
+    /// Reserves space for a batch of `length` bytes, so that its write cannot fail because the disk is full.
     pub fn reserve(
         self: &Arc<Self>,
         length: usize,
@@ -217,8 +218,9 @@ impl ShardLog {
         Ok(AppendPermit { log: self, shared })
     }
 
-    /// Like [`Self::reserve`], for a batch that has its append time already. A copy that catches up gets the batches of many days
-    /// at once, and retention could not remove the old ones if they shared a segment with new ones.
+    /// Like [`Self::reserve`], for a batch that already has its append time. This begins a new segment if the current one would
+    /// span too much time. A replica that catches up gets the batches of many days at once, and retention could not remove the
+    /// old ones if they shared a segment with new ones.
     pub fn reserve_for(
         self: &Arc<Self>,
         batch: &Batch,
@@ -239,7 +241,8 @@ impl ShardLog {
         Ok(AppendPermit { log: self, shared })
     }
 
-    /// Has a note of an open log made safe, before or after the batches that wait. Gives its serial number for [`LogListener::hard_state_synced`].
+    /// Queues a hard state to be synced, in no particular order with the queued batches. The log must be open. Returns the serial
+    /// number that [`LogListener::hard_state_synced`] will report.
     pub fn save_hard_state(self: &Arc<Self>, hard_state: HardState) -> u64 {
         let (serial, is_first) = self.disk.hard_states.push(self, hard_state);
         if is_first {
@@ -248,12 +251,12 @@ impl ShardLog {
         serial
     }
 
-    /// The last note that was written. The one that a log is opened with is safe.
+    /// The last hard state that was written. The one that a log is opened with is synced.
     pub fn hard_state(&self) -> HardState {
         self.disk.hard_states.of(self.key)
     }
 
-    /// A number that rises while the volume finishes syncs, however long this log waits for its turn. It is never 0.
+    /// A counter that rises while the volume finishes syncs, however long this log waits for its write slot. It is never 0.
     pub fn volume_progress(&self) -> u64 {
         self.disk.progress.load(Relaxed)
     }
@@ -263,7 +266,7 @@ impl ShardLog {
         self.shared().inbox.is_committing
     }
 
-    /// For how long the log has been waiting for a thread to finish its commits, reservations and new segments.
+    /// How long ago the log requested its write slot, if a thread has yet to finish its commits, reservations and new segments.
     pub fn write_slot_time(&self) -> Duration {
         let asked_at = self.shared().write_slot_requested_at;
         asked_at.map_or(Duration::ZERO, |then| {
@@ -271,29 +274,29 @@ impl ShardLog {
         })
     }
 
-    /// For how long the oldest file operation on the volume has been running. Time in a queue does not count.
+    /// How long the oldest file operation on the volume has been running. Time in a queue does not count.
     pub fn longest_operation(&self) -> Duration {
         self.disk.instrumented.longest_operation()
     }
 
-    /// The records of a learner leave a second margin of free space, so that the other logs refuse no record because of them.
+    /// A learner's records must leave twice the margin of free space, so that they never make the other logs refuse records.
     pub fn set_learner(&self, is_learner: bool) {
         self.shared().is_learner = is_learner;
     }
 
-    /// Changes what is kept, from the next tick on.
+    /// Changes the retention, from the next tick on.
     pub fn set_retention(&self, retention: Retention) {
         self.shared().retention = retention;
     }
 
-    /// The state of [`Self::status`], which costs less without the rest.
+    /// The `state` of [`Self::status`]. This call is cheaper.
     pub fn state(&self) -> ShardState {
         let shared = self.shared();
         let is_full = shared.state == ShardState::Open && (shared.inbox.is_full() || shared.stall.is_some());
         if is_full { ShardState::Full } else { shared.state }
     }
 
-    /// How the log is now.
+    /// The current status of the log.
     pub fn status(&self) -> Status {
         let state = self.state();
         let shared = self.shared();
@@ -307,7 +310,7 @@ impl ShardLog {
         }
     }
 
-    /// Looks at the segments, and at the batches that the file of the last one does not have yet.
+    /// Calls `inspect` with the segments, and with the synced batches that are not yet written to the last segment's file.
     pub(crate) fn contents<T>(&self, inspect: impl FnOnce(&Segments, &[FramedBatch]) -> T) -> T {
         let shared = self.shared();
         inspect(&shared.segments, shared.unwritten.batches())
@@ -317,8 +320,8 @@ impl ShardLog {
         inspect(&self.shared().segments)
     }
 
-    /// Fails for new damage in a failed or stalled log, so that nobody skips those records: the kernel may have dropped pages that
-    /// the journal brings back.
+    /// Records damage that a reader has found. In a failed or stalled log new damage is an error instead, so that no reader skips
+    /// those records: the kernel may have dropped pages that the journal will restore.
     pub(crate) fn record_damage(&self, range: Range<Offset>) -> io::Result<()> {
         let mut shared = self.shared();
         if let Some(failure) = &shared.failure
@@ -339,7 +342,7 @@ impl ShardLog {
         Ok(())
     }
 
-    /// Puts the log into the queue of the thread that can do what waits, unless it is in a queue or has its turn.
+    /// Queues the log for the thread that can do its pending work, unless it is already queued or being written.
     fn request_write_slot(self: &Arc<Self>, mut shared: MutexGuard<'_, Shared>) {
         let bytes = shared.inbox.journal_bytes();
         let has_tasks = shared.inbox.tasks != Tasks::default();
@@ -356,7 +359,7 @@ impl ShardLog {
         }
     }
 
-    /// The thread that took the log from a queue is done with it.
+    /// Called when a thread is done with a log that it took from a queue. Queues the log again if more work is pending.
     pub(crate) fn release_write_slot(self: &Arc<Self>) {
         let mut shared = self.shared();
         shared.write_slot_requested_at = None;

@@ -1,34 +1,34 @@
-//! The sizes that the logs of a volume work with.
+//! The sizes of segments, reservations and the journal, which are derived from the size of the volume.
 
 use rustix::process::{Resource, getrlimit};
 
 const MAX_OPEN_SEGMENTS: u64 = 480;
 
-/// Sizes in bytes, but for `open_segments`. Tests choose tiny ones.
+/// Sizes in bytes, except for `open_segments`. Tests choose tiny ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
     /// A segment of a small log is closed at this size.
     pub smallest_segment: u64,
-    /// A segment of a large log is closed at this size. It bounds what a start and a search for an offset read.
+    /// A segment of a large log is closed at this size. It bounds how much is read at startup, and in a search for an offset.
     pub largest_segment: u64,
-    /// A quiet shard reserves so much space ahead.
+    /// The space that a quiet shard reserves ahead.
     pub smallest_reservation: u64,
-    /// A busy shard reserves so much space ahead.
+    /// The space that a busy shard reserves ahead.
     pub largest_reservation: u64,
-    /// Records are refused rather than leave less space free. It is for state files, control batches and the catalogue.
+    /// The free space that records may not use. It is kept for state files, control batches and the catalogue.
     pub margin: u64,
-    /// The length of each of the journal's two files. One at a time is read into memory, and batches of half that length
-    /// may wait there for their segments.
+    /// The length of each of the journal's two files. One file at a time is read into memory. Batches of up to half this length
+    /// may also wait in memory to be written to their segments.
     pub journal_file: u64,
     /// Commits up to this size go through the journal; `docs/src/measurements.md` has the measurement.
     pub small_commit: u64,
-    /// So many segments stay open between commits. Each thread that reads or writes may have one more.
+    /// Maximum number of segments that stay open between commits. Each thread that reads or writes may have one more open.
     pub open_segments: usize,
 }
 
 impl Sizes {
-    /// The sizes for a volume of `volume` bytes, if the journal may take `memory` bytes while it is emptied. `open_segments`
-    /// follows the process's limit of open files.
+    /// The sizes for a volume of `volume` bytes, if the journal may use `memory` bytes while it is emptied. `open_segments` is
+    /// derived from the process's limit of open files.
     pub fn new(volume: u64, memory: u64) -> Self {
         let (smallest_segment, smallest_reservation) = (1 << 20, 16 << 10);
         Self {

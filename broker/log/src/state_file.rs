@@ -1,5 +1,5 @@
-//! The state file of a shard: how far its log was safe at some time, and what was known then. It shortens recovery and makes the
-//! loss of the last batches known. A log opens without it too.
+//! The state file of a shard: a checkpoint with the synced end of its log at some time, and the shard's state at that end. It
+//! shortens recovery, and reveals a loss of the last batches. A log can be opened without it.
 
 use std::{
     io::{self, IoSlice},
@@ -20,20 +20,20 @@ use crate::{
 };
 
 const MAGIC: &[u8] = b"FLXS\x01\0\0\0";
-/// A longer file is taken for damaged. The most producers that a shard can know take less.
+/// A longer file counts as damaged. Even a shard with the maximum number of producers needs less.
 const MAX_BYTES: u64 = 256 << 20;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StateFile {
     pub(crate) end: End,
-    /// Where the batch behind `end` begins, unless it has begun a new segment.
+    /// Where the batch after `end` begins, unless it has begun a new segment.
     pub(crate) location: Location,
     pub(crate) damaged: Vec<Range<Offset>>,
-    /// What the owner of the log gave.
+    /// The result of [`LogListener::summary`](crate::LogListener::summary).
     pub(crate) summary: Vec<u8>,
 }
 
-/// What was found in the place of a state file.
+/// The result of loading a state file.
 pub(crate) enum Loaded {
     Good(StateFile),
     NeverWritten,

@@ -1,7 +1,8 @@
-//! Copies a log to another volume while it is written. An [`Export`] gives pieces, and an [`Import`] takes them in the same order.
+//! Copies a log to another volume while it is being written, when a durable shard moves. An [`Export`] produces pieces, and an
+//! [`Import`] consumes them in the same order.
 //!
-//! Segments are copied byte for byte, so each batch keeps its place and damage stays what it is. That also makes it harmless if a log
-//! returns to a volume whose journal still has entries of it: they say what the segments say.
+//! Segments are copied byte for byte, so each batch keeps its location, and damage is copied as it is. It is therefore harmless
+//! if a log returns to a volume whose journal still has entries of it: those entries match the segments.
 
 mod export;
 mod import;
@@ -15,7 +16,7 @@ use crate::frame::Location;
 pub use export::Export;
 pub use import::Import;
 
-/// What stands before the bytes of a piece.
+/// The header that precedes the bytes of a piece.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Header {
     /// Retention has removed the segments below this offset.
@@ -27,9 +28,9 @@ struct Header {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Content {
-    /// Bytes of a segment that may go on.
+    /// Bytes of a segment, of which more may follow.
     Part,
-    /// The last bytes of a closed segment, with its age. That becomes the time of the file.
+    /// The last bytes of a closed segment, with the segment's age. The importer sets the file's modification time from it.
     LastPart(Duration),
     /// The state file, which completes the log.
     State,

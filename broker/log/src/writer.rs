@@ -1,4 +1,5 @@
-//! The last segment of a log, as the thread sees it whose turn it is to write: where batches go, and how much space is reserved.
+//! The append state of a log's last segment, which belongs to the holder of the write slot: where the next batch goes, and how
+//! much space is reserved.
 
 use std::{io, sync::Arc};
 
@@ -17,7 +18,7 @@ pub(crate) struct Writer {
     shard: ShardKey,
     /// Where the next batch goes.
     location: Location,
-    /// The number of the last batch.
+    /// The log index of the last batch.
     index: u64,
     /// Space is reserved up to this position.
     reserved: u64,
@@ -45,7 +46,7 @@ impl Writer {
         self.needs_segment
     }
 
-    /// Gives batches their numbers and places.
+    /// Assigns log indexes and locations to batches.
     pub(crate) fn frame(&mut self, batches: Vec<Batch>) -> Vec<FramedBatch> {
         let frame = |batch| {
             self.index += 1;
@@ -60,19 +61,19 @@ impl Writer {
         batches.into_iter().map(frame).collect()
     }
 
-    /// Takes back the numbers and places from this batch on.
+    /// Takes back the log indexes and locations from this batch on.
     pub(crate) const fn rewind(&mut self, first: &FramedBatch) {
         (self.location, self.index) = (first.location, first.index - 1);
     }
 
-    /// Writes batches without a sync. Gives the descriptor that a sync has to use to learn of their failure.
+    /// Writes batches without a sync. Returns the file descriptor, because only a sync through it reports a failed write-back.
     pub(crate) fn write(&self, disk: &Disk, batches: &[FramedBatch]) -> io::Result<Arc<dyn File>> {
         let file = self.file(disk)?;
         write_at_locations(&*file, batches)?;
         Ok(file)
     }
 
-    /// Reserves so many bytes more, and says whether the disk had them.
+    /// Reserves `bytes` more, and returns whether the disk had the space.
     pub(crate) fn reserve(&mut self, disk: &Disk, bytes: u64) -> io::Result<bool> {
         match self.file(disk)?.reserve(self.reserved, bytes) {
             Err(error) if is_out_of_space(&error) => return Ok(false),
@@ -82,7 +83,7 @@ impl Writer {
         Ok(true)
     }
 
-    /// Closes the segment, all of which is safe, and begins one at `base`. Says whether the disk had space for that.
+    /// Closes the segment, all of which must be synced, and begins one at `base`. Returns whether the disk had space for that.
     pub(crate) fn begin_segment(&mut self, disk: &Disk, base: Offset) -> io::Result<bool> {
         if !self.needs_segment {
             self.file(disk)?.truncate(self.location.position)?;

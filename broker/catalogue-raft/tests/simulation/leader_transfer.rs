@@ -1,10 +1,10 @@
-//! A leader that retires has a successor before any time has passed.
+//! Tests that a retiring leader transfers the leadership without waiting for a tick.
 
 use felix_catalogue_raft::{Availability, Log, RaftNode};
 
 use crate::ledger::Ledger;
 
-/// Each member has its place in the list, counted from 1, as its id.
+/// Delivers all messages between the nodes. The id of a node is its position in the list, counted from 1.
 fn exchange(nodes: &mut [RaftNode<Ledger>; 3]) {
     for from in (1..=3).cycle().take(60) {
         for (to, bytes) in nodes[from - 1].take_output().unwrap().messages {

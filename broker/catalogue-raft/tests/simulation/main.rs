@@ -1,4 +1,5 @@
-//! Groups on disks and links that fail, driven by a seed. `FELIX_SEEDS=0..20000` runs the long form, and `FELIX_SEEDS=7` one seed.
+//! A seeded simulation of the Raft group, on disks and links that fail. `FELIX_SEEDS=0..20000` runs the long form, and
+//! `FELIX_SEEDS=7` one seed.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod leader_transfer;

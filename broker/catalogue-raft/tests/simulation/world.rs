@@ -1,4 +1,4 @@
-//! Brokers with their disks and links, what befalls them, and what has to hold all the same.
+//! The simulated brokers with their disks and links, the faults that are injected, and the invariants that are checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +9,13 @@ use crate::ledger::Ledger;
 
 const FAULT_PHASES: usize = 3;
 const FAULT_ROUNDS: usize = 100;
-/// Without faults, all has to be well after so many rounds.
+/// Maximum number of rounds that the group may need to recover after the faults have ended.
 const CALM_ROUNDS: usize = 400;
 
 /// A rule that brokers break on purpose, to show that the simulation notices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Break {
-    /// A crash then takes back votes and entries that were answered for.
+    /// Sends messages before the file is synced. A crash then loses votes and entries that were acknowledged.
     SendsBeforeSync,
     ShowsUncommitted,
     ReadsAlone,
@@ -25,7 +25,7 @@ pub(crate) enum Break {
 
 #[derive(Default)]
 struct Broker {
-    /// `None` while it is down.
+    /// `None` while the broker is down.
     node: Option<RaftNode<Ledger>>,
     boot_id: u64,
     file: Option<Vec<u8>>,
@@ -41,11 +41,11 @@ pub(crate) struct World {
     /// Sender, receiver and bytes.
     in_flight: Vec<(u64, u64, Vec<u8>)>,
     cut: BTreeSet<(u64, u64)>,
-    /// What the peers together have heard of each disk.
+    /// The sync counters that the peers together have seen of each disk.
     detector: RollbackDetector,
-    /// Every version that any broker has shown.
+    /// Every version that any broker has made visible.
     history: BTreeMap<u64, Ledger>,
-    /// For each ticket, the newest version that had been shown when it was drawn.
+    /// For each read id, the newest version that was visible when the read began.
     reads: Vec<u64>,
 }
 
@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// Wipes a disk, or puts a backup in its place.
+    /// Wipes a disk, or replaces it with a backup.
     fn wipe_or_restore_a_disk(&mut self) {
         let id = *self
             .brokers
@@ -203,7 +203,7 @@ impl World {
                 None,
             )
             .is_ok();
-        // With these breaks the damage has to show in the group itself.
+        // With these deliberate bugs the broker starts regardless, so that the damage shows in the group itself.
         if !is_trusted && !matches!(self.fault, Some(Break::TrustsAnyDisk | Break::SendsBeforeSync)) {
             return false;
         }
@@ -212,7 +212,8 @@ impl World {
         true
     }
 
-    /// Proposes the true members. In a storm lost ones stay as silent, and living ones may be taken for silent or be drained.
+    /// Proposes the actual members. While faults are injected, lost members stay listed as silent, and live ones may be marked as
+    /// silent or leaving.
     fn propose(&mut self, id: u64) {
         let Some(ledger) = self
             .broker(id)
@@ -249,7 +250,7 @@ impl World {
         }
     }
 
-    /// Gives a broker an input and carries out what follows, unless the power fails during the write.
+    /// Gives a broker an input and carries out the output, unless the power fails during the write.
     fn drive(&mut self, id: u64, input: impl FnOnce(&mut RaftNode<Ledger>)) {
         let Some(Broker {
             node: Some(node),
@@ -271,7 +272,7 @@ impl World {
                 if self.fault == Some(Break::WritesInPlace) {
                     file.truncate(self.rng.next_u32() as usize % file.len());
                 }
-                // A torn file was not renamed yet, so the old one counts.
+                // The crash came either before or after the rename. Before it, the old file stays.
                 if self.one_in(2) {
                     self.broker(id).file = Some(file);
                 }

@@ -1,4 +1,4 @@
-//! The part of the catalogue that says who may use the streams, and how it changes.
+//! The authentication settings and access rules in the catalogue, and how they are changed.
 
 use std::collections::BTreeMap;
 
@@ -8,32 +8,33 @@ use felix_access::{
 
 use super::{Catalogue, ChangeError};
 
-/// Most memory for the rules of all streams together, which is enough for some 45,000. The document is copied for each change.
+/// Maximum memory for the rules of all streams together, which is enough for about 45,000 rules. The document is cloned for each
+/// change.
 const MAX_RULE_BYTES: usize = 8 << 20;
 
-/// A request to change how clients are known.
+/// A request to change how clients are authenticated.
 #[derive(Clone, Debug, Default)]
 pub struct PutAuthentication {
-    /// The version that the asker has seen; `None` means any.
+    /// The version that the caller has seen; `None` means any.
     pub expected_version: Option<u64>,
-    /// The new document.
+    /// The new settings.
     pub spec: Authentication,
-    /// New rules for streams, which hold from the same moment on. Names of streams that do not exist are skipped.
+    /// New rules for streams, which take effect in the same change. Names of streams that do not exist are skipped.
     pub streams: BTreeMap<String, Vec<Rule>>,
 }
 
 impl Catalogue {
-    /// What tokens are checked with; `None` if they are not checked.
+    /// The settings and keys for verifying tokens; `None` if tokens are not checked.
     pub fn trust(&self) -> Option<&Trust> {
         self.authentication.as_ref()
     }
 
-    /// Whether clients have to prove who they are.
+    /// Whether clients have to authenticate.
     pub fn mode(&self) -> Mode {
         self.trust().map_or(Mode::None, |trust| trust.spec().mode)
     }
 
-    /// Whether a rule of the stream, or one for all streams, gives somebody a right.
+    /// Whether a rule of the stream, or one for all streams, gives `who` this right.
     pub fn allows(&self, who: &Identity, stream: &str, right: Right) -> bool {
         let for_all = self.trust().map(|trust| &trust.spec().access);
         let own = self
@@ -88,7 +89,7 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Keeps the keys that were fetched from an identity provider, unless it was changed or removed meanwhile.
+    /// Stores the keys that were fetched from an identity provider, unless that provider was changed or removed meanwhile.
     pub fn put_provider_keys(&mut self, requested: &Issuer, node_ids: ProviderKeys) {
         let changed = self
             .authentication
@@ -97,7 +98,7 @@ impl Catalogue {
         self.version += u64::from(changed);
     }
 
-    /// Checks the rules that a stream is to get.
+    /// Validates the new rules of a stream.
     pub(super) fn check_access(&self, stream: &str, rules: &[Rule]) -> Result<(), Invalid> {
         let field = "spec.access";
         if self.mode() == Mode::None {

@@ -1,5 +1,5 @@
-//! One change of a cluster's catalogue, as it travels to the other brokers. It carries results and not requests, so brokers of
-//! different versions cannot decide differently.
+//! One change of a cluster's catalogue, as Raft replicates it. It carries the result and not the request, so brokers of different
+//! versions cannot reach different results.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, StreamEntry, cluster::Cluster};
 
-/// The document remembers the ids of so many changes, for brokers that learn of their own change from a later document.
+/// Maximum number of change ids that the document remembers. A broker needs them if it learns the outcome of its own proposal
+/// from a later snapshot.
 const MAX_REMEMBERED_CHANGES: usize = 32;
 
 /// The difference between two documents.
@@ -25,7 +26,7 @@ pub struct Change {
 }
 
 impl Catalogue {
-    /// The change that makes `next` of this document. `id` tells it from other changes of the same version.
+    /// The change that turns this document into `next`. `id` distinguishes it from other changes to the same version.
     pub fn change_to(&self, next: Self, id: u64) -> Change {
         let gone = self
             .streams
@@ -47,7 +48,7 @@ impl Catalogue {
         }
     }
 
-    /// Makes a change, unless it was meant for another version.
+    /// Applies a change, unless it was made for another version.
     pub fn apply(&mut self, change: Change) {
         if change.from != self.version {
             return;
@@ -66,7 +67,7 @@ impl Catalogue {
         }
     }
 
-    /// The id of the change that was made to a version, if that was lately.
+    /// The id of the change that was applied to a version, if it is still remembered.
     pub fn change_of(&self, version: u64) -> Option<u64> {
         self.changes.get(&version).copied()
     }

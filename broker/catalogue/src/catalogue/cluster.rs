@@ -1,4 +1,5 @@
-//! The part of the catalogue that only a broker with peers has: who the brokers are, and how they come, restart and go.
+//! The cluster's membership in the catalogue: which brokers there are, and how they join, restart and fall silent. A broker
+//! without peers has no such part.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,18 +8,19 @@ use serde::{Deserialize, Serialize};
 use super::{CLUSTER_FORMAT, Catalogue, ChangeError, ShardEntry, is_default};
 use crate::{SpecError, StreamClass};
 
-/// The level from which brokers replicate and move shards. [`crate::Release::level`] gives the level of a broker.
+/// The feature level from which brokers replicate and move shards. [`crate::Release::level`] gives the level of a broker.
 pub const REPLICATION_LEVEL: u32 = 2;
-/// Most brokers that are not silent.
+/// Maximum number of brokers that are not silent.
 pub const MAX_BROKERS: usize = 9;
-/// Most brokers, with those whose volumes were lost and that nobody has removed.
+/// Maximum number of listed brokers, including those whose volumes were lost and that nobody has removed.
 const MAX_MEMBERS: usize = 32;
-/// A recovery skips more versions than its broker can have missed, so that no life of a shard comes twice.
+/// The number of versions that a disaster recovery skips. It is more than the recovering broker can have missed, so that no
+/// incarnation of a shard is used twice.
 const VERSION_JUMP: u64 = 1_000_000_000;
-/// It skips terms too, since the logs of other brokers may have seen later ones.
+/// The number of terms that a disaster recovery skips, because the logs of other brokers may have seen later terms.
 const TERM_JUMP: u32 = 100_000;
 
-/// The brokers of a cluster, each under its key: a number that stands for its id.
+/// The brokers of a cluster, each under its node id: a number that is derived from the id of its data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Cluster {
@@ -30,13 +32,13 @@ pub(super) struct Cluster {
     level: Option<u32>,
 }
 
-/// Who a broker is and where it is reached. All but the id may change with each start.
+/// A broker's identity and addresses. Everything but the id may change with each start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Contact {
     /// The id of its data directory.
     pub id: String,
-    /// What people call it.
+    /// The name that is shown to users.
     pub name: String,
     /// Host and port for clients.
     pub address: String,
@@ -46,20 +48,21 @@ pub struct Contact {
     pub peer_address: String,
 }
 
-/// One broker as the catalogue knows it.
+/// The catalogue's entry for one broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Member {
-    /// Who and where it is.
+    /// Its identity and addresses.
     pub contact: Contact,
-    /// The random number of the process that may serve its shards; 0 before its first start.
+    /// The random boot id of the process that may serve its shards; 0 before its first start.
     #[serde(rename = "run")]
     pub boot_id: u64,
-    /// Whether it has been silent for so long that its memory shards went to others.
+    /// Whether it has been unreachable for so long that its memory shards were given to other brokers.
     pub silent: bool,
     /// The incarnations of deleted streams whose logs it has yet to remove.
     pub deleted: BTreeSet<String>,
-    /// The shards that have left it and whose folders it has yet to remove: the incarnation of the stream, and the number.
+    /// The shards that have moved away and whose folders it has yet to remove: the incarnation of the stream, and the shard's
+    /// number.
     #[serde(default, skip_serializing_if = "is_default")]
     pub dropped: BTreeSet<(String, u32)>,
     /// Whether its shards and its vote are being moved to others.
@@ -68,12 +71,12 @@ pub struct Member {
 }
 
 impl Catalogue {
-    /// The random number that was drawn when the cluster was founded; 0 for a broker without peers.
+    /// The random number that was drawn when the cluster was bootstrapped; 0 for a broker without peers.
     pub fn bootstrap_id(&self) -> u64 {
         self.cluster.as_ref().map_or(0, |cluster| cluster.bootstrap_id)
     }
 
-    /// The level that all brokers have.
+    /// The feature level that all brokers have.
     pub fn level(&self) -> u32 {
         self.cluster
             .as_ref()
@@ -81,7 +84,7 @@ impl Catalogue {
             .unwrap_or(1)
     }
 
-    /// Notes that all brokers have this level. Older ones cannot read the document from now on.
+    /// Records that all brokers have this feature level. Older brokers cannot read the document from now on.
     pub fn raise_level(&mut self, level: u32) {
         if let Some(cluster) = self
             .cluster
@@ -93,13 +96,13 @@ impl Catalogue {
         }
     }
 
-    /// The brokers by their keys. A broker without peers is not listed, and has the key 0.
+    /// The brokers by their node ids. A broker without peers is not listed, and has the node id 0.
     pub fn members(&self) -> &BTreeMap<u64, Member> {
         const NONE: &BTreeMap<u64, Member> = &BTreeMap::new();
         self.cluster.as_ref().map_or(NONE, |cluster| &cluster.members)
     }
 
-    /// Whether a broker was removed. It is never let in again.
+    /// Whether a broker was removed. It can never join again.
     pub fn has_removed(&self, broker: u64) -> bool {
         self.cluster
             .as_ref()
@@ -124,16 +127,16 @@ impl Catalogue {
         self.version += 1;
     }
 
-    /// Makes this document later than any that other brokers have. All brokers then have to note their start again.
-    /// Of two recoveries, that with the higher `rank` is the later one.
+    /// Disaster recovery: makes this document newer than any that other brokers have. All brokers then have to record their start
+    /// again. Of two recoveries, the one with the higher `rank` is the newer.
     pub fn recover(&mut self, rank: u16) {
         self.version += VERSION_JUMP * (1 + u64::from(rank));
         let version = self.version;
         for (_, shard) in self.shards_mut().filter(|(class, _)| class.has_logs()) {
-            // The move may have been finished, so the folder of its target stays.
+            // Cancel the move, but keep the target's folder: the move may have been finished in a version that is lost.
             shard.moving = None;
             match &mut shard.replicas {
-                // The group may have followed a change that is lost, and has to be steered back.
+                // The Raft group may have followed a change that is lost, so its leader has to apply `wanted` again.
                 Some(replicas) => replicas.changed = version,
                 None => shard.term = shard.term.saturating_add(TERM_JUMP),
             }
@@ -150,7 +153,7 @@ impl Catalogue {
     /// Checks that a broker of this level can read the document.
     ///
     /// # Errors
-    /// It is older than the cluster.
+    /// The broker is older than the cluster.
     pub fn check_can_join(&self, level: u32) -> Result<(), SpecError> {
         let message = "the broker is older than the cluster; run the version of the other brokers".to_owned();
         (level >= self.level()).then_some(()).ok_or(SpecError {
@@ -159,7 +162,7 @@ impl Catalogue {
         })
     }
 
-    /// Adds a broker, unless it is there already. It gets no shards before its start is noted.
+    /// Adds a broker, unless it is already listed. It gets no shards before its start is recorded.
     ///
     /// # Errors
     /// The cluster is full, or the broker was removed from it.
@@ -194,7 +197,8 @@ impl Catalogue {
         .into())
     }
 
-    /// Notes that a broker runs. If it is a new process, its memory shards begin a new life and its durable ones a new term.
+    /// Records that a broker is running. If it is a new process, its memory shards get a new incarnation and its durable shards a
+    /// new term.
     pub fn record_running(&mut self, broker: u64, boot_id: u64, contact: &Contact) {
         let Some(member) = self
             .member_mut(broker)
@@ -219,7 +223,8 @@ impl Catalogue {
         }
     }
 
-    /// Notes that these runs of these brokers have fallen silent. Their memory shards begin a new life on other brokers.
+    /// Records that these processes (node id and boot id) have fallen silent. Their memory shards go to other brokers, with a new
+    /// incarnation.
     pub fn record_silent(&mut self, boot_ids: &[(u64, u64)]) {
         let mut is_new_status = false;
         for (broker, boot_id) in boot_ids {

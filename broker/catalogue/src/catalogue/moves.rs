@@ -1,23 +1,24 @@
-//! How a move begins, and how that of a durable shard ends.
+//! The steps of moving a shard to another broker: how a move begins, and how that of a durable shard is sealed, finished or
+//! cancelled.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ReplicaEntry, ShardRef};
 
-/// The move of a durable shard. Its broker serves it until the move is finished.
+/// The move of a durable shard. The source broker serves the shard until the move is finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Move {
-    /// The key of the broker that gets it.
+    /// The node id of the target broker.
     pub to: u64,
-    /// The version that has begun the move, which tells it from other moves.
+    /// The catalogue version that began the move. It identifies the move.
     pub since: u64,
-    /// Whether the target has nearly all, so that the shard takes nothing more until the move ends.
+    /// Whether the target has nearly all of the log, so that the shard accepts no more records until the move ends.
     pub sealed: bool,
 }
 
 impl Catalogue {
-    /// How many shards have a copy that is being moved or replaced.
+    /// The number of shards that have a replica that is being moved or replaced.
     pub fn moving_shards(&self) -> usize {
         self.durable_streams()
             .flat_map(|(_, entry)| &entry.shards)
@@ -25,7 +26,7 @@ impl Catalogue {
             .count()
     }
 
-    /// Begins to move a durable shard, or a wanted copy of a quorum shard.
+    /// Begins to move a durable shard, or a wanted replica of a quorum shard.
     pub(super) fn begin_move(&mut self, at: &ShardRef, from: u64, to: u64) {
         self.change_shard(at, |shard, version| {
             if shard.replicas.is_none() {
@@ -49,7 +50,8 @@ impl Catalogue {
         });
     }
 
-    /// Wants a leaving copy again in the place of the new one on `target`, if one of the `targets` has such a copy.
+    /// Reverts the move of a replica to `target`: a leaving replica becomes wanted again, if it is on one of the brokers
+    /// `targets`.
     pub(super) fn revert_move(&mut self, at: &ShardRef, target: u64, targets: &[u64]) {
         self.change_shard(at, |shard, version| {
             let staying = *shard
@@ -58,14 +60,14 @@ impl Catalogue {
                 .leaving
                 .iter()
                 .find(|replica| targets.contains(&replica.broker))?;
-            // The new copy may vote already, so it goes on until the group has settled.
+            // The new replica may be a voter already, so it keeps working until the group has applied the change.
             let new = shard.replace_replica(target, staying, version)?;
             shard.replicas.as_mut()?.leaving.push(new);
             Some(())
         });
     }
 
-    /// Has a durable shard stop, so that the rest of its log can be copied.
+    /// Makes a durable shard stop accepting records, so that the rest of its log can be copied.
     pub fn seal_move(&mut self, at: &ShardRef, since: u64) {
         self.change_shard(at, |shard, _| {
             shard
@@ -77,29 +79,30 @@ impl Catalogue {
         });
     }
 
-    /// Gives a durable shard to the broker that has copied all that it took up to the end of `term`. Says whether this call did so.
+    /// Gives a durable shard to the target broker, which has copied its whole log up to the end of `term`. Returns whether this
+    /// call did so.
     pub fn finish_move(&mut self, at: &ShardRef, since: u64, term: u32) -> bool {
         let finished = self.change_shard(at, |shard, _| {
             let moving = shard
                 .moving
                 .take()
                 .filter(|moving| moving.since == since && moving.sealed && shard.term == term)?;
-            // The folder is there. If it is not, that is a loss, which an empty one would hide.
+            // `placed` is 0, so that no folder is created. The target has one already, and an empty one would hide its loss.
             (shard.broker, shard.term, shard.placed) = (moving.to, term + 1, 0);
             Some(())
         });
         finished.is_some()
     }
 
-    /// Leaves a durable shard where it is.
+    /// Cancels a move, so that the durable shard stays where it is.
     pub fn cancel_move(&mut self, at: &ShardRef, since: u64) {
         self.change_shard(at, |shard, _| {
             shard.moving.take_if(|moving| moving.since == since).map(drop)
         });
     }
 
-    /// Cancels a move that has failed. The shard of a draining broker is offered to the next broker, so that one full volume does not
-    /// stop the drain.
+    /// Cancels a move that has failed. If the source is draining, a move to the next broker begins, so that one full volume does
+    /// not stop the drain.
     pub fn fail_move(&mut self, at: &ShardRef, since: u64) {
         let failed = self.shard(at).and_then(|shard| {
             Some((

@@ -1,23 +1,24 @@
-//! Decides which brokers get a new shard. The choice is written down, so it stays when brokers come and go.
+//! Decides which brokers get a new shard. The choice is stored in the catalogue, so it does not change when brokers join or
+//! leave.
 
 use std::collections::BTreeMap;
 
 use super::{Catalogue, Member, REPLICATION_FACTOR, REPLICATION_LEVEL, Replicas, ShardEntry};
 use crate::{SpecError, StreamClass};
 
-/// How many of something each broker has.
+/// A count for each broker, of replicas or of leaders.
 #[derive(Default)]
 pub(super) struct Counts(BTreeMap<u64, isize>);
 
 impl Counts {
-    /// Counts the brokers that lead shards or are preferred to.
+    /// Counts the shards that each broker leads, or is the preferred leader of.
     pub(super) fn leaders<'a>(shards: impl IntoIterator<Item = &'a ShardEntry>) -> Self {
         let mut counts = Self::default();
         shards.into_iter().for_each(|shard| counts.add(shard.broker, 1));
         counts
     }
 
-    /// Counts copies where they will be when all moves are over.
+    /// Counts the replicas that each broker will have when all moves are finished.
     pub(super) fn replicas<'a>(shards: impl IntoIterator<Item = &'a ShardEntry>) -> Self {
         let mut counts = Self::default();
         for shard in shards {
@@ -42,7 +43,7 @@ impl Counts {
 }
 
 impl Member {
-    /// Whether it runs and stays.
+    /// Whether the broker is running and not draining.
     pub(super) const fn accepts_shards(&self) -> bool {
         !self.silent && !self.draining && self.boot_id != 0
     }
@@ -57,8 +58,8 @@ impl Catalogue {
             .flat_map(|entry| &entry.shards)
     }
 
-    /// Places the shards with one copy that have no broker, and the memory shards of silent brokers. Each goes to the running broker
-    /// with the fewest shards of its stream, then of its class, then of all.
+    /// Places the memory and durable shards that have no broker, and the memory shards of silent brokers. Each goes to the
+    /// running broker with the fewest shards of its stream, then of its class, then of all streams.
     pub(super) fn place_shards(&mut self) {
         self.place_shards_avoiding(&[]);
     }
@@ -100,7 +101,7 @@ impl Catalogue {
         }
     }
 
-    /// Deals out the copies of a new quorum stream in turn, beginning with the brokers that have the fewest.
+    /// Assigns the replicas of a new quorum stream round-robin, beginning with the brokers that have the fewest.
     pub(super) fn place_replicas(
         &self,
         shards: &mut [ShardEntry],
@@ -124,7 +125,7 @@ impl Catalogue {
         Ok(())
     }
 
-    /// At least three brokers. One that is away is among them only if it has to be.
+    /// The brokers for a new quorum stream, at least three. An unreachable broker is included only if there are too few others.
     fn brokers_for_replicas(&self, unreachable: &[u64]) -> Result<Vec<u64>, SpecError> {
         let refuse = |message| {
             Err(SpecError {

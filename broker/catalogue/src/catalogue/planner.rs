@@ -1,37 +1,40 @@
-//! Decides which shards move next. Draining brokers are emptied, and the others get even numbers of copies, of durable shards and of
-//! preferred leaders. Each step makes the numbers more even, so the moves come to an end. Memory shards never move.
+//! The rebalancing planner, which decides which shards move next. It empties draining brokers, and balances replicas, durable
+//! shards and preferred leaders among the others. Each step makes the counts more even, so the moves come to an end. Memory
+//! shards never move.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use super::{Catalogue, REPLICATION_LEVEL, ReplicaEntry, ShardEntry, ShardRef, placement::Counts};
 use crate::StreamClass;
 
-/// So many shards of each class move at a time. Their bytes share one rate, so this only bounds the memory and the files in use.
+/// Maximum number of concurrent moves for each class. All moves share one rate limit, so this bounds only the memory and the open
+/// files.
 pub(super) const MAX_CONCURRENT_MOVES: [(StreamClass, usize); 2] =
     [(StreamClass::Quorum, 32), (StreamClass::Durable, 8)];
-/// So many shards get another preferred leader in one step.
+/// Maximum number of shards that get another preferred leader in one step.
 const MAX_LEADER_CHANGES: usize = 32;
 
-/// The brokers as one step sees them.
+/// The state of the brokers during one planning step.
 struct Brokers<'a> {
     up: &'a BTreeSet<u64>,
-    /// Those that are up and stay.
+    /// The brokers that are up and not draining.
     targets: Vec<u64>,
     draining: Vec<u64>,
-    /// Those that have had no space for a copy of a quorum shard.
+    /// The brokers that have had no space for a replica of a quorum shard.
     full: &'a BTreeSet<u64>,
-    /// While one is away, a new broker may be its successor, which should get its shards and not those of the others.
+    /// Whether all brokers that stay are up. Otherwise balancing pauses: a new broker may be the replacement of the missing one,
+    /// and should get that broker's shards and not those of the others.
     are_all_up: bool,
 }
 
 impl Catalogue {
-    /// Takes the next step. `up` are the brokers that have been serving for a while.
+    /// Plans the next moves. `up` lists the brokers that have been serving for a while.
     pub fn plan_moves(&mut self, up: &BTreeSet<u64>) {
         self.plan_moves_avoiding(up, &BTreeSet::new());
     }
 
-    /// Like [`Self::plan_moves`]. The `full` brokers give back their new copies of quorum shards, and get others only if a drain
-    /// has no other target.
+    /// Like [`Self::plan_moves`]. The `full` brokers give back their new replicas of quorum shards, and get others only if a
+    /// drain has no other target.
     pub fn plan_moves_avoiding(&mut self, up: &BTreeSet<u64>, full: &BTreeSet<u64>) {
         if self.level() < REPLICATION_LEVEL {
             return;
@@ -58,7 +61,7 @@ impl Catalogue {
         };
         self.redirect_moves(&brokers);
         for (class, most) in MAX_CONCURRENT_MOVES {
-            // A move that waits for a broker must not hold up the others.
+            // Count only moves that can make progress, so that one which waits for a broker does not block the others.
             let goes_on = |shard: &&ShardEntry| {
                 shard.is_moving()
                     && shard
@@ -77,7 +80,8 @@ impl Catalogue {
         }
     }
 
-    /// Gives up the moves of durable shards to draining brokers, and finds other brokers for new copies on silent, draining or full ones.
+    /// Cancels the moves of durable shards to draining brokers, and finds other targets for new replicas on silent, draining or
+    /// full brokers.
     fn redirect_moves(&mut self, brokers: &Brokers<'_>) {
         let silent: Vec<u64> = self
             .members()
@@ -117,7 +121,7 @@ impl Catalogue {
         }
     }
 
-    /// Chooses the emptiest of the brokers that can get a copy of a shard, and counts that copy.
+    /// Chooses the emptiest of the brokers that can take a replica of the shard, and adds that replica to `counts`.
     pub(super) fn choose_target(&self, at: &ShardRef, targets: &[u64], counts: &mut Counts) -> Option<u64> {
         let entry = self.streams.get(&at.stream)?;
         let free = targets
@@ -128,7 +132,7 @@ impl Catalogue {
             .inspect(|node_id| counts.add(*node_id, 1))
     }
 
-    /// A shard, the broker that gives its copy, and the one that takes it.
+    /// The next move: the shard, the source broker and the target broker.
     fn next_move(&self, class: StreamClass, brokers: &Brokers<'_>) -> Option<(ShardRef, u64, u64)> {
         let counts = Counts::replicas(self.shards_of(class));
         let mut targets = brokers.targets.clone();
@@ -139,7 +143,8 @@ impl Catalogue {
             .flat_map(|from| targets.iter().map(|to| (*from, *to)))
             .collect();
         if pairs.is_empty() && brokers.are_all_up {
-            // Only the two extremes, since anything else may have to be moved a second time.
+            // Move only from the fullest broker to the emptiest. After any other move the replica might have to move a second
+            // time.
             let from = *targets.iter().max_by_key(|node_id| counts.of(**node_id))?;
             let to = *targets.first().filter(|node_id| !is_full(node_id))?;
             pairs.extend((counts.of(from) > counts.of(to) + 1).then_some((from, to)));
@@ -149,10 +154,10 @@ impl Catalogue {
             .find_map(|(from, to)| Some((self.shard_to_move(class, from, to, brokers.up)?, from, to)))
     }
 
-    /// Prefers the stream that is shared most unevenly between the two brokers.
+    /// Chooses a shard that can move, from the stream that is spread most unevenly over the two brokers.
     fn shard_to_move(&self, class: StreamClass, from: u64, to: u64, up: &BTreeSet<u64>) -> Option<ShardRef> {
         let can_move = |shard: &ShardEntry| {
-            // The other two copies of a quorum shard can do without the one that leaves.
+            // The source of a quorum shard need not be up, because the other two replicas have a majority.
             let is_there = |node_id| up.contains(&node_id) || (node_id == from && shard.replicas.is_some());
             !shard.is_moving() && shard.is_held_by(from) && shard.holders().all(is_there)
         };
@@ -184,7 +189,7 @@ impl Catalogue {
         }
     }
 
-    /// The change of a preferred leader that evens out the most: first among the brokers, then within a stream.
+    /// The change of a preferred leader that improves the balance most: first over all streams, then within one stream.
     fn next_leader(&self, targets: &[u64], counts: &Counts) -> Option<(ShardRef, u64)> {
         let (mut best, mut best_gain) = (None, (1, isize::MAX));
         for (name, entry) in self

@@ -19,10 +19,10 @@ fn refusal(message: impl Into<String>) -> ChangeError {
 }
 
 impl Catalogue {
-    /// Begins to empty a broker, or takes that back.
+    /// Begins to drain a broker, or cancels that.
     ///
     /// # Errors
-    /// There is no such broker, too few would stay, or some are too old.
+    /// There is no such broker, too few brokers would remain, or some run a version that cannot move shards.
     pub fn set_draining(&mut self, broker: u64, draining: bool) -> Result<(), ChangeError> {
         let member = self.member(broker)?;
         if member.draining == draining {
@@ -47,17 +47,18 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Whether a broker has nothing on its volume that the cluster needs or that it is about to remove.
+    /// Whether a broker has nothing left on its volume that the cluster needs or that it has yet to remove.
     pub fn is_emptied(&self, broker: u64) -> bool {
         let is_cleaned_up =
             |member: &Member| member.silent || (member.dropped.is_empty() && member.deleted.is_empty());
         self.streams_on(broker).next().is_none() && self.members().get(&broker).is_none_or(is_cleaned_up)
     }
 
-    /// Forgets a broker for good. Its memory shards begin a new life on others.
+    /// Removes a broker for good. Its memory shards go to other brokers, with a new incarnation. `votes` says whether it is still
+    /// a voter of the catalogue's Raft group.
     ///
     /// # Errors
-    /// There is no such broker, it runs and is not drained, or it has logs.
+    /// There is no such broker, it is running and not yet drained, or it has logs.
     pub fn remove_broker(&mut self, broker: u64, votes: bool) -> Result<(), ChangeError> {
         if self.has_removed(broker) {
             return Ok(());
@@ -86,10 +87,12 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Forgets a silent broker with all that it had. Its copies are replaced, and its durable shards begin a new life.
+    /// Removes a silent broker whose volume is lost. Its replicas are replaced, and its durable shards restart empty on other
+    /// brokers.
     ///
     /// # Errors
-    /// It is unknown or not silent, a quorum shard would have no majority, or no broker can take a copy. Nothing is changed then.
+    /// The broker is unknown or not silent, a quorum shard would have no majority, or no broker can take a replica. Nothing is
+    /// changed then.
     pub fn remove_lost_broker(&mut self, broker: u64, statuses: &BrokerStatuses) -> Result<(), ChangeError> {
         if self.has_removed(broker) {
             return Ok(());
@@ -119,11 +122,11 @@ impl Catalogue {
         self.recover_shards(&[broker], &BTreeMap::new())
     }
 
-    /// Does the same as [`Self::remove_lost_broker`] without regard for majorities. Each shard in `seeds` goes on with the
-    /// log that the given broker has, or with none.
+    /// Like [`Self::remove_lost_broker`], but without checking majorities. Each shard in `seeds` continues from the log on the
+    /// given broker, or with an empty log.
     ///
     /// # Errors
-    /// A broker is unknown or not silent, or no broker can take a copy. Nothing is changed then.
+    /// A broker is unknown or not silent, or no broker can take a replica. Nothing is changed then.
     pub fn recover_shards(
         &mut self,
         lost: &[u64],
@@ -185,7 +188,7 @@ impl Catalogue {
                 Some(())
             });
         }
-        // A copy that was about to leave has the records already.
+        // Prefer a leaving replica, because it has the records already.
         let staying = replicas
             .leaving
             .iter()
@@ -212,7 +215,8 @@ impl Catalogue {
         })
     }
 
-    /// All copies get new ids, so that nothing of the former group counts any more.
+    /// Bootstraps a shard's Raft group again from the replica on the broker `seed`. All replicas get new ids, so that no vote or
+    /// ack of the former group counts any more.
     fn reseed(&mut self, at: &ShardRef, seed: Option<u64>) {
         self.version += REPLICATION_FACTOR as u64;
         self.change_shard(at, |shard, version| {

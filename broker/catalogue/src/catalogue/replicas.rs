@@ -1,47 +1,49 @@
-//! Where the copies of a quorum shard should be. The shard's leader steers its group there, and says when it has arrived.
+//! The desired replicas of a quorum shard. The shard's leader changes the membership of its Raft group to match, and reports when
+//! that is done.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ShardEntry, ShardRef, is_default};
 use crate::ReplicaStatus;
 
-/// How many copies a quorum shard has.
+/// The number of replicas of a quorum shard.
 pub const REPLICATION_FACTOR: usize = 3;
-/// How many of them are a majority.
+/// The number of replicas that form a majority.
 pub(crate) const MAJORITY: usize = REPLICATION_FACTOR / 2 + 1;
 
-/// One copy of a quorum shard.
+/// One replica of a quorum shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplicaEntry {
-    /// Its id in the shard's group: 1 to 3 for the founders, and for a later copy the version of the catalogue that has added it.
+    /// Its id in the shard's Raft group: 1 to 3 for the initial replicas, and for a later one the catalogue version that added
+    /// it.
     pub id: u64,
-    /// The key of its broker.
+    /// The node id of its broker.
     pub broker: u64,
 }
 
 impl ReplicaEntry {
-    /// Whether it votes from the beginning. Any other copy waits for a leader to take it in.
+    /// Whether it is a voter from the beginning. Any other replica waits for a leader to add it.
     pub const fn is_initial_voter(self) -> bool {
         self.id <= REPLICATION_FACTOR as u64
     }
 }
 
-/// The copies of a quorum shard, each on another broker. A copy that has lost something is no longer listed.
+/// The replicas of a quorum shard, each on a different broker. A replica that has lost data is no longer listed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Replicas {
-    /// The copies that should vote.
+    /// The replicas that should be the voters.
     pub wanted: [ReplicaEntry; REPLICATION_FACTOR],
-    /// The copies that go on working until the group is known to do without them.
+    /// The former replicas, which keep working until the Raft group is known to have removed them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving: Vec<ReplicaEntry>,
-    /// The version that has last changed `wanted`. A group with a higher id has seen a later catalogue.
+    /// The catalogue version that last changed `wanted`. A group that has a member with a higher id has seen a later catalogue.
     pub changed: u64,
-    /// The latest value of `changed` that the group is known to have reached.
+    /// The latest value of `changed` that the Raft group is known to have applied.
     #[serde(rename = "settled")]
     pub applied: u64,
-    /// The id of the copy that founds the group anew from its log, after the majority was lost; otherwise 0.
+    /// The id of the replica that bootstraps the group again from its own log, after the majority was lost; otherwise 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub seed: u64,
 }
@@ -60,36 +62,36 @@ impl Replicas {
         }
     }
 
-    /// The wanted copies, and then the leaving ones.
+    /// The wanted replicas, and then the leaving ones.
     pub fn all(&self) -> impl Iterator<Item = ReplicaEntry> {
         self.wanted.iter().chain(&self.leaving).copied()
     }
 
-    /// The copy that a broker has.
+    /// The replica on a broker.
     pub fn on(&self, broker: u64) -> Option<ReplicaEntry> {
         self.all().find(|replica| replica.broker == broker)
     }
 
-    /// The broker that has a copy.
+    /// The broker that has the replica with this id.
     pub fn broker_of(&self, id: u64) -> Option<u64> {
         self.all()
             .find(|replica| replica.id == id)
             .map(|replica| replica.broker)
     }
 
-    /// Whether the group is known to consist of the wanted copies.
+    /// Whether the Raft group is known to consist of the wanted replicas.
     pub const fn is_applied(&self) -> bool {
         self.applied == self.changed
     }
 
-    /// Whether a copy voted when the group was last settled.
+    /// Whether a replica was a voter in the last applied membership.
     pub(crate) const fn has_voted(&self, replica: ReplicaEntry) -> bool {
         replica.id <= self.applied
     }
 }
 
 impl ShardEntry {
-    /// Wants `new` in the place of the copy on the broker `from`, and returns that one.
+    /// Makes `new` a wanted replica in place of the one on the broker `from`, and returns the replaced one.
     pub(super) fn replace_replica(
         &mut self,
         from: u64,
@@ -130,8 +132,8 @@ impl Catalogue {
                 .is_some_and(|leader_status| leader_status.is_applied)
     }
 
-    /// Gives a new id to a wanted copy that has lost something, so that nobody counts on what it has answered. Strikes out the leaving
-    /// copies if a leader says that its group consists of the wanted ones.
+    /// Records what a replica has reported. A wanted replica that has lost data gets a new id, so that its former votes and acks
+    /// no longer count. The leaving replicas are removed when a leader reports that its group consists of the wanted ones.
     pub fn record_replica_status(&mut self, at: &ShardRef, status: &ReplicaStatus) {
         if !self.is_new_status(at, status) {
             return;

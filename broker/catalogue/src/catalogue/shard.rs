@@ -1,31 +1,34 @@
-//! One shard as the catalogue knows it, and how a change names it.
+//! The catalogue's entry for one shard, and the reference by which changes identify a shard.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, Move, Replicas, StreamEntry, is_default};
 
-/// One shard as the catalogue knows it.
+/// The catalogue's entry for one shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ShardEntry {
-    /// Leadership generation, raised each time a log is opened within one incarnation. A quorum shard counts its terms itself.
+    /// The leader's term, which rises each time the log is opened within one incarnation. A quorum shard has Raft's terms
+    /// instead.
     pub term: u32,
-    /// The key of the broker that leads it and has its only copy. For a quorum shard it is that of the preferred leader.
+    /// The node id of the broker that leads the shard and has its only replica. For a quorum shard it is that of the preferred
+    /// leader.
     #[serde(default, skip_serializing_if = "is_default")]
     pub broker: u64,
-    /// The version of the catalogue that has asked for its first, empty folders; 0 if none is to be made.
+    /// The catalogue version that requested the shard's first, empty folders; 0 if none may be created.
     #[serde(default, skip_serializing_if = "is_default")]
     pub placed: u64,
-    /// The version with which its present life began; 0 for the first. Its incarnation is that of the stream XOR this number.
+    /// The catalogue version with which the shard's current incarnation began; 0 for the first. The shard's incarnation is the
+    /// stream's XOR this number.
     #[serde(rename = "life", default, skip_serializing_if = "is_default")]
     pub incarnation_version: u64,
-    /// How often it has gone on without records that were lost with volumes. Its offsets leap each time.
+    /// How often the shard has continued without records that were lost with volumes. Its offsets jump each time.
     #[serde(default, skip_serializing_if = "is_default")]
     pub losses: u32,
-    /// The copies of a quorum shard.
+    /// The replicas of a quorum shard.
     #[serde(rename = "copies", default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<Replicas>,
-    /// Where a durable shard is going.
+    /// The move of a durable shard that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Move>,
 }
@@ -41,7 +44,7 @@ impl ShardEntry {
         moving: None,
     };
 
-    /// If a broker has a copy, the version of the catalogue that has asked for its folder.
+    /// If the broker has a replica, the catalogue version that requested its folder.
     pub fn placed_on(&self, broker: u64) -> Option<u64> {
         match &self.replicas {
             Some(replicas) => replicas.on(broker).map(|replica| replica.id.max(self.placed)),
@@ -49,7 +52,7 @@ impl ShardEntry {
         }
     }
 
-    /// The brokers that have a copy or are getting one.
+    /// The brokers that have a replica or are receiving one.
     pub fn holders(&self) -> impl Iterator<Item = u64> {
         let only = self.replicas.is_none().then_some(self.broker);
         let replicas = self
@@ -65,7 +68,7 @@ impl ShardEntry {
         self.holders().any(|holder| holder == broker)
     }
 
-    /// Whether a copy is being moved or replaced.
+    /// Whether a replica is being moved or replaced.
     pub fn is_moving(&self) -> bool {
         self.moving.is_some()
             || self
@@ -75,7 +78,7 @@ impl ShardEntry {
     }
 }
 
-/// Names a shard, and never one of a later stream with the same name.
+/// Identifies a shard. It never matches a shard of a later stream with the same name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ShardRef {
     /// The name of the stream.
@@ -87,7 +90,7 @@ pub struct ShardRef {
 }
 
 impl ShardRef {
-    /// Names a shard of a stream.
+    /// Creates a reference to a shard of a stream.
     pub fn new(stream: &str, entry: &StreamEntry, shard: u32) -> Self {
         Self {
             stream: stream.to_owned(),
@@ -122,8 +125,8 @@ impl Catalogue {
         })
     }
 
-    /// Makes a new version of a shard, unless `change` returns `None`. It is given the number of that version. Brokers that no longer
-    /// hold the shard afterwards are told to remove its folder.
+    /// Changes a shard in a new catalogue version, unless `change` returns `None`. `change` is given the number of that version.
+    /// Brokers that no longer hold the shard afterwards get it listed as dropped, so that they remove its folder.
     pub(super) fn change_shard(
         &mut self,
         at: &ShardRef,
@@ -142,7 +145,7 @@ impl Catalogue {
         Some(())
     }
 
-    /// Notes that a broker has removed one of its [`super::Member::dropped`] folders.
+    /// Records that a broker has removed one of its [`super::Member::dropped`] folders.
     pub fn forget_dropped(&mut self, broker: u64, folder: &(String, u32)) {
         let was_listed = self
             .member_mut(broker)

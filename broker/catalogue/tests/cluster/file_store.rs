@@ -1,4 +1,4 @@
-//! The file store on a real directory: what was swapped is there after a new opening, and bad files are refused by kind.
+//! Tests of the file store on a real directory: a swap survives reopening, and each kind of bad file gets its own error.
 
 use std::{fs, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Volumes are given up.
+//! Tests of removing brokers whose volumes are lost, and of recovering shards that have no majority.
 
 use felix_catalogue::{
     BrokerStatus, BrokerStatuses, ReplicaStatus, ShardRef,
@@ -103,7 +103,7 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
     );
 }
 
-/// What the brokers that are up say of their copies, given the voters that each of them knows.
+/// The statuses that the running brokers report for their replicas, given the voters that each of them knows.
 fn statuses_of(world: &World, at: &ShardRef, knows: impl Fn(u64) -> Voters) -> BrokerStatuses {
     let replicas = world.replicas(at);
     BrokerStatuses::new(world.up().into_iter().map(|broker| {
@@ -126,7 +126,7 @@ fn statuses_of(world: &World, at: &ShardRef, knows: impl Fn(u64) -> Voters) -> B
 
 #[test]
 fn two_lost_volumes_are_judged_by_the_voters_at_each_step_of_a_move() {
-    // The brokers of the voters and of the outgoing voters, while a copy moves from broker 3 to broker 4.
+    // The brokers of the voters and of the outgoing voters at each step, while a replica moves from broker 3 to broker 4.
     let steps: [(&[u64], &[u64]); 3] = [(&[1, 2, 3], &[]), (&[1, 2, 4], &[1, 2, 3]), (&[1, 2, 4], &[])];
     for lost in [[1, 2], [1, 3], [1, 4], [3, 4]] {
         for (step, turns_back) in (0..steps.len()).flat_map(|step| [(step, false), (step, true)]) {
@@ -143,7 +143,7 @@ fn two_lost_volumes_are_judged_by_the_voters_at_each_step_of_a_move() {
                     .collect()
             };
             let knows = |broker| {
-                // The copy that leaves hears nothing of the last step.
+                // The leaving replica never receives the last step.
                 let step = if broker == 3 { step.min(1) } else { step };
                 Voters {
                     since: step as u64,

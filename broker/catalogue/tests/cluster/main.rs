@@ -1,4 +1,5 @@
-//! The catalogue's file, and the decisions about replicas and moves with brokers that do at once what the catalogue asks of them.
+//! Tests of the catalogue's file, and of its decisions about replicas and moves. The simulated brokers do at once what the
+//! catalogue asks of them.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod file_store;

@@ -1,4 +1,4 @@
-//! Brokers get even parts, whatever happens on the way.
+//! Tests of the planner: brokers end up with even shares of the shards, whatever happens on the way.
 
 use std::collections::BTreeSet;
 
@@ -55,7 +55,7 @@ fn happen(world: &mut World, event: Event) {
     match event {
         Event::Put(class, shards) => drop(world.put(class, shards)),
         Event::Start(node_id) => world.start(node_id),
-        // Somebody has to be there to note the silence.
+        // Enough brokers have to stay up to record the silence.
         Event::Silence(_) | Event::LoseVolume(_) if world.up().len() < 3 => {}
         Event::Silence(node_id) => world.silence(node_id),
         Event::Drain(node_id, draining) => drop(world.0.set_draining(node_id, draining)),

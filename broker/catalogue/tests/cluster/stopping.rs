@@ -1,11 +1,11 @@
-//! Which brokers may stop.
+//! Tests of the decision whether a broker may stop.
 
 use felix_catalogue::{BrokerStatus, BrokerStatuses, LeaderStatus, ReplicaStatus};
 
 use crate::world::World;
 
-/// Of five brokers, those that may stop while the third copy of a shard moves to broker 4. The lists name brokers: the voters of the
-/// shard, its outgoing voters, and those that have caught up.
+/// Of five brokers, those that may stop while the third replica of a shard moves to broker 4. The lists in `group` name brokers:
+/// the voters of the shard, its outgoing voters, and those that have caught up.
 fn may_stop(group: Option<[&[u64]; 3]>, catalogue_voters: &[u64], stopping: u64) -> Vec<u64> {
     let (mut world, at) = World::with_one_shard();
     world.start(4);

@@ -1,4 +1,4 @@
-//! A catalogue, and what its brokers would do to it.
+//! A test fixture: a catalogue, and the changes that its brokers would make to it.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ fn contact(broker: u64) -> Contact {
     }
 }
 
-/// What the leader says when its group has arrived.
+/// The status that the leader reports when its group consists of the wanted replicas.
 pub(crate) fn applied_status(replicas: &Replicas) -> ReplicaStatus {
     let voters = replicas.wanted.map(|replica| replica.id).to_vec();
     ReplicaStatus {
@@ -47,7 +47,7 @@ impl World {
         world
     }
 
-    /// The brokers 1 to 3 have the copies 1 to 3 of one shard.
+    /// A cluster in which the brokers 1 to 3 have the replicas 1 to 3 of one shard.
     pub(crate) fn with_one_shard() -> (Self, ShardRef) {
         let mut world = Self::new(3);
         world.put(StreamClass::Quorum, 1).unwrap();
@@ -65,7 +65,7 @@ impl World {
         self.0.record_silent(&[(broker, 1)]);
     }
 
-    /// Gives a volume up while no copy says anything.
+    /// Removes a broker as lost, without a status from any replica.
     pub(crate) fn give_up(&mut self, broker: u64) -> Result<(), ChangeError> {
         self.0.remove_lost_broker(broker, &BrokerStatuses::default())
     }
@@ -128,7 +128,7 @@ impl World {
         assert_eq!(memory(self), before);
     }
 
-    /// Ends the moves whose brokers are up.
+    /// Finishes the moves whose brokers are up.
     pub(crate) fn finish(&mut self) {
         let up = self.up();
         for (at, shard) in self.shards() {
@@ -154,7 +154,7 @@ impl World {
         }
     }
 
-    /// Returns the number of moves in each step.
+    /// Plans and finishes moves until nothing changes. Returns the number of moves in each step.
     pub(crate) fn run_until_stable(&mut self) -> Vec<usize> {
         let mut steps = Vec::new();
         while steps.len() < 200 {
@@ -171,7 +171,7 @@ impl World {
         panic!("the moves do not end");
     }
 
-    /// How many shards of a class each broker has that stays.
+    /// The number of shards of a class on each broker that is not draining.
     pub(crate) fn held(&self, class: StreamClass) -> Vec<usize> {
         self.count(class, ShardEntry::is_held_by)
     }

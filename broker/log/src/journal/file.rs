@@ -1,10 +1,11 @@
 //! Writes a journal file.
 //!
-//! The file begins with a random *key*, and so does each of its entries. A new key therefore empties the file with a small write.
-//! The key also finds the entries behind a damaged one, and no publisher can make a record look like an entry.
+//! The file begins with a random *salt*, and each entry repeats it. Writing a new salt therefore invalidates all entries with one
+//! small write. Searching for the salt also finds the entries after a damaged one. Publishers do not know the salt, so they
+//! cannot make a record look like an entry.
 //!
-//! A *seal* before each entry binds it to its key. Without one, a write that is torn right behind its key would make the void entry
-//! at that position valid again, although its log may have been cut since.
+//! A checksum before each entry binds the entry to its salt. Without it, a write that is torn right after its salt would make the
+//! stale entry at that position valid again, although its log may have been truncated since.
 
 use std::{
     io::{self, IoSlice},
@@ -23,13 +24,13 @@ use crate::{
 };
 
 pub(super) const ENTRY_CHECKSUM_LEN: usize = 4;
-/// The bytes before the batch of an entry: the seal, the key, the batch's place, and its frame.
+/// The bytes before the batch of an entry: the entry's checksum, the salt, the batch's location, and its frame.
 pub(crate) const ENTRY_HEADER_LEN: usize = ENTRY_CHECKSUM_LEN + SALT_LEN + size_of::<Location>() + FRAME_LEN;
-/// What a note takes in a journal file.
+/// The length of an entry that holds a hard state.
 pub(crate) const HARD_STATE_ENTRY_LEN: usize = ENTRY_HEADER_LEN + HARD_STATE_LEN;
-/// No journal file is longer, so no more of one is read.
+/// Maximum length of a journal file. No more than this is read.
 pub(super) const MAX_LEN: u64 = 64 << 20;
-/// The length of a file without room for entries.
+/// The length of a file that has no space for entries.
 const MIN_LEN: u64 = (HEADER_LEN + COPY_LEN) as u64;
 
 /// A journal file that can be written.
@@ -39,24 +40,25 @@ pub(crate) struct JournalFile {
     file: Arc<dyn File>,
     salt: Salt,
     position: u64,
-    /// The position that the head has been told.
+    /// The synced position that was last recorded in the header.
     progress: u64,
     length: u64,
 }
 
 impl JournalFile {
-    /// Makes a file of zeros. A sync after overwriting blocks takes one flush of the device, and after writing new ones two.
+    /// Creates a file that is filled with zeros. A sync costs one device flush after existing blocks were overwritten, but two
+    /// after new blocks were allocated.
     pub(crate) fn create(disk: &Disk, path: PathBuf) -> io::Result<Self> {
         let length = disk.sizes.journal_file.clamp(MIN_LEN, MAX_LEN);
         disk.replace(&path, |file| {
             write_zeros(file, length)?;
-            // A file without a head counts as damaged.
+            // Write the header before the file gets its name, because a file without a header counts as damaged.
             write_new_salt(disk, file, length).map(drop)
         })?;
         Self::reset(disk, path)
     }
 
-    /// Opens a file and makes all its entries void.
+    /// Opens a file and invalidates all its entries.
     pub(crate) fn reset(disk: &Disk, path: PathBuf) -> io::Result<Self> {
         let length = disk.machine.info(&path)?.length.clamp(MIN_LEN, MAX_LEN);
         let file = disk.machine.open(&path, Access::Write)?;
@@ -78,7 +80,7 @@ impl JournalFile {
             .saturating_sub(self.position + (SALT_LEN + COPY_LEN) as u64)
     }
 
-    /// Appends an entry for each note and each batch, and syncs.
+    /// Appends an entry for each hard state and each batch, and syncs.
     pub(crate) fn commit(
         &mut self,
         disk: &Disk,
@@ -105,14 +107,15 @@ impl JournalFile {
             self.position += entry_bytes(batches);
         }
         if !is_awaited {
-            // Peers tell a restored volume by its count of commits, which must not rise while it promises nothing.
+            // Do not count this sync as a group commit. Peers detect a restored volume by that count, so it must rise only when
+            // the broker has promised something.
             return self.file.sync();
         }
         disk.commit(&*self.file, CommitFile::Journal, batches)
     }
 
-    /// Tells the head how far the file is synced, so that damage to its last entries is not taken for a torn write. The next commit
-    /// syncs that.
+    /// Records in the header how far the file is synced, so that damage to the last entries is not mistaken for a torn write. The
+    /// next commit syncs the header.
     pub(crate) fn record_progress(&mut self) -> io::Result<()> {
         if self.progress < self.position {
             write_progress(&*self.file, self.salt, self.position)?;
@@ -121,14 +124,15 @@ impl JournalFile {
         Ok(())
     }
 
-    /// Tells the head that both files are empty, and stay so until the next start.
+    /// Records in the header that both files are empty, and stay empty until the next start.
     pub(crate) fn record_stop(self) -> io::Result<()> {
         write_progress(&*self.file, self.salt, STOPPED)?;
         self.file.sync()
     }
 }
 
-/// A page at a time: the kernel caches larger writes in larger units, which make each small commit dearer.
+/// Writes one page at a time. The kernel caches larger writes in larger units (folios), which makes every later small commit
+/// slower.
 fn write_zeros(file: &dyn File, length: u64) -> io::Result<()> {
     const PAGE: [u8; 4096] = [0; 4096];
     for from in (0..length).step_by(PAGE.len()) {
@@ -138,7 +142,7 @@ fn write_zeros(file: &dyn File, length: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// What batches take in a journal file.
+/// The space that these batches need in a journal file.
 pub(crate) fn entry_bytes(batches: &[FramedBatch]) -> u64 {
     batches
         .iter()
@@ -146,7 +150,7 @@ pub(crate) fn entry_bytes(batches: &[FramedBatch]) -> u64 {
         .sum()
 }
 
-/// Makes a file with just these entries.
+/// Creates a journal file that holds exactly these batches.
 pub(crate) fn write_whole(disk: &Disk, path: &Path, batches: &[FramedBatch]) -> io::Result<()> {
     let bytes = entry_bytes(batches);
     disk.replace(path, |file| {

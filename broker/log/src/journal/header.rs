@@ -1,5 +1,5 @@
-//! The head of a journal file: its key, its length, and how far it is known to be synced. Release 0.2.0 reads only the key and
-//! the tag behind it, and writes zeros in place of the rest.
+//! The header of a journal file: its salt, its length, and how far it is known to be synced. Release 0.2.0 reads only the salt
+//! and the tag after it, and writes zeros in place of the rest.
 
 use bytes::{Buf, BufMut};
 
@@ -8,24 +8,24 @@ use crate::frame::checksum;
 pub(super) const SALT_LEN: usize = 8;
 /// The first entry begins here.
 pub(super) const HEADER_LEN: usize = 1024;
-/// A copy of the head has the key, the tag, the length of the file and a checksum. The last bytes of the file are a spare copy.
+/// The length of one copy of the header: salt, tag, length of the file, and checksum. The file ends with a spare copy.
 pub(super) const COPY_LEN: usize = SALT_LEN + ENTRY_CHECKSUMS_TAG.len() + 8 + 4;
 pub(super) const PROGRESS_AT: usize = 256;
-/// This progress says that the broker has stopped with both files empty.
+/// This value of the synced position means that the broker stopped with both files empty.
 pub(super) const STOPPED: u64 = u64::MAX;
-/// The copies are in two sectors, so that a torn write leaves one.
+/// The header is stored in two sectors, so that a torn write leaves one copy intact.
 const COPIES_AT: [usize; 2] = [0, 512];
-/// This follows the keys of a file whose entries have seals.
+/// This tag follows the salt if the entries of the file have checksums of their own.
 const ENTRY_CHECKSUMS_TAG: &[u8] = b"SEAL";
 
 pub(super) type Salt = [u8; SALT_LEN];
 
-/// One copy of a head.
+/// One copy of the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) salt: Salt,
     pub(super) has_entry_checksums: bool,
-    /// `None` if release 0.2.0 wrote the head.
+    /// The length of the file; `None` if release 0.2.0 wrote the header.
     pub(super) length: Option<u64>,
 }
 
@@ -62,7 +62,7 @@ impl Header {
             })
     }
 
-    /// The position up to which the file was synced under this key, or [`STOPPED`]; 0 if the file does not say.
+    /// The position up to which the file was synced under this salt, or [`STOPPED`]; 0 if none is recorded.
     pub(super) fn progress(&self, file: &[u8]) -> u64 {
         let stored = file.get(PROGRESS_AT..).unwrap_or_default();
         let position = { stored }.try_get_u64_le().unwrap_or(0);
@@ -74,7 +74,7 @@ impl Header {
     }
 }
 
-/// Whether a bad head looks as failed writes of new keys leave it. They change only key and checksum.
+/// Whether an invalid header can be the result of torn writes of a new salt. Such writes change only the salt and the checksum.
 pub(super) fn is_torn(file: &[u8]) -> bool {
     let unchanged = SALT_LEN..COPY_LEN - 4;
     file.last_chunk::<COPY_LEN>()
@@ -109,7 +109,7 @@ pub(super) fn encode_progress(salt: Salt, position: u64) -> Vec<u8> {
     .concat()
 }
 
-/// What each commit begins with. It proves that all before it was synced.
+/// The bytes with which each commit begins. They prove that everything before them was synced.
 pub(super) fn commit_marker(salt: Salt) -> Salt {
     salt.map(|byte| !byte)
 }

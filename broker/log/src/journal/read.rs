@@ -1,4 +1,4 @@
-//! Reads a journal file, and tells a torn last commit from damage. It changes nothing.
+//! Reads a journal file, and distinguishes a torn last commit from damage. It only reads.
 
 use std::{io, path::Path};
 
@@ -21,22 +21,22 @@ use crate::{
 /// What a journal file holds.
 #[derive(Default)]
 pub(crate) struct Contents {
-    /// Ordered by shard and place.
+    /// Sorted by shard and location.
     pub(crate) batches: Vec<FramedBatch>,
     pub(crate) hard_states: Vec<HardStateEntry>,
     pub(crate) fault: Option<Fault>,
-    /// Whether the fault may have cost entries that were synced.
+    /// Whether entries that were synced may have been lost through `fault`.
     pub(crate) loses_entries: bool,
 }
 
-/// What the head of a journal file says about the last process that used it.
+/// What the header of a journal file reveals about the last process that used it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LastUse {
     Unknown,
     /// Release 0.2.0 or an earlier one.
     OldRelease,
     Interrupted,
-    /// It stopped with both files empty.
+    /// The process stopped cleanly, with both files empty.
     Stopped,
 }
 
@@ -50,7 +50,8 @@ pub(crate) fn last_use(machine: &dyn Machine, path: &Path) -> io::Result<LastUse
     })
 }
 
-/// Reads the good entries of a file. Release 0.2.0 leaves a spare head with a void key, so that counts only if `trusts_spare`.
+/// Reads the intact entries of a file. The spare header is used only if `trusts_spare` is set, because release 0.2.0 leaves a
+/// stale salt in it.
 pub(crate) fn read(machine: &dyn Machine, path: &Path, trusts_spare: bool) -> io::Result<Contents> {
     let length = machine.info(path)?.length.min(MAX_LEN);
     let bytes = machine.open(path, Access::Read)?.read_at(0, length as usize)?;
@@ -89,7 +90,8 @@ impl Contents {
         self.loses_entries |= loses_entries;
     }
 
-    /// Takes all entries with the key of `header`. Gives the position up to which they follow each other without a hole.
+    /// Collects all entries that have the salt of `header`. Returns the position up to which they follow each other without a
+    /// hole.
     fn take_entries(&mut self, file: &Bytes, header: Header) -> io::Result<usize> {
         let (finder, marker) = (memmem::Finder::new(&header.salt), commit_marker(header.salt));
         let (mut from, mut intact_to) = (HEADER_LEN, HEADER_LEN);
@@ -115,7 +117,7 @@ impl Contents {
         Ok(intact_to)
     }
 
-    /// Only the last commit can be torn, and no crash changes the length of a file.
+    /// Records what a crash cannot explain. A crash can tear only the last commit, and never changes the length of the file.
     fn detect_damage(&mut self, file: &[u8], header: Header, intact_to: usize) {
         let Some(length) = header.length else { return };
         let (rest, marker) = (&file[intact_to..], commit_marker(header.salt));
@@ -132,7 +134,7 @@ impl Contents {
     }
 }
 
-/// Decodes what follows a key, if that is a note.
+/// Decodes the bytes after a salt, if they are a hard state.
 fn decode_hard_state(mut rest: &[u8]) -> Option<HardStateEntry> {
     Location::decode(&mut rest).filter(|location| *location == Location::default())?;
     let (frame, rest) = rest.split_first_chunk()?;
@@ -140,7 +142,7 @@ fn decode_hard_state(mut rest: &[u8]) -> Option<HardStateEntry> {
     HardStateEntry::decode(body).filter(|_| *frame == frame::of_hard_state(body))
 }
 
-/// Decodes what follows a key. `rest` is a part of `file`.
+/// Decodes the bytes after a salt as a batch. `rest` must be a slice of `file`.
 fn decode_entry(file: &Bytes, mut rest: &[u8]) -> io::Result<Option<FramedBatch>> {
     let Some(location) = Location::decode(&mut rest) else {
         return Ok(None);

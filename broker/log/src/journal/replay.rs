@@ -1,4 +1,5 @@
-//! Moves what a journal file holds into the segments. A start does this with all files, and a running broker with each that is full.
+//! Empties journal files by writing their entries to the segments (a checkpoint). At startup this is done for all files, and
+//! later for each file that becomes full.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -23,9 +24,9 @@ use crate::{
     paths::ShardKey,
 };
 
-/// The files that commits go to in turn.
+/// The two files that commits alternate between.
 pub(crate) const FILES: [&str; 2] = ["journal-0", "journal-1"];
-/// The beginning of the names of files with entries that their segments did not take. They wait for the next start.
+/// The prefix of files with entries that could not be written to their segments. The next start tries again.
 const KEPT: &str = "journal-kept-";
 
 /// The shards whose segments cannot be written, with the reason.
@@ -35,7 +36,8 @@ pub(crate) fn is_journal(name: &str) -> bool {
     FILES.contains(&name) || name.starts_with(KEPT)
 }
 
-/// Empties all journal files of a former process, and gives those that commits can go to. After an error no log may be opened.
+/// Empties all journal files of the previous process, and returns those that can take commits. After an error no log may be
+/// opened.
 pub(crate) fn empty_all(disk: &Disk, failures: &mut Failures) -> io::Result<Vec<JournalFile>> {
     let mut audit = Audit::begin(&*disk.machine, &disk.root)?;
     if !audit.trusts_markers {
@@ -61,7 +63,7 @@ pub(crate) fn empty_all(disk: &Disk, failures: &mut Failures) -> io::Result<Vec<
     for damage in &audit.damage {
         tracing::error!(folder = %disk.root.display(), "{damage}");
     }
-    // The notes remember a loss before its evidence is removed.
+    // Record a loss in the hard states before its evidence is removed.
     if audit.possible_loss() == PossibleLoss::Nothing {
         save_hard_states(disk, &hard_states)?;
     } else {
@@ -72,7 +74,7 @@ pub(crate) fn empty_all(disk: &Disk, failures: &mut Failures) -> io::Result<Vec<
     clear_files(disk, &audit)
 }
 
-/// Resets the good files of the journal, and removes the others.
+/// Resets the intact files of the journal, and removes the others.
 fn clear_files(disk: &Disk, audit: &Audit<'_>) -> io::Result<Vec<JournalFile>> {
     let is_good = |name: &String| {
         FILES.contains(&name.as_str()) && audit.damage.iter().all(|damage| damage.name != *name)
@@ -87,7 +89,7 @@ fn clear_files(disk: &Disk, audit: &Audit<'_>) -> io::Result<Vec<JournalFile>> {
     for name in others {
         disk.remove_marked(&disk.root.join(name))?;
     }
-    // Also for what a killed process has made or removed.
+    // This sync also covers files that a killed process created or removed.
     disk.machine.sync_folder(&disk.root)?;
     let reset = |name| {
         let path = disk.root.join(name);
@@ -105,7 +107,7 @@ pub(crate) fn empty(disk: &Disk, path: PathBuf, failures: &mut Failures) -> io::
     save_hard_states(disk, &contents.hard_states)?;
     replay(disk, &contents.batches, failures)?;
     if contents.loses_entries {
-        // Only this file proves that the segments may lack something.
+        // Keep the file: it is the only evidence that the segments may be missing batches.
         return Err(io::Error::other(format!("{} is damaged", path.display())));
     }
     JournalFile::reset(disk, path)
@@ -117,7 +119,7 @@ fn save_hard_states(disk: &Disk, hard_states: &[HardStateEntry]) -> io::Result<(
     }
     disk.hard_states.merge(hard_states.iter().copied());
     match disk.hard_states.save(disk) {
-        // Logs without replicas open on a full disk.
+        // Logs without replicas must be able to open on a full disk.
         Err(error) if is_out_of_space(&error) && !hard_states.iter().any(HardStateEntry::is_of_replica) => {
             Ok(())
         }
@@ -125,7 +127,7 @@ fn save_hard_states(disk: &Disk, hard_states: &[HardStateEntry]) -> io::Result<(
     }
 }
 
-/// Makes these entries of a file safe somewhere else.
+/// Writes journal entries to their segments and syncs them. The entries of shards that fail are kept in a new journal file.
 fn replay(disk: &Disk, entries: &[FramedBatch], failures: &mut Failures) -> io::Result<()> {
     let segment_of = |entry: &FramedBatch| (ShardKey::of(&entry.batch), entry.location.segment);
     let mut kept = Vec::new();
@@ -137,7 +139,7 @@ fn replay(disk: &Disk, entries: &[FramedBatch], failures: &mut Failures) -> io::
             };
             let error = no_failure.insert(error);
             if is_resource_exhausted(error) {
-                // The entries stay where they are until the next try.
+                // The entries stay in the journal file until the retry.
                 return Err(clone_error(error));
             }
         }
@@ -150,11 +152,12 @@ fn replay(disk: &Disk, entries: &[FramedBatch], failures: &mut Failures) -> io::
     write_whole(disk, &disk.root.join(name), &kept)
 }
 
-/// The segment has most of these bytes already unless there was a crash. But it may have been closed since they were written, and
-/// then nobody would hear that they never reached the disk.
+/// Writes batches to their segment again, and syncs it. Unless there was a crash, the segment already has most of these bytes.
+/// But its file may have been closed since they were written, and then a sync alone would not report that their write-back
+/// failed.
 fn write_again(disk: &Disk, shard: ShardKey, batches: &[FramedBatch]) -> io::Result<()> {
     let Some(segment) = if_found(open_or_replace(disk, shard, batches[0].location.segment))? else {
-        // The removal has to last, or the segment could come back without these batches.
+        // The segment was removed. Make that durable, or a crash could bring the segment back without these batches.
         return if_found(disk.machine.sync_folder(&shard.folder(&disk.root))).map(drop);
     };
     let modified = disk
@@ -162,14 +165,14 @@ fn write_again(disk: &Disk, shard: ShardKey, batches: &[FramedBatch]) -> io::Res
         .info(&shard.segment(&disk.root, batches[0].location.segment))?
         .modified;
     write_at_locations(&*segment, batches)?;
-    // After a restart a closed segment ages from this time, which a power loss may have set back. If this fails, the segment is only
-    // kept for longer.
+    // After a restart, the age of a closed segment comes from its modification time, which a power loss may have set back. An
+    // error is ignored: the segment is then only kept for longer.
     let times = batches.iter().map(|framed| framed.batch.append_time());
     segment.set_modified(times.fold(modified, Ord::max)).ok();
     segment.sync()
 }
 
-/// Opens a segment. One that is missing although retention has not reached it is made again.
+/// Opens a segment. A missing segment is created again, unless retention has removed it.
 fn open_or_replace(disk: &Disk, shard: ShardKey, base: Offset) -> io::Result<Arc<dyn File>> {
     if let Some(segment) = if_found(disk.open_segment(shard, base, Access::Write))? {
         return Ok(segment);

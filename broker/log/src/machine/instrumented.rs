@@ -1,4 +1,4 @@
-//! Wraps a machine, so that each error names its file and each file operation is timed.
+//! A wrapper around a [`Machine`] that adds the file's name to each error, and times each file operation.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +20,7 @@ pub(crate) struct Instrumented {
     running: Arc<Mutex<Running>>,
 }
 
-/// The operations under way. Each thread has at most one.
+/// The operations in progress. Each thread has at most one.
 #[derive(Debug, Default)]
 struct Running {
     last_number: u64,
@@ -35,7 +35,7 @@ impl Instrumented {
         }
     }
 
-    /// For how long the oldest operation that is under way has run.
+    /// How long the oldest operation in progress has been running.
     pub(crate) fn longest_operation(&self) -> Duration {
         let oldest = lock(&self.running).began.values().next().copied();
         oldest.map_or(Duration::ZERO, |began| {

@@ -1,4 +1,4 @@
-//! The files and clocks of the machine that the process runs on.
+//! The [`Machine`] that is used in production: the real file system and the system's clocks.
 
 use std::{
     fs,
@@ -15,7 +15,7 @@ use rustix::{buffer::spare_capacity, io::retry_on_intr};
 
 use super::{Access, File, FileInfo, Machine, Space};
 
-/// The machine that the process runs on.
+/// The real file system and the system's clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct RealMachine;
 
@@ -126,7 +126,7 @@ impl File for fs::File {
         Ok(())
     }
 
-    /// Where the file system cannot reserve, only the margin of free space protects later writes.
+    /// On a file system without `fallocate`, only the margin of free space protects later writes.
     fn reserve(&self, position: u64, length: u64) -> io::Result<()> {
         #[cfg(target_os = "linux")]
         match retry_on_intr(|| {

@@ -1,4 +1,4 @@
-//! Finds batches by their numbers, which is how the copies of a shard name them.
+//! Finds batches by their log index, which is how Raft identifies them.
 
 use std::io;
 
@@ -14,8 +14,8 @@ use crate::{
 };
 
 impl Reader {
-    /// Like [`Self::read`], from the batch with this number on. If the log has no good batch of that number, it gives the end before
-    /// the next good one, or else its own end. Damage before that is noted.
+    /// Like [`Self::read`], from the batch with this log index on. If that batch is not intact, `Err` has the end before the next
+    /// intact batch, or else the end of the log. Damage before that end is recorded.
     pub fn read_from_index(&mut self, index: u64, bytes: usize) -> io::Result<Result<Vec<Batch>, End>> {
         let known = self.next_index.take().filter(|(next, _)| *next == index);
         let from = match known {
@@ -30,7 +30,7 @@ impl Reader {
             }
         };
         let Read::Batches(batches) = self.read(from, bytes)? else {
-            // The next call searches.
+            // `next_index` is cleared, so the next call searches for the index again.
             return Ok(Ok(Vec::new()));
         };
         self.next_index = batches
@@ -39,7 +39,7 @@ impl Reader {
         Ok(Ok(batches))
     }
 
-    /// Gives the offset behind the good batches before `index`, and the end before the next good one.
+    /// Returns the offset after the last intact batch before `index`, and the end before the next intact batch.
     fn find_index(&mut self, index: u64) -> io::Result<(Offset, End)> {
         let (end, bases, hint, in_memory) = self.log.contents(|segments, unwritten| {
             let in_memory = unwritten
@@ -88,7 +88,7 @@ impl Reader {
         Ok((good_to, end))
     }
 
-    /// The first good batch that is wanted, from about `from` to the end of that segment's file.
+    /// The first intact batch for which `is_wanted` holds. The search goes from about `from` to the end of that segment's file.
     fn scan(
         &self,
         from: Offset,

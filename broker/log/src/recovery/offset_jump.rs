@@ -1,4 +1,4 @@
-//! What recovery does about missing segments, and about a log whose end is lost.
+//! The part of recovery that handles missing segments, and makes the offsets jump if the end of a log is lost.
 
 use std::{io, ops::Range};
 
@@ -7,12 +7,12 @@ use felix_wire::Offset;
 use super::scan::{LogFolder, Scan};
 use crate::{disk::Disk, machine::Access, paths::ShardKey};
 
-/// A log whose end is lost skips so many offsets. That is more than the journal or a segment can hold, and than a shard takes
-/// between two notes.
+/// The number of offsets that a log skips if its end is lost, so that no offset is used twice. It is more than the journal or a
+/// segment can hold, and more than a shard accepts between two saved hard states.
 pub const OFFSET_JUMP: u64 = 1 << 32;
 
-/// Puts an empty segment in the place of a missing first one, so that its records count as damaged and not as removed. Gives
-/// their offsets, if a later segment ends them.
+/// Replaces a missing first segment with an empty one, so that its records count as damaged and not as removed by retention.
+/// Returns their offsets, if a later segment shows where they end.
 pub(super) fn replace_first_segment(
     disk: &Disk,
     shard: ShardKey,
@@ -21,7 +21,7 @@ pub(super) fn replace_first_segment(
     let (Some(base), Some(&(next, next_info))) = (folder.missing_first(), folder.segments.first()) else {
         return Ok(None);
     };
-    // Otherwise it would keep all later segments for another period of retention.
+    // Give it the next segment's time. As a new file it would hold back all later segments for another retention period.
     disk.open_segment(shard, base, Access::Create)?
         .set_modified(next_info.modified)?;
     let info = disk.machine.info(&shard.segment(&disk.root, base))?;
@@ -29,7 +29,7 @@ pub(super) fn replace_first_segment(
     Ok(Some(base..next))
 }
 
-/// Lets the log go on behind all offsets that it can have acknowledged.
+/// Makes the log continue beyond all offsets that it can have acknowledged.
 pub(super) fn jump_offsets(
     disk: &Disk,
     shard: ShardKey,
@@ -40,7 +40,7 @@ pub(super) fn jump_offsets(
     let after = end.0.checked_add(OFFSET_JUMP).map(Offset);
     let after =
         after.ok_or_else(|| io::Error::other("the shard has no offsets left; create its stream anew"))?;
-    // This comes first, because the other segments hide that the end was lost.
+    // Create this segment first. After a crash, the other new segments alone would hide that the end was lost.
     add_segment(disk, shard, folder, after)?;
     disk.sync_folder(shard)?;
     if scan.ends_in_damage() {
@@ -50,7 +50,7 @@ pub(super) fn jump_offsets(
     Ok(())
 }
 
-/// Makes an empty segment, unless there is one at `base`.
+/// Creates an empty segment, unless there is one at `base`.
 pub(super) fn add_segment(
     disk: &Disk,
     shard: ShardKey,

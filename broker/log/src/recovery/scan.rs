@@ -1,8 +1,8 @@
-//! Reads a log to find its end and its damage. It changes nothing.
+//! Scans the segments of a log to find its end and its damage. It only reads.
 //!
-//! The *mark* is the highest offset below which the log is known to have been safe. The state file, the note, the name of the last
-//! segment and each batch's field `synced` all give one. What is missing below the mark is damage. From the mark on, the first missing batch
-//! was torn by a crash, and ends the log.
+//! The *watermark* is the highest offset below which the log is known to have been synced. The state file, the hard state, the
+//! name of the last segment and each batch's field `synced` all give a lower bound for it. A missing batch below the watermark is
+//! damage. The first missing batch at or above the watermark is a torn write, and ends the log.
 
 use std::{collections::VecDeque, io, ops::Range, path::Path};
 
@@ -19,7 +19,7 @@ use crate::{
     state_file::StateFile,
 };
 
-/// The segments of a log, as its folder has them.
+/// The segments that are found in the folder of a log.
 pub(crate) struct LogFolder<'a> {
     machine: &'a dyn Machine,
     root: &'a Path,
@@ -28,19 +28,20 @@ pub(crate) struct LogFolder<'a> {
     pub(crate) segments: Vec<(Offset, FileInfo)>,
     /// The first segment, according to its marker.
     pub(crate) marked_first: Option<Offset>,
-    /// The mark of a replicated log, in place of those in its batches: they may be older than this copy.
+    /// The watermark from the hard state, if the log is a replica. The field `synced` of its batches is then ignored, because
+    /// they may be older than this replica.
     pub(crate) replica_watermark: Option<Offset>,
 }
 
-/// What a survey has found so far.
+/// What a scan has found so far.
 pub(crate) struct Scan {
     pub(crate) end: End,
-    /// Where the last batch that is kept ends, or the beginning of the last segment.
+    /// The end of the last batch that is kept, or the beginning of the last segment.
     pub(crate) location: Location,
     pub(crate) damaged: Vec<Range<Offset>>,
     watermark: Offset,
     trusts_batches: bool,
-    /// The ends and places of the batches that are kept beyond the mark.
+    /// The end offsets and locations of the batches that are kept above the watermark.
     unsynced: VecDeque<(Offset, Location)>,
 }
 
@@ -61,13 +62,14 @@ impl<'a> LogFolder<'a> {
         })
     }
 
-    /// The first segment, if that is missing.
+    /// The first offset of the first segment, if its marker exists and the segment does not.
     pub(crate) fn missing_first(&self) -> Option<Offset> {
         self.marked_first
             .filter(|first| self.segments.first().is_none_or(|(base, _)| first < base))
     }
 
-    /// A segment that is known to have followed all others. Only logs without replicas never give one up.
+    /// The first offset of a missing segment that is known to have followed all existing ones. This proves a loss only for a log
+    /// without replicas, because a replica may have truncated the segment.
     pub(crate) fn missing_last(&self, state: &StateFile) -> Option<Offset> {
         let saved = (state.end.offset > Offset::ZERO).then_some(state.location.segment);
         saved
@@ -92,7 +94,8 @@ impl<'a> LogFolder<'a> {
             .any(|(base, info)| *base == location.segment && info.length >= location.position)
     }
 
-    /// Reads from a point to the end of the log, which was safe up to `watermark` at least. `kept` sees each batch that stays.
+    /// Scans from the given point to the end of the log, which was synced at least up to `watermark`. `kept` is called for each
+    /// batch that stays.
     pub(crate) fn scan(
         &self,
         (end, location): (End, Location),
@@ -137,7 +140,7 @@ impl<'a> LogFolder<'a> {
 }
 
 impl Scan {
-    /// Where the first batch begins that is kept but may never have been synced.
+    /// The location of the first batch that is kept but was perhaps never synced.
     pub(crate) fn unsynced_from(&self) -> Option<Location> {
         self.unsynced.front().map(|(_, location)| *location)
     }
@@ -149,7 +152,7 @@ impl Scan {
             .is_some_and(|last| last.end == self.end.offset && last.end > self.location.segment)
     }
 
-    /// Takes the next good batch, unless the log has ended before it.
+    /// Adds the next intact batch. Returns false if the log has ended before it.
     fn take(&mut self, framed: &FramedBatch, rest: &Scanner) -> io::Result<bool> {
         let base = framed.batch.base_offset();
         if base < self.end.offset {
@@ -157,7 +160,7 @@ impl Scan {
         }
         self.raise_watermark(framed);
         if base > self.end.offset {
-            // A later batch may still show that what is missing had been safe.
+            // Batches are missing before this one. A later batch may still prove that they were synced.
             let mut rest = rest.clone();
             while self.watermark < base {
                 let Some(later) = rest.next()? else {
@@ -188,7 +191,7 @@ impl Scan {
 
     pub(super) fn lose_until(&mut self, offset: Offset) {
         if offset > self.end.offset {
-            // The offsets before a new life were skipped on purpose.
+            // The offsets before a new offset epoch were skipped on purpose, and are no damage.
             if offset != start_of_offset_epoch(offset) {
                 self.damaged.push(self.end.offset..offset);
             }

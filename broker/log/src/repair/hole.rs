@@ -1,4 +1,5 @@
-//! One stretch of a segment without good batches, and how it is filled. Everything here blocks.
+//! Finds a hole (a range of a segment without intact batches), and fills it with batches from other replicas. Every function here
+//! blocks.
 
 use std::{io, ops::Range, sync::Arc};
 
@@ -16,28 +17,29 @@ use crate::{
     shard_log::ShardLog,
 };
 
-/// The point between two batches: the number of the later one, and the term of the earlier one.
+/// The point between two batches: the log index of the later one, and the term of the earlier one.
 type Boundary = (u64, Term);
 
-/// What is left of a hole.
+/// The part of a hole that is not yet repaired.
 #[derive(Debug)]
 pub struct Hole {
     log: Arc<ShardLog>,
     offsets: Range<Offset>,
     location: Location,
     end_position: u64,
-    /// A closed segment may have lost its end, or the segment behind it.
+    /// Whether the repair may write beyond `end_position`. A closed segment may have lost its end, or the segment after it.
     may_grow: bool,
     before: Option<Boundary>,
     after: Option<Boundary>,
-    /// Nobody knows the length of a batch that no copy has. The batches behind it are measured first, and then placed by the end of
-    /// the hole. These are the offset and the bytes that the measuring has reached.
+    /// Set after batches that no replica has, whose length is therefore unknown. The batches that follow are fetched once only to
+    /// add up their lengths, and are then placed so that they end where the hole ends. This holds the offset and the bytes that
+    /// were reached so far.
     measured: Option<(Offset, u64)>,
 }
 
 impl Hole {
-    /// The first hole from `from` on that awaits repair, if it ends at `committed` or before. Damage that turns out to be none is
-    /// struck from the list.
+    /// The first hole from `from` on that awaits repair, if it ends at or before `committed`. Ranges that turn out to be intact
+    /// are removed from the log's list of damage.
     pub fn find(log: &Arc<ShardLog>, from: Offset, committed: Offset) -> io::Result<Option<Self>> {
         let _files = log.hold_files()?;
         while let Some(suspect) = log
@@ -54,7 +56,7 @@ impl Hole {
         Ok(None)
     }
 
-    /// The first hole that ends behind `suspect` in its segment, or else an empty one at the end of that.
+    /// The first hole in the segment of `suspect` that ends after that offset, or else an empty hole at the end of the segment.
     fn scan(log: &Arc<ShardLog>, suspect: Offset) -> io::Result<Self> {
         let found = log.contents(|segments, unwritten| {
             let whole = segments
@@ -97,13 +99,13 @@ impl Hole {
         Ok(hole)
     }
 
-    /// The offsets to ask the other copies for. The hole is dealt with when there are none.
+    /// The offsets to request from the other replicas. The range is empty when the repair is finished.
     pub fn wanted(&self) -> Range<Offset> {
         self.measured.map_or(self.offsets.start, |(offset, _)| offset)..self.offsets.end
     }
 
-    /// Takes what all other copies together offer for [`Self::wanted`], and says how many batches that has repaired. After an
-    /// error the hole has to be found again.
+    /// Applies the combined response of all other replicas for [`Self::wanted`], and returns the number of repaired batches.
+    /// After an error, call [`Self::find`] again.
     pub fn take(&mut self, response: RepairResponse) -> io::Result<u64> {
         let (log, wanted) = (Arc::clone(&self.log), self.wanted());
         let _files = log.hold_files()?;
@@ -200,7 +202,7 @@ impl Hole {
     fn write(&self, row: &[FramedBatch]) -> io::Result<()> {
         let (disk, key, base) = (&self.log.disk, self.log.key, self.location.segment);
         let before = if_found(disk.machine.info(&key.segment(&disk.root, base)))?;
-        // A missing last segment is not made again: the log would go on writing to the file that was removed.
+        // Do not create a missing last segment again: the log would keep appending to the removed file, which it has open.
         let access = if before.is_none() && self.may_grow {
             Access::Create
         } else {
@@ -209,7 +211,8 @@ impl Hole {
         let file = disk.open_segment(key, base, access)?;
         write_at_locations(&*file, row)?;
         if base != self.log.segments(Segments::end_location).segment {
-            // A closed segment ages from this time after a restart. If this fails, it is only kept for longer.
+            // After a restart, the age of a closed segment comes from its modification time. An error is ignored: the segment is
+            // then only kept for longer.
             let times = row.iter().map(|framed| framed.batch.append_time());
             file.set_modified(
                 times

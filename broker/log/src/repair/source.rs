@@ -1,4 +1,4 @@
-//! Reads batches for a copy that has lost them.
+//! The sending side of a repair: reads batches for a replica that has lost them.
 
 use std::{io, sync::Arc};
 
@@ -14,23 +14,23 @@ use crate::{
     shard_log::ShardLog,
 };
 
-/// Answers the questions of one repair.
+/// Answers the requests of one repair.
 #[derive(Debug)]
 pub struct RepairSource {
     log: Arc<ShardLog>,
-    /// Where the last offer has ended.
+    /// The offset and location at which the last response ended.
     known: Option<(Offset, Location)>,
 }
 
 impl RepairSource {
-    /// One that reads this log.
+    /// Creates a source that reads `log`.
     pub const fn new(log: Arc<ShardLog>) -> Self {
         Self { log, known: None }
     }
 
-    /// The batches from `from` on that end at `committed` or before: up to one more than fit into `bytes`. Blocks.
+    /// Reads the batches from `from` on that end at or before `committed`. The result may exceed `bytes` by one batch. Blocks.
     pub fn read(&mut self, from: Offset, committed: Offset, bytes: usize) -> io::Result<RepairResponse> {
-        // A log that is being opened, or has failed, may have more than it shows.
+        // A log that is being opened, or has failed, may have more batches than it shows. So it must not answer that it has none.
         let was_open = self.log.check_open().is_ok();
         let response = self.read_batches(from, committed, bytes)?;
         Ok(if was_open && self.log.check_open().is_ok() {

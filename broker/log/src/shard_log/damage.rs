@@ -1,4 +1,5 @@
-//! What a log does about damage: it notes its end, and a replica knows which records await repair and which no copy has.
+//! How a log keeps track of damage. It saves its end, so that a lost tail is noticed. A replica also knows which records await
+//! repair, and which no replica has.
 
 use std::{
     io,
@@ -11,15 +12,15 @@ use super::ShardLog;
 use crate::{hard_states::HardState, lock, segments::Segments};
 
 impl ShardLog {
-    /// Whether there are other copies from which it can be repaired.
+    /// Whether there are other replicas from which the log can be repaired.
     pub fn is_replicated(&self) -> bool {
         self.listener
             .upgrade()
             .is_some_and(|listener| listener.is_replicated())
     }
 
-    /// Has the end of an open log noted, so that a later loss of its last batches is not taken for a torn write. A replica takes
-    /// its own notes.
+    /// Saves the end of an open log in its hard state, so that a later loss of its last batches is not mistaken for a torn write.
+    /// This does nothing for a replica, which saves its own hard states.
     pub(super) fn save_end(self: &Arc<Self>) {
         let hard_state = HardState {
             synced_to: self.segments(|segments| segments.end().offset),
@@ -35,17 +36,17 @@ impl ShardLog {
         }
     }
 
-    /// The first offset from `from` on that was found damaged, and that another copy may have.
+    /// The first offset from `from` on that was found damaged, and that another replica may have.
     pub fn awaits_repair_from(&self, from: Offset) -> Option<Offset> {
         self.segments(|segments| segments.awaits_repair_from(from))
     }
 
-    /// If no copy has the record at `offset`, the end of the records that are lost with it. A restart forgets this.
+    /// If no replica has the record at `offset`, the end of the records that are lost with it. This is not kept over a restart.
     pub fn lost_until(&self, offset: Offset) -> Option<Offset> {
         self.segments(|segments| segments.lost_until(offset))
     }
 
-    /// Until this is dropped, no segment of an open log is removed. Commits go on.
+    /// Prevents the removal of segments of an open log until the guard is dropped. Commits continue.
     pub(crate) fn hold_files(&self) -> io::Result<MutexGuard<'_, ()>> {
         let held = lock(&self.maintenance);
         self.check_open().map(|()| held)

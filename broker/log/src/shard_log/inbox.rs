@@ -1,4 +1,4 @@
-//! What waits for the next turn of a log: batches, requests for room, and chores.
+//! The pending work of a log, for the next thread that gets its write slot: batches, requests for space, and other tasks.
 
 use felix_wire::{Batch, Nanos};
 
@@ -7,66 +7,66 @@ use crate::{
     journal::{ENTRY_HEADER_LEN, file::entry_bytes},
 };
 
-/// What room is asked for.
+/// The kind of batch that space is reserved for. It decides how much of the margin of free space may be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchKind {
-    /// A batch of a publisher.
+    /// A publisher's batch. It may not use the margin.
     Records,
-    /// A batch of the broker's own, which may use the margin of free space.
+    /// A control batch, which the broker writes itself. It may use the whole margin.
     Control,
-    /// A batch of a publisher that a leader has taken already. It may use half of the margin.
+    /// A publisher's batch that the leader has already accepted. It may use half of the margin.
     Replicated,
 }
 
-/// Why a log does not take a batch now.
+/// Why a log does not accept a batch now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReserveError {
-    /// Room is being made. Ask again after [`LogListener::capacity_changed`](crate::LogListener::room_changed).
+    /// Space is being reserved. Try again after [`LogListener::capacity_changed`](crate::LogListener::capacity_changed).
     Pending,
-    /// The disk is full, or the log has stalled for another lack. It tries again at each tick.
+    /// The disk is full, or the log has stalled because another resource ran out. The log retries at each tick.
     Full,
-    /// The log takes no more batches.
+    /// The log accepts no more batches.
     Failed,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Request {
-    /// The most bytes that somebody has found no room for.
+    /// The size of the largest batch that did not fit into the reserved space.
     bytes: u64,
     is_refused: bool,
 }
 
-/// What a turn has to do beside a small commit.
+/// What the holder of the write slot has to do besides a small commit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tasks {
     pub(super) reserve: bool,
     pub(super) close_segment: bool,
     pub(super) save: bool,
-    /// The journal has no room, so the next commit is synced in its segment.
+    /// The journal is full, so the next commit is synced in its segment.
     pub(super) sync_segment: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     batches: Vec<Batch>,
-    /// What the batches would take in the journal.
+    /// The space that the batches would need in the journal.
     journal_bytes: u64,
     /// Bytes that are reserved in the segment and not yet given to a batch.
     pub(super) capacity: u64,
-    /// More is reserved when less room than this is left, so that publishers need not wait for it.
+    /// More space is reserved when `capacity` falls below this, so that publishers need not wait for it.
     pub(super) low_capacity: u64,
-    /// So many bytes were reserved ahead the last time. It doubles while the shard is busy.
+    /// The size in bytes of the last reservation ahead. It doubles while the shard is busy.
     pub(super) step: u64,
-    /// The append time of the first batch that was taken for the segment.
+    /// The append time of the first batch that was accepted for the current segment.
     pub(super) first_time: Option<Nanos>,
-    /// Whether batches were taken that are not yet safe.
+    /// Whether a thread has taken batches from the inbox that are not yet synced.
     pub(super) is_committing: bool,
     requests: [Request; 3],
     pub(super) tasks: Tasks,
 }
 
 impl Inbox {
-    /// Looks for room for a batch of `length` bytes, and asks for some if there is none.
+    /// Checks that a batch of `length` bytes fits into the reserved space, and requests more space if it does not.
     pub(super) fn request_capacity(&mut self, length: usize, kind: BatchKind) -> Result<(), ReserveError> {
         let (bytes, request) = ((FRAME_LEN + length) as u64, &mut self.requests[kind as usize]);
         if request.is_refused {
@@ -92,7 +92,7 @@ impl Inbox {
         self.batches.push(batch);
     }
 
-    /// Takes no more batches for this segment.
+    /// Accepts no more batches for the current segment.
     pub(super) const fn end_segment(&mut self) {
         (self.capacity, self.first_time) = (0, None);
     }
@@ -107,7 +107,7 @@ impl Inbox {
         std::mem::take(&mut self.batches)
     }
 
-    /// Puts the batches of a commit that has failed before those that wait.
+    /// Puts the batches of a failed commit back, before those that are queued.
     pub(super) fn put_back(&mut self, taken: &[FramedBatch]) {
         self.journal_bytes += entry_bytes(taken);
         self.is_committing = false;
@@ -119,7 +119,7 @@ impl Inbox {
         self.requests[kind as usize].bytes
     }
 
-    /// Notes whether room was found. A request that was refused is kept, to be tried again.
+    /// Records whether the requested space was reserved. A refused request is kept for a retry.
     pub(super) fn resolve_request(&mut self, kind: BatchKind, is_granted: bool) {
         let request = &mut self.requests[kind as usize];
         *request = if is_granted {

@@ -1,4 +1,4 @@
-//! The work on a log that no commit should wait for: opening and closing it, its state file, and retention.
+//! The background work on a log, which no commit should wait for: opening and closing it, writing its state file, and retention.
 
 use std::{io, mem, ops::Range, sync::Arc};
 
@@ -16,7 +16,8 @@ use crate::{
 };
 
 impl ShardLog {
-    /// Asks for what has become due with time. Says for how many whole ticks the log has been quiet without being saved.
+    /// Requests the work that has become due with time. Returns for how many whole ticks the log has been idle with an outdated
+    /// state file.
     pub(crate) fn tick(self: &Arc<Self>) -> u32 {
         let now = self.disk.machine.monotonic_time();
         let mut shared = self.shared();
@@ -46,7 +47,7 @@ impl ShardLog {
         quiet_for
     }
 
-    /// Has the state file of a log written that has fallen quiet.
+    /// Requests that the state file of an idle log is written.
     pub(crate) fn save_soon(self: &Arc<Self>) {
         let mut shared = self.shared();
         shared.inbox.tasks.save = true;
@@ -73,7 +74,7 @@ impl ShardLog {
         };
         match done {
             Ok(()) => {}
-            // Commits do not depend on this work, and the next tick asks for it again.
+            // Commits do not depend on this work, so the log does not stall. The next tick requests the work again.
             Err(error) if is_resource_exhausted(&error) && state != ShardState::Opening => {
                 self.disk.report_exhaustion(&error)
             }
@@ -96,7 +97,7 @@ impl ShardLog {
         })?;
         segments.opened = ClockReading::now(&*self.disk.machine);
         *write_slot.writer = Some(Writer::new(self.key, &segments));
-        // First, because the owner may take a note at once, which may stall the log again.
+        // Clear the stall first: the listener may save a hard state at once, which may stall the log again.
         self.shared().stall = None;
         listener.opened(segments.end());
         let mut shared = self.shared();
@@ -109,9 +110,10 @@ impl ShardLog {
         Ok(())
     }
 
-    /// Makes safe what the log has taken, and takes no more. If `saves`, the state file is brought up to date.
+    /// Syncs all accepted batches, and accepts no more. If `saves` is set, the state file is brought up to date.
     pub(crate) fn close(self: &Arc<Self>, saves: bool) {
-        // This makes a recovery give up. One that is just done opens the log again, so the state is set once more.
+        // This state makes a running recovery give up. A recovery that has just finished opens the log again, so the state is set
+        // once more under the lock.
         self.shared().state = ShardState::Failed;
         let _guard = lock(&self.maintenance);
         self.shared().state = ShardState::Failed;
@@ -133,7 +135,7 @@ impl ShardLog {
         }
         write_slot.end_writing();
         self.disk.hard_states.drop_waiting(self.key);
-        // The files may be removed now, which a reader must not take for damage.
+        // The files may be removed from now on. Forget the segments, so that no reader mistakes that for damage.
         let mut shared = self.shared();
         shared.segments = Segments::new(Vec::new(), shared.segments.end());
         shared.unwritten.clear();
@@ -189,11 +191,12 @@ impl ShardLog {
         while let Some(offsets) = self.find_expired()?
             && (listener.may_remove_below(offsets.end) || self.shared().is_completely_full())
         {
-            // Only the state file knows the members then, and it has nothing that is not committed.
+            // A replica removes only what its state file covers. Afterwards only that file knows the Raft members, and it holds
+            // nothing that is uncommitted.
             if listener.is_replicated() && self.shared().saved_to < offsets.end {
                 break;
             }
-            // First, so that no reader takes the missing file for damage.
+            // Forget the segment before its file is removed, so that no reader mistakes the missing file for damage.
             self.shared().segments.remove_oldest();
             self.shared().removing = Some(offsets.start);
             listener.removed_below(offsets.end);
@@ -209,7 +212,7 @@ impl ShardLog {
         let first = self.segments(Segments::first_offset);
         self.disk.move_first_marker(self.key, base, first)?;
         if_found(self.disk.machine.remove(&self.key.segment(&self.disk.root, base)))?;
-        // If a crash brought back this segment but not the next one, that would look like damage too.
+        // Sync each removal. If a crash brought back this segment but not the next one, that would look like damage too.
         self.disk.sync_folder(self.key)?;
         self.shared().removing = None;
         Ok(())

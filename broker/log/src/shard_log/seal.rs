@@ -1,4 +1,5 @@
-//! Holds a log still while its end goes to another volume. It stays open, so that it can go on at once if the move is called off.
+//! Sealing pauses appends while the tail of a log is copied to another volume. The log stays open, so that it can continue at
+//! once if the move is cancelled.
 
 use std::{io, sync::Arc};
 
@@ -8,12 +9,12 @@ use super::{ShardLog, ShardState};
 use crate::state_file::StateFile;
 
 impl ShardLog {
-    /// Takes no more batches: whoever has one is told that room is coming. Those that were taken become safe as usual.
+    /// Accepts no more batches: reservations fail with `Pending`. Batches that were already accepted are synced as usual.
     pub fn seal(&self) {
         self.shared().is_sealed = true;
     }
 
-    /// Takes batches again.
+    /// Accepts batches again.
     pub fn unseal(&self) {
         self.shared().is_sealed = false;
         self.notify(|listener| listener.capacity_changed());
@@ -24,7 +25,7 @@ impl ShardLog {
         self.shared().is_sealed
     }
 
-    /// Fails unless the log is open and works.
+    /// Fails unless the log is open, and has neither failed nor is waiting for a retry after a stall.
     pub(crate) fn check_open(&self) -> io::Result<()> {
         let shared = self.shared();
         match (shared.state, &shared.failure) {
@@ -36,7 +37,8 @@ impl ShardLog {
         }
     }
 
-    /// Writes all that a sealed log has taken to its segment. Gives its first offset, and the state file for its end. Blocks.
+    /// Writes all accepted batches of a sealed log to its segment. Returns the log's first offset, and a state file for its end.
+    /// Blocks.
     pub(crate) fn final_state(self: &Arc<Self>) -> io::Result<(Offset, StateFile)> {
         let listener = self
             .listener

@@ -1,7 +1,8 @@
-//! A log stalls when an operation fails for lack of space, open files or memory. It keeps what it has taken and refuses more.
+//! A log *stalls* when an operation fails because disk space, file descriptors or memory ran out. It keeps the batches that it
+//! has accepted, and refuses further ones.
 //!
-//! A failed sync may drop dirty pages, so a second sync alone would prove nothing. At each tick the keeper therefore writes the log's
-//! journal entries to the segments again, and only then does the log write its other batches again.
+//! A failed sync may drop dirty pages, so a second sync alone would prove nothing. At each tick, the volume worker therefore
+//! writes the log's journal entries to the segments again. Only then does the log write its other batches again.
 
 use std::{io, sync::Arc};
 
@@ -14,9 +15,10 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Stall {
     pub(super) error: io::Error,
-    /// Until the keeper ends this wait, the log gets no turn, and its files may lack batches that only the journal has.
+    /// Whether the log waits for the volume worker's retry. Meanwhile it gets no write slot, and its files may lack batches that
+    /// only the journal has.
     waits: bool,
-    /// The newest note that could not be written.
+    /// The newest hard state that could not be written.
     hard_state: Option<HardStateEntry>,
 }
 
@@ -25,13 +27,13 @@ impl Shared {
         self.stall.as_ref().is_some_and(|stall| stall.waits)
     }
 
-    /// Fails with the lack while the log waits for the keeper.
+    /// Fails with the error of the stall while the log waits for the retry.
     pub(super) fn check_not_waiting(&self) -> io::Result<()> {
         let waiting = self.stall.as_ref().filter(|stall| stall.waits);
         waiting.map_or(Ok(()), |stall| Err(clone_error(&stall.error)))
     }
 
-    /// Whether the disk has no room even for a control batch.
+    /// Whether the disk has no space even for a control batch.
     pub(super) fn is_completely_full(&self) -> bool {
         self.inbox.is_refused(BatchKind::Control)
             || self
@@ -42,7 +44,7 @@ impl Shared {
 }
 
 impl ShardLog {
-    /// Stalls the log, and has `hard_state` written at the next try.
+    /// Stalls the log. `hard_state` is written again at the retry.
     pub(crate) fn stall(&self, error: &io::Error, hard_state: Option<HardStateEntry>) {
         self.disk.report_exhaustion(error);
         let mut shared = self.shared();
@@ -68,7 +70,7 @@ impl ShardLog {
         shared.state == ShardState::Open && shared.waits_for_retry()
     }
 
-    /// Tries again what has failed. The journal must hold no batch of the log.
+    /// Retries the failed work. The journal must hold no batch of the log.
     pub(crate) fn retry(self: &Arc<Self>) {
         let mut shared = self.shared();
         let Some(stall) = &mut shared.stall else { return };
@@ -82,7 +84,7 @@ impl ShardLog {
         }
     }
 
-    /// The note with this serial number is safe.
+    /// Reports that the hard state with this serial number is synced.
     pub(crate) fn hard_state_synced(self: &Arc<Self>, serial: u64) {
         let mut shared = self.shared();
         let stall = shared.stall.as_mut();
@@ -92,7 +94,7 @@ impl ShardLog {
                 .take_if(|hard_state| hard_state.serial <= serial)
                 .is_some()
         }) {
-            // The end of this turn ends the stall.
+            // Request a write slot, because the stall ends when the work in one has succeeded.
             shared.inbox.tasks.reserve = true;
             self.request_write_slot(shared);
         } else {
@@ -101,7 +103,7 @@ impl ShardLog {
         self.notify(|listener| listener.hard_state_synced(serial));
     }
 
-    /// Follows each turn that has succeeded.
+    /// Ends the stall if nothing is left to retry. Called whenever the work in a write slot has succeeded.
     pub(super) fn end_stall(&self) {
         let is_over = |stall: &mut Stall| !stall.waits && stall.hard_state.is_none();
         if self.shared().stall.take_if(is_over).is_some() {

@@ -1,5 +1,5 @@
-//! Takes the last batches off a replicated log. The files are shortened from their end, so a crash leaves a log without holes. Then
-//! the log is recovered as after a start.
+//! Truncates the log of a replica. The files are shortened from their end, so a crash leaves a log without holes. The log is then
+//! recovered as after a start.
 
 use std::{io, sync::Arc};
 
@@ -11,35 +11,38 @@ use crate::{
     scanner::Scanner, state_file::StateFile, volume::worker::Job,
 };
 
-/// What is taken off a log.
+/// What a truncation removes.
 #[derive(Clone, Debug)]
 pub enum Truncation {
-    /// The batches from this offset on.
+    /// Removes the batches from this offset on.
     From(Offset),
-    /// All batches. The log then has this end, and recalls this summary for what lies before it.
+    /// Removes all batches. The log then has this end, and replays this summary for everything before it.
     All(End, Vec<u8>),
-    /// No batch. Otherwise it is like `All`, and what lies between the old end and the new one counts as damaged.
+    /// Like `All`, but keeps the batches. The offsets between the old end and the new one count as damaged.
     Skip(End, Vec<u8>),
 }
 
-/// A cut that the files do not show yet.
+/// A truncation that is not yet applied to the files.
 #[derive(Clone, Debug)]
 pub(super) enum PendingTruncation {
     Requested(Truncation),
-    /// The batch of [`Truncation::From`] was found here. A second try might not find it any more.
+    /// The batch of [`Truncation::From`] was found at this location. It is remembered, because a retry might not find the batch
+    /// any more.
     At(Location),
 }
 
 impl ShardLog {
-    /// Has the log cut and recovered again. All that it has taken must be safe, and its note must not reach beyond the new end.
-    /// Nobody uses it until [`LogListener::opened`](crate::LogListener::opened), and its old readers are of no use any more.
+    /// Requests that the log is truncated and recovered again. All accepted batches must be synced, and the hard state must not
+    /// refer to anything beyond the new end. The log must not be used until [`LogListener::opened`](crate::LogListener::opened),
+    /// and existing readers become invalid.
     pub fn truncate(self: &Arc<Self>, truncation: Truncation) {
         self.queues
             .jobs
             .push(Job::Truncation(Arc::clone(self), truncation));
     }
 
-    /// The journal must hold nothing of this log, or it would write the old batches over the new ones.
+    /// Stops writing and schedules the truncation. The journal must hold no batch of this log, or its replay would overwrite new
+    /// batches with old ones.
     pub(crate) fn begin_truncation(self: &Arc<Self>, truncation: Truncation) {
         let _guard = lock(&self.maintenance);
         let mut write_slot = self.write_slot();
@@ -61,7 +64,7 @@ impl ShardLog {
         self.request_maintenance();
     }
 
-    /// Changes the files, if a cut has begun. It can be repeated after an error.
+    /// Applies a pending truncation to the files. It can be repeated after an error.
     pub(super) fn finish_truncation(&self) -> io::Result<()> {
         let Some(pending) = self.shared().truncation.clone() else {
             return Ok(());
@@ -88,7 +91,7 @@ impl ShardLog {
         Ok(())
     }
 
-    /// Recovery removes the segments, so that a crash leaves either the old log or the new one.
+    /// Writes a state file that tells recovery to remove all segments. So a crash leaves either the old log or the new one.
     fn invalidate_segments(&self, end: End, summary: Vec<u8>) -> io::Result<()> {
         self.disk
             .machine
@@ -127,9 +130,9 @@ impl ShardLog {
 
     fn truncate_files(&self, location: Location) -> io::Result<()> {
         let Disk { machine, root, .. } = &*self.disk;
-        // An earlier try may have removed a segment without a sync.
+        // An earlier attempt may have removed a segment without syncing the folder.
         self.disk.sync_folder(self.key)?;
-        // The folder may have an empty segment that a stalled log could not begin.
+        // List the folder, because it may have an empty segment that a stalled log created and could not begin to use.
         let found = LogFolder::list(&**machine, root, self.key)?.segments;
         for (base, _) in found
             .iter()

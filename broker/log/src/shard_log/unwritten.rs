@@ -1,5 +1,5 @@
-//! The last batches of a log, which are safe in the journal and not yet written to their segment. Many are written with one call
-//! later, because a call for each shard would take longer than the sync that they share.
+//! The last batches of a log, which are synced in the journal and not yet written to their segment. They are written later, many
+//! with one call, because a write call for each shard would take longer than the sync that the shards share.
 
 use std::sync::{
     Arc,
@@ -8,7 +8,7 @@ use std::sync::{
 
 use crate::{frame::FramedBatch, sizes::Sizes};
 
-/// About what a batch takes in memory beside its bytes.
+/// The approximate memory that a batch needs in addition to its bytes.
 const OVERHEAD: usize = 192;
 
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Unwritten {
         self.batches.extend_from_slice(batches);
     }
 
-    /// Whether there are enough for a write, or all logs together hold too much.
+    /// Whether the batches should be written now: this log has enough of them, or all logs together hold too much memory.
     pub(super) fn are_due(&self, sizes: &Sizes) -> bool {
         self.bytes >= sizes.small_commit || self.total.load(Relaxed) > sizes.journal_file / 2
     }

@@ -1,4 +1,5 @@
-//! What a thread does while it alone writes a log: commits, reservations and new segments.
+//! The write slot of a log, which one thread holds at a time, and the work that needs it: commits, reserving space, and beginning
+//! new segments.
 
 use std::{
     io, mem,
@@ -17,7 +18,7 @@ use crate::{
     writer::Writer,
 };
 
-/// The right to write a log.
+/// The exclusive right to write a log.
 pub(crate) struct WriteSlot<'a> {
     pub(crate) log: &'a Arc<ShardLog>,
     pub(super) writer: MutexGuard<'a, Option<Writer>>,
@@ -32,12 +33,12 @@ impl ShardLog {
         }
     }
 
-    /// Like [`WriteSlot::fail`], from outside of a turn.
+    /// Like [`WriteSlot::fail`], for a caller that does not hold the write slot.
     pub(crate) fn fail(self: &Arc<Self>, error: &io::Error) {
         if is_resource_exhausted(error) {
             return self.stall(error, None);
         }
-        // First, so that a busy log gets no further turns while this waits for one.
+        // Record the failure first, so that other threads stop taking the write slot of a busy log while this one waits for it.
         self.record_failure(error);
         self.write_slot().end_writing();
     }
@@ -62,7 +63,7 @@ impl ShardLog {
 }
 
 impl WriteSlot<'_> {
-    /// Does all that waits, but leaves a small commit to the journal.
+    /// Does all pending work, except that a small commit is left to the journal.
     pub(crate) fn work(&mut self) {
         if self.log.shared().waits_for_retry() {
             return;
@@ -93,17 +94,17 @@ impl WriteSlot<'_> {
         Ok(())
     }
 
-    /// What the batches that wait would take in the journal.
+    /// The space that the queued batches would need in the journal.
     fn waiting_bytes(&self) -> u64 {
         self.log.shared().inbox.journal_bytes()
     }
 
-    /// Has the next commit synced in the segment, however small it is.
+    /// Makes the next commit go to the segment, however small it is.
     pub(crate) fn avoid_journal(&self) {
         self.log.shared().inbox.tasks.sync_segment = true;
     }
 
-    /// Takes the batches that wait, if they need at most `capacity` bytes of the journal.
+    /// Takes the queued batches, if they need at most `capacity` bytes of the journal.
     pub(crate) fn take_for_journal(&mut self, capacity: u64) -> io::Result<Vec<FramedBatch>> {
         let log = self.log;
         let mut shared = log.shared();
@@ -115,7 +116,7 @@ impl WriteSlot<'_> {
         Ok(self.writer()?.frame(batches))
     }
 
-    /// Writes to the segment what only the journal has, if that is due.
+    /// Writes the batches that only the journal has to the segment, if that is due.
     pub(crate) fn follow_journal(&mut self) {
         let is_due = self.log.shared().unwritten.are_due(&self.log.disk.sizes);
         if is_due && let Err(error) = self.write_unwritten() {
@@ -125,7 +126,7 @@ impl WriteSlot<'_> {
 
     fn write_unwritten(&mut self) -> io::Result<()> {
         let log = self.log;
-        // Readers find the batches in memory until the file has them.
+        // Clone the list, because readers must find the batches in memory until the file has them.
         let batches = log.shared().unwritten.batches().to_vec();
         if !batches.is_empty() {
             self.writer()?.write(&log.disk, &batches)?;
@@ -150,7 +151,7 @@ impl WriteSlot<'_> {
         Ok(())
     }
 
-    /// The batches that were taken last are not safe. A later commit gives them the same places, and writes them again.
+    /// Queues the batches of a failed commit again. A later commit rewrites them at the same locations.
     pub(crate) fn put_back(&mut self, taken: &[FramedBatch]) {
         if let (Some(writer), Some(first)) = (&mut *self.writer, taken.first()) {
             writer.rewind(first);
@@ -158,7 +159,7 @@ impl WriteSlot<'_> {
         }
     }
 
-    /// The batches that were taken last are safe in `file` now.
+    /// Records that the batches of a commit are synced in `file`, and notifies the listener.
     pub(crate) fn confirm(&self, written: &[FramedBatch], file: CommitFile) {
         let (Some(first), Some(last)) = (written.first(), written.last()) else {
             return;
@@ -179,7 +180,8 @@ impl WriteSlot<'_> {
                 Age::zero(now.monotonic)
             }
         });
-        // Readers have to find the batches here before the ring may let them go.
+        // Update the segments before the listener is notified: readers must find the batches in the log before the ring may drop
+        // them.
         shared.segments.extend(end, last.after(), ages);
         if file == CommitFile::Journal {
             shared.unwritten.extend(written);
@@ -214,7 +216,8 @@ impl WriteSlot<'_> {
         Ok(())
     }
 
-    /// Makes room for `bytes`, in a new segment if they do not fit this one. Says whether the disk had the space.
+    /// Reserves space for `bytes`, in a new segment if they do not fit into the current one. Returns whether the disk had the
+    /// space.
     fn ensure_capacity(&mut self, bytes: u64, kind: BatchKind) -> io::Result<bool> {
         let mut capacity = self.log.shared().inbox.capacity;
         if capacity >= bytes {
@@ -270,10 +273,10 @@ impl WriteSlot<'_> {
         shared.retention.segment_bytes(closed_bytes, &self.log.disk.sizes)
     }
 
-    /// Says whether the disk had space for a new segment.
+    /// Closes the current segment and begins a new one. Returns whether the disk had space for that.
     fn begin_segment(&mut self) -> io::Result<bool> {
         let log = self.log;
-        // No batch is taken from here on, so the commit makes the whole segment safe.
+        // No batch is accepted from here on, so after the commit the whole segment is synced.
         log.shared().inbox.end_segment();
         self.commit_to_segment()?;
         let base = log.segments(|segments| segments.end().offset);
@@ -292,10 +295,12 @@ impl WriteSlot<'_> {
         Ok(true)
     }
 
-    /// No commit is under way during a turn, so the owner's summary and the end of the log belong together.
+    /// Collects the contents of the next state file. No commit is in progress while the write slot is held, so the listener's
+    /// summary matches the end of the log.
     pub(super) fn prepare_state_file(&self) {
         self.log.notify(|listener| {
-            // One that waits to be committed stays. Under steady load, the newest would never be.
+            // Keep a state that still waits for its Raft commit. Under steady load the newest state is never committed, so
+            // replacing it would mean that none is ever written.
             if listener.is_replicated() && self.log.shared().to_save.is_some() {
                 return;
             }
@@ -313,7 +318,7 @@ impl WriteSlot<'_> {
         self.log.request_maintenance();
     }
 
-    /// Stalls the log after a lack. Any other error ends all writing, because the disk cannot be trusted.
+    /// Stalls the log if a resource ran out. Any other error ends all writing, because the disk cannot be trusted.
     pub(crate) fn fail(&mut self, error: &io::Error) {
         if is_resource_exhausted(error) {
             return self.log.stall(error, None);

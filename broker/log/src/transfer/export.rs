@@ -1,4 +1,4 @@
-//! Reads a log in pieces for another volume. Everything that gives a piece blocks.
+//! The sending side of a move: reads a log in pieces for another volume. Every function that returns a piece blocks.
 
 use std::{io, sync::Arc};
 
@@ -13,20 +13,20 @@ use crate::{
     shard_log::ShardLog,
 };
 
-/// How far a log has been handed out.
+/// A log that is being sent, and how far that has got.
 #[derive(Debug)]
 pub struct Export {
     log: Arc<ShardLog>,
     piece_bytes: u64,
-    /// Where the next piece begins, unless retention is faster.
+    /// Where the next piece begins, unless retention removes that segment first.
     next: Location,
-    /// Whether a piece of that segment was given. An empty segment needs one too.
+    /// Whether a piece of the segment of `next` was returned. Even an empty segment needs one piece.
     has_begun: bool,
     is_complete: bool,
 }
 
 impl Export {
-    /// Begins with the oldest segment. A piece has up to one batch more than `piece_bytes`.
+    /// Begins with the oldest segment. A piece may exceed `piece_bytes` by one batch.
     pub fn new(log: Arc<ShardLog>, piece_bytes: u64) -> Self {
         Self {
             log,
@@ -37,7 +37,7 @@ impl Export {
         }
     }
 
-    /// The bytes that are safe and not handed out yet.
+    /// The bytes that are synced and not yet exported.
     pub fn bytes_left(&self) -> u64 {
         self.log.segments(|segments| {
             let given = |base| {
@@ -54,8 +54,8 @@ impl Export {
         })
     }
 
-    /// The next piece, or `None` if the files have no more now. A log that is [sealed](ShardLog::seal) gives all that it has taken,
-    /// and then a last piece that completes the copy.
+    /// The next piece, or `None` if the files have no more for now. A [sealed](ShardLog::seal) log returns all its accepted
+    /// batches, and then a last piece that completes the transfer.
     pub fn next_piece(&mut self) -> io::Result<Option<Vec<u8>>> {
         while !self.is_complete {
             if let Some(piece) = self.next_part()? {
@@ -65,7 +65,8 @@ impl Export {
                 break;
             }
             let (first, state) = self.log.final_state()?;
-            // Otherwise the last batches were only written now, or a segment was closed meanwhile.
+            // If the locations differ, the last batches were only just written or a segment was closed meanwhile, and more pieces
+            // follow.
             if state.location == self.next && (self.has_begun || state.location == Location::default()) {
                 self.is_complete = true;
                 let header = Header {
@@ -94,7 +95,7 @@ impl Export {
         let location = self.next.max(Location::start_of(segment.base));
         let end = unwritten.filter(|_| later.is_none()).unwrap_or(segment.bytes);
         let bytes = self.read(location, end)?;
-        // These are asked after the read, so that a file that was removed meanwhile does not arrive as damage.
+        // Check these after the read, so that a file that was removed meanwhile does not arrive as damage.
         let first = self.log.segments(Segments::first_offset);
         self.log.check_open()?;
         let after = location.plus(bytes.len());
@@ -117,7 +118,7 @@ impl Export {
         ))
     }
 
-    /// Reads good batches in a row, or else what lies before the next good one.
+    /// Reads consecutive intact batches, or else the damaged bytes up to the next intact batch.
     fn read(&self, from: Location, mut end: u64) -> io::Result<Vec<u8>> {
         let (disk, key) = (&self.log.disk, self.log.key);
         let mut bytes = Vec::new();
@@ -137,7 +138,8 @@ impl Export {
         if !bytes.is_empty() || from.position == end {
             return Ok(bytes);
         }
-        // The kernel may have dropped pages that only the journal has made safe. It is read first: what it forgets, the segment has.
+        // The kernel may have dropped pages of batches that are synced only in the journal. Read the journal before the segment:
+        // whatever the journal drops meanwhile is then in the segment.
         end = end.min(from.position + self.piece_bytes);
         for name in FILES {
             let contents = if_found(read(&*disk.machine, &disk.root.join(name), true))?.unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Writes the pieces of another volume's log into a folder. Everything here blocks. After an error the folder is only good for removal.
+//! The receiving side of a move: writes the pieces of a log into a new folder. Every function here blocks. After an error the
+//! folder can only be removed.
 
 use std::{
     collections::VecDeque,
@@ -17,10 +18,10 @@ use crate::{
     volume::Volume,
 };
 
-/// A sync follows so many bytes, so that the commits of other shards never wait for many more.
+/// Maximum number of bytes between two syncs, so that the commits of other shards never wait for a much larger write-back.
 const UNSYNCED_BYTES: usize = 8 << 20;
 
-/// A log that arrives.
+/// A log that is being received.
 pub struct Import {
     disk: Arc<Disk>,
     key: ShardKey,
@@ -32,7 +33,7 @@ pub struct Import {
 }
 
 impl Import {
-    /// Makes an empty folder for a log of about `bytes`, in place of any that it had. The volume must not have that log open.
+    /// Creates an empty folder for a log of about `bytes`, replacing any existing one. The volume must not have that log open.
     pub fn begin(volume: &Volume, key: ShardKey, bytes: u64) -> io::Result<Self> {
         volume.check_can_open(key)?;
         let disk = Arc::clone(volume.disk());
@@ -49,12 +50,12 @@ impl Import {
         })
     }
 
-    /// Whether the whole log is here and safe, so that it can be opened.
+    /// Whether the whole log is received and synced, so that it can be opened.
     pub const fn is_complete(&self) -> bool {
         self.is_complete
     }
 
-    /// Takes the next piece of an [`Export`](super::Export).
+    /// Writes the next piece of an [`Export`](super::Export).
     pub fn take(&mut self, mut piece: &[u8]) -> io::Result<()> {
         let header = Header::decode(&mut piece)
             .filter(|_| !self.is_complete)
@@ -118,7 +119,7 @@ impl Import {
             return Err(out_of_order());
         }
         self.sync()?;
-        // This syncs the folder too, and so the names of the segments.
+        // This also syncs the folder, which makes the creation of the segments durable.
         let path = self.key.state_file(&self.disk.root);
         self.disk
             .replace(&path, |file| file.write_at(0, &mut [IoSlice::new(state)]))?;
@@ -127,7 +128,7 @@ impl Import {
     }
 }
 
-/// A second margin stays free, so that the volume's own logs refuse no record because of this one.
+/// Twice the margin must stay free, so that the import never makes the volume's own logs refuse records.
 fn check_space(disk: &Disk, bytes: u64) -> io::Result<()> {
     if disk
         .machine

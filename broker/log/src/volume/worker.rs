@@ -1,5 +1,5 @@
-//! The work that concerns the whole volume. One thread does it in the order in which it was asked for, so no log is opened before
-//! the journal has been emptied.
+//! The jobs that concern the whole volume: emptying the journal, and opening, truncating and removing logs. One thread does them
+//! in the order of their requests, so no log is opened before the journal has been emptied.
 
 mod retry;
 
@@ -19,7 +19,8 @@ use crate::{
     shard_log::{ShardLog, Truncation},
 };
 
-/// Most state files that one tick has written. Each takes two syncs, which thousands of slow shards must not take from commits.
+/// Maximum number of state files that one tick requests. Each costs two syncs, so thousands of slow shards would otherwise delay
+/// the commits.
 const SAVES_PER_TICK: usize = 32;
 
 pub(crate) enum Job {
@@ -36,15 +37,15 @@ pub(super) struct VolumeWorker {
     disk: Arc<Disk>,
     journal: Arc<Journal>,
     logs: BTreeMap<ShardKey, Arc<ShardLog>>,
-    /// Why the journal of the former process could not be emptied.
+    /// Why the journal of the previous process could not be emptied.
     journal_failure: Option<io::Error>,
-    /// What it has lacked for that, if the next tick tries again.
+    /// Set if emptying that journal failed because a resource ran out. The next tick tries again.
     start_exhaustion: Option<io::Error>,
-    /// The cuts that wait for the journal to be emptied. A log has one at most.
+    /// The truncations that wait for the journal to be emptied. A log has at most one.
     truncations: Vec<(Arc<ShardLog>, Truncation)>,
-    /// The shards of which the journal still holds entries of the former process.
+    /// The shards of which the journal still holds entries of the previous process.
     unreplayed: Failures,
-    /// The journal files that there has been no space for.
+    /// The journal files that could not be created yet, because there was no space.
     missing_files: Vec<&'static str>,
     /// Whether a journal file could not be emptied, so that the next start writes its entries again.
     has_left_file: bool,
@@ -131,7 +132,7 @@ impl VolumeWorker {
         self.logs.insert(log.key, log);
     }
 
-    /// Fails only for a lack. The next tick then tries again.
+    /// Empties the full journal files. Fails only if a resource ran out, and the next tick then tries again.
     fn empty_journal(&mut self) -> io::Result<()> {
         while let Some(path) = self.journal.take_full() {
             let failure = |log: &Arc<ShardLog>| Some((log.key, io::Error::other(log.status().failure?)));
@@ -159,7 +160,8 @@ impl VolumeWorker {
         Ok(())
     }
 
-    /// Makes sure that no batch which the journal has of a shard is ever written again, and if `with_hard_states` no note.
+    /// Empties the journal of a shard's batches, so that none is ever replayed. If `with_hard_states` is set, this includes its
+    /// hard states.
     fn take_out_of_journal(&mut self, key: ShardKey, with_hard_states: bool) -> io::Result<()> {
         self.check_started()?;
         if self.journal.holds(key, with_hard_states) {
@@ -186,12 +188,13 @@ impl VolumeWorker {
         if let Some(log) = self.logs.get(&key) {
             log.close(false);
         }
-        // First, because the rest may need the space.
+        // Remove the folder first, because the following steps may need its space.
         let Disk { machine, root, .. } = &*self.disk;
         if_found(machine.remove_folder(&key.folder(root)))?;
         machine.sync_folder(root)?;
         match self.take_out_of_journal(key, true) {
-            // A broker with a failed log can still be drained. A copy that returns gets no segment before the next start.
+            // Report success, so that a broker with a failed log can still be drained. If the replica returns, its log cannot be
+            // opened before the next start.
             Err(error) if !is_resource_exhausted(&error) && self.disk.hard_states.of(key).replica > 0 => {
                 self.unreplayed.insert(key, error);
                 return Ok(());
@@ -237,7 +240,8 @@ impl VolumeWorker {
             .forget(&self.disk, |shard| shard.incarnation == incarnation)
     }
 
-    /// Closes all logs. While `has_time` says so, it also does what shortens the next start.
+    /// Closes all logs. While `has_time` returns true, it also writes state files and empties the journal, which shortens the
+    /// next start.
     pub(super) fn stop(&mut self, has_time: impl Fn() -> bool) {
         self.logs.values().for_each(|log| log.close(has_time()));
         if has_time() {

@@ -1,4 +1,5 @@
-//! A record goes when its age says so, whatever has happened to its segment. The streams here keep records for eight hours.
+//! Tests of retention by age: a record is removed at the right age, whatever has happened to its segment. The streams here keep
+//! records for eight hours.
 
 use std::{sync::Arc, time::Duration};
 
@@ -109,7 +110,7 @@ fn a_long_log_is_not_read_whole_to_find_its_age() {
     assert!(broker.machine.state().read_bytes < 2 * LARGE);
 }
 
-/// The owner of a log that gets its batches from another broker.
+/// The listener of a log that gets its batches from another broker.
 struct Follower;
 
 impl LogListener for Follower {

@@ -1,4 +1,5 @@
-//! A broker without a network: a catalogue that is never lost, and one process after the other on the same machine.
+//! A simulated broker without a network. Its catalogue is never lost, and its processes run one after the other on the same fake
+//! machine.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +17,7 @@ use crate::{
 };
 
 pub(crate) const ROOT: &str = "logs";
-/// No test gives the threads nearly so much to do at once.
+/// A limit that detects endless loops. No test needs nearly as many steps.
 const MAX_STEPS: usize = 10_000;
 
 /// How a process ends.
@@ -59,7 +60,7 @@ impl Broker {
         self.volume.as_ref().unwrap()
     }
 
-    /// Says whether the process runs. Its logs are yet to be recovered.
+    /// Starts a process, and returns whether that worked. Its logs are yet to be recovered.
     pub(crate) fn start(&mut self) -> bool {
         let mut state = self.machine.state();
         (state.has_crashed, state.failures, state.lacks) = (false, 0, 0);
@@ -90,7 +91,7 @@ impl Broker {
             .for_each(|incarnation| self.remove(*incarnation));
     }
 
-    /// Ends a lack, and gives the logs the tick that they need to go on.
+    /// Makes the exhausted resource available again, and gives the logs the tick that they need to resume.
     pub(crate) fn end_lack(&self) {
         self.machine.state().end_lack();
         self.settle();
@@ -171,9 +172,9 @@ impl Broker {
         }
     }
 
-    /// Has the producers try until all is acknowledged, and says whether they got there.
+    /// Lets the producers retry until everything is acknowledged, and returns whether they succeeded.
     pub(crate) fn flush(&self) -> bool {
-        // Each batch may have to wait for room once.
+        // Each batch may have to wait once for its space to be reserved.
         (0..20).any(|_| {
             for shard in self.shards.iter().filter(|shard| shard.is_served()) {
                 (0..PRODUCERS).for_each(|producer| shard.send(producer, BatchKind::Records, false));

@@ -1,5 +1,5 @@
-//! A file is zeroed in one block, cut short or missing. Acknowledged records may go without a gap only if they came after the last
-//! tick before a crash, and were in a segment or in the last commit of the journal.
+//! Tests of damaged files: one block is zeroed, or a file is cut short or missing. Acknowledged records may vanish without a gap
+//! only if they came after the last tick before a crash, and were in a segment or in the last commit of the journal.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ use crate::{
 const ENTRY_HEADER: usize = 48;
 
 impl Broker {
-    /// Harms a file of a broker that has ended, and tells the models what they have to allow. They allow no gap unless `check`
-    /// names a damage, which is the result.
+    /// Damages a file of a stopped broker, and updates what the models allow. Returns whether `check` reports damage. If it does
+    /// not, the models allow no gap.
     pub(crate) fn harm(&self, path: &str, harm: &Harm) -> bool {
         let mut state = self.machine.state();
         state.fault = None;
@@ -97,7 +97,7 @@ impl Broker {
                 .is_empty()
     }
 
-    /// Lets a tick take effect. All that was acknowledged before it is outside the window from then on.
+    /// Runs a tick to its end. From then on, records that were acknowledged before it may no longer vanish without a gap.
     pub(crate) fn tick_and_checkpoint(&self) {
         let promised: Vec<Offset> = self
             .shards
@@ -114,7 +114,7 @@ impl Broker {
     }
 }
 
-/// Harms a file, starts the broker, and gives the damaged offsets of each shard.
+/// Damages a file, starts the broker, and returns the damaged offsets of each shard.
 fn damaged_after(broker: &mut Broker, path: &str, harm: &Harm) -> Vec<Vec<(u64, u64)>> {
     assert!(broker.harm(path, harm), "check does not name {harm:?} in {path}");
     assert!(broker.start());

@@ -1,4 +1,4 @@
-//! Choices that follow from a seed.
+//! Random choices that are determined by a seed.
 
 use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
 

@@ -1,4 +1,4 @@
-//! Space, open files or memory run out for a while. The logs go on afterwards without a restart.
+//! Tests in which disk space, file descriptors or memory run out for a while. The logs must resume afterwards without a restart.
 
 use std::{
     sync::{Arc, Mutex},
@@ -37,7 +37,7 @@ fn work(broker: &mut Broker) {
             }
             broker.settle();
             broker.machine.state().files.evict();
-            // A read may fail, but the model objects to a gap.
+            // A read may fail here, but the model would reject a gap.
             let served = broker.shards.iter().filter(|shard| shard.is_served());
             served.for_each(|shard| drop(shard.read_whole_log()));
         }

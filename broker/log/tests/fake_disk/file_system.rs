@@ -1,4 +1,5 @@
-//! Names and bytes twice: as processes see them, and as the disk has them. A change is sure to reach the disk only with a sync.
+//! A fake file system. It keeps names and bytes twice: as processes see them (the page cache), and as the disk has them. Only a
+//! sync guarantees that a change reaches the disk.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,10 +10,10 @@ use felix_wire::Nanos;
 
 use crate::dice::Dice;
 
-/// So many bytes reach the disk together. Every batch is longer, so every batch can be torn.
+/// The unit in which bytes reach the disk. Every batch is longer, so every batch can be torn.
 const PAGE: usize = 128;
 
-/// How much is lost of what was not synced.
+/// How much of the unsynced data is lost.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Loss {
     All,
@@ -34,13 +35,13 @@ impl Loss {
     }
 }
 
-/// A file. A folder is one without bytes.
+/// A file. A folder is an inode without bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Inode {
     pub(crate) cached: Vec<u8>,
     stored: Vec<u8>,
     dirty_pages: BTreeSet<usize>,
-    /// The shortest length that the file was cut to, until the disk knows it.
+    /// The shortest length that the file was truncated to, until that reaches the disk.
     cut_to: Option<usize>,
     /// The bytes that are written or reserved.
     pub(crate) allocated: u64,
@@ -61,7 +62,8 @@ impl Inode {
         self.allocated = length as u64;
     }
 
-    /// All pages count as clean afterwards, also those that were lost. Linux does the same.
+    /// Writes the dirty pages to the disk. All pages count as clean afterwards, including those that were lost. Linux does the
+    /// same.
     pub(crate) fn write_back(&mut self, loss: Loss, dice: &mut Dice) {
         if let Some(length) = self.cut_to.take_if(|_| loss.spares(dice)) {
             self.stored.truncate(length);
@@ -80,7 +82,7 @@ impl Inode {
         }
     }
 
-    /// Clean pages are read from the disk again.
+    /// Drops the clean pages from the cache, so that they are read from the disk again.
     fn evict(&mut self) {
         let mut fresh = self.stored.clone();
         fresh.truncate(self.cut_to.unwrap_or(self.cached.len()));
@@ -92,7 +94,7 @@ impl Inode {
         self.cached = fresh;
     }
 
-    /// Processes see this once the page has left the cache.
+    /// Flips a bit on the disk. Processes see that once the page has left the cache.
     pub(crate) fn flip_stored_bit(&mut self, position: usize, bit: u64) {
         if let Some(byte) = self.stored.get_mut(position) {
             *byte ^= 1 << bit;
@@ -100,14 +102,14 @@ impl Inode {
     }
 }
 
-/// Without optimisation, `resize` writes one byte at a time.
+/// Extends with zeros. `resize` is too slow here, because an unoptimised build writes one byte at a time.
 fn lengthen(bytes: &mut Vec<u8>, length: usize) {
     bytes.append(&mut vec![0; length.saturating_sub(bytes.len())]);
 }
 
 /// The number of the inode for each path.
 type Names = BTreeMap<String, usize>;
-/// Paths of one folder that change together, each with its new inode.
+/// Paths of one folder that change atomically, each with its new inode.
 type Change = Vec<(String, Option<usize>)>;
 
 #[derive(Debug, Default)]
@@ -119,7 +121,7 @@ pub(crate) struct FileSystem {
 }
 
 impl FileSystem {
-    /// The inode of a path, which is made if there is none.
+    /// The inode of a path, which is created if there is none.
     pub(crate) fn create(&mut self, path: &str) -> usize {
         if !self.names.contains_key(path) {
             self.change(vec![(path.to_owned(), Some(self.inodes.len()))]);
@@ -153,7 +155,7 @@ impl FileSystem {
         {
             apply(&mut self.stored_names, change);
         }
-        // What was in a folder that is gone for good does not come back in a new one of that name.
+        // The files of a folder whose removal is synced must not come back in a new folder of the same name.
         let is_gone = |path: &str| {
             !path.is_empty() && !self.names.contains_key(path) && !self.stored_names.contains_key(path)
         };

@@ -1,4 +1,4 @@
-//! What can happen to any file while no broker runs.
+//! The kinds of damage that tests do to a file while no broker runs.
 
 use std::ops::Range;
 
@@ -13,7 +13,7 @@ pub(crate) enum Harm {
     Missing,
 }
 
-/// The path of any file. Each kind comes up about as often as any other, however many segments there are.
+/// Picks a random file. Each kind of file is about equally likely, however many segments there are.
 pub(crate) fn pick_file(files: &FileSystem, dice: &mut Dice) -> Option<String> {
     let kind = dice.pick(&["/journal-", "/journal-", ".log", ".log", "/state", "/notes", ""]);
     let is_file =
@@ -28,7 +28,8 @@ pub(crate) fn pick_file(files: &FileSystem, dice: &mut Dice) -> Option<String> {
 }
 
 impl Harm {
-    /// Files are tiny here, so most blocks are too. The end of a journal file is often unused.
+    /// Picks a random damage. Files are tiny here, so most blocks are too. The beginning is preferred, because the end of a
+    /// journal file is often unused.
     pub(crate) fn pick(dice: &mut Dice, length: usize) -> Self {
         let length = dice.pick(&[length, length.min(1600)]);
         let (position, block) = (dice.index(length.max(1)), dice.pick(&[128, 128, 512, 1024, 4096]));
@@ -37,14 +38,14 @@ impl Harm {
         dice.pick(&[zeros.clone(), zeros, Self::CutAt(position), Self::Missing])
     }
 
-    /// Whether this hits the last commit of a journal file and spares its head, which may look like a torn write.
+    /// Whether this hits the last commit of a journal file and spares its header. Such damage may look like a torn write.
     pub(crate) fn hits_last_commit(&self, journal: &[u8]) -> bool {
         let Self::Zeros(block) = self else { return false };
         let marker: Vec<u8> = journal[512..520].iter().map(|byte| !byte).collect();
         block.start >= 1024 && memmem::rfind(journal, &marker).is_none_or(|last| last < block.end)
     }
 
-    /// The cache of the file system must hold nothing that the disk lacks.
+    /// Damages the file. The cache of the file system must hold no unsynced changes.
     pub(crate) fn apply(&self, files: &mut FileSystem, path: &str) {
         let inode = &mut files.inodes[files.names[path]];
         match self {

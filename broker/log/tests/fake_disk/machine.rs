@@ -1,4 +1,5 @@
-//! A machine whose operations fail when a test says so, and whose clocks move only then.
+//! A fake [`Machine`] for fault injection: its operations fail when a test says so, and its clocks move only when a test moves
+//! them.
 
 use std::{
     fmt,
@@ -20,14 +21,14 @@ use crate::{
 /// Bytes of the volume, unless a test fills it.
 pub(crate) const VOLUME: u64 = 16 << 20;
 
-/// An operation that is going to fail.
+/// A planned failure of an operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Fault {
-    /// Only operations count whose name begins like this.
+    /// The fault matches only operations whose name has this prefix.
     pub(crate) operation: &'static str,
-    /// Only paths count that contain this.
+    /// The fault matches only paths that contain this text.
     pub(crate) path: &'static str,
-    /// So many of them succeed first.
+    /// The number of matching operations that succeed first.
     pub(crate) after: u64,
     pub(crate) kind: FaultKind,
     /// What is lost if the operation is a sync.
@@ -37,9 +38,9 @@ pub(crate) struct Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FaultKind {
     Once,
-    /// So many operations that count fail, and blame a lack.
+    /// This many matching operations fail because the resource is exhausted.
     Lack(Lack, u32),
-    /// All later operations that count fail too.
+    /// All later matching operations fail too.
     ForGood,
     /// The process ends here, so nothing that it does later has an effect.
     Crash,
@@ -71,7 +72,7 @@ impl Lack {
         match self {
             Self::Space => ErrorKind::StorageFull.into(),
             Self::Quota => ErrorKind::QuotaExceeded.into(),
-            // EMFILE and ENFILE have no kinds.
+            // `ErrorKind` has no variants for EMFILE and ENFILE.
             Self::Files => io::Error::from_raw_os_error(24),
             Self::SystemFiles => io::Error::from_raw_os_error(23),
             Self::Memory => ErrorKind::OutOfMemory.into(),
@@ -82,14 +83,15 @@ impl Lack {
 pub(crate) struct State {
     pub(crate) files: FileSystem,
     pub(crate) fault: Option<Fault>,
-    /// How many operations of this process a fault has hit, apart from lacks.
+    /// The number of operations of this process that a fault has hit, not counting exhausted resources.
     pub(crate) failures: u64,
-    /// How many operations a lack has hit.
+    /// The number of operations that have failed because a resource was exhausted.
     pub(crate) lacks: u64,
-    /// A damaged journal cannot be emptied before the next start. A stalled log needs that, so a lack counts as a failure.
+    /// A damaged journal cannot be emptied before the next start, and a stalled log needs that to resume. So while this is set,
+    /// an exhausted resource counts as a failure.
     pub(crate) has_damaged_journal: bool,
     pub(crate) has_crashed: bool,
-    /// The bytes that foreign files leave for the log.
+    /// The space that other programs' files leave for the logs, in bytes.
     pub(crate) capacity: u64,
     wall_time: Nanos,
     pub(crate) clock_has_jumped: bool,
@@ -99,7 +101,7 @@ pub(crate) struct State {
     pub(crate) most_open_files: usize,
     pub(crate) open_files: usize,
     pub(crate) file_limit: usize,
-    /// What other threads do while one waits for the disk.
+    /// Called before each operation, to simulate what other threads do while one waits for the disk.
     pub(crate) meanwhile: Option<Arc<dyn Fn() + Send + Sync>>,
     /// Whether each operation is printed.
     pub(crate) traces: bool,
@@ -213,7 +215,7 @@ impl FakeMachine {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives other threads a turn first.
+    /// Runs the simulated other threads, and then locks the state.
     fn wait(&self) -> MutexGuard<'_, State> {
         let meanwhile = self.state().meanwhile.clone();
         if let Some(meanwhile) = meanwhile {
@@ -274,7 +276,7 @@ impl Machine for FakeMachine {
     fn list(&self, folder: &Path) -> io::Result<Vec<String>> {
         let state = self.begin("list", text(folder))?;
         state.find(text(folder))?;
-        // The log must not count on their order.
+        // Reverse the names, because the log must not rely on their order.
         Ok(state.files.list(text(folder)).into_iter().rev().collect())
     }
 

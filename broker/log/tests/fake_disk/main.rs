@@ -1,5 +1,5 @@
-//! Core and log on a disk that fails, without threads. A model checks every answer, read and recovery, both in the runs that a seed
-//! chooses and in the scenarios.
+//! Tests of core and log together on a fake disk that fails, without threads. A model checks every ack, read and recovery, both
+//! in the randomised runs and in the scenarios.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod ages;

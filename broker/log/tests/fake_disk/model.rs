@@ -1,4 +1,5 @@
-//! What must be true of one shard, over all restarts: a list of batches, and how far it has been promised to somebody.
+//! The model of one shard, which outlives all restarts: the list of its batches, and how far they were promised to clients. Its
+//! methods assert that what the log does matches it.
 
 use std::{ops::Range, time::Duration};
 
@@ -12,28 +13,28 @@ pub(crate) struct Entry {
     pub(crate) batch: Batch,
     pub(crate) offsets: Range<Offset>,
     pub(crate) origin: Origin,
-    /// When it was taken, by the clock that does not jump.
+    /// When the log accepted it, by the monotonic clock.
     taken_at: Duration,
-    /// Whether it was damaged, or may have been lost with other batches. Only then may it be told as damaged.
+    /// Whether it was damaged, or may have been lost with other batches. Only then may it be reported as damaged.
     pub(crate) is_flipped: bool,
-    /// Whether its segment went missing. Its offsets then belong to the segment before, and go when that one is old.
+    /// Whether its segment went missing. Its offsets then belong to the previous segment, and expire with that one.
     pub(crate) is_missing: bool,
 }
 
 pub(crate) struct Model {
-    /// All batches that the log was given, but for those that a recovery has cut off.
+    /// All batches that the log has accepted, except those that a recovery has truncated.
     pub(crate) entries: Vec<Entry>,
-    /// The records below were acknowledged or delivered, or a recovery has found them.
+    /// The records below this offset were acknowledged or delivered, or a recovery has found them.
     pub(crate) promised: Offset,
-    /// The records below were promised before a tick that has taken effect, or before a stop.
+    /// The records below this offset were promised before a completed tick, or before a clean stop.
     pub(crate) checkpointed: Offset,
-    /// Damage from here on looks like a torn write to the next recovery.
+    /// Damage from this offset on looks like a torn write to the next recovery.
     pub(crate) may_end_at: Option<Offset>,
     /// Whether there was damage after which the log cannot know its end.
     pub(crate) may_jump: bool,
-    /// Where the log went on after it last lost its end.
+    /// Where the log continued after it last lost its end.
     resumed_at: Option<Offset>,
-    /// Retention has removed the records below.
+    /// Retention has removed the records below this offset.
     pub(crate) removed: Offset,
     pub(crate) retention: Retention,
     /// Whether a start has followed a jump of the clock. The log cannot know the age of its segments then.
@@ -134,7 +135,7 @@ impl Model {
     }
 
     pub(crate) fn reported_damaged(&self, range: Range<Offset>) {
-        // A recovery may have leapt without telling its owner yet.
+        // A recovery may have made the offsets jump without having notified its listener yet.
         let jumps = self.may_jump && range.end > self.end();
         let may_be_lost = |entry: &Entry| entry.is_flipped || (jumps && entry.offsets.end > self.promised);
         let is_true =
@@ -142,7 +143,8 @@ impl Model {
         assert!(is_true, "good records are told as damaged: {range:?}");
     }
 
-    /// Says whether promised records are gone without a gap, as they may be in the window before a crash.
+    /// Checks the end of a recovered log. Returns whether promised records are gone without a gap, which is allowed for damage to
+    /// the last writes before a crash.
     pub(crate) fn recovered(&mut self, end: End) -> bool {
         let is_in_window = self
             .may_end_at
@@ -186,7 +188,7 @@ impl Model {
             self.ages_are_unknown || newest.is_none_or(|newest| now - newest.taken_at >= self.retention.age);
         let later = self.within(offset..self.end());
         let bytes: usize = later.iter().map(|entry| FRAME + entry.batch.len()).sum();
-        // A segment that ends in damage keeps a torn write behind it, and those bytes count too.
+        // A segment that ends in damage keeps the torn write after it, and those bytes count too.
         let is_surplus = self
             .retention
             .bytes

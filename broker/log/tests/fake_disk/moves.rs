@@ -1,4 +1,5 @@
-//! A log goes back and forth between two machines while it is written, and either may fail at any step.
+//! Tests of export and import: a log moves back and forth between two machines while it is written, and either may fail at any
+//! step.
 
 use std::{io, time::Duration};
 
@@ -38,7 +39,7 @@ fn copy(source: &Broker, target: &Broker, mut meanwhile: impl FnMut()) -> io::Re
     Ok(())
 }
 
-/// Does what follows the change of the catalogue. The source's journal keeps its entries.
+/// Switches the shard over to `target`, as brokers do after the catalogue has changed. The source's journal keeps its entries.
 fn switch(source: &mut Broker, target: &mut Broker) {
     let (key, clients) = source.catalogue.first_key_value().unwrap();
     let (key, clients) = (*key, clients.clone());

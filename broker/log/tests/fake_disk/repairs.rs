@@ -1,4 +1,4 @@
-//! Three logs have the same batches in different segments. The first is repaired from the others.
+//! Tests of repair: three logs have the same batches in different segments, and the first is repaired from the others.
 
 use std::{io, ops::Range};
 
@@ -49,7 +49,7 @@ fn damage(replica: &Broker, offsets: Range<u64>) {
     state.files.evict();
 }
 
-/// Reads the whole log, checks what is there, and gives the offsets that are not.
+/// Reads the whole log, checks the batches that are there, and returns the missing offsets.
 fn missing(replica: &Broker) -> Vec<u64> {
     let shard = &replica.shards[0];
     let is_missing = |offset: &u64| match Reader::new(shard.log.clone()).read(Offset(*offset), 0).unwrap() {
@@ -62,7 +62,7 @@ fn missing(replica: &Broker) -> Vec<u64> {
     (0..RECORDS).filter(is_missing).collect()
 }
 
-/// The donors know that their logs are `committed` so far.
+/// Repairs the first log. `committed` says how far each of the other two knows its log to be committed.
 fn repair([own, others @ ..]: &[Broker; 3], committed: [Offset; 2]) -> io::Result<u64> {
     let mut sources = others
         .each_ref()

@@ -1,4 +1,5 @@
-//! What the seeds cannot assert exactly: when a segment goes, whom a failure stops, and what the log costs.
+//! Fixed scenarios for what the randomised runs cannot assert exactly: when a segment is removed, which shards a failure stops,
+//! and how many syncs and reads the log needs.
 
 use std::time::Duration;
 
@@ -45,7 +46,7 @@ pub(crate) fn broker(shards: u32, sizes: Sizes) -> Broker {
     broker
 }
 
-/// Publishes a record to each of some shards, and says whether all is acknowledged.
+/// Publishes a record to each of the given shards, and returns whether everything is acknowledged.
 pub(crate) fn publish(broker: &Broker, shards: std::ops::Range<usize>, length: usize) -> bool {
     broker.shards[shards]
         .iter()
@@ -78,7 +79,7 @@ pub(crate) fn read_all(broker: &Broker) {
         .for_each(|shard| shard.read_whole_log().unwrap());
 }
 
-/// Lets time pass, and says whether the first record is still there.
+/// Lets time pass, and returns whether the first record is still there.
 pub(crate) fn is_kept_after(broker: &Broker, hours: u32) -> bool {
     broker.tick_after(hours * HOUR);
     broker.settle();
@@ -200,7 +201,7 @@ fn small_commits_of_many_shards_take_one_sync_and_few_open_files() {
     assert_eq!(broker.machine.state().syncs, 1);
     broker.restart(POWER_LOSS);
     read_all(&broker);
-    // The journal has two, and the thread that works has one.
+    // Two files belong to the journal, and one to the working thread.
     assert_eq!(broker.machine.state().most_open_files, SIZES.open_segments + 3);
 }
 
@@ -219,7 +220,7 @@ fn the_journal_takes_a_sixteenth_of_the_volume_at_most_and_is_used_again() {
         .map(|(_, inode)| state.files.inodes[*inode].allocated)
         .sum();
     assert!((1..=SIZE / 16).contains(&bytes), "{bytes}");
-    // Without the journal, each batch takes one.
+    // Without the journal, each batch would need its own sync.
     assert!(state.syncs < 64 * 8 * 2 / 3, "{}", state.syncs);
 }
 
@@ -262,7 +263,7 @@ fn a_torn_write_does_not_bring_back_an_entry_that_recovery_has_dropped() {
     assert!(publish(&broker, 0..1, LARGE));
     broker.restart(Ending::Stop);
 
-    // Of a new entry at the same position, only the key reaches the disk.
+    // A new entry is written at the same position, and only its salt reaches the disk.
     let bytes = journal();
     machine.state().files.inodes[inode].write(dropped, &bytes[..SALT]);
     broker.restart(Ending::PowerLoss(Loss::Nothing));

@@ -1,4 +1,4 @@
-//! Runs in which a seed chooses all: sizes, clients, the order of the threads, faults and crashes.
+//! Randomised runs, in which a seed chooses everything: sizes, clients, the order of the threads, faults and crashes.
 //!
 //! `FELIX_SEEDS=0..20000` runs a range of seeds. `FELIX_SEEDS=7` runs one, and prints every operation on the disk.
 
@@ -91,7 +91,8 @@ type Action = fn(&mut Run);
 struct Run {
     broker: Broker,
     dice: Dice,
-    /// Whether state files are damaged. If not, the last batches of a log are, which only its state file vouches for.
+    /// Whether this run damages state files. Otherwise it damages the last batches of logs, for which only the state file proves
+    /// that they were synced.
     damages_state_files: bool,
     /// Whether a bit of a journal's entry was flipped. Any later start may find that.
     has_flipped_journal: bool,
@@ -132,7 +133,7 @@ impl Run {
             (5, Self::tick),
             (2, Self::restart),
         ];
-        // Each run does without some of these, so that one kind of trouble does not always hide another.
+        // Each run leaves out some of these, so that one kind of fault does not always hide another.
         let troubles: [Action; 10] = [
             Self::harm_file,
             Self::plan_fault,
@@ -174,12 +175,12 @@ impl Run {
         act_as_client(&self.broker.shards, &self.broker.machine, &mut self.dice);
     }
 
-    /// One thread works, and clients go on whenever it waits for the disk.
+    /// One thread does a step, and clients act whenever it waits for the disk.
     fn step(&mut self) {
         let (shards, machine) = (self.broker.shards.clone(), self.broker.machine.clone());
         let dice = Mutex::new(Dice::new(self.dice.any()));
         self.broker.machine.state().meanwhile = Some(Arc::new(move || {
-            // It is locked if a client is the one that waits.
+            // The lock is taken if the operation that waits is itself a client's.
             if let Ok(mut dice) = dice.try_lock()
                 && dice.one_in(5)
             {
@@ -252,7 +253,8 @@ impl Run {
         self.start();
     }
 
-    /// One file is harmed at a time, so the broker first gets a tick without faults to make up for earlier trouble.
+    /// Damages one file. Only one may be damaged at a time, so the broker first gets a tick without faults to recover from
+    /// earlier ones.
     fn harm_file(&mut self) {
         self.broker.machine.state().capacity = VOLUME;
         self.broker.end(Ending::Kill);
@@ -354,16 +356,17 @@ impl Run {
             1 => {
                 let (file, in_first_salt) = (self.dice.below(2), self.dice.index(8));
                 let path = format!("{ROOT}/journal-{file}");
-                // Only a whole head makes up for the flip. In a zeroed one, it would forge a head of release 0.2.0.
+                // A flip is tolerated only if the other copy of the header is intact. In a zeroed header, it would forge one of
+                // release 0.2.0.
                 if !self.has_zeroed_salt(&path) {
                     self.flip_in(&path, in_first_salt);
                 }
             }
             _ => {
-                // Damage that no later batch vouches for cannot be told from a torn write.
+                // Damage looks like a torn write unless a later batch proves that the damaged one was synced.
                 let clients = shard.clients();
                 let model = &clients.model;
-                // A batch that the next recovery may cut off vouches for nothing.
+                // A batch that the next recovery may truncate proves nothing.
                 let kept = model
                     .may_end_at
                     .map_or(model.promised, |end| end.min(model.promised));
@@ -488,7 +491,8 @@ impl Run {
             .jump_clock(self.dice.pick(&[-100_000, -20, 20, 100_000]));
     }
 
-    /// After a last power loss the disk is well again. Then every log has all that it has promised, and takes more.
+    /// Ends the run with a power loss, after which the disk works. Every log must then have all that it has promised, and accept
+    /// more.
     fn finish(mut self) -> Counts {
         if self.dice.one_in(2) && !self.broker.machine.state().has_crashed {
             self.free();
@@ -522,7 +526,7 @@ impl Run {
         self.counts
     }
 
-    /// What a crash leaves is no damage to `felix-broker check`. Gives the bytes of torn writes.
+    /// Asserts that `felix-broker check` does not report the remains of a crash as damage. Returns the bytes of torn writes.
     fn check_files(&self) -> u64 {
         let mut torn = 0;
         let shared = check_shared_files(&self.broker.machine, ROOT.as_ref()).unwrap();

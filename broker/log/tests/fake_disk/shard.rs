@@ -1,4 +1,5 @@
-//! One shard in one process: core and log, joined as the broker joins them, and clients that tell the model all they see.
+//! One shard in one simulated process: core and log, joined as the broker joins them, and clients that report all they see to the
+//! model.
 
 use std::{
     collections::VecDeque,
@@ -20,10 +21,10 @@ use felix_wire::{
 use crate::{machine::FakeMachine, model::Model};
 
 pub(crate) const PRODUCERS: usize = 2;
-/// The most batches that a producer has without an ack.
+/// Maximum number of unacknowledged batches of a producer.
 const UNACKNOWLEDGED: usize = 4;
 
-/// It sends each batch until that is acknowledged, or until the shard does not know the producer.
+/// A producer, which resends each batch until it is acknowledged or the shard does not know the producer.
 struct Producer {
     next: Origin,
     /// Each batch with the length of its values.
@@ -37,7 +38,7 @@ impl Producer {
     }
 }
 
-/// What outlives a process.
+/// The state of the clients, which outlives the broker's process.
 pub(crate) struct Clients {
     pub(crate) model: Model,
     producers: [Producer; PRODUCERS],
@@ -150,7 +151,7 @@ impl Served {
         }
     }
 
-    /// Sends what a producer has no ack for. With `again`, also what the shard has yet to answer.
+    /// Sends a producer's unacknowledged batches. Those that the shard has yet to answer are included only if `again` is set.
     pub(crate) fn send(&self, producer: usize, kind: BatchKind, again: bool) {
         let batches = self.clients().producers[producer].unacknowledged.clone();
         let (mut state, mut effects) = (self.state(), Vec::new());
@@ -172,7 +173,7 @@ impl Served {
         self.act(&mut state, effects);
     }
 
-    /// Says whether the batch is going to be answered.
+    /// Passes a batch to core and log. Returns whether it is going to be answered.
     fn try_append(
         &self,
         state: &mut State,
@@ -268,7 +269,7 @@ impl Served {
         Ok(from)
     }
 
-    /// Reads once from the disk, and says where to go on.
+    /// Reads once from the disk, and returns the next offset to read.
     pub(crate) fn read_log(&self, mut from: Offset, bytes: usize) -> io::Result<Offset> {
         let read = self.reader.lock().unwrap().read(from, bytes)?;
         let model = &mut self.clients().model;

@@ -1,4 +1,4 @@
-//! Brokers come, restart, fall silent and go.
+//! Tests of brokers that join, restart, fall silent and leave.
 
 use super::*;
 use crate::{PutStream, StreamSpec};
@@ -45,7 +45,7 @@ fn with_both_classes() -> Catalogue {
     catalogue
 }
 
-/// The broker, term and life of each shard.
+/// The broker, term and incarnation version of each shard.
 fn shards(catalogue: &Catalogue, name: &str) -> Vec<(u64, u32, u64)> {
     catalogue.streams[name]
         .shards

@@ -1,4 +1,5 @@
-//! What the keeper tries again at each tick, because it has failed for lack of space, open files or memory.
+//! The retries of the volume worker: at each tick it repeats what has failed because disk space, file descriptors or memory ran
+//! out.
 
 use std::{io, mem, sync::Arc};
 
@@ -17,11 +18,11 @@ impl VolumeWorker {
                 self.open(log);
             }
         }
-        // A lack is logged where it strikes, and the next tick goes on.
+        // The error was logged where it occurred, and the next tick tries again.
         self.retry_logs().ok();
     }
 
-    /// Stops at the first lack, because each try may read a whole journal file.
+    /// Stops at the first exhausted resource, because each attempt may read a whole journal file.
     fn retry_logs(&mut self) -> io::Result<()> {
         self.empty_journal()?;
         let stalled = self.logs.values().filter(|log| log.awaits_retry());
@@ -46,7 +47,7 @@ impl VolumeWorker {
         }
     }
 
-    /// Fails while the journal of the former process waits to be emptied.
+    /// Fails while the journal of the previous process waits to be emptied.
     pub(super) fn check_started(&self) -> io::Result<()> {
         self.start_exhaustion
             .as_ref()
