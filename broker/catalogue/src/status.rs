@@ -229,7 +229,7 @@ impl BrokerStatuses {
             {
                 let Contact { name, id, .. } = &catalogue.members()[&unreported].contact;
                 let message = format!(
-                    "broker {name} ({id}) says nothing of its copy of {at}; wait until it serves, or list it if its volume is lost"
+                    "broker {name} ({id}) has not reported its replica of {at}; wait until it serves, or list it if its volume is lost"
                 );
                 return Err(SpecError {
                     field: "lostBrokers",

@@ -101,7 +101,7 @@ impl Disk {
         let (now, mut logged_at) = (self.machine.monotonic_time(), lock(&self.exhaustion_logged_at));
         if logged_at.is_none_or(|then| now >= then + EXHAUSTION_LOG_INTERVAL) {
             *logged_at = Some(now);
-            tracing::warn!(%error, "logs lack space, open files or memory, and try again each second");
+            tracing::warn!(%error, "disk space, open files or memory ran out; the logs try again each second");
         }
     }
 

@@ -100,7 +100,7 @@ fn truncate_torn_write(
     rewrite_tail(disk, shard, scan)?;
     let torn_bytes = last.length - scan.location.position;
     if torn_bytes > 0 {
-        tracing::info!(%shard, offset = scan.end.offset.0, torn_bytes, "an incomplete write was cut off the log");
+        tracing::info!(%shard, offset = scan.end.offset.0, torn_bytes, "an incomplete write was truncated from the log");
     }
     last.length = scan.location.position;
     Ok(())

@@ -116,7 +116,7 @@ impl Catalogue {
         };
         if let Some((at, _)) = self.stored_shards().find(needs_it) {
             return Err(refusal(format!(
-                "{at} would be left without a majority of its copies; bring a volume back, or go on from the copies that are left with POST /api/v1/cluster/recover-shards"
+                "{at} would be left without a majority of its replicas; bring a volume back, or continue from the replicas that are left with POST /api/v1/cluster/recover-shards"
             )));
         }
         self.recover_shards(&[broker], &BTreeMap::new())
@@ -164,7 +164,7 @@ impl Catalogue {
             } else {
                 self.restart_empty(&at, &targets, &mut durable)
             };
-            replaced.ok_or_else(|| refusal(format!("no running broker can take its copy of {at}; start a new broker in its place, and try again")))?;
+            replaced.ok_or_else(|| refusal(format!("no running broker can take its replica of {at}; start a new broker in its place, and try again")))?;
         }
         self.forget_member(lost);
         Ok(())

@@ -85,7 +85,7 @@ fn a_shard_without_a_majority_goes_on_from_its_newest_log_once() {
     assert_refused(world.give_up(1), "without a majority");
     assert_refused(
         statuses(&[(3, 3, 10)]).seeds(&world.0, &[1]),
-        "b2 (2) says nothing",
+        "b2 (2) has not reported",
     );
     let newest = world.0.version();
     let seeds = statuses(&[(2, newest, 90), (3, 3, 10)])

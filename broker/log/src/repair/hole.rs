@@ -68,7 +68,7 @@ impl Hole {
                 segments.end_location().segment,
             ))
         });
-        let (written, end, last) = found.ok_or_else(|| io::Error::other("the log has been cut"))?;
+        let (written, end, last) = found.ok_or_else(|| io::Error::other("the log has been truncated"))?;
         let base = written.from.segment;
         let mut hole = Self {
             log: Arc::clone(log),
@@ -114,11 +114,11 @@ impl Hole {
         }
         match response {
             RepairResponse::Later => Err(io::Error::other(
-                "a copy that may have the records cannot give them now; bring its broker back",
+                "a replica that may have the records cannot send them now; bring its broker back",
             )),
             RepairResponse::NothingBefore(offset) if offset > wanted.start => {
                 let lost = self.offsets.start..offset.min(wanted.end);
-                tracing::error!(shard = %log.key, from = lost.start.0, to = lost.end.0, "no copy has the damaged records");
+                tracing::error!(shard = %log.key, from = lost.start.0, to = lost.end.0, "no replica has the damaged records");
                 (self.offsets.start, self.before, self.measured) = (lost.end, None, Some((lost.end, 0)));
                 log.change_damage(|segments| segments.give_up(lost));
                 Ok(0)
@@ -238,6 +238,6 @@ fn boundary_after(framed: &FramedBatch) -> Boundary {
 fn mismatch() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        "the batches of another copy do not fit between their neighbours",
+        "the batches of another replica do not fit between their neighbours",
     )
 }

@@ -82,7 +82,10 @@ impl Inbox {
 
     pub(super) fn push(&mut self, batch: Batch) {
         let bytes = (FRAME_LEN + batch.len()) as u64;
-        assert!(bytes <= self.capacity, "room is reserved before a batch is taken");
+        assert!(
+            bytes <= self.capacity,
+            "space is reserved before a batch is accepted"
+        );
         self.capacity -= bytes;
         if self.capacity < self.low_capacity {
             (self.low_capacity, self.tasks.reserve) = (0, true);

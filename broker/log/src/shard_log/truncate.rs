@@ -109,7 +109,7 @@ impl ShardLog {
     fn location_of(&self, offset: Offset) -> io::Result<Location> {
         let no_batch = || {
             io::Error::other(format!(
-                "the log cannot be cut at offset {}, where no good batch begins",
+                "the log cannot be truncated at offset {}, where no intact batch begins",
                 offset.0
             ))
         };

@@ -168,7 +168,7 @@ fn a_hole_in_the_journal_is_reported_to_a_shard_that_has_no_entry_after_it() {
     broker.restart(POWER_LOSS);
     assert!(
         broker.shards[0].log.status().offsets.end.0 < 2 * OFFSET_JUMP,
-        "one loss takes one leap"
+        "one loss causes one offset jump"
     );
 }
 

@@ -140,7 +140,7 @@ impl Model {
         let may_be_lost = |entry: &Entry| entry.is_flipped || (jumps && entry.offsets.end > self.promised);
         let is_true =
             (jumps || range.end <= self.end()) && self.within(range.clone()).iter().all(may_be_lost);
-        assert!(is_true, "good records are told as damaged: {range:?}");
+        assert!(is_true, "intact records are reported as damaged: {range:?}");
     }
 
     /// Checks the end of a recovered log. Returns whether promised records are gone without a gap, which is allowed for damage to
@@ -153,7 +153,7 @@ impl Model {
         if is_in_window {
             (self.promised, self.resumed_at) = (end.offset, Some(end.offset));
         } else if end.offset > self.end() {
-            assert!(self.may_jump, "offsets leap without damage");
+            assert!(self.may_jump, "offsets jump without damage");
             for entry in &mut self.entries {
                 entry.is_flipped |= entry.offsets.end > self.promised;
             }
