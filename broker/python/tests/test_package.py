@@ -12,6 +12,7 @@ import pytest
 from real_broker import Broker
 
 PAGE = Path(__file__).parents[3] / "docs/src/python.md"
+README = Path(__file__).parents[3] / "README.md"
 
 
 def test_the_programs_of_the_manual_run(broker: Broker, client: felix.Client) -> None:
@@ -30,6 +31,11 @@ def test_the_programs_of_the_manual_run(broker: Broker, client: felix.Client) ->
     for program in reading:
         with pytest.raises(EOFError):
             exec(program, {"client": client, "handle": handle})
+
+
+def test_the_program_of_the_readme_runs(broker: Broker) -> None:
+    (program,) = re.findall(r"```python\n(.*?)```", README.read_text(encoding="utf-8"), re.DOTALL)
+    assert broker.run(program.replace("localhost:5000", broker.address)) == "b'one coffee'\n"
 
 
 def test_the_stubs_match_the_native_module(tmp_path: Path) -> None:
