@@ -23,7 +23,7 @@ const RING_BYTES: u64 = 64 << 20;
 /// Bytes that a durable shard keeps, so that a long run does not fill the disk.
 pub(crate) const RETAINED_BYTES: u64 = 2 << 30;
 
-/// The same for each of the three copies of a quorum shard, which share one disk here.
+/// The same for each of the three replicas of a quorum shard, which share one disk here.
 pub(crate) const RETAINED_BYTES_OF_A_COPY: u64 = 1 << 30;
 
 /// How results name the brokers that were started for a quorum stream.

@@ -1,9 +1,9 @@
-//! `felix-bench case`: one short measurement of one case: a broker, or what it is compared with, between publisher and subscribers.
+//! `felix-bench case`: one short measurement of a target (Felix, NATS or a relay) between a publisher and subscribers.
 //!
-//! Subscribers connect, then the publisher; it publishes until the window ends, and what arrives inside the window is the
-//! figure: neither the ramp nor the drain is in it. Afterwards everything that was published must have arrived, once, in
-//! order and unchanged, or the run has failed. In layout 1 all of it is in this process, on one runtime of two workers; in
-//! layout 2 the target, the publisher and all subscribers are a process each.
+//! Subscribers connect first, then the publisher, which publishes until the measured window ends. Only deliveries inside the window
+//! count, so ramp-up and drain are left out. Afterwards every published record must have arrived once, in order and unchanged, or the
+//! run fails. In layout 1 everything runs in this process, on one runtime with two workers. In layout 2 the target, the publisher and
+//! the subscribers are three processes.
 
 pub(crate) mod cluster;
 pub(crate) mod ends;
@@ -53,7 +53,7 @@ pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
         apart(&case, args, directory.path()).await?
     };
     println!("{}", outcome.object(&case, args.layout));
-    // JetStream delivers nothing while messages wait for their syncs, so only its acks tell its rate.
+    // JetStream delivers nothing while messages wait for their syncs, so its rate is taken from its acks.
     let delivers_late = case.target == Target::JetStream && case.class != Class::Memory;
     if outcome.delivered.window_bytes == 0 && !delivers_late {
         bail!("nothing arrived in the window: measure for longer");
@@ -67,14 +67,14 @@ pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What was found.
+/// The results of a case.
 struct Outcome {
     window: Window,
     delivered: Delivered,
     published: u64,
     /// From the first record of the warm-up to the last ack.
     publishing: Duration,
-    /// What the path between ends and target did, where there is one.
+    /// Counters of the lossy proxy between clients and target, if there is one.
     path: Option<Counts>,
     /// Processor time of all processes that took part, for the window.
     cpu: Duration,
@@ -132,7 +132,7 @@ impl Outcome {
     }
 }
 
-/// Puts the path before the target where one was asked for. It runs in this process.
+/// Starts the lossy proxy in front of the target, if it was requested. It runs in this process.
 fn path_before(access: &mut Access, case: &Case, args: &CaseArgs) -> anyhow::Result<Option<Path>> {
     let Some(faults) = args.faults() else {
         return Ok(None);
@@ -313,13 +313,13 @@ impl Apart {
     }
 }
 
-/// Processor time between the ends of the window, by what `read` says at each.
+/// Processor time used during the window: the difference of `read` at its end and at its start.
 async fn used(window: Window, read: impl Fn() -> anyhow::Result<Duration>) -> anyhow::Result<Duration> {
     sleep_until(window.begin_ns).await;
     let (begin, before) = (now_ns(), read()?);
     sleep_until(window.end_ns).await;
     let (end, after) = (now_ns(), read()?);
-    // Sleeping is not exact: what was used in the time between the two looks, for the length of the window.
+    // Sleeping is not exact, so the time used between the two readings is scaled to the length of the window.
     let share = window.seconds() * 1e9 / end.saturating_sub(begin).max(1) as f64;
     Ok(after.saturating_sub(before).mul_f64(share))
 }

@@ -42,9 +42,9 @@ pub enum Command {
     Durable(DurableArgs),
     /// Measure the acks of a quorum stream, or of what it is compared with.
     Quorum(QuorumArgs),
-    /// Compare the broker with relays and NATS, case by case, and hold the ratios against their bounds.
+    /// Compare the broker with relays and NATS, case by case, and check the ratios against their bounds.
     Table(Box<TableArgs>),
-    /// A process of a case in layout 2; it is told by its input what to do.
+    /// A child process of a case in layout 2; it reads its requests from standard input.
     #[command(hide = true)]
     Role(RoleArgs),
     /// Turn result lines into one self-contained HTML page.
@@ -54,15 +54,15 @@ pub enum Command {
 /// What `limits` can measure.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Probe {
-    /// A datagram there and back between two threads.
+    /// The round trip of a datagram between two threads.
     UdpEcho,
-    /// A message there and back over one QUIC stream.
+    /// The round trip of a message over one QUIC stream.
     QuicEcho,
     /// Publisher, relay, one subscriber: one acknowledged message in flight.
     RelayLatency,
     /// The same with the fan-out's subscribers.
     FanoutLatency,
-    /// Publisher, relay, one subscriber: as much as goes through.
+    /// Publisher, relay, one subscriber: maximum throughput.
     RelayBulk,
     /// The same with the fan-out's subscribers.
     FanoutBulk,

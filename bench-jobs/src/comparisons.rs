@@ -1,5 +1,5 @@
-//! `felix-bench table`: the broker against relays that do nothing else and against NATS, case by case, as ratios of runs side
-//! by side, with their intervals and the bound that each must keep.
+//! `felix-bench table`: compares the broker with minimal relays and with NATS, case by case. It reports the ratios of alternating runs,
+//! their confidence intervals, and the bound that each ratio should meet.
 
 mod baseline;
 mod cases;
@@ -32,10 +32,10 @@ use lines::{HEAD, Lines, Runs};
 use rounds::{Contender, Round, Rounds};
 use sides::Sides;
 
-/// Share of another program's relay that this one's must reach.
+/// Minimum rate of this program's relay, as a share of the reference relay's.
 const REFERENCE_BOUND: f64 = 0.95;
 
-/// Bytes of a write of the relay that is held against another program's.
+/// Size of a write when the relay is compared with the reference relay.
 const REFERENCE_CHUNK: usize = 64 << 10;
 
 /// Pairs of each comparison: an interval from fewer is wide.
@@ -47,11 +47,11 @@ const PAIRS_SHORT: usize = 12;
 /// The same for durable streams, whose runs write gigabytes.
 const PAIRS_DURABLE: usize = 7;
 
-/// Seconds that a run takes beside those that it measures: half of one for the warm-up, the rest to start and end processes.
+/// Overhead of a run in seconds: half a second of warm-up, and the time to start and stop processes.
 const AROUND_A_RUN: f64 = 0.8;
 
-/// Runs the comparisons asked for and writes the table. Fails where one could not be measured, and, where it is to be strict,
-/// where a bound is not kept.
+/// Runs the selected comparisons and writes the table. Fails if one could not be measured, or with `--strict` if a ratio misses its
+/// bound.
 pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
     let selection = Selection {
         only: &args.only,
@@ -113,7 +113,7 @@ fn minutes(comparisons: &[Comparison], rows: &[&Row], args: &TableArgs) -> f64 {
     (runs * pairs_of(args) + durable * durable_pairs_of(args)) as f64 * (args.seconds + AROUND_A_RUN) / 60.0
 }
 
-/// The sizes of packets to measure with. Where nobody asked for small ones and this user cannot have them, the rest is measured.
+/// The MTUs to measure with. Small ones are skipped if this user cannot create a network namespace and did not request them.
 fn packets(args: &TableArgs) -> anyhow::Result<Vec<u32>> {
     if !args.mtu.is_empty() {
         let mut packets = args.mtu.clone();
@@ -166,7 +166,7 @@ struct Names {
     against: String,
 }
 
-/// One that ours is compared with.
+/// A command that Felix is compared with.
 struct Other<'a> {
     names: Names,
     figures: &'a [(Figure, f64)],
@@ -308,7 +308,7 @@ impl<'a> Table<'a> {
             .await
     }
 
-    /// Measures a command of ours with others in turn, and adds a comparison with each to the table.
+    /// Measures Felix and the other commands in alternating runs, and adds a comparison with each to the table.
     async fn run_rounds(&mut self, own: &str, others: Vec<Other<'_>>) -> anyhow::Result<()> {
         let own = Contender {
             command: own.into(),
@@ -435,7 +435,7 @@ fn option(flag: &str, path: Option<&Path>) -> String {
     })
 }
 
-/// As the shell takes it for one word.
+/// Quotes a path as one shell word.
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }

@@ -1,5 +1,5 @@
-//! `felix-bench durable`: what `case` cannot measure, because it is not the way of a new record to a subscriber: acks alone,
-//! reading the past, and a start. The broker is a process of its own, and the clients are in this one.
+//! `felix-bench durable`: measures what `case` cannot, because no new record is delivered: acks alone, reading stored records, and the
+//! time of a restart. The broker is a process of its own, and the clients are in this one.
 
 mod acks;
 mod read;
@@ -51,7 +51,7 @@ pub(crate) async fn run(args: &DurableArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Publishes so many records of the filling and waits for their acks.
+/// Publishes a number of filler records and waits for their acks.
 async fn fill(publisher: &Publisher, records: u64) -> anyhow::Result<()> {
     let span = Span {
         from: 0,

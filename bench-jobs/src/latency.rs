@@ -59,7 +59,7 @@ impl Plan {
         if let Some(ca) = &args.ca {
             std::fs::metadata(ca).with_context(|| format!("reading --ca {}", ca.display()))?;
         }
-        // What results need is missed now, not after everything was measured.
+        // Checked now, so that a run does not fail to store its results after everything was measured.
         if let Some(path) = &args.json {
             open_json_file(path)?;
         }

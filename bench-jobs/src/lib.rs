@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use cli::Command;
 
-/// Moves this process to the network that a command is to be measured on. To be called before anything else has started.
+/// Moves this process into the network namespace that the command needs. Call it before any thread has started.
 ///
 /// # Errors
 /// The user may not have a network namespace.
@@ -32,8 +32,8 @@ pub fn enter_network(command: &Command) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The runtime that a command is measured on: what runs in one process has two workers, a role of a measurement between
-/// processes has what it is told, `durable` and `quorum` have one thread; the rest has a worker a core.
+/// Builds the runtime for a command: two workers if everything runs in one process, the requested number for a role, one thread for
+/// `durable` and `quorum`, and otherwise one worker per core.
 ///
 /// # Errors
 /// The system refuses a thread.

@@ -1,4 +1,4 @@
-//! `felix-bench limits`: what this machine allows, so that a figure of the broker's can be read as a share of it.
+//! `felix-bench limits`: measures what this machine can do at best, as a baseline for the broker's figures.
 //!
 //! Nothing here parses or checks anything: a UDP echo, a QUIC echo, a relay (publisher, relay, subscriber) and a
 //! fan-out, with the transport settings that the broker uses between loopback peers, and synced writes to a file.
@@ -18,7 +18,7 @@ use crate::cli::{LimitsArgs, Probe};
 /// Round trips that are not counted: handshake, allocations, the congestion ramp.
 const WARMUP_ROUNDS: u64 = 500;
 
-/// How much is asked of a probe.
+/// The workload of a probe.
 #[derive(Clone, Copy)]
 struct Load {
     time: Duration,
@@ -33,13 +33,13 @@ struct Load {
 enum Found {
     /// Round trips, or publish to delivery, in ns.
     Latency(Histogram<u64>),
-    /// Bytes delivered in this time, at this price.
+    /// Bytes delivered, with the elapsed time and the processor time.
     Rate {
         bytes: u64,
         time: Duration,
         cpu: Duration,
     },
-    /// Writes of so many bytes, and the time that each took with its sync, in ns.
+    /// The size of the writes, and the time that each took with its sync, in ns.
     Syncs {
         latency: Histogram<u64>,
         per_second: f64,

@@ -15,15 +15,15 @@ pub(crate) const ETHERNET_MTU: u32 = 1_500;
 /// Set for the program that was started in the namespace, so that it does not start itself again.
 const INSIDE: &str = "FELIX_BENCH_INSIDE_NAMESPACE";
 
-/// Run by a shell in the new namespace; `$0` is the packet size, the rest is the program. `/sys` says what interfaces carry,
-/// and in a pod it speaks of the pod's own. Where it cannot be mounted, programs have to find out by themselves.
+/// Run by a shell in the new namespace; `$0` is the MTU, and the rest is the program. It remounts `/sys`, so that programs read this
+/// namespace's MTU there, as in a pod. If that fails, they have to discover the MTU by themselves.
 const SET_UP: &str = r#"mount -t sysfs sysfs /sys 2>/dev/null; ip link set lo mtu "$0" up && exec "$@""#;
 
 /// Options of the program `unshare`: for root, and for other users where the system lets them have namespaces.
 const OPTIONS: [&[&str]; 2] = [&["--net", "--mount"], &["--net", "--mount", "--map-root-user"]];
 
-/// Starts this program again, with the same arguments, on a loopback with such packets. Returns only what went wrong, or
-/// nothing in the program that was started.
+/// Executes this program again, with the same arguments, on a loopback with this MTU. In the parent it returns only on an error; in the
+/// new program it returns at once.
 pub(crate) fn move_to(mtu: u32) -> anyhow::Result<()> {
     if std::env::var_os(INSIDE).is_some() {
         return Ok(());
@@ -38,7 +38,7 @@ pub(crate) fn move_to(mtu: u32) -> anyhow::Result<()> {
     Err(error).context("starting this program in a network namespace")
 }
 
-/// Why there can be no loopback with such packets, if there can be none.
+/// Fails with the reason if no loopback with this MTU can be created.
 pub(crate) fn check(mtu: u32) -> anyhow::Result<()> {
     usable_options(mtu).map(drop)
 }

@@ -1,4 +1,4 @@
-//! `felix-bench`: parse, run, exit code; nothing else.
+//! The entry point of `felix-bench`: parses the flags, runs the command and sets the exit code.
 
 use std::process::ExitCode;
 
@@ -25,7 +25,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    // On a worker of the runtime: whoever runs on the main thread is woken across threads for every acknowledgement.
+    // Spawned on a worker, because a task on the main thread would be woken across threads for every acknowledgement.
     let running = runtime.spawn(felix_bench::run(cli.command));
     runtime.block_on(running).unwrap_or(ExitCode::FAILURE)
 }

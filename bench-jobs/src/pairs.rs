@@ -40,7 +40,7 @@ struct Pair {
     b: Run,
 }
 
-/// A median and the interval that holds it in 95 of 100 resamples.
+/// A median with its 95 % bootstrap interval.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Estimate {
     pub(crate) median: f64,

@@ -1,4 +1,4 @@
-//! `felix-bench quorum`: rate and latency of acks from three processes that each keep a synced copy. The publishers are in this
+//! `felix-bench quorum`: rate and latency of acks from three processes that each keep a synced replica. The publishers are in this
 //! process and are connected to the leader. Nobody subscribes, because the sink could not deliver.
 
 mod felix;
@@ -21,10 +21,10 @@ use tokio::task::JoinSet;
 use crate::cli::{QuorumArgs, QuorumTarget};
 use crate::disk;
 
-/// How long is published before the measurement, unless that is shorter.
+/// Duration of the warm-up, unless the measurement is shorter.
 const WARMUP: Duration = Duration::from_millis(500);
 
-/// How long the last acks may take.
+/// Timeout for the last acks.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A publisher of one of the targets.

@@ -1,4 +1,4 @@
-//! Processor time of processes: the figure that agrees from run to run on a machine whose wall clock does not.
+//! Processor time of processes. It varies less between runs than wall-clock time does on a shared machine.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub fn of(pid: u32) -> anyhow::Result<Duration> {
     ))
 }
 
-/// User and system time in a line of `/proc/PID/stat`: the 14th and 15th field. The second may hold anything in brackets.
+/// Reads user and system time, the 14th and 15th field of `/proc/PID/stat`. The second field, in brackets, may contain spaces.
 fn ticks(stat: &str) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace().skip(11);
@@ -35,7 +35,7 @@ fn ticks(stat: &str) -> Option<u64> {
     Some(user + system)
 }
 
-/// Processor seconds for a gigabyte; `None` where nothing was moved.
+/// Processor seconds per gigabyte; `None` if no bytes were delivered.
 pub fn seconds_per_gigabyte(used: Duration, bytes: u64) -> Option<f64> {
     (bytes > 0).then(|| used.as_secs_f64() * 1e9 / bytes as f64)
 }

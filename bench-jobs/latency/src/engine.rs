@@ -1,5 +1,5 @@
-//! The engine behind `latency` and `case`: publishers that send values which can be checked, subscribers that check, count and
-//! time each delivery. Neither command nor target is known here: what is measured, and when, is told from outside.
+//! The load generator behind `latency` and `case`. Publishers send verifiable values; subscribers verify, count and time each delivery.
+//! The caller chooses the system under test (the target) and the period that is measured.
 
 pub mod arrivals;
 pub mod felix;

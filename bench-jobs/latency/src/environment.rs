@@ -16,7 +16,7 @@ pub const UDP_BUFFER_ASKED_BYTES: usize = 8 << 20;
 pub struct Tool {
     /// Version of the workspace.
     pub version: String,
-    /// Commit it was built from, `unknown` where the build was not told.
+    /// Git commit that it was built from, or `unknown`.
     pub commit: String,
 }
 
@@ -58,7 +58,7 @@ impl Tool {
 }
 
 impl Environment {
-    /// Reads what the host tells. What cannot be read is left empty rather than guessed.
+    /// Reads the properties of this host. What cannot be read is left empty rather than guessed.
     pub fn read() -> Self {
         let (receive, send) = granted_udp_buffers().unwrap_or_default();
         Self {

@@ -29,23 +29,23 @@ use crate::row::Row;
 pub(crate) struct Bench {
     /// The publisher's client: a connection of its own.
     pub(crate) publisher: Client,
-    /// The subscribers' clients; subscribers are dealt out to them in turn.
+    /// The subscribers' clients; subscribers are assigned to them round-robin.
     pub(crate) subscribers: Vec<Client>,
     /// The stream.
     pub(crate) stream: String,
     /// Its class.
     pub(crate) class: Class,
-    /// What subscribers ask for when they are slow; `None` for what the stream says.
+    /// The slow-subscriber policy to request; `None` for the stream's default.
     pub(crate) policy: Option<SlowPolicy>,
     /// At batch 1, wait for the deliveries too.
     pub(crate) await_delivery: bool,
-    /// Silence after which a row has failed.
+    /// A row fails if nothing arrives for this long.
     pub(crate) stall: Duration,
-    /// Told about every delivery.
+    /// Counts every delivery.
     pub(crate) progress: Arc<Progress>,
 }
 
-/// What publishes a row.
+/// The publishing side of a row.
 struct Run<'a> {
     row: &'a Row,
     publisher: &'a Publisher,
@@ -210,7 +210,7 @@ impl Run<'_> {
         }
     }
 
-    /// Warm-up, wait until it is all delivered, then the measured part, wait likewise.
+    /// Publishes the warm-up and waits for its delivery, then does the same with the measured records.
     async fn publish_all(&self, arrivals: &Arrivals) -> Result<Published, String> {
         let (warmup, records) = (self.row.warmup, self.row.records());
         let deliveries = |records: u64| records * u64::from(self.row.fanout);
@@ -237,7 +237,7 @@ impl Run<'_> {
     }
 }
 
-/// What came out at both ends.
+/// Combines the results of publisher and subscribers.
 fn measured(row: &Row, got: Got, published: Result<Published, String>) -> Measured {
     let failure = published.as_ref().err().cloned();
     let published = published.unwrap_or_default();

@@ -23,7 +23,7 @@ pub struct ResultLine {
     pub schema: u32,
     /// What kind of run it was: `latency`.
     pub kind: String,
-    /// Names the invocation that this line came from; all its lines share it.
+    /// Id of the invocation that wrote this line; all its lines share it.
     pub session: String,
     /// When the row began, RFC 3339.
     pub started_at: String,
@@ -33,11 +33,11 @@ pub struct ResultLine {
     pub environment: Environment,
     /// Where the broker was: `embedded`, `three brokers` that were started for the run, or the address.
     pub target: String,
-    /// What was asked of a row.
+    /// The workload of the row.
     pub workload: Workload,
-    /// What came out.
+    /// Its main results.
     pub result: RowSummary,
-    /// More figures of the row, for people who dig.
+    /// Its detailed results.
     pub detail: Detail,
 }
 
@@ -144,7 +144,7 @@ pub struct Summary {
     pub passed: bool,
 }
 
-/// What the measuring of one row gives.
+/// The raw measurements of one row.
 pub struct Measured {
     /// Latencies of all subscribers, in ns.
     pub latency: Histogram<u64>,
@@ -160,7 +160,7 @@ pub struct Measured {
     pub cpu_ns: u64,
     /// Packets that the publisher's connection lost.
     pub lost_packets: u64,
-    /// What a reader should know.
+    /// Warnings for the reader.
     pub warnings: Vec<String>,
     /// Why the row failed although nothing above shows it: an error, a stall, a deadline.
     pub failure: Option<String>,

@@ -11,13 +11,13 @@ use crate::units::memory;
 /// buffers.
 const SEND_WINDOW_BYTES: u64 = 16 << 20;
 
-/// Volume below which a batched row is warned about: 128 MiB, what is under way being a small part of it.
+/// A batched row with fewer bytes than this gets a warning. At 128 MiB, the data in flight is a small part of the total.
 pub const GUARD_BYTES: u64 = 8 * SEND_WINDOW_BYTES;
 
 /// Volume that a batched row aims at when no total is given.
 const AIM_BYTES: u64 = 12 * SEND_WINDOW_BYTES;
 
-/// Volume that a batched row of the quick preset aims at: just past the guard.
+/// Volume that a batched row of the quick preset aims at: just above the threshold of that warning.
 const QUICK_AIM_BYTES: u64 = GUARD_BYTES + (8 << 20);
 
 /// Largest number of records in a row that was sized by this program.
@@ -66,7 +66,7 @@ pub enum RowError {
         /// The key.
         key: String,
     },
-    /// A key stands twice.
+    /// A key occurs twice.
     #[error("row {row:?}: {key} is given twice; leave one out")]
     Repeated {
         /// The whole row.
@@ -81,7 +81,7 @@ pub enum RowError {
         row: String,
         /// The key.
         key: String,
-        /// What stands there.
+        /// The text that was given.
         value: String,
     },
     /// A number is outside its bounds.
@@ -137,7 +137,7 @@ impl Row {
         self.warmup + self.total
     }
 
-    /// What a publisher sends; `run` tells its records from all others.
+    /// The publisher's workload; `run` distinguishes its records from all others.
     pub fn load(&self, run: u32) -> Load {
         Load {
             run,

@@ -1,4 +1,4 @@
-//! Results for people: one line a row as it finishes, under a heading with the fields that Felix users know.
+//! Prints results as a text table: a heading, then one line for each row as it finishes.
 
 use crate::outcome::{Detail, RowSummary};
 use crate::units::{grouped, size};

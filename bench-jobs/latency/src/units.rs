@@ -1,4 +1,4 @@
-//! Figures as people read them: three digits that count, and a unit that fits.
+//! Formats numbers for people: three significant digits and a fitting unit.
 
 /// A time, for example `21.3 µs` or `1.38 s`.
 pub fn time(nanoseconds: u64) -> String {

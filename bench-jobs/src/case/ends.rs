@@ -1,4 +1,4 @@
-//! Publishers and subscribers of whatever target, as one.
+//! One interface for the publishers and subscribers (the ends) of all targets.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::plan::{Case, Target};
 use super::{felix, nats, raw};
 
-/// Subscribers that connect at the same time: handshakes are work.
+/// Maximum number of subscribers that connect at the same time, because handshakes are expensive.
 const CONNECTING: usize = 16;
 
 /// How the ends reach the target.
@@ -33,7 +33,7 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// A Felix client that goes this way.
+    /// Builds a Felix client for this address and certificate.
     pub(crate) fn client(&self) -> felix_client::Builder {
         felix_client::Client::builder(&self.address.to_string())
             .ca_file(&self.ca)
@@ -72,7 +72,7 @@ impl Publisher {
         })
     }
 
-    /// Publishes until the window ends. How many records each publisher sent.
+    /// Publishes until the window ends. Returns how many records each publisher sent.
     pub(super) async fn publish(
         &mut self,
         case: &Case,
@@ -156,7 +156,7 @@ pub(crate) struct Delivered {
     /// Publish to delivery, in ns; 0 where it was not measured.
     pub(crate) p50_ns: u64,
     pub(crate) p99_ns: u64,
-    /// Deliveries behind them.
+    /// Number of deliveries in these percentiles.
     pub(crate) latencies: u64,
 }
 
@@ -180,8 +180,8 @@ pub(super) fn begin(
     Following::begin(subscribers, shared)
 }
 
-/// Waits for what was published, by publisher, and gives the verdict. Fails where a subscriber failed; records that do not come
-/// are in the verdict.
+/// Waits for the records of each publisher, and verifies them. Fails if a subscriber failed; missing records are reported as faults
+/// instead.
 pub(super) async fn finish(
     following: Following<Subscriber>,
     case: &Case,

@@ -1,5 +1,5 @@
-//! What stands in for a broker to measure our own clients: it speaks as much of the protocol as they insist on, stamps
-//! each batch, and hands it on. It has no ring, no cursor, no policy, no permits, and looks at no record.
+//! A minimal stand-in for the broker, for measuring the Felix client alone. It speaks only the required part of the protocol, assigns
+//! offsets to each batch and forwards it. It has no ring, cursor, policy or permits, and parses no record.
 
 use std::sync::Arc;
 
@@ -17,19 +17,19 @@ use tokio::task::JoinSet;
 
 use crate::limits::quic::shake_hands;
 
-/// Reads' worth of batches that wait for one subscriber; then publishers are not read.
+/// Maximum number of reads queued for one subscriber. Beyond it, the forwarder stops reading from publishers.
 const QUEUE: usize = 64;
 
-/// Room for reading, in bytes: many batches for one look into QUIC.
+/// Size of the read buffer in bytes, so that one read from QUIC returns many batches.
 const ROOM: usize = 256 << 10;
 
-/// Batches below this many bytes are joined into one write: QUIC makes more of one chunk than of many small ones.
+/// Batches below this size are joined into one write, because QUIC sends one large chunk faster than many small ones.
 const JOINED_BELOW: usize = 4 << 10;
 
-/// The stream's one life.
+/// The stream's only incarnation.
 const INCARNATION: Incarnation = Incarnation(1);
 
-/// Batches on their way behind the heads of their frames, ready to be written; the same for every subscriber.
+/// Batches with their frame headers, ready to be written; shared by all subscribers.
 type Forwarded = Arc<[Bytes]>;
 
 /// What publishers and subscribers share.
@@ -85,7 +85,7 @@ async fn serve_stream(mut send: SendStream, mut recv: RecvStream, hub: Hub) -> a
             publisher(send, recv, buffer, hub).await
         }
         Some(Frame::Subscribe(subscribe)) => {
-            // The other half stays open, and nothing on it matters here.
+            // The other direction of the QUIC stream stays open, and is ignored.
             let served = subscriber(send, subscribe, hub).await;
             drop(recv);
             served
@@ -94,7 +94,7 @@ async fn serve_stream(mut send: SendStream, mut recv: RecvStream, hub: Hub) -> a
     }
 }
 
-/// Answers what a client asks before it begins.
+/// Answers the requests on a client's control stream.
 async fn control(mut send: SendStream, mut recv: RecvStream, mut buffer: BytesMut) -> anyhow::Result<()> {
     let welcome = Frame::Welcome(Welcome {
         version: VERSION,
@@ -118,7 +118,7 @@ async fn control(mut send: SendStream, mut recv: RecvStream, mut buffer: BytesMu
     Ok(())
 }
 
-/// Takes batches, hands them on, acknowledges them.
+/// Receives batches, forwards them and acknowledges them.
 async fn publisher(
     mut send: SendStream,
     mut recv: RecvStream,
@@ -139,7 +139,7 @@ async fn publisher(
     }
 }
 
-/// Gives the batches that are there their places and hands them to every subscriber.
+/// Assigns offsets to the buffered batches and queues them for every subscriber.
 async fn forward(buffer: &mut BytesMut, hub: &Hub, acks: &mut Vec<AckEntry>) -> anyhow::Result<()> {
     let mut shared = hub.lock().await;
     let (mut chunks, mut joined) = (Vec::new(), BytesMut::new());
@@ -172,9 +172,9 @@ async fn forward(buffer: &mut BytesMut, hub: &Hub, acks: &mut Vec<AckEntry>) -> 
     }
     let chunks: Forwarded = chunks.into();
     for queue in &shared.queues {
-        // Without waiting where there is room: a wait would let other tasks run, and they would write too little at once.
+        // No await if the queue has capacity: an await would let the writers run, and they would write too little at once.
         if let Err(TrySendError::Full(chunks)) = queue.try_send(chunks.clone()) {
-            // A subscriber that left is the bench's to notice.
+            // The benchmark itself detects a subscriber that has left.
             queue.send(chunks).await.ok();
         }
     }

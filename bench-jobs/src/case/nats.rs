@@ -1,8 +1,8 @@
 //! Publishing and subscribing with the NATS client.
 //!
-//! Core NATS acknowledges nothing, and drops for a subscriber that is slow. What is equal here: TLS, every value stamped
-//! and verified, and publishers that stay within the same distance of the slowest subscriber as with every other target,
-//! so that nothing is dropped. Where Felix waits for an acknowledgement, core NATS waits until its client has flushed.
+//! Core NATS acknowledges nothing, and drops messages for a slow subscriber. These are the same as for other targets: TLS, the
+//! verification of every value, and the limit by which publishers may be ahead of the slowest subscriber, so that nothing is dropped.
+//! Where Felix waits for an acknowledgement, core NATS waits until its client has flushed.
 //!
 //! JetStream, with a stream in memory, acknowledges each message once the server has it, and an ordered consumer asks again
 //! for what it missed. With a durable stream it acknowledges once the message is synced.
@@ -38,20 +38,20 @@ use crate::cli::Class;
 /// The subject that is measured.
 pub(crate) const SUBJECT: &str = "felix.bench";
 
-/// Messages that a subscription's channel holds at least.
+/// Minimum capacity of a subscription's channel, in messages.
 const CHANNEL: usize = 1 << 20;
 
-/// Messages that a publisher leaves unanswered before it looks at the oldest answer: as many as with Felix in batches of 64. The
-/// client's own limit is twice that, or it would wait for answers that nobody looks at.
+/// Maximum number of unacknowledged messages before a publisher awaits the oldest ack: as many as with Felix in batches of 64. The
+/// client's own limit is twice that, or the client would block on acks that nobody awaits.
 const UNANSWERED: usize = UNANSWERED_BATCHES * 64;
 
-/// How long three servers may take to elect their leaders.
+/// Timeout for three servers to elect their leaders.
 const ELECTING: Duration = Duration::from_secs(60);
 
-/// Time between two questions to them meanwhile.
+/// Interval at which they are polled meanwhile.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Servers without a leader may not answer at all, so they are asked again after this time.
+/// Timeout for one such request, because servers without a leader may not respond at all.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// Whether this program can measure NATS.
@@ -61,7 +61,7 @@ pub(super) const AVAILABLE: bool = true;
 #[derive(Clone)]
 pub(super) struct Publisher {
     client: async_nats::Client,
-    /// Where the server acknowledges.
+    /// The JetStream context, if the server acknowledges.
     acks: Option<Box<JetStream>>,
 }
 
@@ -77,7 +77,7 @@ enum Subscription {
 }
 
 fn install_cryptography() {
-    // Another one may be there already; it is the same.
+    // A provider may be installed already, which is then the same one.
     rustls::crypto::CryptoProvider::clone(&felix_tls::provider())
         .install_default()
         .ok();
@@ -114,7 +114,7 @@ pub(super) async fn open(case: &Case, access: &Access) -> anyhow::Result<Publish
     Ok(Publisher { client, acks })
 }
 
-/// A subscription that the server knows of.
+/// Subscribes, and returns once the server has registered the subscription.
 pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
     let client = connect(case, access).await?;
     let subscription = if case.target == Target::JetStream {
@@ -129,7 +129,7 @@ pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Su
 }
 
 fn stream_config(class: Class) -> anyhow::Result<Config> {
-    // It keeps as much as the broker keeps of its stream.
+    // The stream retains as many bytes as Felix's does.
     let (storage, kept, num_replicas) = match class {
         Class::Memory => (StorageType::Memory, stream_spec(class).ring_bytes, 1),
         Class::Durable => (StorageType::File, RETAINED_BYTES, 1),
@@ -183,7 +183,7 @@ async fn create_and_find_leader(context: &JetStream) -> anyhow::Result<usize> {
 }
 
 async fn consume(client: &async_nats::Client, class: Class) -> anyhow::Result<push::Ordered> {
-    // The first subscriber makes it.
+    // The first subscriber creates the stream.
     let stream = jetstream::new(client.clone())
         .get_or_create_stream(stream_config(class)?)
         .await?;
@@ -197,7 +197,7 @@ async fn consume(client: &async_nats::Client, class: Class) -> anyhow::Result<pu
 
 async fn subscribe_to_core(client: &async_nats::Client) -> anyhow::Result<async_nats::Subscriber> {
     let mut subscription = client.subscribe(SUBJECT).await?;
-    // The server works a connection's commands off in order: a message to itself comes back behind the subscription.
+    // The server handles a connection's commands in order, so a message to ourselves proves that the subscription is registered.
     let probe = client.new_inbox();
     let mut back = client.subscribe(probe.clone()).await?;
     client.publish(probe, Bytes::new()).await?;
@@ -249,7 +249,7 @@ async fn follow_values(
 }
 
 impl Publisher {
-    /// Hands a message to the client. What answers it, where the server acknowledges.
+    /// Passes a message to the client. Returns its pending ack, if the server acknowledges.
     async fn send(&self, value: Bytes) -> anyhow::Result<Option<PublishAckFuture>> {
         let Some(acks) = &self.acks else {
             self.client.publish(SUBJECT, value).await?;
@@ -258,7 +258,7 @@ impl Publisher {
         Ok(Some(acks.publish(SUBJECT, value).await?))
     }
 
-    /// Waits for all that is unanswered, or until the client has written what it has.
+    /// Waits for all outstanding acks, or with core NATS until the client has flushed.
     async fn settle(&self, unanswered: &mut VecDeque<PublishAckFuture>) -> anyhow::Result<()> {
         if self.acks.is_none() {
             self.client.flush().await?;
@@ -270,7 +270,7 @@ impl Publisher {
     }
 }
 
-/// Publishes a span; says how many messages, by publisher.
+/// Publishes a span. Returns how many messages each publisher has sent.
 pub(super) async fn publish(
     publisher: &mut Publisher,
     pattern: &Arc<Pattern>,
@@ -287,7 +287,7 @@ pub(super) async fn publish(
     while let Some(end) = span.end_of_batch(sent, case.batch) {
         pace.room_for(end).await?;
         let now = now_ns();
-        // One buffer for what is sent in one piece; each message is a slice of it.
+        // One buffer for the whole batch; each message is a slice of it.
         let mut buffer = BytesMut::with_capacity(length * case.batch as usize);
         for sequence in sent..end {
             buffer.extend_from_slice(values.write(sequence, now));
@@ -332,7 +332,7 @@ async fn publish_concurrently(
             let mut sent = span.from;
             let mut unanswered = VecDeque::new();
             while let Some(end) = span.end_of_batch(sent, 1) {
-                // A count that orders nothing: what one sender sees late, another saw in time.
+                // Relaxed is enough: no other memory depends on this count, and a stale value only delays the pacing.
                 pace.room_for(total.fetch_add(1, Ordering::Relaxed) + 1).await?;
                 let value = Bytes::copy_from_slice(values.write(sent, now_ns()));
                 unanswered.extend(publisher.send(value).await?);
@@ -342,7 +342,7 @@ async fn publish_concurrently(
                 {
                     oldest.await?;
                 }
-                // Core NATS answers nothing; its client's flush stands for that.
+                // Core NATS sends no acks, so its client's flush takes their place.
                 if publisher.acks.is_none() && sent.is_multiple_of(most_unanswered + 1) {
                     publisher.client.flush().await?;
                 }

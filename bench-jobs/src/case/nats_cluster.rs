@@ -13,7 +13,7 @@ use crate::cli::Class;
 pub(crate) struct NatsCluster(Vec<Server>);
 
 impl NatsCluster {
-    /// Returns the servers and the way to the stream's leader.
+    /// Returns the servers and the address of the stream's leader.
     pub(crate) async fn start(program: &Path, directory: &Path) -> anyhow::Result<(Self, Access)> {
         let ip = Ipv4Addr::LOCALHOST.into();
         let (certificate, key) = nats_certificate(ip, directory)?;

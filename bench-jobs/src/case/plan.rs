@@ -1,4 +1,4 @@
-//! What one measurement is about, and the figures that follow from it. Pure.
+//! The parameters of one measurement, and the limits that follow from them. Pure.
 
 use clap::ValueEnum;
 use felix_latency::engine::load::Load;
@@ -15,15 +15,15 @@ const IN_FLIGHT_BYTES: u64 = 8 << 20;
 /// The same for the deliveries of all subscribers together.
 const IN_FLIGHT_DELIVERED_BYTES: u64 = 64 << 20;
 
-/// What stands between publisher and subscribers.
+/// The system under test, between publisher and subscribers.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Target {
     /// A Felix broker, with Felix clients.
     Felix,
-    /// Bytes in, bytes out, between bare QUIC ends: no framing, no parsing, no checking.
+    /// A relay that forwards raw bytes between bare QUIC endpoints: no framing, parsing or verification.
     Relay,
-    /// A forwarder that stamps batches and hands them on, with Felix clients.
+    /// A forwarder that only assigns offsets to batches and forwards them, with Felix clients.
     RelayEnds,
     /// NATS core over TLS, with its Rust client.
     Nats,
@@ -36,7 +36,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// Whether a NATS server stands in the target.
+    /// Whether the target is a NATS server.
     pub(crate) const fn is_nats(self) -> bool {
         matches!(self, Self::Nats | Self::NatsPlain | Self::JetStream)
     }
@@ -47,25 +47,25 @@ impl Target {
 pub(crate) struct Case {
     pub(crate) target: Target,
     pub(crate) class: Class,
-    /// Bytes asked for a value.
+    /// Requested size of a value in bytes.
     pub(crate) payload: usize,
-    /// Records that are sent in one piece.
+    /// Records per batch.
     pub(crate) batch: u64,
     /// Subscribers, on a connection each.
     pub(crate) fanout: usize,
     /// Tasks that publish, on one connection.
     pub(crate) publishers: usize,
-    /// Records that each of many publishers leaves unanswered.
+    /// Maximum number of unacknowledged records of each concurrent publisher.
     pub(crate) unanswered: u64,
     /// One record in flight: the next leaves when all subscribers have the last and it is acknowledged.
     pub(crate) acked: bool,
-    /// Felix clients ask to meet on the thread of the broker that belongs to the shard.
+    /// Whether Felix clients ask to be served by the shard's own lane of the broker.
     pub(crate) near_shard: bool,
     /// NATS: records after which the client's buffer is flushed; 0 leaves it to the client.
     pub(crate) flush_every: u64,
-    /// Bytes of values that the publisher may be ahead; `None` for what is usual.
+    /// Bytes of values that the publisher may be ahead; `None` for the default.
     pub(crate) in_flight_bytes: Option<u64>,
-    /// Tells this run's records from all others.
+    /// Run id, which distinguishes this run's records from all others.
     pub(crate) run: u32,
 }
 
@@ -97,7 +97,7 @@ impl Case {
         (bytes / self.value_bytes() as u64).max(2 * self.batch)
     }
 
-    /// Records after which subscribers say how far they are.
+    /// Number of records between two progress reports of the subscribers.
     pub(crate) fn step(&self) -> u64 {
         pace::step(self.in_flight())
     }
@@ -161,7 +161,7 @@ mod tests {
                 fanout,
                 ..case(Target::Felix)
             };
-            // Of what arrived, less than a step may not have been told.
+            // Less than one step of the arrivals can be unreported.
             assert!(case.step() - 1 + batch <= case.in_flight(), "{case:?}");
         }
     }

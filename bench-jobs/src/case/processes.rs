@@ -1,4 +1,4 @@
-//! The processes of layout 2: this program again for a role, or somebody else's server.
+//! The child processes of layout 2: this program in one of its roles, or a server.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -11,7 +11,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use super::role::{Answer, Ask};
 
-/// Longest that a process takes to start, connect, or answer, beyond the time that is measured.
+/// Timeout for a process to start, connect or respond, in addition to the time that is measured.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// This program in a role. It ends when this is dropped.
@@ -22,7 +22,7 @@ pub(crate) struct Role {
 }
 
 impl Role {
-    /// Starts one with a runtime of so many threads, in this network namespace or in another.
+    /// Starts a role with the given number of threads, in this network namespace or in another.
     pub(crate) fn start(workers: usize, network: Option<&Path>) -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("finding this program")?;
         let mut command = Command::new(&program);
@@ -57,12 +57,12 @@ impl Role {
             .context("asking a role")
     }
 
-    /// The next answer, which needs no measuring.
+    /// Reads the role's next response, which is expected at once.
     pub(crate) async fn answer(&mut self) -> anyhow::Result<Answer> {
         self.answer_after(Duration::ZERO).await
     }
 
-    /// The next answer of a role that first works for this long.
+    /// Reads the next response of a role that first works for this long.
     pub(super) async fn answer_after(&mut self, work: Duration) -> anyhow::Result<Answer> {
         let line = tokio::time::timeout(work + PATIENCE + STALL, self.output.next_line())
             .await
@@ -85,7 +85,7 @@ impl Role {
     }
 }
 
-/// A server that tells by a line on standard error that it serves. It is killed when this is dropped.
+/// A server process that announces on standard error when it serves. It is killed when this is dropped.
 pub(super) struct Server {
     child: Child,
 }
@@ -121,7 +121,7 @@ impl Server {
             .await
             .with_context(|| format!("{} did not say that it serves", program.display()))??
             .with_context(|| format!("{} ended; its last line: {last}", program.display()))?;
-        // A pipe that nobody reads would stop it.
+        // Keeps reading, because a full pipe would block the server.
         tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
         Ok((Self { child }, found))
     }
@@ -161,7 +161,7 @@ mod tests {
 
     use super::*;
 
-    /// The clock is stopped and goes on by itself to what is awaited: the deadline.
+    /// The test's clock is paused, and advances by itself to the deadline.
     #[tokio::test(start_paused = true)]
     async fn a_role_is_given_up_only_after_the_time_that_it_works() {
         let mut silent = Role::of(&mut Command::new("cat")).unwrap();

@@ -1,4 +1,4 @@
-//! The ends of the raw relay: bytes without any meaning, at what QUIC gives.
+//! Publisher and subscribers of the raw relay, which send unframed bytes as fast as QUIC allows.
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -14,14 +14,14 @@ use super::plan::Case;
 use crate::limits::quic::{Dialer, skip};
 use crate::limits::relay;
 
-/// A message of the latency case begins with the time it left.
+/// A message of the latency case begins with its send time.
 const STAMP_BYTES: usize = 8;
 
 /// A subscriber's connection and stream.
 pub(super) struct Subscriber {
     connection: Connection,
     stream: RecvStream,
-    /// Whether messages come one at a time, each with the time it left.
+    /// Whether messages come one at a time, each with its send time.
     messages: bool,
 }
 
@@ -89,7 +89,7 @@ impl Subscriber {
     }
 }
 
-/// Writes a span; says how many records' worth.
+/// Writes a span. Returns the number of records that its bytes correspond to.
 pub(super) async fn publish(
     publisher: &mut Publisher,
     load: &Load,

@@ -1,4 +1,5 @@
-//! One role of a measurement as a process of its own, and the lines of JSON that it exchanges with the one that started it.
+//! One role of a measurement (target, publisher or subscribers) as a child process, and the JSON lines that it exchanges with its
+//! parent.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -16,7 +17,7 @@ use super::in_process;
 use super::plan::Case;
 use crate::quorum::sink::node::Node;
 
-/// What a role is asked, one line each.
+/// A request to a role, on one line.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Ask {
@@ -28,22 +29,22 @@ pub(crate) enum Ask {
     Publish { case: Case, access: Access },
     /// Be all subscribers.
     Subscribe { case: Case, access: Access },
-    /// Begin; subscribers tell the publisher at the address how far they are.
+    /// Start. Subscribers report their progress to the publisher at this address.
     Begin {
         window: Window,
         report_to: Option<SocketAddr>,
     },
-    /// This was published, by publisher: what of it has arrived?
+    /// Verify the deliveries against these counts, one for each publisher.
     Finish { published: Vec<u64> },
 }
 
-/// What a role answers, one line each.
+/// A response of a role, on one line.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Answer {
     /// The target serves.
     Serving(Access),
-    /// Connected. A publisher says where it is told how far subscribers are.
+    /// Connected. A publisher names the address at which it receives progress reports.
     Ready { report_to: Option<SocketAddr> },
     /// Subscribers read.
     Begun,
@@ -55,7 +56,7 @@ pub(crate) enum Answer {
     Failed(String),
 }
 
-/// The questions, as they come.
+/// Reads the requests from standard input.
 struct Asked(Lines<BufReader<Stdin>>);
 
 impl Asked {
@@ -111,13 +112,13 @@ async fn publish(asked: &mut Asked, case: &Case, access: &Access) -> anyhow::Res
     let listening = tokio::spawn(listen(socket, pace.clone()));
     let published = publisher.publish(case, window, &pace).await?;
     answer(&Answer::Published(published))?;
-    // Connected until subscribers have read what is on the way.
+    // The publisher stays connected until the subscribers have read what is in flight.
     while asked.next().await?.is_some() {}
     listening.abort();
     Ok(())
 }
 
-/// Takes the datagrams that say how far subscribers are.
+/// Receives the datagrams with the subscribers' progress.
 async fn listen(socket: UdpSocket, pace: Arc<Pace>) {
     let mut records = [0; 8];
     while let Ok(length) = socket.recv(&mut records).await {
@@ -150,7 +151,7 @@ async fn subscribe(asked: &mut Asked, case: &Case, access: &Access) -> anyhow::R
 }
 
 fn answer(answer: &Answer) -> anyhow::Result<()> {
-    // One line: whoever reads it waits for its end.
+    // Writes one whole line, because the parent reads up to the newline.
     println!("{}", serde_json::to_string(answer)?);
     Ok(())
 }

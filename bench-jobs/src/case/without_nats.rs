@@ -14,10 +14,10 @@ use super::plan::Case;
 /// Whether this program can measure NATS.
 pub(super) const AVAILABLE: bool = false;
 
-/// There is none.
+/// Never constructed: this build has no NATS client.
 pub(super) enum Publisher {}
 
-/// There is none.
+/// Never constructed: this build has no NATS client.
 pub(super) enum Subscriber {}
 
 pub(super) async fn open(_: &Case, _: &Access) -> anyhow::Result<Publisher> {

@@ -11,7 +11,7 @@ use crate::case::cluster::Way;
 use crate::case::plan::{Case, Target};
 use crate::disk;
 
-/// The best of 0, 64, 256 and 1,024 in three rounds of each at 256 B over TLS, by less than the runs of one differ.
+/// The fastest of 0, 64, 256 and 1,024 in three rounds at 256 B over TLS, although the differences were within the noise.
 const FLUSH_EVERY: u64 = 1024;
 
 /// A process of a case in layout 2.
@@ -25,7 +25,7 @@ pub struct RoleArgs {
 /// `felix-bench case`.
 #[derive(Clone, Debug, Args)]
 pub struct CaseArgs {
-    /// What is measured: it stands between publisher and subscribers.
+    /// The system under test, between publisher and subscribers.
     #[arg(long, value_enum)]
     pub target: Target,
     /// Felix and JetStream: the class of the stream. A durable JetStream stream is kept in files, with `sync_interval: always`.
@@ -41,19 +41,19 @@ pub struct CaseArgs {
     /// Bytes of a record's value. The first 32 are the verification header.
     #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = payload)]
     pub payload: usize,
-    /// Records that are sent in one piece.
+    /// Records per batch.
     #[arg(long, value_name = "RECORDS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=65536))]
     pub batch: u64,
     /// Subscribers, on a connection each; each gets every record.
     #[arg(long, value_name = "SUBSCRIBERS", default_value_t = 1, value_parser = many)]
     pub fanout: usize,
-    /// Tasks that share one connection; each publishes a record, waits for its answer, and publishes the next.
+    /// Tasks that share one connection; each publishes a record, waits for its ack, and publishes the next.
     #[arg(long, value_name = "PUBLISHERS", default_value_t = 1, value_parser = many)]
     pub publishers: usize,
-    /// Records that each of many publishers leaves unanswered while it publishes the next ones.
+    /// Records that each of these publishers may leave unacknowledged.
     #[arg(long, value_name = "RECORDS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=1024))]
     pub unanswered: u64,
-    /// One record in flight: the next leaves when all subscribers have the last and it is acknowledged. Tells latencies.
+    /// One record in flight: the next is sent when all subscribers have the last and it is acknowledged. Reports latencies.
     #[arg(long)]
     pub acked: bool,
     /// Percent of datagrams that are lost between clients and target, in both directions. Not for NATS.
@@ -65,21 +65,21 @@ pub struct CaseArgs {
     /// Percent of datagrams that arrive twice.
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0, value_parser = percent)]
     pub twice: f64,
-    /// Puts the path between clients and target also where it does nothing, to see what the path itself costs.
+    /// Use the lossy proxy between clients and target even without faults, to measure its own cost.
     #[arg(long)]
     pub through_path: bool,
-    /// Run on a loopback whose packets hold so many bytes, in a network namespace. 1500 is what most pods' networks carry; the
-    /// machine's own loopback carries 65536. Linux; needs root, or a system that lets all users have namespaces.
+    /// Run on a loopback with this MTU, in a network namespace. Most pod networks have 1500; the machine's own loopback has 65536. Linux
+    /// only; needs root or unprivileged user namespaces.
     #[arg(long, value_name = "BYTES", value_parser = packet)]
     pub mtu: Option<u32>,
-    /// Felix: clients ask to meet on one thread of the broker, with `Builder::near_shard`. Does nothing to others: a relay has
-    /// one thread, NATS no such choice.
+    /// Felix: clients ask for the same lane of the broker, with `Builder::near_shard`. No effect on other targets: a relay has one
+    /// thread, and NATS has no such choice.
     #[arg(long)]
     pub near_shard: bool,
-    /// How long is measured, in seconds.
+    /// Duration of the measurement, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 1.0, value_parser = seconds)]
     pub seconds: f64,
-    /// How long before that is published and not measured, in seconds.
+    /// Duration of the warm-up before it, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 0.5, value_parser = seconds)]
     pub warmup: f64,
     /// NATS: records after which the client's buffer is flushed; 0 leaves it to the client.
@@ -95,7 +95,7 @@ pub struct CaseArgs {
     /// Felix in layout 2: the broker's program. Without it, `felix-broker` beside this one.
     #[arg(long, value_name = "FILE")]
     pub broker: Option<PathBuf>,
-    /// Felix in layout 2: start three brokers, and give clients the address of one that does not own the shard.
+    /// Felix in layout 2: start three brokers, and give clients the address of one that does not lead the shard.
     #[arg(long, value_enum, value_name = "WAY", conflicts_with_all = ["lost", "late", "twice", "through_path", "clients_network", "server_ip"])]
     pub cluster: Option<Way>,
     /// Felix in layout 2: a further flag for the broker. May be repeated.
@@ -141,7 +141,7 @@ impl CaseArgs {
         }
     }
 
-    /// What the path between clients and target does, where there is one.
+    /// The faults that the lossy proxy injects, if there is one.
     pub(crate) fn faults(&self) -> Option<Faults> {
         let faults = Faults {
             lost: self.lost / 100.0,
@@ -178,7 +178,7 @@ fn payload(text: &str) -> Result<usize, String> {
     bounded(text, 0, 1 << 20)
 }
 
-/// A third at most, so that the three faults leave something.
+/// At most a third, so that some datagrams pass all three faults.
 fn percent(text: &str) -> Result<f64, String> {
     let percent: f64 = text
         .parse()

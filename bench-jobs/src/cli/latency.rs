@@ -11,7 +11,7 @@ use felix_latency::row::{self, Preset, Row, RowError};
 use super::{Class, PolicyChoice};
 use crate::disk;
 
-/// Flags that say what rows look like, so that a flag which describes one row would do nothing beside them.
+/// Flags that choose whole sets of rows. They conflict with the flags that describe a single row.
 const ROWS_OF_THEIR_OWN: [&str; 3] = ["all", "preset", "row"];
 
 /// `felix-bench latency`.
@@ -32,7 +32,7 @@ pub struct LatencyArgs {
     /// Records in a batch. 1 measures latency, one record in flight; more measures sustained rate.
     #[arg(long, value_name = "RECORDS", conflicts_with_all = ROWS_OF_THEIR_OWN)]
     pub batch: Option<u32>,
-    /// Accepted for habit's sake: Felix has one encoding, and it is binary.
+    /// Has no effect: Felix has one encoding, and it is binary.
     #[arg(long)]
     pub binary: bool,
     /// The whole matrix: payload 0, 256, 1024, 4096 by fan-out 1, 10 by batch 1, 64.

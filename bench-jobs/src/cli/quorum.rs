@@ -8,17 +8,17 @@ use serde::Serialize;
 use super::{bounded, seconds};
 use crate::disk;
 
-/// What a Felix publisher leaves unanswered at most, in bytes. With more, the targets would get different loads.
+/// Maximum number of bytes that a Felix publisher leaves unacknowledged. With more, the targets would get different loads.
 const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
 
-/// What keeps three copies and acknowledges at two.
+/// A system that keeps three replicas and acknowledges when two have synced.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 #[value(rename_all = "lower")]
 pub enum QuorumTarget {
     /// Three brokers with a quorum stream of one shard.
     Felix,
-    /// Three processes that only pass bytes on over QUIC, write them and sync them.
+    /// Three processes that only forward bytes over QUIC, write them and sync them.
     Sink,
     /// Three NATS servers with a stream of three replicas, `sync_interval: always` and TLS.
     JetStream,
@@ -33,7 +33,7 @@ pub struct QuorumArgs {
     /// Bytes of a record's value.
     #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = |text: &str| bounded(text, 1, 512 << 10))]
     pub payload: usize,
-    /// Records that are sent in one piece.
+    /// Records per batch.
     #[arg(long, value_name = "RECORDS", default_value_t = 1, value_parser = count)]
     pub batch: usize,
     /// Batches that each publisher sends before it waits for the ack of the oldest.
@@ -42,10 +42,10 @@ pub struct QuorumArgs {
     /// Tasks that publish, on one connection.
     #[arg(long, value_name = "PUBLISHERS", default_value_t = 1, value_parser = count)]
     pub publishers: usize,
-    /// How long is measured, in seconds.
+    /// Duration of the measurement, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 1.0, value_parser = seconds)]
     pub seconds: f64,
-    /// Folder in which the three copies are kept during the run. It needs up to 5 GiB.
+    /// Folder in which the three replicas are kept during the run. It needs up to 5 GiB.
     #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
     pub data_dir: PathBuf,
     /// The broker's program. Without it, `felix-broker` beside this one.
@@ -60,7 +60,7 @@ pub struct QuorumArgs {
 }
 
 impl QuorumArgs {
-    /// Records that all publishers together leave unanswered.
+    /// Maximum number of unacknowledged records of all publishers together.
     pub(crate) fn records_in_flight(&self) -> usize {
         self.batch * self.batches_in_flight * self.publishers
     }

@@ -17,10 +17,10 @@ pub struct TableArgs {
     /// Show what would be compared.
     #[arg(long)]
     pub list: bool,
-    /// Fail where a bound is not kept.
+    /// Fail if a ratio misses its bound.
     #[arg(long)]
     pub strict: bool,
-    /// Compare only what the README shows, in about 12 minutes: Felix with core NATS over TLS and with JetStream.
+    /// Run only the main comparisons, in about 12 minutes: Felix with core NATS over TLS and with JetStream.
     #[arg(long, conflicts_with = "only")]
     pub short: bool,
     /// Bytes of the loopback's packets. May be repeated. Without it, 1500, which most pods' networks carry, and the 65536 of
@@ -74,10 +74,10 @@ pub struct PairsArgs {
     /// Second command.
     #[arg(long, value_name = "COMMAND")]
     pub b: String,
-    /// Where the figure stands in the object, for example `result.deliveredBytesPerSecond`.
+    /// Path of the figure in the object, for example `result.deliveredBytesPerSecond`.
     #[arg(long, value_name = "PATH")]
     pub field: String,
-    /// Where a second figure stands that is compared likewise, for example processor time.
+    /// Path of a second figure that is compared likewise, for example processor time.
     #[arg(long, value_name = "PATH")]
     pub cost: Option<String>,
     /// Number of pairs; fewer than 21 say little.

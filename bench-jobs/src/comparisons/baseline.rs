@@ -1,4 +1,4 @@
-//! The comparison of this build with another one, for those who change the way of a record.
+//! Compares this build with another one, for those who change the data path.
 
 use std::path::Path;
 

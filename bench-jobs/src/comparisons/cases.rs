@@ -34,7 +34,7 @@ pub(super) enum Figure {
 }
 
 impl Figure {
-    /// Where it stands in what a run prints.
+    /// The path of this figure in the JSON that a run prints.
     pub(super) fn path(self) -> &'static str {
         match self {
             Self::Bytes => "deliveredBytesPerSecond",
@@ -49,7 +49,7 @@ impl Figure {
         }
     }
 
-    /// For people.
+    /// Its name in the table.
     pub(super) fn describe(self, value: f64) -> String {
         match self {
             Self::Bytes | Self::AckedBytes => format!("{:.0} MB/s", value / 1e6),
@@ -187,7 +187,7 @@ pub(super) const CASES: &[TableCase] = &[
     },
 ];
 
-/// Cases behind a path that loses, reorders and doubles datagrams. In layout 2 only: the path has a process of its own there.
+/// Cases behind a proxy that loses, reorders and duplicates datagrams. Only in layout 2, where the proxy has a process of its own.
 const PATHS: &[TableCase] = &[
     TableCase {
         name: "path-0.1",
@@ -211,7 +211,7 @@ const PATHS: &[TableCase] = &[
 
 const THROUGH_PATH: &[(Target, Figure, f64)] = &[(Relay, Bytes, 0.9), (RelayEnds, Bytes, 0.9)];
 
-/// Names of the cases that the README shows. With small packets these are measured alone.
+/// Names of the main cases, which `--short` runs. Only these are also measured with small packets.
 const SHOWN: [&str; 5] = ["1to1-256", "1to1-1024", "1to1-4096", "1to10-1024", "acked-1to1"];
 
 /// The bounds against NATS with TLS that take the place of the usual ones with packets of 1,500 bytes.
@@ -234,7 +234,7 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// For `--only`, and for people.
+    /// Its name for `--only` and in messages.
     pub(super) fn name(&self) -> String {
         self.name_against(&flag(self.against))
     }
@@ -276,14 +276,14 @@ pub(super) fn flag(target: Target) -> String {
 pub(super) struct Selection<'a> {
     /// Texts that names must hold; all names do where there are none.
     pub(super) only: &'a [String],
-    /// What the README shows, and no more.
+    /// Whether only the main cases are run.
     pub(super) short: bool,
     /// Sizes of the loopback's packets, in bytes.
     pub(super) packets: Vec<u32>,
 }
 
 impl Selection<'_> {
-    /// Those of one case stand one behind the other.
+    /// Returns the selected comparisons, with those of one case next to each other.
     pub(super) fn comparisons(&self) -> Vec<Comparison> {
         let mut comparisons = Vec::new();
         for &packet in &self.packets {
@@ -313,7 +313,7 @@ impl Selection<'_> {
         } else if comparison.packet == USUAL_MTU {
             true
         } else {
-            // Our own clients' share does not depend on the size of packets.
+            // The clients' share of the cost does not depend on the MTU.
             shown && comparison.against != RelayEnds
         };
         wanted && is_asked_for(&comparison.name(), self.only)
@@ -363,7 +363,7 @@ pub(super) fn in_rounds(comparisons: &[Comparison]) -> impl Iterator<Item = &[Co
     comparisons.chunk_by(Comparison::shares_runs_with)
 }
 
-/// Whether a name holds all texts of one of the wishes.
+/// Whether a name contains all texts of one `--only` filter.
 fn is_asked_for(name: &str, only: &[String]) -> bool {
     let name = format!("{name}/");
     only.is_empty()

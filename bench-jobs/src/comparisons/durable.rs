@@ -4,7 +4,7 @@ use super::cases::Figure::{self, AckP50, AckP99, Acks, Bytes, Deliveries, P50, S
 use super::sides::MEMORY;
 use super::sides::Sides::{self, AddedToAck, Appending, Lower, Probe, Runs};
 
-/// Commands that take turns, and the lines of the table that follow from them.
+/// Commands that run alternately, and the lines of the table that follow from them.
 pub(super) struct Row {
     pub(super) name: &'static str,
     pub(super) title: &'static str,
@@ -62,7 +62,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "durable/batches",
         title: "durable, batch 64, 1 to 1, 4 KiB",
-        // The probe syncs at once all that the publisher may leave unanswered.
+        // The probe syncs as much at once as the publisher may leave unacknowledged.
         commands: &[
             "case --target felix --class durable --payload 4096 --batch 64",
             "case --target felix --payload 4096 --batch 64",

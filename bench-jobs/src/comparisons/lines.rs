@@ -10,7 +10,7 @@ use super::Names;
 use super::cases::Figure;
 use crate::pairs::{self, Estimate};
 
-/// Where processor time stands in what a run prints.
+/// The path of the processor time in the JSON that a run prints.
 const COST: &str = "cpuSecondsPerGigabyte";
 
 pub(super) const HEAD: &str = "\
@@ -25,7 +25,7 @@ pub(super) struct Runs {
     pub(super) b: Vec<Value>,
 }
 
-/// Writes lines and counts what they say.
+/// Writes the table's lines, and counts the bounds that are met.
 pub(super) struct Lines {
     /// For the resampling behind the intervals.
     random: StdRng,

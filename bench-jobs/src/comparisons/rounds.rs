@@ -1,5 +1,4 @@
-//! Commands that take turns: each runs once in a round, in random order, so that what slows the machine down for a while slows
-//! all of them down.
+//! Runs commands alternately: each runs once per round, in random order, so that a slow phase of the machine affects all of them.
 
 use anyhow::Context;
 use felix_logging::eprintln;
@@ -15,7 +14,7 @@ pub(super) struct Contender {
     pub(super) read: fn(&str) -> anyhow::Result<Value>,
 }
 
-/// What the contenders printed in one round, and the place that each had in the order.
+/// What the contenders printed in one round, and the position of each in the order.
 pub(super) struct Round {
     pub(super) places: Vec<usize>,
     /// `None` for one that failed, in this round or an earlier one.
@@ -61,7 +60,7 @@ impl Rounds {
             if number > 0
                 && let Err(error) = &ran
             {
-                // Ours must not fail. Another one gets a second try, so that a long measurement is not lost for its sake.
+                // Felix must not fail. Another contender gets a second try, so that it does not spoil a long measurement.
                 eprintln!("\n{error:#}; trying once more");
                 ran = self.contenders[number].run().await;
             }

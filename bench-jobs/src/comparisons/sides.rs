@@ -6,32 +6,32 @@ use serde_json::{Value, json};
 use super::cases::Figure;
 use crate::pairs;
 
-/// The place of the memory stream in a round with the disk probe. Our own command is always at place 0.
+/// Index of the memory stream in a round with the disk probe. The command under test always has index 0.
 pub(super) const MEMORY: usize = 1;
 
-/// The place of the disk probe.
+/// Index of the disk probe.
 const PROBE: usize = 2;
 
-/// The place of the probe that appends.
+/// Index of the probe that appends.
 const APPENDING: usize = 3;
 
 /// What is divided by what.
 #[derive(Clone, Copy)]
 pub(super) enum Sides {
-    /// The commands at these two places, as they are.
+    /// The commands at these two indices, as they are.
     Runs(usize, usize),
-    /// Ours by the probe, each of whose syncs counts as so much of the figure.
+    /// Felix divided by the probe's syncs per second, each multiplied by this amount of the figure.
     Probe(Figure, f64),
-    /// Ours by the lower of that and the memory stream.
+    /// Felix divided by the lower of that and the memory stream.
     Lower(Figure, f64),
-    /// Ours by the probe that appends, in bytes a second.
+    /// Felix divided by the probe that appends, in bytes a second.
     Appending,
-    /// The time by which our median ack is later than the memory stream's, by the probe's median.
+    /// The time that the log adds to the median ack of a memory stream, divided by the probe's median.
     AddedToAck,
 }
 
 impl Sides {
-    /// The places of the commands that it needs.
+    /// The indices of the commands that it needs.
     pub(super) fn places(self) -> Vec<usize> {
         match self {
             Self::Runs(a, b) => vec![a, b],

@@ -20,20 +20,20 @@ use crate::case::ends::Access;
 use crate::case::servers::BrokerProcess;
 use crate::cli::Class;
 
-/// Most shards that a stream can have.
+/// Maximum number of shards of a stream.
 const SHARDS_OF_A_STREAM: u16 = 64;
 
-/// How long is published before the measurement. Each shard takes at least one record in it.
+/// Duration of the warm-up, in which each shard gets at least one record.
 const WARMUP: Duration = Duration::from_millis(250);
 
 /// The only publisher of a shard.
 pub(super) struct Sender {
     publisher: Publisher,
-    /// Leads to the shard.
+    /// A key that maps to the shard.
     key: [u8; 4],
     value: Vec<u8>,
     next_offset: u64,
-    /// Whether offsets may be left out: each new leader of a quorum shard takes one.
+    /// Whether offsets may be skipped: each new leader of a quorum shard takes one.
     may_skip: bool,
     /// Publish to ack, in ns.
     pub(super) latency: Histogram<u64>,
@@ -61,7 +61,7 @@ impl Sender {
         })
     }
 
-    /// Publishes one record after the other, and at least one. Fails if one is not stored right behind the last.
+    /// Publishes one record after the other, and at least one. Fails if one is not stored directly after the previous one.
     pub(super) async fn send_until(&mut self, done: impl Fn() -> bool) -> anyhow::Result<()> {
         loop {
             let before = now_ns();
@@ -152,7 +152,7 @@ pub(super) async fn measure(
     }))
 }
 
-/// Creates streams with so many shards in all, and a sender for each shard.
+/// Creates streams with the given total number of shards, and a sender for each shard.
 async fn open(brokers: &Brokers, class: Class, all: u16, value_bytes: usize) -> anyhow::Result<Vec<Sender>> {
     let mut senders = Vec::with_capacity(all.into());
     for first in (0..all).step_by(SHARDS_OF_A_STREAM.into()) {

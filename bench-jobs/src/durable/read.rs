@@ -85,7 +85,7 @@ pub(super) async fn measure(
     }))
 }
 
-/// A broker that has so many records in its log, and in its ring only if they are to be read from there.
+/// Starts a broker with the given number of records in its log. They are in its ring only if they are to be read from there.
 async fn filled(program: &Path, data: &Path, from: Source, records: u64) -> anyhow::Result<BrokerProcess> {
     let flags = [BUDGET.into()];
     let broker = BrokerProcess::start(program, &flags, data).await?;

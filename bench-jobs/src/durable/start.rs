@@ -24,7 +24,7 @@ pub(super) async fn measure(program: &Path, data: &Path, log_mib: u64) -> anyhow
     };
     broker.create_stream(STREAM, &spec).await?;
     let (publisher, found) = publish_one(&broker).await?;
-    // A full log takes a batch, too: the broker is to die before its shard has fallen quiet.
+    // Even a full log gets a batch, so that the broker is killed before the shard is idle and has written its state file.
     let added = (log_mib * RECORDS_PER_MIB)
         .saturating_sub(found)
         .max(FILLING.batch);

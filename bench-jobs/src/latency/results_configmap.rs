@@ -86,7 +86,7 @@ fn split(lines: &[String], summary: &str, maps: usize) -> anyhow::Result<Vec<Str
     Ok(chunks)
 }
 
-/// The ConfigMaps that take the results, and the way to them.
+/// The ConfigMaps that take the results, and the API server that has them.
 pub(crate) struct ConfigMaps {
     targets: Vec<Target>,
     api: InCluster,
@@ -229,7 +229,7 @@ impl InCluster {
     }
 }
 
-/// Server errors, conflicts and throttling pass by themselves; a refusal or a missing object does not.
+/// Server errors, conflicts and throttling are transient; a refusal or a missing object is not.
 fn worth_another_try(status: StatusCode) -> bool {
     status.is_server_error() || status == StatusCode::CONFLICT || status == StatusCode::TOO_MANY_REQUESTS
 }

@@ -1,4 +1,4 @@
-//! The least that a durable commit costs: one write and one sync.
+//! The disk probe: the minimum cost of a durable group commit, which is one write and one sync.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;

@@ -29,7 +29,7 @@ const HEADERS: u32 = 48;
 const UDP_BUFFER_BYTES: usize = 8 << 20;
 const WINDOW_BYTES: u32 = 64 << 20;
 
-/// A listening endpoint with a certificate made for the occasion.
+/// A listening endpoint with a newly generated certificate.
 pub(crate) struct Listening {
     pub(crate) endpoint: Endpoint,
     pub(crate) address: SocketAddr,
@@ -57,12 +57,12 @@ pub(crate) fn listen() -> anyhow::Result<Listening> {
     })
 }
 
-/// Lets a peer in.
+/// Accepts a connection.
 pub(crate) async fn shake_hands(incoming: Incoming) -> anyhow::Result<Connection> {
     Ok(incoming.accept(None)?.established().await?)
 }
 
-/// Reads over so many bytes.
+/// Reads and discards a number of bytes.
 pub(crate) async fn skip(recv: &mut RecvStream, mut bytes: usize) -> anyhow::Result<()> {
     while bytes > 0 {
         bytes -= recv
@@ -116,7 +116,7 @@ fn datagram_on_loopback() -> std::io::Result<u16> {
     #[cfg(target_os = "linux")]
     {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
-        // Nothing is sent: the kernel tells what the way to a peer carries once it knows the peer.
+        // Nothing is sent: the kernel reports the path's MTU once the socket is connected.
         socket.connect(socket.local_addr()?)?;
         Ok(largest_datagram(rustix::net::sockopt::ip_mtu(&socket)?))
     }
@@ -124,13 +124,13 @@ fn datagram_on_loopback() -> std::io::Result<u16> {
     Ok(SMALLEST_DATAGRAM)
 }
 
-/// Bytes of the largest datagram in packets of so many bytes.
+/// Size of the largest datagram for a given MTU.
 fn largest_datagram(packet: u32) -> u16 {
     let datagram = u16::try_from(packet.saturating_sub(HEADERS)).unwrap_or(u16::MAX);
     datagram.clamp(SMALLEST_DATAGRAM, LARGEST_DATAGRAM)
 }
 
-/// The interface is known to carry datagrams of this size, so connections neither begin with smaller ones nor look for others.
+/// The interface is known to carry datagrams of this size, so connections start with it and skip MTU discovery.
 fn transport(datagram: u16) -> Arc<TransportConfig> {
     let mut discovery = MtuDiscoveryConfig::default();
     discovery.upper_bound(datagram);
@@ -150,7 +150,7 @@ fn transport(datagram: u16) -> Arc<TransportConfig> {
     Arc::new(config)
 }
 
-/// Messages there and back over one stream, both ends on this runtime.
+/// Measures round trips over one QUIC stream, with both ends on this runtime.
 pub(super) async fn echo(load: Load) -> anyhow::Result<Found> {
     let Listening {
         endpoint: server,

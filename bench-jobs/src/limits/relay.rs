@@ -1,5 +1,5 @@
-//! The honest relay: what a publisher writes is handed to every subscriber as it comes, through one short queue each, with
-//! no framing, no parsing and no storage. A broker that does more work cannot be faster on the same transport.
+//! A minimal relay: it forwards what a publisher writes to every subscriber, through one short queue each, without framing, parsing or
+//! storage. Its rate is an upper bound for any broker on the same transport.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -15,10 +15,10 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::quic::{Dialer, Listening, listen, shake_hands, skip};
 use super::{Found, Load, WARMUP_ROUNDS};
 
-/// Chunks that wait for one subscriber; then the publisher is not read.
+/// Maximum number of chunks queued for one subscriber. Beyond it, the relay stops reading from the publisher.
 const QUEUE: usize = 16;
 
-/// The relay copies what has arrived into chunks of at most so many bytes. With a chunk for each packet it would fall behind its
+/// Maximum size of the chunks into which the relay copies what has arrived. With a chunk for each packet it would fall behind its
 /// socket, which costs more than this copy, and be no faster than a broker.
 const CHUNK_BYTES: usize = 64 << 10;
 
@@ -165,7 +165,7 @@ async fn tell_arrivals(
     Ok(())
 }
 
-/// As much as goes through in the time, lossless.
+/// Measures the maximum lossless throughput.
 pub(super) async fn bulk(load: Load, fanout: usize) -> anyhow::Result<Found> {
     let mut ends = Ends::new(fanout, false).await?;
     let chunk = Bytes::from(vec![7; load.chunk.max(1)]);

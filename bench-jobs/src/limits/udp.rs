@@ -1,4 +1,4 @@
-//! A datagram there and back between two threads: the floor under everything else.
+//! Measures the round trip of a datagram between two threads: the lower bound of all other latencies.
 
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use felix_latency::engine::meter::latency_histogram;
 
 use super::{Found, Load, WARMUP_ROUNDS};
 
-/// Loopback loses nothing at this rate; a lost datagram ends the probe instead of hanging it.
+/// Timeout for a datagram. Loopback loses nothing at this rate, but a loss should end the probe instead of hanging it.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 pub(super) fn echo(load: Load) -> std::io::Result<Found> {

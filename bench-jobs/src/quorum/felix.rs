@@ -25,7 +25,7 @@ pub(super) async fn run(args: &QuorumArgs, directory: &Path) -> anyhow::Result<V
         .await?;
     let publisher = client.publisher(STREAM).open().await?;
     let mut object = measure(vec![publisher; args.publishers], &cluster.pids(), args).await?;
-    // Unlike the sink, a leader does not wait for its third copy. A rate that was reached without that copy must show.
+    // Unlike the sink, a leader does not wait for its third replica. So its lag is reported beside the rate.
     object["lagRecords"] = leader.counter("felix_replication_lag_records").await?.into();
     cluster.kill().await?;
     Ok(object)

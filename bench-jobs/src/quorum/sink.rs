@@ -1,5 +1,5 @@
-//! The sink: the least that three synced copies cost with the broker's QUIC driver. It has no frames, checksums or elections.
-//! All batches have one size, and an answer is the number of batches that are safe. This file starts it and publishes to it.
+//! The sink: a baseline for the minimum cost of three synced replicas with the broker's QUIC driver. It has no frames, checksums or
+//! elections. All batches have one size, and an ack is the number of synced batches. This file starts it and publishes to it.
 
 mod files;
 pub(crate) mod node;

@@ -12,7 +12,7 @@ pub(super) const COLOURS: usize = 8;
 /// Ways to draw a line, one for each number of subscribers.
 const DASHES: [&str; 4] = ["", "9 5", "2 4", "12 4 2 4"];
 
-/// Deliveries that must be slower than a percentile for it to be drawn: fewer are chance.
+/// Minimum number of deliveries above a percentile for it to be drawn; fewer would be noise.
 const SLOWER_DELIVERIES: f64 = 10.0;
 
 /// Percentiles with a label, and the label.
@@ -36,7 +36,7 @@ struct Curve {
     points: Vec<(f64, u64)>,
 }
 
-/// Both axes. Places are shares of the width from the left, and of the height from below.
+/// Both axes. Coordinates are shares of the width from the left, and of the height from below.
 struct Axes {
     last: f64,
     low: f64,
@@ -91,7 +91,7 @@ pub(super) fn figure(tests: &[&ResultLine], name: impl Fn(&ResultLine) -> String
             ),
         );
     }
-    // Everything in it is in the table of the same tests, which is easier to listen to.
+    // The table of the same tests has the same data, and suits screen readers better.
     Some(format!(
         "<figure aria-hidden=\"true\"><figcaption>Latency by percentile</figcaption>\
          <ul class=\"legend\">{legend}</ul><div class=\"plot\">\
@@ -140,7 +140,7 @@ impl Axes {
         })
     }
 
-    /// Each nine more of a percentile takes the same room.
+    /// Each further nine of a percentile (99, 99.9, ...) takes the same width.
     fn x(&self, quantile: f64) -> f64 {
         let nines = |quantile: f64| -(1.0 - quantile).log10();
         (nines(quantile) - nines(0.5)) / (nines(self.last) - nines(0.5)).max(f64::MIN_POSITIVE)
@@ -162,7 +162,7 @@ impl Axes {
     }
 }
 
-/// 1, 2 and 5 times powers of ten, from a nanosecond to more than the longest time that is told apart.
+/// 1, 2 and 5 times powers of ten, from a nanosecond to beyond the largest latency that is recorded.
 fn steps() -> Vec<u64> {
     (0..13)
         .flat_map(|power| [1, 2, 5].map(|step| step * 10_u64.pow(power)))

@@ -1,5 +1,5 @@
-//! The page: what came out first, then the tests behind it, then where they ran. Nothing is fetched, no script runs, and every
-//! text that came from outside is escaped.
+//! The HTML page: the headline results, then the tests behind them, then where they ran. Nothing is fetched, no script runs, and all
+//! text from outside is escaped.
 
 use felix_latency::environment::UDP_BUFFER_ASKED_BYTES;
 use felix_latency::outcome::ResultLine;
@@ -163,7 +163,7 @@ fn passed<'a>(tests: &[&'a ResultLine]) -> Vec<&'a ResultLine> {
     tests.iter().copied().filter(|test| test.result.passed).collect()
 }
 
-/// What a figure is about.
+/// Describes the conditions under which a figure was measured.
 fn conditions(test: &ResultLine) -> String {
     let how = match test.result.batch {
         1 => "published one at a time".to_owned(),
@@ -268,7 +268,7 @@ fn environment(run: &[ResultLine], number: usize) -> String {
     )
 }
 
-/// Text as it may stand in HTML, in attributes too.
+/// Escapes text for HTML, including attributes.
 pub(super) fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {

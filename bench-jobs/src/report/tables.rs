@@ -73,7 +73,7 @@ pub(super) const THROUGHPUT: [Column; 5] = [
     },
 ];
 
-/// What tells a test from the others of its table.
+/// The label that distinguishes a test from the others of its table.
 pub(super) fn name(test: &ResultLine) -> String {
     let subscribers = match test.result.fanout {
         1 => "1 subscriber".to_owned(),
@@ -91,7 +91,7 @@ pub(super) fn common_batch(tests: &[&ResultLine]) -> Option<u64> {
         .then_some(first)
 }
 
-/// On a narrow screen each row becomes a card. That takes its meaning from a table, hence the roles.
+/// On a narrow screen each row becomes a card. Browsers then drop the table's semantics, hence the explicit roles.
 pub(super) fn table(tests: &[&ResultLine], columns: &[Column]) -> String {
     let heading = |text: &str| format!(r#"<th role="columnheader" scope="col">{text}</th>"#);
     let headings = columns.iter().map(|column| heading(column.heading));

@@ -6,10 +6,10 @@ use std::time::SystemTime;
 
 use serde_json::Value;
 
-/// How long is measured at first, in seconds: what is asked is whether it works, not how fast it is.
+/// Duration of the first attempt, in seconds. It is short, because these tests check correctness, not speed.
 pub(crate) const SECONDS: f64 = 0.3;
 
-/// Longest that is measured on a machine so busy that nothing arrives within less.
+/// Maximum duration, for a machine so busy that nothing arrives in a shorter time.
 const SECONDS_MAX: f64 = 20.0;
 
 /// Runs `felix-bench case`.

@@ -1,4 +1,4 @@
-//! What has arrived at all subscribers together, and waiting for it: readiness, the end of the warm-up, the end of a row.
+//! Counts the deliveries of all subscribers, so that a run can wait for the end of its warm-up or of a row.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::progress::Progress;
 
-/// Counts records that are accounted for: received, or told as dropped.
+/// Counts the records that are accounted for: received, or reported as dropped by a gap.
 pub struct Arrivals {
     accounted: AtomicU64,
     target: AtomicU64,
@@ -20,7 +20,7 @@ pub struct Arrivals {
 }
 
 impl Arrivals {
-    /// Nothing has arrived; arrivals also move `progress`.
+    /// Starts at zero. Each arrival also advances `progress`.
     pub fn new(progress: Arc<Progress>) -> Self {
         Self {
             accounted: AtomicU64::new(0),
@@ -35,14 +35,14 @@ impl Arrivals {
     /// A subscriber has accounted for `records` more.
     pub fn add(&self, records: u64) {
         self.progress.counter().fetch_add(records, Ordering::Relaxed);
-        // Either this sees the target that is being set, or whoever sets it sees these records: hence SeqCst.
+        // SeqCst, so that either this call sees a target count that is being set, or its setter sees these records.
         let accounted = self.accounted.fetch_add(records, Ordering::SeqCst) + records;
         if accounted >= self.target.load(Ordering::SeqCst) {
             self.reached.notify_one();
         }
     }
 
-    /// A subscriber has failed; whoever waits is told. The first reason is kept.
+    /// Records that a subscriber has failed, and wakes the waiter. The first reason is kept.
     pub fn fail(&self, why: String) {
         self.failure.set(why).ok();
         self.failed.cancel();
@@ -54,7 +54,7 @@ impl Arrivals {
         self.failure.get()
     }
 
-    /// Waits until a subscriber fails; why it did.
+    /// Waits until a subscriber fails, and returns the reason.
     pub async fn until_failed(&self) -> String {
         self.failed.cancelled().await;
         self.failure.get().cloned().unwrap_or_default()

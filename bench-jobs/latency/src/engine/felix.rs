@@ -14,7 +14,7 @@ use super::payload::Pattern;
 use super::subscribers::{Follow, RECORDS_PER_CLOCK, counts};
 use crate::clock::now_ns;
 
-/// Batches that the publisher leaves unanswered before it looks at the oldest answer.
+/// Maximum number of unacknowledged batches before the publisher awaits the oldest ack.
 pub const UNANSWERED_BATCHES: usize = 512;
 
 impl Follow for Subscription {
@@ -52,7 +52,7 @@ fn failed(error: SubscribeError) -> anyhow::Error {
     anyhow::anyhow!("a subscription failed: {error}")
 }
 
-/// Publishes a span; says how many records each publisher has sent, those before the span included. All are acknowledged.
+/// Publishes a span and waits for all acks. Returns how many records each publisher has sent, including those before the span.
 pub async fn publish(
     publisher: &Publisher,
     pattern: &Arc<Pattern>,
@@ -71,7 +71,7 @@ pub async fn publish(
     Ok(vec![sent])
 }
 
-/// Batches leave as fast as the client takes them.
+/// Sends batches as fast as the client accepts them.
 async fn publish_batches(
     publisher: &Publisher,
     pattern: &Pattern,
@@ -102,7 +102,7 @@ async fn publish_batches(
     Ok(sent)
 }
 
-/// Awaits the oldest answers until no more than so many are left.
+/// Awaits the oldest acks until at most the given number are outstanding.
 async fn await_all_but(left: usize, unanswered: &mut VecDeque<Ack>) -> anyhow::Result<()> {
     while unanswered.len() > left
         && let Some(oldest) = unanswered.pop_front()
@@ -112,7 +112,7 @@ async fn await_all_but(left: usize, unanswered: &mut VecDeque<Ack>) -> anyhow::R
     Ok(())
 }
 
-/// One record in flight: the next leaves when the last is acknowledged, and when subscribers are as far as `pace` wants.
+/// Keeps one record in flight: the next is sent when the last is acknowledged and `pace` allows it.
 async fn publish_singly(
     publisher: &Publisher,
     pattern: &Pattern,
@@ -147,7 +147,7 @@ async fn publish_concurrently(
             let mut sent = span.from;
             let mut unanswered = VecDeque::with_capacity(most_unanswered + 1);
             while let Some(end) = span.end_of_batch(sent, 1) {
-                // A count that orders nothing: what one sender sees late, another saw in time.
+                // Relaxed is enough: no other memory depends on this count, and a stale value only delays the pacing.
                 pace.room_for(total.fetch_add(1, Ordering::Relaxed) + 1).await?;
                 let value = values.write(sent, now_ns());
                 unanswered.push_back(publisher.send(Record::new(value)).await?);

@@ -1,40 +1,40 @@
-//! What publishers send, and for how long. Pure but for a look at the clock.
+//! What publishers send, and for how long. Pure, except that it reads the clock.
 
 use std::sync::Arc;
 
 use super::payload::Pattern;
 use crate::clock::now_ns;
 
-/// What is published.
+/// The workload of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
-    /// Tells this run's records from all others.
+    /// Run id, which distinguishes this run's records from all others.
     pub run: u32,
     /// Bytes of a value.
     pub value_bytes: usize,
-    /// Records that are sent in one piece.
+    /// Records per batch.
     pub batch: u64,
-    /// Tasks that publish, on one connection.
+    /// Number of publishing tasks, which share one connection.
     pub publishers: usize,
-    /// Records that each of many publishers leaves unanswered.
+    /// Maximum number of unacknowledged records of each concurrent publisher.
     pub unanswered: u64,
-    /// The next record leaves when the last one is acknowledged.
+    /// Whether the next record is sent only when the last one is acknowledged.
     pub acked: bool,
 }
 
 impl Load {
-    /// What its values look like: made before anything is measured, for it is work.
+    /// Generates the pattern of the values. That takes time, so call it before measuring.
     pub fn pattern(&self) -> Arc<Pattern> {
         Pattern::new(self.run, self.value_bytes, self.publishers)
     }
 }
 
-/// Which records of a publisher are sent, by their sequences.
+/// A range of a publisher's sequence numbers that is to be sent.
 #[derive(Clone, Copy, Debug)]
 pub struct Span {
-    /// The first.
+    /// The first sequence number.
     pub from: u64,
-    /// How far it goes.
+    /// Where the range ends.
     pub until: Until,
 }
 
@@ -43,7 +43,7 @@ pub struct Span {
 pub enum Until {
     /// Before this sequence.
     Sequence(u64),
-    /// When the clock says this, in ns.
+    /// At this time of the monotonic clock, in ns.
     Time(u64),
 }
 

@@ -1,4 +1,4 @@
-//! What subscribers got: verified, counted where it counts, timed.
+//! Verifies, counts and times the deliveries of subscribers.
 
 use std::sync::Arc;
 
@@ -12,17 +12,17 @@ use super::pace::Marks;
 use super::payload::Pattern;
 use super::verify::{Faults, Verifier};
 
-/// Longest latency that is told apart, in ns: ten minutes. Above it, the figure is this.
+/// Largest latency that the histogram records, in ns: ten minutes. Longer ones are clamped to it.
 const LATENCY_MAX_NS: u64 = 600_000_000_000;
 
 /// A histogram of nanoseconds with three significant digits.
 pub fn latency_histogram() -> Histogram<u64> {
-    // The bounds are constants that the library takes.
+    // The bounds are constants that the library accepts.
     Histogram::new_with_bounds(1, LATENCY_MAX_NS, 3)
         .unwrap_or_else(|_| Histogram::new(3).expect("3 digits are allowed"))
 }
 
-/// A time during which figures are taken, in ns of the machine's monotonic clock, which all processes share.
+/// The period that is measured, in ns of the machine's monotonic clock, which all processes share.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Window {
     /// The first instant of the window.
@@ -43,7 +43,7 @@ impl Window {
     }
 }
 
-/// Which deliveries make the figures. All others are verified as well.
+/// Which deliveries count for the results. The others are still verified.
 #[derive(Clone, Copy, Debug)]
 pub enum Counted {
     /// Those that arrive in a window.
@@ -60,11 +60,11 @@ pub struct Shared {
     pub marks: Marks,
     /// Counts the deliveries of all subscribers.
     pub arrivals: Arrivals,
-    /// What values look like; `None` where there are no records, only bytes.
+    /// The pattern of the values; `None` if the target carries only bytes, not records.
     pub pattern: Option<Arc<Pattern>>,
     /// What is published.
     pub load: Load,
-    /// Whether latencies are asked for.
+    /// Whether latencies are recorded.
     pub timed: bool,
     /// Ends the subscribers' tasks.
     pub stop: CancellationToken,
@@ -78,17 +78,17 @@ pub struct Meter {
     received_bytes: u64,
     counted_bytes: u64,
     last_ns: u64,
-    /// Records that others have been told of.
+    /// Records that have been reported to the shared counters.
     told: u64,
 }
 
-/// What all subscribers of a run got.
+/// The totals of all subscribers of a run.
 pub struct Got {
-    /// Bytes of values among what counts.
+    /// Value bytes of the deliveries that count.
     pub counted_bytes: u64,
-    /// When the last of it arrived.
+    /// When the last of those deliveries arrived.
     pub last_ns: u64,
-    /// Publish to delivery of it, in ns; empty where that was not asked for.
+    /// Their latency from publish to delivery, in ns; empty if latencies are not recorded.
     pub latency: Histogram<u64>,
     /// Records that arrived in all.
     pub records: u64,
@@ -137,7 +137,7 @@ impl Meter {
         self.count(bytes, self.is_in_window(now_ns), now_ns);
     }
 
-    /// What left at `sent_ns` has arrived as a whole, but not as a record.
+    /// Records the latency of a raw message that was sent at `sent_ns` and has fully arrived.
     #[inline]
     pub fn message(&mut self, sent_ns: u64, now_ns: u64) {
         if self.is_in_window(now_ns) {
@@ -145,7 +145,7 @@ impl Meter {
         }
     }
 
-    /// Bytes have no sequence.
+    /// Raw bytes have no sequence number.
     fn is_in_window(&self, now_ns: u64) -> bool {
         match self.shared.counted {
             Counted::In(window) => window.contains(now_ns),
@@ -167,14 +167,14 @@ impl Meter {
         }
     }
 
-    /// The broker says that it dropped records.
+    /// Records a gap, by which the broker reports dropped records.
     pub fn gap(&mut self, records: u64) {
         if let Some(verifier) = &mut self.verifier {
             verifier.gap(records);
         }
     }
 
-    /// Tells others of what arrived since the last time.
+    /// Reports the arrivals since the last call to the shared counters and the publishers.
     pub fn tell(&mut self) {
         let accounted = match &self.verifier {
             Some(verifier) => verifier.accounted(),
@@ -221,7 +221,7 @@ impl Meter {
 }
 
 impl Got {
-    /// Adds up the subscribers, who should have what was published, by publisher.
+    /// Sums up the subscribers, and checks them against the number of records that each publisher has sent.
     pub fn of(meters: &[Meter], published: &[u64]) -> Self {
         let mut got = Self {
             counted_bytes: 0,

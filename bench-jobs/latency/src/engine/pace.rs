@@ -1,8 +1,8 @@
-//! How far subscribers are, and publishers that stay within reach of them.
+//! Flow control of the benchmark: publishers stay within a fixed number of records of the slowest subscriber.
 //!
-//! Each subscriber passes a mark every so many records. Once all have passed a mark, publishers are told, by a call or by
-//! a datagram from process to process. It is the same for every target, so that none is measured while it drops, and none
-//! while it fills queues.
+//! Each subscriber passes a mark at a fixed interval of records. Once all have passed a mark, that is reported to the publishers: by a
+//! call, or by a datagram if they are in another process. It works the same for every target, so that none is measured while it drops
+//! records or fills queues.
 
 use std::net::UdpSocket;
 use std::pin::pin;
@@ -13,19 +13,19 @@ use std::time::Duration;
 use anyhow::bail;
 use tokio::sync::Notify;
 
-/// Nothing arrives for so long: the measurement has failed, unless the user is more patient.
+/// Default timeout for a measurement in which nothing arrives.
 pub const STALL: Duration = Duration::from_secs(10);
 
-/// How many times in the whole of what may be in flight subscribers say how far they are.
+/// Number of progress reports per window of records in flight.
 const REPORTS_IN_FLIGHT: u64 = 8;
 
-/// Marks that may be passed by some subscribers and not by others.
+/// Maximum number of marks that some subscribers have passed and others have not.
 const MARKS: usize = 64;
 
-// No more of them lie in what is in flight, where the slowest subscriber may be at the one end and the fastest at the other.
+// The slowest and the fastest subscriber are at most one window apart, so that many marks are enough.
 const _: () = assert!(MARKS as u64 > 2 * REPORTS_IN_FLIGHT);
 
-/// Records from one mark to the next, where so many may be in flight.
+/// Returns the number of records between two marks, for a given limit of records in flight.
 pub fn step(in_flight: u64) -> u64 {
     (in_flight / REPORTS_IN_FLIGHT).max(1)
 }
@@ -39,7 +39,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Publishers may be so many records ahead of the slowest subscriber. If nothing arrives for `stall`, they fail.
+    /// Lets publishers be a limited number of records ahead of the slowest subscriber. They fail if nothing arrives for `stall`.
     pub fn new(in_flight: u64, stall: Duration) -> Self {
         Self {
             delivered: AtomicU64::new(0),
@@ -49,13 +49,13 @@ impl Pace {
         }
     }
 
-    /// All subscribers have this many records.
+    /// Records that all subscribers have received this many records.
     pub fn reached(&self, records: u64) {
         self.delivered.fetch_max(records, Ordering::SeqCst);
         self.moved.notify_waiters();
     }
 
-    /// Waits until `sent` records may have been sent in all.
+    /// Waits until the limit allows a total of `sent` records.
     pub async fn room_for(&self, sent: u64) -> anyhow::Result<()> {
         while !self.has_room_for(sent) {
             let mut moved = pin!(self.moved.notified());
@@ -75,7 +75,7 @@ impl Pace {
     }
 }
 
-/// Where subscribers say how far all of them are.
+/// Where the progress of the slowest subscriber is reported.
 pub enum Report {
     /// To publishers in this process.
     Here(Arc<Pace>),
@@ -87,7 +87,7 @@ impl Report {
     fn send(&self, records: u64) {
         match self {
             Self::Here(pace) => pace.reached(records),
-            // The next one says more; where it is the last, the publisher's wait ends in an error.
+            // A lost report is superseded by the next. If it was the last, the publisher's wait times out.
             Self::There(socket) => drop(socket.send(&records.to_le_bytes())),
         }
     }
@@ -112,11 +112,11 @@ impl Marks {
         }
     }
 
-    /// A subscriber that had `before` records has `now`.
+    /// Advances one subscriber from `before` records to `now`.
     pub fn moved(&self, before: u64, now: u64) {
         for mark in before / self.step..now / self.step {
             let place = &self.passed[(mark % MARKS as u64) as usize];
-            // Marks are passed in order by each, so the last to pass one is the last to have passed all before it.
+            // Each subscriber passes marks in order, so when all have passed one, all have passed the earlier ones.
             if place.fetch_add(1, Ordering::AcqRel) + 1 == self.subscribers {
                 place.store(0, Ordering::Release);
                 self.report.send((mark + 1) * self.step);

@@ -10,10 +10,9 @@
 //! | 16..24 | sequence of the record for its publisher, from 0 |
 //! | 24..32 | intended send time, in ns of the clock that the ends share |
 //!
-//! All fields are little-endian. The header is part of the value: a payload of 256 bytes is 32 bytes of header and
-//! 224 of the pattern, and a payload of 0 is the header alone. The pattern is random, made from the run's number, and
-//! another one for each of the values that follow one another, so every byte of a value is known before it comes and is
-//! compared: that finds what a checksum would find, and costs a fraction of it.
+//! All fields are little-endian. The header is part of the value: a payload of 256 bytes is 32 bytes of header and 224 of the pattern,
+//! and a payload of 0 is the header alone. The pattern is pseudo-random, seeded by the run id, and differs between consecutive values.
+//! So a subscriber knows every byte in advance and compares it, which finds what a checksum would find at a fraction of the cost.
 
 use std::sync::Arc;
 
@@ -24,13 +23,13 @@ use twox_hash::XxHash3_64;
 /// Bytes of the header, and so the least length of a value.
 pub const HEADER_BYTES: usize = 32;
 
-/// Bytes of the patterns of all values together: they stay in a processor's nearest cache beside what is measured.
+/// Total size of all patterns: small enough to stay in the processor's L1 cache beside the code that is measured.
 const PATTERN_BYTES: usize = 16 << 10;
 
-/// Least number of patterns: neighbours differ.
+/// Minimum number of patterns, so that consecutive values differ.
 const LEAST_PATTERNS: usize = 2;
 
-/// What a header says.
+/// The fields of a header.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Stamp {
     /// Which run published it.
@@ -48,25 +47,25 @@ pub struct Stamp {
 /// Why a value is not one of ours.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum BadPayload {
-    /// It has another length, or its header or pattern were changed on the way.
+    /// It has the wrong length, or its header or pattern was corrupted.
     Damaged,
-    /// It is whole as far as can be told, and of another run.
+    /// It seems intact, but belongs to another run.
     Foreign,
 }
 
-/// What the values of a run look like but for their headers.
+/// The expected bytes of a run's values, apart from their headers.
 #[derive(Debug)]
 pub struct Pattern {
     run: u32,
     length: usize,
-    /// Picks the pattern of a sequence: their number is a power of two, and this is one less.
+    /// Bit mask that selects the pattern of a sequence number. The number of patterns is a power of two.
     mask: u64,
-    /// Values one behind the other; what stands in the places of their headers means nothing.
+    /// The values, concatenated. The bytes at the positions of their headers are unused.
     values: Vec<u8>,
 }
 
-/// Writes the values of one publisher, one after the other, each in the place of an earlier one of the same pattern: as with
-/// a program that has its values already, none is copied before it is sent.
+/// Produces the values of one publisher. Each overwrites the header of an earlier value with the same pattern, so nothing is copied
+/// before it is sent, as in a program that already has its values.
 pub struct Values {
     run: u32,
     publisher: u32,
@@ -76,8 +75,8 @@ pub struct Values {
 }
 
 impl Pattern {
-    /// The pattern of a run's values of `length` bytes (at least [`HEADER_BYTES`]), divided among so many publishers. It
-    /// is the same in every process.
+    /// Generates the pattern for values of `length` bytes (at least [`HEADER_BYTES`]), divided among the publishers. It is the same in
+    /// every process.
     pub fn new(run: u32, length: usize, publishers: usize) -> Arc<Self> {
         let fitting = (PATTERN_BYTES / (length * publishers)).max(LEAST_PATTERNS);
         let patterns = 1 << fitting.ilog2();
@@ -147,12 +146,12 @@ impl Values {
     }
 }
 
-/// Of a stamp. It is checked for each record, so it has to be quick where there is little to read.
+/// Checksum of a stamp. It is verified for each record, so it has to be fast on short input.
 fn checksum(stamp: &[u8]) -> u32 {
     XxHash3_64::oneshot(stamp) as u32
 }
 
-/// Where the value of a sequence, or its pattern, stands.
+/// Position of the value, or the pattern, of a sequence number.
 fn place(mask: u64, length: usize, sequence: u64) -> std::ops::Range<usize> {
     let begin = (sequence & mask) as usize * length;
     begin..begin + length
@@ -191,7 +190,7 @@ mod tests {
                 let mut values = Pattern::new(7, length, publishers).values(3);
                 let value = values.write(SEQUENCE, STAMP.intended_ns);
                 assert_eq!(value.len(), length);
-                // Another process makes its own.
+                // Another process generates the same pattern by itself.
                 assert_eq!(Pattern::new(7, length, publishers).read(value), Ok(STAMP));
             }
         }

@@ -36,7 +36,7 @@ impl Progress {
         self.expected.store(expected, Ordering::Relaxed);
     }
 
-    /// What subscribers add their deliveries to. A statistic: it orders nothing.
+    /// The counter to which subscribers add their deliveries. It is only a statistic, so relaxed ordering is enough.
     pub fn counter(&self) -> &AtomicU64 {
         &self.delivered
     }
@@ -82,7 +82,7 @@ pub fn show(progress: Arc<Progress>) -> Shown {
     Shown { task, terminal }
 }
 
-/// The shown progress; ends with it.
+/// Handle of the progress display, which ends when this is dropped.
 pub struct Shown {
     task: tokio::task::JoinHandle<()>,
     terminal: bool,

@@ -9,19 +9,19 @@ use tokio::task::JoinSet;
 
 use super::meter::{Meter, Shared};
 
-/// Records for which one look at the clock serves, and the rest of the batch that the last is in: they came in one piece.
+/// The clock is read once for this many records, rounded up to the end of a batch, because they arrive together.
 pub const RECORDS_PER_CLOCK: u32 = 64;
 
-/// After the last expected record, a moment in which a duplicate would still be seen.
+/// Time to keep reading after the last expected record, to catch duplicates.
 pub const SETTLE: Duration = Duration::from_millis(20);
 
 /// What a subscriber reads from.
 pub trait Follow: Send + 'static {
-    /// Counts what comes until there is no more, or until it fails.
+    /// Counts deliveries until the subscription ends or fails.
     fn follow(&mut self, meter: &mut Meter) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
-/// Subscribers that count.
+/// The running subscriber tasks.
 pub struct Following<S> {
     shared: Arc<Shared>,
     tasks: JoinSet<(Meter, S)>,
@@ -38,12 +38,12 @@ impl<S: Follow> Following<S> {
         Self { shared, tasks }
     }
 
-    /// What they share, and how far they are.
+    /// The state that the subscribers share, including their progress.
     pub fn shared(&self) -> &Shared {
         &self.shared
     }
 
-    /// Ends them; what each has got. Their connections are closed once all have ended.
+    /// Stops the subscribers and returns their meters. Their connections are closed once all have stopped.
     pub async fn stop(mut self) -> anyhow::Result<Vec<Meter>> {
         self.shared.stop.cancel();
         let (mut meters, mut subscribers) = (Vec::new(), Vec::new());
@@ -67,7 +67,7 @@ async fn follow<S: Follow>(mut subscriber: S, mut meter: Meter) -> (Meter, S) {
     (meter, subscriber)
 }
 
-/// What each of many publishers sent, in the order of their numbers.
+/// The number of records that each concurrent publisher has sent, ordered by publisher number.
 pub async fn counts(
     mut tasks: JoinSet<anyhow::Result<(usize, u64)>>,
     publishers: usize,

@@ -101,7 +101,7 @@ impl Verifier {
         self.received
     }
 
-    /// Records accounted for: received, or told as dropped.
+    /// Records accounted for: received, or reported as dropped.
     pub fn accounted(&self) -> u64 {
         self.received + self.faults.dropped
     }
@@ -111,7 +111,7 @@ impl Verifier {
         self.foreign
     }
 
-    /// The verdict, once all have come that were published, by publisher.
+    /// Returns the faults, given the number of records that each publisher has sent.
     pub fn finish(&self, published: &[u64]) -> Faults {
         let (mut missing, mut never_sent) = (0, 0);
         for (publisher, &published) in self.publishers.iter().zip(published) {
@@ -139,7 +139,7 @@ struct Sequences {
 }
 
 impl Sequences {
-    /// Notes that a record has come; whether it is the first time.
+    /// Records an arrival. Returns whether it is the first of this sequence number.
     fn mark(&mut self, sequence: u64) -> bool {
         if sequence >= self.next {
             if sequence > self.next {
@@ -163,7 +163,7 @@ impl Sequences {
         true
     }
 
-    /// Notes that a record came through a shard; whether all that came there before were sent earlier.
+    /// Records an arrival through a shard. Returns whether it is in order there.
     fn follows(&mut self, shard: usize, sequence: u64) -> bool {
         if shard >= self.shards.len() {
             self.shards.resize(shard + 1, 0);
@@ -175,14 +175,14 @@ impl Sequences {
         follows
     }
 
-    /// How many below a sequence have not come.
+    /// Number of missing records below a sequence number.
     fn missing_below(&self, end: u64) -> u64 {
         let ranges = self.missing.range(..end);
         let missing: u64 = ranges.map(|(first, last)| last.min(&end) - first).sum();
         missing + end.saturating_sub(self.next)
     }
 
-    /// How many from a sequence on have come.
+    /// Number of records received from a sequence number on.
     fn received_from(&self, begin: u64) -> u64 {
         let beyond = self.next.saturating_sub(begin);
         beyond.saturating_sub(self.missing_below(self.next) - self.missing_below(begin.min(self.next)))
@@ -204,7 +204,7 @@ mod tests {
         pattern(run).values(publisher).write(sequence, sequence).to_vec()
     }
 
-    /// What is said after these deliveries, each a shard, a publisher and a sequence.
+    /// The faults after these deliveries, each given as shard, publisher and sequence number.
     fn verdict(published: &[u64], deliveries: &[(u32, u32, u64)]) -> Faults {
         let mut verifier = Verifier::new(pattern(9), published.len());
         for &(shard, publisher, sequence) in deliveries {

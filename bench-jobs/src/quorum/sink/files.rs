@@ -1,5 +1,5 @@
-//! The files of one copy in the sink. They ask of the disk what a log must: large commits are appended to segments, and small
-//! ones overwrite the blocks of a journal. The sizes are the broker's.
+//! The files of one replica in the sink. They load the disk as the broker's log does: large group commits are appended to segments, and
+//! small ones overwrite the blocks of a journal. The sizes are the broker's.
 
 use std::fs::File;
 use std::io::{self, IoSlice, Seek, Write};
@@ -28,7 +28,7 @@ impl Files {
         const PAGE: [u8; 4096] = [0; 4096];
         std::fs::create_dir_all(directory)?;
         let mut journal = File::create(directory.join("journal"))?;
-        // The kernel caches larger writes in larger units, which would make each small commit dearer.
+        // The kernel caches larger writes in larger units, which would make each small group commit more expensive.
         for _ in 0..JOURNAL_BYTES / PAGE.len() as u64 {
             journal.write_all(&PAGE)?;
         }

@@ -1,5 +1,5 @@
-//! One process of the sink. It passes each batch on to its followers, if it has any, and answers when most of the copies that it
-//! knows of are synced. Like a broker, it waits for the disk on another thread than for the network.
+//! One process of the sink. It forwards each batch to its followers, if it has any, and acknowledges when a majority of the replicas
+//! that it knows have synced. Like a broker, it uses separate threads for disk and network.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -17,11 +17,11 @@ use super::{dial, read_answer, read_exactly};
 use crate::case::ends::Access;
 use crate::limits::quic::{listen, shake_hands};
 
-/// Bytes that the slowest copy may be behind what was received: twice what a publisher has in flight. This bounds every queue
-/// here, and keeps the sink from being fast by writing only two copies.
+/// Maximum lag of the slowest replica in bytes: twice what a publisher has in flight. This bounds every queue here, and keeps the sink
+/// from being fast by writing only two replicas.
 const BACKLOG_BYTES: usize = 16 << 20;
 
-/// What a process of the sink is told.
+/// The configuration of a process of the sink.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Node {
     pub(super) directory: PathBuf,
@@ -29,7 +29,7 @@ pub(crate) struct Node {
     pub(super) followers: Vec<Access>,
 }
 
-/// How many batches each copy has synced. The first is this process's own.
+/// Number of batches that each replica has synced. The first is this process's own.
 struct Synced(Vec<u64>);
 
 impl Synced {
@@ -103,7 +103,7 @@ async fn receive(
     }
 }
 
-/// Commits all that waits, again and again.
+/// Writes and syncs all waiting batches as one group commit, in a loop.
 fn write(mut files: Files, waiting: &mpsc::Receiver<Bytes>, report: &watch::Sender<Synced>) {
     while let Ok(first) = waiting.recv() {
         let batches: Vec<Bytes> = std::iter::once(first).chain(waiting.try_iter()).collect();
