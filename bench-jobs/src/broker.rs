@@ -24,7 +24,7 @@ const RING_BYTES: u64 = 64 << 20;
 pub(crate) const RETAINED_BYTES: u64 = 2 << 30;
 
 /// The same for each of the three replicas of a quorum shard, which share one disk here.
-pub(crate) const RETAINED_BYTES_OF_A_COPY: u64 = 1 << 30;
+pub(crate) const RETAINED_BYTES_PER_REPLICA: u64 = 1 << 30;
 
 /// How results name the brokers that were started for a quorum stream.
 pub(crate) const OWN_CLUSTER: &str = "three brokers";
@@ -180,6 +180,6 @@ pub(crate) fn stream_spec(class: Class) -> FullStreamSpec {
             ..usual
         },
         Class::Durable => on_disk(StreamClass::Durable, RETAINED_BYTES),
-        Class::Quorum => on_disk(StreamClass::Quorum, RETAINED_BYTES_OF_A_COPY),
+        Class::Quorum => on_disk(StreamClass::Quorum, RETAINED_BYTES_PER_REPLICA),
     }
 }

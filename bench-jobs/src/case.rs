@@ -40,7 +40,7 @@ use ends::{Access, Delivered, Publisher};
 use nats_cluster::NatsCluster;
 use plan::{Case, Target};
 use processes::{Role, Server};
-use role::{Answer, Ask};
+use role::{RoleRequest, RoleResponse};
 
 /// Measures a case and prints one JSON object. Fails, after printing, where something was lost or damaged.
 pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
@@ -48,9 +48,9 @@ pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
     args.check().map_err(anyhow::Error::msg)?;
     let directory = folder_for(args.class, &args.data_dir)?;
     let outcome = if args.layout == 1 {
-        here(&case, args, directory.path()).await?
+        run_in_process(&case, args, directory.path()).await?
     } else {
-        apart(&case, args, directory.path()).await?
+        run_in_processes(&case, args, directory.path()).await?
     };
     println!("{}", outcome.object(&case, args.layout));
     // JetStream delivers nothing while messages wait for their syncs, so its rate is taken from its acks.
@@ -152,22 +152,22 @@ fn window(args: &CaseArgs) -> Window {
 }
 
 /// Layout 1: everything in this process.
-async fn here(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
+async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
     let (mut access, running) = in_process::start(case, directory).await?;
     let path = path_before(&mut access, case, args)?;
     let subscribers = ends::subscribe(case, &access).await?;
     let mut publisher = Publisher::open(case, &access).await?;
     let pace = Arc::new(Pace::new(case.in_flight(), STALL));
     let window = window(args);
-    let following = ends::begin(subscribers, case, window, Report::Here(pace.clone()));
+    let consumers = ends::begin(subscribers, case, window, Report::Here(pace.clone()));
     let cpu = tokio::spawn(used(window, || Ok(cpu::time())));
     let began = Instant::now();
     let published = tokio::select! {
         published = publisher.publish(case, window, &pace) => published?,
-        why = following.shared().arrivals.until_failed() => bail!("{why}"),
+        why = consumers.shared().arrivals.until_failed() => bail!("{why}"),
     };
     let publishing = began.elapsed();
-    let delivered = ends::finish(following, case, &published).await?;
+    let delivered = ends::finish(consumers, case, &published).await?;
     running.stop().await;
     Ok(Outcome {
         window,
@@ -180,53 +180,53 @@ async fn here(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::R
 }
 
 /// Layout 2: a process each.
-async fn apart(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
-    let (target, mut access) = Apart::start(case, args, directory).await?;
+async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
+    let (target, mut access) = TargetProcess::start(case, args, directory).await?;
     let path = path_before(&mut access, case, args)?;
     let mut subscribers = Role::start(args.workers, args.clients_network.as_deref())?;
     let mut publisher = Role::start(args.workers, args.clients_network.as_deref())?;
     let connect = |access: &Access| (case.clone(), access.clone());
     let (role_case, role_access) = connect(&access);
     subscribers
-        .ask(&Ask::Subscribe {
+        .ask(&RoleRequest::Subscribe {
             case: role_case,
             access: role_access,
         })
         .await?;
-    let Answer::Ready { .. } = subscribers.answer().await? else {
+    let RoleResponse::Ready { .. } = subscribers.answer().await? else {
         bail!("subscribers answered out of turn");
     };
     let (role_case, role_access) = connect(&access);
     publisher
-        .ask(&Ask::Publish {
+        .ask(&RoleRequest::Publish {
             case: role_case,
             access: role_access,
         })
         .await?;
-    let Answer::Ready { report_to } = publisher.answer().await? else {
+    let RoleResponse::Ready { report_to } = publisher.answer().await? else {
         bail!("the publisher answered out of turn");
     };
     let pids = [subscribers.pid(), publisher.pid()];
     let pids: Vec<u32> = pids.into_iter().flatten().chain(target.pids()).collect();
     let window = window(args);
-    subscribers.ask(&Ask::Begin { window, report_to }).await?;
-    let Answer::Begun = subscribers.answer().await? else {
+    subscribers.ask(&RoleRequest::Begin { window, report_to }).await?;
+    let RoleResponse::Begun = subscribers.answer().await? else {
         bail!("subscribers answered out of turn");
     };
     let cpu = tokio::spawn(used(window, move || pids.iter().map(|pid| cpu::of(*pid)).sum()));
     let (report_to, began) = (None, Instant::now());
-    publisher.ask(&Ask::Begin { window, report_to }).await?;
+    publisher.ask(&RoleRequest::Begin { window, report_to }).await?;
     let work = Duration::from_secs_f64(args.warmup + args.seconds);
-    let Answer::Published(published) = publisher.answer_after(work).await? else {
+    let RoleResponse::Published(published) = publisher.answer_after(work).await? else {
         bail!("the publisher answered out of turn");
     };
     let publishing = began.elapsed();
-    if let (Apart::Cluster(cluster), Some(way)) = (&target, args.cluster) {
+    if let (TargetProcess::Cluster(cluster), Some(way)) = (&target, args.cluster) {
         cluster.check_way(way).await?;
     }
     let total = published.iter().sum();
-    subscribers.ask(&Ask::Finish { published }).await?;
-    let Answer::Delivered(delivered) = subscribers.answer().await? else {
+    subscribers.ask(&RoleRequest::Finish { published }).await?;
+    let RoleResponse::Delivered(delivered) = subscribers.answer().await? else {
         bail!("subscribers answered out of turn");
     };
     let cpu = cpu.await??;
@@ -243,14 +243,14 @@ async fn apart(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::
 }
 
 /// The target as a process.
-enum Apart {
+enum TargetProcess {
     Role(Role),
     Server(Server),
     Cluster(Box<Cluster>),
     NatsCluster(NatsCluster),
 }
 
-impl Apart {
+impl TargetProcess {
     async fn start(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<(Self, Access)> {
         let (server, access) = match case.target {
             Target::Relay | Target::RelayEnds => {
@@ -287,8 +287,8 @@ impl Apart {
     ) -> anyhow::Result<(Self, Access)> {
         let mut role = Role::start(workers, None)?;
         let (case, directory) = (case.clone(), PathBuf::from(directory));
-        role.ask(&Ask::Serve { case, directory }).await?;
-        let Answer::Serving(access) = role.answer().await? else {
+        role.ask(&RoleRequest::Serve { case, directory }).await?;
+        let RoleResponse::Serving(access) = role.answer().await? else {
             bail!("the relay answered out of turn");
         };
         Ok((Self::Role(role), access))

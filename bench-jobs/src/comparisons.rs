@@ -304,7 +304,7 @@ impl<'a> Table<'a> {
             sides,
         });
         let (contenders, compared) = (contenders.collect(), compared.collect());
-        self.take_turns(contenders, compared, durable_pairs_of(args))
+        self.run_alternately(contenders, compared, durable_pairs_of(args))
             .await
     }
 
@@ -327,11 +327,12 @@ impl<'a> Table<'a> {
             });
             contenders.push(other.contender);
         }
-        self.take_turns(contenders, compared, pairs_of(self.args)).await
+        self.run_alternately(contenders, compared, pairs_of(self.args))
+            .await
     }
 
     /// Runs `all` rounds, and adds what is compared to the table.
-    async fn take_turns(
+    async fn run_alternately(
         &mut self,
         contenders: Vec<Contender>,
         compared: Vec<Compared>,
@@ -355,8 +356,8 @@ impl<'a> Table<'a> {
         for (one, runs) in compared.iter().zip(&runs) {
             // The rounds end early when the first command fails.
             let failure = std::iter::once(0)
-                .chain(one.sides.places())
-                .find_map(|place| rounds.failure(place));
+                .chain(one.sides.indices())
+                .find_map(|index| rounds.failure(index));
             let runs = failure.map_or(Ok(runs), |why| Err(anyhow::anyhow!("{why}")));
             self.note(&one.names, &one.figures, runs)?;
         }
@@ -371,8 +372,8 @@ impl<'a> Table<'a> {
         round: &Round,
         runs: &mut Runs,
     ) -> anyhow::Result<()> {
-        let places = compared.sides.places();
-        if places.iter().any(|&place| round.objects[place].is_none()) {
+        let indices = compared.sides.indices();
+        if indices.iter().any(|&index| round.objects[index].is_none()) {
             return Ok(());
         }
         let (a, b) = compared.sides.of(&round.objects)?;
@@ -381,7 +382,7 @@ impl<'a> Table<'a> {
             "comparison": compared.names.name,
             "against": compared.names.against,
             "pair": number,
-            "aFirst": round.places[places[0]] < round.places[places[1]],
+            "aFirst": round.positions[indices[0]] < round.positions[indices[1]],
             "a": a,
             "b": b,
         });

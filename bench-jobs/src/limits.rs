@@ -30,7 +30,7 @@ struct Load {
 }
 
 /// What a probe found.
-enum Found {
+enum ProbeResult {
     /// Round trips, or publish to delivery, in ns.
     Latency(Histogram<u64>),
     /// Bytes delivered, with the elapsed time and the processor time.
@@ -84,7 +84,7 @@ pub(crate) async fn run(args: &LimitsArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn measure(probe: Probe, load: Load, args: &LimitsArgs) -> anyhow::Result<(String, Found)> {
+async fn measure(probe: Probe, load: Load, args: &LimitsArgs) -> anyhow::Result<(String, ProbeResult)> {
     let Load {
         message,
         chunk,
@@ -125,21 +125,21 @@ async fn measure(probe: Probe, load: Load, args: &LimitsArgs) -> anyhow::Result<
 }
 
 /// For programs: the same names as in a row's result where they mean the same.
-fn object(name: &str, found: &Found) -> serde_json::Value {
+fn object(name: &str, found: &ProbeResult) -> serde_json::Value {
     match found {
-        Found::Latency(histogram) => serde_json::json!({
+        ProbeResult::Latency(histogram) => serde_json::json!({
             "probe": name,
             "p50Nanoseconds": histogram.value_at_quantile(0.5),
             "p99Nanoseconds": histogram.value_at_quantile(0.99),
             "p999Nanoseconds": histogram.value_at_quantile(0.999),
             "records": histogram.len(),
         }),
-        Found::Rate { bytes, time, cpu } => serde_json::json!({
+        ProbeResult::Rate { bytes, time, cpu } => serde_json::json!({
             "probe": name,
             "deliveredBytesPerSecond": *bytes as f64 / time.as_secs_f64(),
             "cpuNanosecondsPerGigabyte": cpu::seconds_per_gigabyte(*cpu, *bytes).unwrap_or_default() * 1e9,
         }),
-        Found::Syncs {
+        ProbeResult::Syncs {
             latency,
             per_second,
             bytes,
@@ -153,9 +153,9 @@ fn object(name: &str, found: &Found) -> serde_json::Value {
     }
 }
 
-fn describe(found: &Found) -> String {
+fn describe(found: &ProbeResult) -> String {
     match found {
-        Found::Latency(histogram) => {
+        ProbeResult::Latency(histogram) => {
             let us = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e3;
             format!(
                 "p50 {:.1} us, p99 {:.1} us, p999 {:.1} us ({} times)",
@@ -165,18 +165,21 @@ fn describe(found: &Found) -> String {
                 histogram.len()
             )
         }
-        Found::Rate { bytes, time, cpu } => {
+        ProbeResult::Rate { bytes, time, cpu } => {
             let rate = *bytes as f64 / 1e6 / time.as_secs_f64();
-            let price = cpu::seconds_per_gigabyte(*cpu, *bytes).unwrap_or_default();
-            format!("{rate:.0} MB/s delivered, {price:.2} processor seconds a GB")
+            let cpu_cost = cpu::seconds_per_gigabyte(*cpu, *bytes).unwrap_or_default();
+            format!("{rate:.0} MB/s delivered, {cpu_cost:.2} processor seconds a GB")
         }
-        Found::Syncs {
+        ProbeResult::Syncs {
             latency,
             per_second,
             bytes,
         } => {
             let rate = per_second * *bytes as f64 / 1e6;
-            format!("{rate:.1} MB/s, {}", describe(&Found::Latency(latency.clone())))
+            format!(
+                "{rate:.1} MB/s, {}",
+                describe(&ProbeResult::Latency(latency.clone()))
+            )
         }
     }
 }
@@ -192,17 +195,17 @@ mod tests {
         fanout: 3,
     };
 
-    fn latencies(found: Found) -> u64 {
+    fn latencies(found: ProbeResult) -> u64 {
         match found {
-            Found::Latency(histogram) => histogram.len(),
-            Found::Rate { .. } | Found::Syncs { .. } => panic!("not a latency"),
+            ProbeResult::Latency(histogram) => histogram.len(),
+            ProbeResult::Rate { .. } | ProbeResult::Syncs { .. } => panic!("not a latency"),
         }
     }
 
-    fn delivered(found: Found) -> u64 {
+    fn delivered(found: ProbeResult) -> u64 {
         match found {
-            Found::Rate { bytes, .. } => bytes,
-            Found::Latency(_) | Found::Syncs { .. } => panic!("not a rate"),
+            ProbeResult::Rate { bytes, .. } => bytes,
+            ProbeResult::Latency(_) | ProbeResult::Syncs { .. } => panic!("not a rate"),
         }
     }
 

@@ -25,7 +25,7 @@ use crate::disk;
 const WARMUP: Duration = Duration::from_millis(500);
 
 /// Timeout for the last acks.
-const PATIENCE: Duration = Duration::from_secs(60);
+const ACK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A publisher of one of the targets.
 trait Sender: Send + 'static {
@@ -115,7 +115,7 @@ async fn publish_for<S: Sender>(
         .into_iter()
         .map(|publisher| publisher.publish_until(end))
         .collect();
-    let ended = tokio::time::timeout(time + PATIENCE, tasks.join_all()).await;
+    let ended = tokio::time::timeout(time + ACK_TIMEOUT, tasks.join_all()).await;
     ended
         .context("the last acks did not come: is the disk of --data-dir full?")?
         .into_iter()

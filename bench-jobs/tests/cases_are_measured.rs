@@ -69,7 +69,7 @@ fn the_relay_with_our_ends() {
 }
 
 #[test]
-fn behind_a_path_that_loses_reorders_and_doubles() {
+fn behind_a_proxy_that_loses_reorders_and_duplicates() {
     let broker = broker();
     for target in [
         "felix --layout 1".to_owned(),

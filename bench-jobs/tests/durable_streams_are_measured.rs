@@ -99,7 +99,7 @@ fn a_log_that_is_kept_is_not_filled_again() {
 }
 
 /// Runs `felix-bench quorum` with one record in flight, and with batches.
-fn three_copies_acknowledge(target: &str) {
+fn three_replicas_acknowledge(target: &str) {
     for load in ["--batch 1", "--payload 4096 --batch 64 --batches-in-flight 4"] {
         let found = run(&format!("quorum --target {target} {load} --seconds 0.05"));
         for figure in ["acksPerSecond", "ackedBytesPerSecond", "ackP50Nanoseconds"] {
@@ -110,7 +110,7 @@ fn three_copies_acknowledge(target: &str) {
 
 #[test]
 fn three_brokers_acknowledge() {
-    three_copies_acknowledge(&format!("felix --publishers 2 --broker {}", broker()));
+    three_replicas_acknowledge(&format!("felix --publishers 2 --broker {}", broker()));
 }
 
 #[test]
@@ -126,11 +126,11 @@ fn latency_starts_three_brokers_for_a_quorum_stream() {
 
 #[test]
 fn the_sink_acknowledges() {
-    three_copies_acknowledge("sink");
+    three_replicas_acknowledge("sink");
 }
 
 #[cfg(feature = "nats")]
 #[test]
 fn jetstream_acknowledges_with_three_replicas() {
-    three_copies_acknowledge("jetstream --publishers 2");
+    three_replicas_acknowledge("jetstream --publishers 2");
 }

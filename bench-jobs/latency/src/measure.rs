@@ -17,11 +17,11 @@ use crate::cpu;
 use crate::engine::arrivals::Arrivals;
 use crate::engine::felix;
 use crate::engine::load::{Load, Span, Until};
-use crate::engine::meter::{Counted, Got, Shared};
+use crate::engine::meter::{Counted, Shared, Totals};
 use crate::engine::pace::{self, Marks, Pace, Report};
 use crate::engine::payload::Pattern;
 use crate::engine::progress::Progress;
-use crate::engine::subscribers::{Following, SETTLE};
+use crate::engine::subscribers::{Consumers, DUPLICATE_GRACE};
 use crate::outcome::Measured;
 use crate::row::Row;
 
@@ -104,23 +104,23 @@ impl Bench {
             pace: Arc::new(Pace::new(in_flight, self.stall)),
             stall: self.stall,
         };
-        let following = Following::begin(subscriptions, run.shared(in_flight, self.progress.clone()));
+        let consumers = Consumers::begin(subscriptions, run.shared(in_flight, self.progress.clone()));
         let lost_before = self.lost_packets();
-        let arrivals = &following.shared().arrivals;
+        let arrivals = &consumers.shared().arrivals;
         let published = tokio::select! {
             published = run.publish_all(arrivals) => published,
             why = arrivals.until_failed() => Err(why),
             () = cancel.cancelled() => Err("stopped before it was finished".into()),
         };
         if published.is_ok() {
-            tokio::time::sleep(SETTLE).await;
+            tokio::time::sleep(DUPLICATE_GRACE).await;
         }
-        let published = match following.shared().arrivals.failure() {
+        let published = match consumers.shared().arrivals.failure() {
             Some(why) => published.and_then(|_| Err(why.clone())),
             None => published,
         };
-        let meters = following.stop().await?;
-        let got = Got::of(&meters, &[row.records()]);
+        let meters = consumers.stop().await?;
+        let got = Totals::of(&meters, &[row.records()]);
         if got.foreign > 0 {
             warnings.push(format!(
                 "{} records of other publishers were on the stream: use a stream that nobody else publishes to",
@@ -238,7 +238,7 @@ impl Run<'_> {
 }
 
 /// Combines the results of publisher and subscribers.
-fn measured(row: &Row, got: Got, published: Result<Published, String>) -> Measured {
+fn measured(row: &Row, got: Totals, published: Result<Published, String>) -> Measured {
     let failure = published.as_ref().err().cloned();
     let published = published.unwrap_or_default();
     Measured {

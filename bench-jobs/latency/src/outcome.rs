@@ -211,7 +211,7 @@ impl Measured {
             mean_nanoseconds: self.latency.mean() as u64,
             percentiles: QUANTILES.iter().map(|q| (*q, self.quantile(*q))).collect(),
             cpu_nanoseconds: self.cpu_ns,
-            cpu_nanoseconds_per_gigabyte: self.price(row),
+            cpu_nanoseconds_per_gigabyte: self.cpu_cost(row),
             lost_packets: self.lost_packets,
             warnings: self.warnings.clone(),
             failure: self.failure.clone(),
@@ -223,7 +223,7 @@ impl Measured {
         self.faults.none() && self.failure.is_none() && self.delivered == row.total * u64::from(row.fanout)
     }
 
-    fn price(&self, row: &Row) -> u64 {
+    fn cpu_cost(&self, row: &Row) -> u64 {
         let bytes = self.delivered * row.value_bytes() as u64;
         cpu::seconds_per_gigabyte(Duration::from_nanos(self.cpu_ns), bytes)
             .map_or(0, |seconds| (seconds * 1e9) as u64)

@@ -194,7 +194,7 @@ pub fn parse(text: &str) -> Result<Row, RowError> {
             });
         };
         let (key, value) = (key.trim(), value.trim());
-        let Some(place) = KEYS.iter().position(|known| *known == key) else {
+        let Some(index) = KEYS.iter().position(|known| *known == key) else {
             return Err(RowError::UnknownKey {
                 row: text.into(),
                 key: key.into(),
@@ -205,7 +205,7 @@ pub fn parse(text: &str) -> Result<Row, RowError> {
             key: key.into(),
             value: value.into(),
         })?;
-        if values[place].replace(number).is_some() {
+        if values[index].replace(number).is_some() {
             return Err(RowError::Repeated {
                 row: text.into(),
                 key: key.into(),

@@ -45,7 +45,7 @@ pub(crate) fn line(row: &RowSummary, detail: &Detail) -> String {
         grouped(row.delivered_per_second),
         grouped(detail.delivered_per_subscriber_per_second),
         format!("{:.1}", row.delivered_bytes_per_second as f64 / 1e6),
-        price(row, detail),
+        cpu_cost(row, detail),
         grouped(row.published_per_second),
         grouped(row.dropped),
     ];
@@ -88,10 +88,10 @@ fn verdict(row: &RowSummary, detail: &Detail) -> String {
 }
 
 /// Processor seconds for a delivered gigabyte. Nothing for latency rows, whose cost is that of waiting.
-fn price(row: &RowSummary, detail: &Detail) -> String {
-    let price = detail.cpu_nanoseconds_per_gigabyte;
-    if row.batch > 1 && price > 0 {
-        format!("{:.2}", price as f64 / 1e9)
+fn cpu_cost(row: &RowSummary, detail: &Detail) -> String {
+    let cpu_cost = detail.cpu_nanoseconds_per_gigabyte;
+    if row.batch > 1 && cpu_cost > 0 {
+        format!("{:.2}", cpu_cost as f64 / 1e9)
     } else {
         "-".into()
     }

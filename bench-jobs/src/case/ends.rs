@@ -7,11 +7,11 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use felix_latency::engine::arrivals::Arrivals;
 use felix_latency::engine::load::{Span, Until};
-use felix_latency::engine::meter::{Counted, Got, Meter, Shared, Window};
+use felix_latency::engine::meter::{Counted, Meter, Shared, Totals, Window};
 use felix_latency::engine::pace::{Marks, Pace, Report, STALL};
 use felix_latency::engine::payload::Pattern;
 use felix_latency::engine::progress::Progress;
-use felix_latency::engine::subscribers::{Follow, Following, SETTLE};
+use felix_latency::engine::subscribers::{Consume, Consumers, DUPLICATE_GRACE};
 use felix_latency::engine::verify::Faults;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -22,7 +22,7 @@ use super::plan::{Case, Target};
 use super::{felix, nats, raw};
 
 /// Maximum number of subscribers that connect at the same time, because handshakes are expensive.
-const CONNECTING: usize = 16;
+const CONCURRENT_CONNECTS_MAX: usize = 16;
 
 /// How the ends reach the target.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -117,24 +117,24 @@ impl Subscriber {
     }
 }
 
-impl Follow for Subscriber {
-    async fn follow(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
+impl Consume for Subscriber {
+    async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
         match self {
-            Self::Felix(subscription) => subscription.follow(meter).await,
-            Self::Raw(subscriber) => subscriber.follow(meter).await,
-            Self::Nats(subscriber) => subscriber.follow(meter).await,
+            Self::Felix(subscription) => subscription.consume_all(meter).await,
+            Self::Raw(subscriber) => subscriber.consume_all(meter).await,
+            Self::Nats(subscriber) => subscriber.consume_all(meter).await,
         }
     }
 }
 
 /// Connects all subscribers. Once this returns, the target knows of every one.
 pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Vec<Subscriber>> {
-    let places = Arc::new(Semaphore::new(CONNECTING));
+    let permits = Arc::new(Semaphore::new(CONCURRENT_CONNECTS_MAX));
     let mut opening = JoinSet::new();
     for _ in 0..case.fanout {
-        let (case, access, places) = (case.clone(), access.clone(), places.clone());
+        let (case, access, permits) = (case.clone(), access.clone(), permits.clone());
         opening.spawn(async move {
-            let _place = places.acquire().await?;
+            let _permit = permits.acquire().await?;
             Subscriber::open(&case, &access).await
         });
     }
@@ -166,7 +166,7 @@ pub(super) fn begin(
     case: &Case,
     window: Window,
     report: Report,
-) -> Following<Subscriber> {
+) -> Consumers<Subscriber> {
     let load = case.load();
     let shared = Shared {
         counted: Counted::In(window),
@@ -177,28 +177,28 @@ pub(super) fn begin(
         timed: case.acked,
         stop: CancellationToken::new(),
     };
-    Following::begin(subscribers, shared)
+    Consumers::begin(subscribers, shared)
 }
 
 /// Waits for the records of each publisher, and verifies them. Fails if a subscriber failed; missing records are reported as faults
 /// instead.
 pub(super) async fn finish(
-    following: Following<Subscriber>,
+    consumers: Consumers<Subscriber>,
     case: &Case,
     published: &[u64],
 ) -> anyhow::Result<Delivered> {
     let expected = published.iter().sum::<u64>() * case.fanout as u64;
-    let arrivals = &following.shared().arrivals;
+    let arrivals = &consumers.shared().arrivals;
     let waited = arrivals.wait_for(expected, STALL).await;
     if let Some(why) = arrivals.failure() {
         bail!("{why}");
     }
     match waited {
-        Ok(()) => tokio::time::sleep(SETTLE).await,
+        Ok(()) => tokio::time::sleep(DUPLICATE_GRACE).await,
         Err(why) => tracing::warn!(why, "not everything arrived"),
     }
-    let meters = following.stop().await?;
-    let got = Got::of(&meters, published);
+    let meters = consumers.stop().await?;
+    let got = Totals::of(&meters, published);
     Ok(Delivered {
         window_bytes: got.counted_bytes,
         records: got.records,

@@ -15,13 +15,13 @@ use tokio::sync::Mutex;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::task::JoinSet;
 
-use crate::limits::quic::shake_hands;
+use crate::limits::quic::accept_connection;
 
 /// Maximum number of reads queued for one subscriber. Beyond it, the forwarder stops reading from publishers.
 const QUEUE: usize = 64;
 
 /// Size of the read buffer in bytes, so that one read from QUIC returns many batches.
-const ROOM: usize = 256 << 10;
+const READ_BUFFER_BYTES: usize = 256 << 10;
 
 /// Batches below this size are joined into one write, because QUIC sends one large chunk faster than many small ones.
 const JOINED_BELOW: usize = 4 << 10;
@@ -50,7 +50,7 @@ pub(super) async fn serve(endpoint: Endpoint) {
     while let Some(incoming) = endpoint.accept().await {
         let hub = hub.clone();
         connections.spawn(async move {
-            match shake_hands(incoming).await {
+            match accept_connection(incoming).await {
                 Ok(connection) => serve_connection(connection, hub).await,
                 Err(error) => tracing::warn!(%error, "a handshake failed"),
             }
@@ -238,8 +238,8 @@ async fn next(recv: &mut RecvStream, buffer: &mut BytesMut) -> anyhow::Result<Op
 
 /// Reads what is there; `false` at the end of the stream.
 async fn fill(recv: &mut RecvStream, buffer: &mut BytesMut) -> anyhow::Result<bool> {
-    if buffer.capacity() - buffer.len() < ROOM / 4 {
-        buffer.reserve(ROOM);
+    if buffer.capacity() - buffer.len() < READ_BUFFER_BYTES / 4 {
+        buffer.reserve(READ_BUFFER_BYTES);
     }
     let room = buffer.capacity() - buffer.len();
     Ok(recv.read(buffer.limit(room)).await.context("reading")?.is_some())

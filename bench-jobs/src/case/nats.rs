@@ -25,14 +25,14 @@ use felix_latency::engine::load::Span;
 use felix_latency::engine::meter::Meter;
 use felix_latency::engine::pace::Pace;
 use felix_latency::engine::payload::Pattern;
-use felix_latency::engine::subscribers::{Follow, RECORDS_PER_CLOCK, counts};
+use felix_latency::engine::subscribers::{Consume, RECORDS_PER_CLOCK, counts};
 use futures::{FutureExt, Stream, StreamExt};
 use tokio::task::JoinSet;
 
 use super::ends::Access;
 use super::felix::STREAM;
 use super::plan::{Case, Target};
-use crate::broker::{RETAINED_BYTES, RETAINED_BYTES_OF_A_COPY, stream_spec};
+use crate::broker::{RETAINED_BYTES, RETAINED_BYTES_PER_REPLICA, stream_spec};
 use crate::cli::Class;
 
 /// The subject that is measured.
@@ -46,13 +46,13 @@ const CHANNEL: usize = 1 << 20;
 const UNANSWERED: usize = UNANSWERED_BATCHES * 64;
 
 /// Timeout for three servers to elect their leaders.
-const ELECTING: Duration = Duration::from_secs(60);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Interval at which they are polled meanwhile.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Timeout for one such request, because servers without a leader may not respond at all.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Whether this program can measure NATS.
 pub(super) const AVAILABLE: bool = true;
@@ -133,7 +133,7 @@ fn stream_config(class: Class) -> anyhow::Result<Config> {
     let (storage, kept, num_replicas) = match class {
         Class::Memory => (StorageType::Memory, stream_spec(class).ring_bytes, 1),
         Class::Durable => (StorageType::File, RETAINED_BYTES, 1),
-        Class::Quorum => (StorageType::File, RETAINED_BYTES_OF_A_COPY, 3),
+        Class::Quorum => (StorageType::File, RETAINED_BYTES_PER_REPLICA, 3),
     };
     Ok(Config {
         name: STREAM.into(),
@@ -150,16 +150,16 @@ fn stream_config(class: Class) -> anyhow::Result<Config> {
 pub(super) async fn create_replicated_stream(servers: &[Access]) -> anyhow::Result<Access> {
     let client = connect_with_tls(ConnectOptions::new(), &servers[0]).await?;
     let (context, began) = (
-        ContextBuilder::new().timeout(ASK_AGAIN).build(client),
+        ContextBuilder::new().timeout(REQUEST_TIMEOUT).build(client),
         Instant::now(),
     );
     loop {
         match create_and_find_leader(&context).await {
             Ok(number) => return servers.get(number).cloned().context("an unknown server leads"),
-            Err(error) if began.elapsed() > ELECTING => {
+            Err(error) if began.elapsed() > ELECTION_TIMEOUT => {
                 return Err(error.context("creating a stream with three replicas"));
             }
-            Err(_) => tokio::time::sleep(LOOK).await,
+            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -211,22 +211,22 @@ async fn subscribe_to_core(client: &async_nats::Client) -> anyhow::Result<async_
     Ok(subscription)
 }
 
-impl Follow for Subscriber {
-    async fn follow(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
+impl Consume for Subscriber {
+    async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
         match &mut self.subscription {
             Subscription::Core(messages) => {
-                follow_values(messages.map(|message| Ok(message.payload)), meter).await?;
+                consume_values(messages.map(|message| Ok(message.payload)), meter).await?;
             }
             Subscription::Ordered(messages) => {
                 let values = messages.map(|message| Ok(message?.message.payload));
-                follow_values(values, meter).await?;
+                consume_values(values, meter).await?;
             }
         }
         anyhow::bail!("the NATS server closed a subscription")
     }
 }
 
-async fn follow_values(
+async fn consume_values(
     mut values: impl Stream<Item = anyhow::Result<Bytes>> + Unpin,
     meter: &mut Meter,
 ) -> anyhow::Result<()> {
@@ -243,7 +243,7 @@ async fn follow_values(
             }
             taken += 1;
         }
-        meter.tell();
+        meter.report_progress();
     }
     Ok(())
 }
@@ -259,7 +259,7 @@ impl Publisher {
     }
 
     /// Waits for all outstanding acks, or with core NATS until the client has flushed.
-    async fn settle(&self, unanswered: &mut VecDeque<PublishAckFuture>) -> anyhow::Result<()> {
+    async fn await_acks(&self, unanswered: &mut VecDeque<PublishAckFuture>) -> anyhow::Result<()> {
         if self.acks.is_none() {
             self.client.flush().await?;
         }
@@ -285,7 +285,7 @@ pub(super) async fn publish(
     let (length, mut sent, mut unflushed) = (case.value_bytes(), span.from, 0);
     let mut unanswered = VecDeque::new();
     while let Some(end) = span.end_of_batch(sent, case.batch) {
-        pace.room_for(end).await?;
+        pace.wait_until_allowed(end).await?;
         let now = now_ns();
         // One buffer for the whole batch; each message is a slice of it.
         let mut buffer = BytesMut::with_capacity(length * case.batch as usize);
@@ -304,14 +304,14 @@ pub(super) async fn publish(
         unflushed += end - sent;
         sent = end;
         if case.acked {
-            publisher.settle(&mut unanswered).await?;
-            pace.room_for(sent + 1).await?;
+            publisher.await_acks(&mut unanswered).await?;
+            pace.wait_until_allowed(sent + 1).await?;
         } else if case.flush_every > 0 && unflushed >= case.flush_every {
             publisher.client.flush().await?;
             unflushed = 0;
         }
     }
-    publisher.settle(&mut unanswered).await?;
+    publisher.await_acks(&mut unanswered).await?;
     Ok(vec![sent])
 }
 
@@ -333,7 +333,8 @@ async fn publish_concurrently(
             let mut unanswered = VecDeque::new();
             while let Some(end) = span.end_of_batch(sent, 1) {
                 // Relaxed is enough: no other memory depends on this count, and a stale value only delays the pacing.
-                pace.room_for(total.fetch_add(1, Ordering::Relaxed) + 1).await?;
+                pace.wait_until_allowed(total.fetch_add(1, Ordering::Relaxed) + 1)
+                    .await?;
                 let value = Bytes::copy_from_slice(values.write(sent, now_ns()));
                 unanswered.extend(publisher.send(value).await?);
                 sent = end;
@@ -347,7 +348,7 @@ async fn publish_concurrently(
                     publisher.client.flush().await?;
                 }
             }
-            publisher.settle(&mut unanswered).await?;
+            publisher.await_acks(&mut unanswered).await?;
             anyhow::Ok((number, sent))
         });
     }

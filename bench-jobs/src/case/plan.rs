@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn one_record_in_flight_is_told_of_each() {
+    fn with_one_record_in_flight_each_is_reported() {
         let case = Case {
             batch: 1,
             acked: true,

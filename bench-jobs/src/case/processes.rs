@@ -9,10 +9,10 @@ use felix_latency::engine::pace::STALL;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-use super::role::{Answer, Ask};
+use super::role::{RoleRequest, RoleResponse};
 
 /// Timeout for a process to start, connect or respond, in addition to the time that is measured.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// This program in a role. It ends when this is dropped.
 pub(crate) struct Role {
@@ -48,7 +48,7 @@ impl Role {
         })
     }
 
-    pub(crate) async fn ask(&mut self, ask: &Ask) -> anyhow::Result<()> {
+    pub(crate) async fn ask(&mut self, ask: &RoleRequest) -> anyhow::Result<()> {
         let mut line = serde_json::to_string(ask)?;
         line.push('\n');
         self.input
@@ -58,18 +58,18 @@ impl Role {
     }
 
     /// Reads the role's next response, which is expected at once.
-    pub(crate) async fn answer(&mut self) -> anyhow::Result<Answer> {
+    pub(crate) async fn answer(&mut self) -> anyhow::Result<RoleResponse> {
         self.answer_after(Duration::ZERO).await
     }
 
     /// Reads the next response of a role that first works for this long.
-    pub(super) async fn answer_after(&mut self, work: Duration) -> anyhow::Result<Answer> {
-        let line = tokio::time::timeout(work + PATIENCE + STALL, self.output.next_line())
+    pub(super) async fn answer_after(&mut self, work: Duration) -> anyhow::Result<RoleResponse> {
+        let line = tokio::time::timeout(work + RESPONSE_TIMEOUT + STALL, self.output.next_line())
             .await
             .context("a role did not answer")??
             .context("a role ended without an answer")?;
         let answer = serde_json::from_str(&line).with_context(|| format!("reading {line:?}"))?;
-        if let Answer::Failed(why) = answer {
+        if let RoleResponse::Failed(why) = answer {
             bail!("{why}");
         }
         Ok(answer)
@@ -108,7 +108,7 @@ impl Server {
             .with_context(|| format!("starting {}", program.display()))?;
         let mut lines = BufReader::new(child.stderr.take().context("no pipe")?).lines();
         let mut last = String::new();
-        let found = tokio::time::timeout(PATIENCE, async {
+        let found = tokio::time::timeout(RESPONSE_TIMEOUT, async {
             while let Some(line) = lines.next_line().await? {
                 if let Some(found) = serving(&line) {
                     return Ok(Some(found));

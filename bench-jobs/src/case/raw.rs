@@ -6,7 +6,7 @@ use felix_latency::clock::now_ns;
 use felix_latency::engine::load::{Load, Span};
 use felix_latency::engine::meter::Meter;
 use felix_latency::engine::pace::Pace;
-use felix_latency::engine::subscribers::Follow;
+use felix_latency::engine::subscribers::Consume;
 use felix_quic::{Connection, RecvStream, SendStream};
 
 use super::ends::Access;
@@ -52,21 +52,21 @@ pub(super) async fn open(access: &Access) -> anyhow::Result<Publisher> {
     })
 }
 
-impl Follow for Subscriber {
-    async fn follow(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
+impl Consume for Subscriber {
+    async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
         if self.messages {
-            return self.follow_messages(meter).await;
+            return self.consume_messages(meter).await;
         }
         while let Some(chunk) = self.stream.read_chunk(usize::MAX).await? {
             meter.bytes(chunk.len() as u64, now_ns());
-            meter.tell();
+            meter.report_progress();
         }
         Ok(())
     }
 }
 
 impl Subscriber {
-    async fn follow_messages(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
+    async fn consume_messages(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
         let length = meter.value_bytes();
         let (mut waiting, mut sent) = (length, 0);
         while let Some(chunk) = self.stream.read_chunk(waiting).await? {
@@ -81,7 +81,7 @@ impl Subscriber {
             meter.bytes(chunk.len() as u64, now);
             if waiting == 0 {
                 meter.message(sent, now);
-                meter.tell();
+                meter.report_progress();
                 waiting = length;
             }
         }
@@ -114,7 +114,7 @@ async fn publish_chunks(
     let chunk = Bytes::from(vec![7; load.value_bytes * load.batch as usize]);
     let mut sent = span.from;
     while let Some(end) = span.end_of_batch(sent, load.batch) {
-        pace.room_for(end).await?;
+        pace.wait_until_allowed(end).await?;
         publisher.send.write_chunk(chunk.clone()).await?;
         sent = end;
     }
@@ -137,7 +137,7 @@ async fn publish_messages(
             .await?;
         skip(&mut publisher.acks, 1).await?;
         sent = end;
-        pace.room_for(sent + 1).await?;
+        pace.wait_until_allowed(sent + 1).await?;
     }
     Ok(sent)
 }

@@ -20,7 +20,7 @@ use crate::quorum::sink::node::Node;
 /// A request to a role, on one line.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Ask {
+pub(crate) enum RoleRequest {
     /// Be the target; files go into the directory. It serves until its input ends.
     Serve { case: Case, directory: PathBuf },
     /// Be a process of the sink, until the input ends.
@@ -41,7 +41,7 @@ pub(crate) enum Ask {
 /// A response of a role, on one line.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Answer {
+pub(crate) enum RoleResponse {
     /// The target serves.
     Serving(Access),
     /// Connected. A publisher names the address at which it receives progress reports.
@@ -57,10 +57,10 @@ pub(crate) enum Answer {
 }
 
 /// Reads the requests from standard input.
-struct Asked(Lines<BufReader<Stdin>>);
+struct Requests(Lines<BufReader<Stdin>>);
 
-impl Asked {
-    async fn next(&mut self) -> anyhow::Result<Option<Ask>> {
+impl Requests {
+    async fn next(&mut self) -> anyhow::Result<Option<RoleRequest>> {
         let Some(line) = self.0.next_line().await.context("reading a question")? else {
             return Ok(None);
         };
@@ -71,49 +71,49 @@ impl Asked {
 
 /// Runs the role that the first line names.
 pub(crate) async fn run() -> anyhow::Result<()> {
-    let mut asked = Asked(BufReader::new(tokio::io::stdin()).lines());
-    let done = play(&mut asked).await;
+    let mut requests = Requests(BufReader::new(tokio::io::stdin()).lines());
+    let done = run_role(&mut requests).await;
     if let Err(error) = &done {
-        answer(&Answer::Failed(format!("{error:#}")))?;
+        answer(&RoleResponse::Failed(format!("{error:#}")))?;
     }
     done
 }
 
-async fn play(asked: &mut Asked) -> anyhow::Result<()> {
-    match asked.next().await? {
-        Some(Ask::Serve { case, directory }) => {
+async fn run_role(requests: &mut Requests) -> anyhow::Result<()> {
+    match requests.next().await? {
+        Some(RoleRequest::Serve { case, directory }) => {
             let (access, running) = in_process::start(&case, &directory).await?;
-            answer(&Answer::Serving(access))?;
-            while asked.next().await?.is_some() {}
+            answer(&RoleResponse::Serving(access))?;
+            while requests.next().await?.is_some() {}
             running.stop().await;
         }
-        Some(Ask::Sink(node)) => {
+        Some(RoleRequest::Sink(node)) => {
             let (access, _tasks) = node.start().await?;
-            answer(&Answer::Serving(access))?;
-            while asked.next().await?.is_some() {}
+            answer(&RoleResponse::Serving(access))?;
+            while requests.next().await?.is_some() {}
         }
-        Some(Ask::Publish { case, access }) => publish(asked, &case, &access).await?,
-        Some(Ask::Subscribe { case, access }) => subscribe(asked, &case, &access).await?,
-        Some(Ask::Begin { .. } | Ask::Finish { .. }) | None => bail!("no role was named"),
+        Some(RoleRequest::Publish { case, access }) => publish(requests, &case, &access).await?,
+        Some(RoleRequest::Subscribe { case, access }) => subscribe(requests, &case, &access).await?,
+        Some(RoleRequest::Begin { .. } | RoleRequest::Finish { .. }) | None => bail!("no role was named"),
     }
     Ok(())
 }
 
-async fn publish(asked: &mut Asked, case: &Case, access: &Access) -> anyhow::Result<()> {
+async fn publish(requests: &mut Requests, case: &Case, access: &Access) -> anyhow::Result<()> {
     let mut publisher = Publisher::open(case, access).await?;
     let socket = UdpSocket::bind(("127.0.0.1", 0)).await?;
-    answer(&Answer::Ready {
+    answer(&RoleResponse::Ready {
         report_to: Some(socket.local_addr()?),
     })?;
-    let Some(Ask::Begin { window, .. }) = asked.next().await? else {
+    let Some(RoleRequest::Begin { window, .. }) = requests.next().await? else {
         bail!("the publisher was not told to begin");
     };
     let pace = Arc::new(Pace::new(case.in_flight(), STALL));
     let listening = tokio::spawn(listen(socket, pace.clone()));
     let published = publisher.publish(case, window, &pace).await?;
-    answer(&Answer::Published(published))?;
+    answer(&RoleResponse::Published(published))?;
     // The publisher stays connected until the subscribers have read what is in flight.
-    while asked.next().await?.is_some() {}
+    while requests.next().await?.is_some() {}
     listening.abort();
     Ok(())
 }
@@ -128,29 +128,29 @@ async fn listen(socket: UdpSocket, pace: Arc<Pace>) {
     }
 }
 
-async fn subscribe(asked: &mut Asked, case: &Case, access: &Access) -> anyhow::Result<()> {
+async fn subscribe(requests: &mut Requests, case: &Case, access: &Access) -> anyhow::Result<()> {
     let subscribers = ends::subscribe(case, access).await?;
-    answer(&Answer::Ready { report_to: None })?;
-    let Some(Ask::Begin {
+    answer(&RoleResponse::Ready { report_to: None })?;
+    let Some(RoleRequest::Begin {
         window,
         report_to: Some(report_to),
-    }) = asked.next().await?
+    }) = requests.next().await?
     else {
         bail!("the subscribers were not told to begin");
     };
     let socket = std::net::UdpSocket::bind(("127.0.0.1", 0))?;
     socket.connect(report_to)?;
-    let following = ends::begin(subscribers, case, window, Report::There(socket));
-    answer(&Answer::Begun)?;
-    let Some(Ask::Finish { published }) = asked.next().await? else {
+    let consumers = ends::begin(subscribers, case, window, Report::There(socket));
+    answer(&RoleResponse::Begun)?;
+    let Some(RoleRequest::Finish { published }) = requests.next().await? else {
         bail!("the subscribers were not told what to expect");
     };
-    answer(&Answer::Delivered(
-        ends::finish(following, case, &published).await?,
+    answer(&RoleResponse::Delivered(
+        ends::finish(consumers, case, &published).await?,
     ))
 }
 
-fn answer(answer: &Answer) -> anyhow::Result<()> {
+fn answer(answer: &RoleResponse) -> anyhow::Result<()> {
     // Writes one whole line, because the parent reads up to the newline.
     println!("{}", serde_json::to_string(answer)?);
     Ok(())

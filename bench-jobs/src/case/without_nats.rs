@@ -6,7 +6,7 @@ use felix_latency::engine::load::Span;
 use felix_latency::engine::meter::Meter;
 use felix_latency::engine::pace::Pace;
 use felix_latency::engine::payload::Pattern;
-use felix_latency::engine::subscribers::Follow;
+use felix_latency::engine::subscribers::Consume;
 
 use super::ends::Access;
 use super::plan::Case;
@@ -28,8 +28,8 @@ pub(super) async fn subscribe(_: &Case, _: &Access) -> anyhow::Result<Subscriber
     Err(missing())
 }
 
-impl Follow for Subscriber {
-    async fn follow(&mut self, _: &mut Meter) -> anyhow::Result<()> {
+impl Consume for Subscriber {
+    async fn consume_all(&mut self, _: &mut Meter) -> anyhow::Result<()> {
         match *self {}
     }
 }

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_seeds_flags_describe_one_row() {
+    fn the_single_row_flags_describe_one_row() {
         let args = latency(&[
             "--warmup",
             "500",

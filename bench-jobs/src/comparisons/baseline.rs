@@ -47,7 +47,7 @@ impl Table<'_> {
                     .collect(),
                 sides: Sides::Runs(0, 1),
             };
-            self.take_turns(contenders.into(), vec![compared], pairs_of(self.args))
+            self.run_alternately(contenders.into(), vec![compared], pairs_of(self.args))
                 .await?;
         }
         Ok(())

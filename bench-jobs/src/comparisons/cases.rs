@@ -212,7 +212,7 @@ const PATHS: &[TableCase] = &[
 const THROUGH_PATH: &[(Target, Figure, f64)] = &[(Relay, Bytes, 0.9), (RelayEnds, Bytes, 0.9)];
 
 /// Names of the main cases, which `--short` runs. Only these are also measured with small packets.
-const SHOWN: [&str; 5] = ["1to1-256", "1to1-1024", "1to1-4096", "1to10-1024", "acked-1to1"];
+const MAIN_CASES: [&str; 5] = ["1to1-256", "1to1-1024", "1to1-4096", "1to10-1024", "acked-1to1"];
 
 /// The bounds against NATS with TLS that take the place of the usual ones with packets of 1,500 bytes.
 const ON_ETHERNET: [(&str, f64); 4] = [
@@ -307,7 +307,7 @@ impl Selection<'_> {
     }
 
     fn holds(&self, comparison: &Comparison) -> bool {
-        let shown = comparison.layout == 2 && SHOWN.contains(&comparison.case.name);
+        let shown = comparison.layout == 2 && MAIN_CASES.contains(&comparison.case.name);
         let wanted = if self.short {
             shown && matches!(comparison.against, Nats | JetStream)
         } else if comparison.packet == USUAL_MTU {
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn the_short_table_has_what_the_readme_shows_and_measures_the_broker_once_for_each_case() {
+    fn the_short_table_has_the_main_cases_and_measures_the_broker_once_for_each() {
         let short = comparisons(&[], true);
         assert_eq!(short.len(), 20);
         let rounds: Vec<_> = in_rounds(&short).collect();

@@ -16,7 +16,7 @@ pub(super) struct Contender {
 
 /// What the contenders printed in one round, and the position of each in the order.
 pub(super) struct Round {
-    pub(super) places: Vec<usize>,
+    pub(super) positions: Vec<usize>,
     /// `None` for one that failed, in this round or an earlier one.
     pub(super) objects: Vec<Option<Value>>,
 }
@@ -48,11 +48,11 @@ impl Rounds {
         let mut order: Vec<usize> = (0..self.contenders.len()).collect();
         order.shuffle(random);
         let mut round = Round {
-            places: vec![0; order.len()],
+            positions: vec![0; order.len()],
             objects: vec![None; order.len()],
         };
-        for (place, number) in order.into_iter().enumerate() {
-            round.places[number] = place;
+        for (position, number) in order.into_iter().enumerate() {
+            round.positions[number] = position;
             if self.failures[number].is_some() {
                 continue;
             }
@@ -110,13 +110,13 @@ mod tests {
             let round = rounds.run_one(&mut random).await;
             assert_eq!(round.objects[0].as_ref().unwrap()["name"], "a");
             assert_eq!(round.objects[2], None);
-            orders.push(round.places);
+            orders.push(round.positions);
         }
         assert!(rounds.can_go_on() && rounds.failure(0).is_none());
         assert!(rounds.failure(2).unwrap().contains("exit status: 3"));
         let log = std::fs::read_to_string(log).unwrap();
         assert_eq!((log.matches('a').count(), log.matches('c').count()), (8, 2));
-        assert!(orders.iter().any(|places| places[0] < places[1]));
-        assert!(orders.iter().any(|places| places[0] > places[1]));
+        assert!(orders.iter().any(|positions| positions[0] < positions[1]));
+        assert!(orders.iter().any(|positions| positions[0] > positions[1]));
     }
 }

@@ -32,7 +32,7 @@ pub(super) enum Sides {
 
 impl Sides {
     /// The indices of the commands that it needs.
-    pub(super) fn places(self) -> Vec<usize> {
+    pub(super) fn indices(self) -> Vec<usize> {
         match self {
             Self::Runs(a, b) => vec![a, b],
             Self::Probe(..) => vec![0, PROBE],
@@ -43,8 +43,8 @@ impl Sides {
 
     /// Both sides, as objects with their figures.
     pub(super) fn of(self, objects: &[Option<Value>]) -> anyhow::Result<(Value, Value)> {
-        let run = |place: usize| objects[place].clone().context("a command has failed");
-        let number = |place, path| pairs::figure(&run(place)?, path);
+        let run = |index: usize| objects[index].clone().context("a command has failed");
+        let number = |index, path| pairs::figure(&run(index)?, path);
         let object = |figure: Figure, value: f64| json!({figure.path(): value});
         let syncs = || number(PROBE, "syncsPerSecond");
         Ok(match self {

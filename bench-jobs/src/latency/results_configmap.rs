@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_passes_by_itself_is_tried_again() {
+    fn only_transient_errors_are_retried() {
         assert!(worth_another_try(StatusCode::SERVICE_UNAVAILABLE));
         assert!(worth_another_try(StatusCode::CONFLICT));
         assert!(!worth_another_try(StatusCode::FORBIDDEN));
@@ -343,17 +343,18 @@ mod tests {
     }
 
     async fn answer_once(stream: tokio_rustls::server::TlsStream<TcpStream>, code: u16) -> Seen {
-        let (tell, told) = tokio::sync::oneshot::channel();
-        let tell = std::sync::Mutex::new(Some(tell));
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        let sender = std::sync::Mutex::new(Some(sender));
         let service = hyper::service::service_fn(|request: Request<hyper::body::Incoming>| {
-            let tell = tell.lock().unwrap().take();
+            let sender = sender.lock().unwrap().take();
             async move {
                 let header = |name: &str| request.headers()[name].to_str().unwrap().to_owned();
                 let line = format!("{} {}", request.method(), request.uri());
                 let (authorization, content_type) = (header("authorization"), header("content-type"));
                 let body = request.into_body().collect().await.unwrap().to_bytes();
                 let body = serde_json::from_slice(&body).unwrap();
-                tell.unwrap()
+                sender
+                    .unwrap()
                     .send(Seen {
                         line,
                         authorization,
@@ -372,7 +373,7 @@ mod tests {
             .serve_connection(TokioIo::new(stream), service)
             .await
             .ok();
-        told.await.unwrap()
+        receiver.await.unwrap()
     }
 
     fn two_targets() -> [Target; 2] {

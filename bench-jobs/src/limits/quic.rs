@@ -15,7 +15,7 @@ use felix_quic::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::{Found, Load, WARMUP_ROUNDS};
+use super::{Load, ProbeResult, WARMUP_ROUNDS};
 
 /// Bytes of the largest datagrams that the broker and its clients send.
 const LARGEST_DATAGRAM: u16 = 6500;
@@ -58,7 +58,7 @@ pub(crate) fn listen() -> anyhow::Result<Listening> {
 }
 
 /// Accepts a connection.
-pub(crate) async fn shake_hands(incoming: Incoming) -> anyhow::Result<Connection> {
+pub(crate) async fn accept_connection(incoming: Incoming) -> anyhow::Result<Connection> {
     Ok(incoming.accept(None)?.established().await?)
 }
 
@@ -151,14 +151,14 @@ fn transport(datagram: u16) -> Arc<TransportConfig> {
 }
 
 /// Measures round trips over one QUIC stream, with both ends on this runtime.
-pub(super) async fn echo(load: Load) -> anyhow::Result<Found> {
+pub(super) async fn echo(load: Load) -> anyhow::Result<ProbeResult> {
     let Listening {
         endpoint: server,
         address,
         ca_pem,
     } = listen()?;
     let far = tokio::spawn(async move {
-        let connection = shake_hands(server.accept().await.context("nobody came")?).await?;
+        let connection = accept_connection(server.accept().await.context("nobody came")?).await?;
         let (mut send, mut recv) = connection.accept_bi().await?;
         while let Some(chunk) = recv.read_chunk(usize::MAX).await? {
             send.write_chunk(chunk).await?;
@@ -181,7 +181,7 @@ pub(super) async fn echo(load: Load) -> anyhow::Result<Found> {
     }
     send.finish();
     far.await??;
-    Ok(Found::Latency(histogram))
+    Ok(ProbeResult::Latency(histogram))
 }
 
 #[cfg(test)]

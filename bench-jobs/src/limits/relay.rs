@@ -12,8 +12,8 @@ use felix_quic::{Connection, Endpoint, RecvStream, SendStream};
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::quic::{Dialer, Listening, listen, shake_hands, skip};
-use super::{Found, Load, WARMUP_ROUNDS};
+use super::quic::{Dialer, Listening, accept_connection, listen, skip};
+use super::{Load, ProbeResult, WARMUP_ROUNDS};
 
 /// Maximum number of chunks queued for one subscriber. Beyond it, the relay stops reading from the publisher.
 const QUEUE: usize = 16;
@@ -75,14 +75,14 @@ pub(crate) async fn relay(server: Endpoint, fanout: usize, acknowledge: bool) ->
     let mut queues = Vec::with_capacity(fanout);
     let mut writers = JoinSet::new();
     for _ in 0..fanout {
-        let connection = shake_hands(server.accept().await.context("no subscriber")?).await?;
+        let connection = accept_connection(server.accept().await.context("no subscriber")?).await?;
         let (mut send, _) = connection.open_bi().await?;
         send.write_chunk(Bytes::from_static(READY)).await?;
         let (queue, chunks) = mpsc::channel(QUEUE);
         queues.push(queue);
         writers.spawn(write(connection, send, chunks));
     }
-    let publisher = shake_hands(server.accept().await.context("no publisher")?).await?;
+    let publisher = accept_connection(server.accept().await.context("no publisher")?).await?;
     let (mut acks, mut recv) = publisher.accept_bi().await?;
     let mut buffer = BytesMut::with_capacity(CHUNK_BYTES);
     while recv.read((&mut buffer).limit(CHUNK_BYTES)).await?.is_some() {
@@ -116,13 +116,18 @@ async fn write(
 }
 
 /// One message in flight: the next leaves when all subscribers have the last and it is acknowledged.
-pub(super) async fn latency(load: Load, fanout: usize) -> anyhow::Result<Found> {
+pub(super) async fn latency(load: Load, fanout: usize) -> anyhow::Result<ProbeResult> {
     let mut ends = Ends::new(fanout, true).await?;
     let message = Bytes::from(vec![7; load.message.max(1)]);
-    let (tell, mut arrivals) = mpsc::channel(fanout * 2);
+    let (arrival_sender, mut arrivals) = mpsc::channel(fanout * 2);
     let mut readers = JoinSet::new();
     for (connection, recv) in ends.subscribers {
-        readers.spawn(tell_arrivals(connection, recv, message.len(), tell.clone()));
+        readers.spawn(report_arrivals(
+            connection,
+            recv,
+            message.len(),
+            arrival_sender.clone(),
+        ));
     }
     let mut histogram = latency_histogram();
     let (begin, mut round) = (Instant::now(), 0);
@@ -144,20 +149,20 @@ pub(super) async fn latency(load: Load, fanout: usize) -> anyhow::Result<Found> 
     }
     ends.relay.await??;
     ends.publisher.close(0_u32.into(), b"done");
-    Ok(Found::Latency(histogram))
+    Ok(ProbeResult::Latency(histogram))
 }
 
-async fn tell_arrivals(
+async fn report_arrivals(
     connection: Connection,
     mut recv: RecvStream,
     length: usize,
-    tell: mpsc::Sender<Instant>,
+    arrival_sender: mpsc::Sender<Instant>,
 ) -> anyhow::Result<()> {
     let mut waiting = length;
     while let Some(chunk) = recv.read_chunk(waiting).await? {
         waiting -= chunk.len();
         if waiting == 0 {
-            tell.send(Instant::now()).await?;
+            arrival_sender.send(Instant::now()).await?;
             waiting = length;
         }
     }
@@ -166,7 +171,7 @@ async fn tell_arrivals(
 }
 
 /// Measures the maximum lossless throughput.
-pub(super) async fn bulk(load: Load, fanout: usize) -> anyhow::Result<Found> {
+pub(super) async fn bulk(load: Load, fanout: usize) -> anyhow::Result<ProbeResult> {
     let mut ends = Ends::new(fanout, false).await?;
     let chunk = Bytes::from(vec![7; load.chunk.max(1)]);
     let cpu_before = cpu::time();
@@ -188,7 +193,7 @@ pub(super) async fn bulk(load: Load, fanout: usize) -> anyhow::Result<Found> {
     let cpu = cpu::time() - cpu_before;
     ends.relay.await??;
     ends.publisher.close(0_u32.into(), b"done");
-    Ok(Found::Rate { bytes, time, cpu })
+    Ok(ProbeResult::Rate { bytes, time, cpu })
 }
 
 /// Bytes read, and when the last of them came.

@@ -5,17 +5,17 @@ use std::time::{Duration, Instant};
 
 use felix_latency::engine::meter::latency_histogram;
 
-use super::{Found, Load, WARMUP_ROUNDS};
+use super::{Load, ProbeResult, WARMUP_ROUNDS};
 
 /// Timeout for a datagram. Loopback loses nothing at this rate, but a loss should end the probe instead of hanging it.
-const PATIENCE: Duration = Duration::from_secs(2);
+const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) fn echo(load: Load) -> std::io::Result<Found> {
+pub(super) fn echo(load: Load) -> std::io::Result<ProbeResult> {
     let (near, far) = (UdpSocket::bind("127.0.0.1:0")?, UdpSocket::bind("127.0.0.1:0")?);
     near.connect(far.local_addr()?)?;
     far.connect(near.local_addr()?)?;
-    near.set_read_timeout(Some(PATIENCE))?;
-    far.set_read_timeout(Some(PATIENCE))?;
+    near.set_read_timeout(Some(ECHO_TIMEOUT))?;
+    far.set_read_timeout(Some(ECHO_TIMEOUT))?;
     let message = vec![7; load.message.max(1)];
     let length = message.len();
     std::thread::scope(|scope| {
@@ -42,6 +42,6 @@ pub(super) fn echo(load: Load) -> std::io::Result<Found> {
         }
         // One byte ends the echo at once.
         near.send(&[0])?;
-        Ok(Found::Latency(histogram))
+        Ok(ProbeResult::Latency(histogram))
     })
 }

@@ -7,7 +7,7 @@ use async_nats::jetstream::context::{ContextBuilder, PublishAckFuture};
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::{PATIENCE, Sender, measure};
+use super::{ACK_TIMEOUT, Sender, measure};
 use crate::case::nats::{SUBJECT, connect_with_tls};
 use crate::case::nats_cluster::NatsCluster;
 use crate::case::servers::nats_program;
@@ -16,7 +16,7 @@ use crate::cli::QuorumArgs;
 pub(super) async fn run(args: &QuorumArgs, directory: &Path) -> anyhow::Result<Value> {
     let (cluster, leader) = NatsCluster::start(nats_program(args.nats_server.as_deref())?, directory).await?;
     let context = ContextBuilder::new()
-        .timeout(PATIENCE)
+        .timeout(ACK_TIMEOUT)
         .max_ack_inflight(2 * args.records_in_flight())
         .build(connect_with_tls(async_nats::ConnectOptions::new(), &leader).await?);
     let object = measure(vec![context; args.publishers], &cluster.pids(), args).await?;

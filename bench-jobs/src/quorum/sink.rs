@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{Sender, measure};
 use crate::case::ends::Access;
 use crate::case::processes::Role;
-use crate::case::role::{Answer, Ask};
+use crate::case::role::{RoleRequest, RoleResponse};
 use crate::cli::QuorumArgs;
 use crate::limits::quic::Dialer;
 use node::Node;
@@ -46,8 +46,8 @@ pub(super) async fn run(args: &QuorumArgs, directory: &Path) -> anyhow::Result<V
 
 async fn start(node: Node) -> anyhow::Result<(Role, Access)> {
     let mut role = Role::start(1, None)?;
-    role.ask(&Ask::Sink(node)).await?;
-    let Answer::Serving(access) = role.answer().await? else {
+    role.ask(&RoleRequest::Sink(node)).await?;
+    let RoleResponse::Serving(access) = role.answer().await? else {
         bail!("the sink answered out of turn");
     };
     Ok((role, access))

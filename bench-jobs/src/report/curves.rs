@@ -110,14 +110,16 @@ fn curves(tests: &[&ResultLine], name: impl Fn(&ResultLine) -> String) -> Vec<Cu
     let subscribers = distinct(|test| test.result.fanout);
     let drawn = tests.iter().filter(|test| test.result.passed).map(|test| {
         let deliveries = (test.result.records * test.result.fanout) as f64;
-        let told =
+        let has_enough_samples =
             |quantile: f64| quantile >= 0.5 && (deliveries * (1.0 - quantile)).round() >= SLOWER_DELIVERIES;
         let percentiles = test.detail.percentiles.iter().copied();
         Curve {
             name: name(test),
             colour: size(test) % COLOURS,
             dashes: DASHES[subscribers(test) % DASHES.len()],
-            points: percentiles.filter(|(quantile, _)| told(*quantile)).collect(),
+            points: percentiles
+                .filter(|(quantile, _)| has_enough_samples(*quantile))
+                .collect(),
         }
     });
     drawn.filter(|curve| curve.points.len() > 1).collect()

@@ -62,7 +62,7 @@ pub(super) const THROUGHPUT: [Column; 5] = [
         heading: "Processor time per GB",
         text: |test| match test.detail.cpu_nanoseconds_per_gigabyte {
             0 => "–".into(),
-            price => time(price),
+            cpu_cost => time(cpu_cost),
         },
         bar: None,
     },

@@ -11,14 +11,14 @@ use super::load::{Load, Span};
 use super::meter::Meter;
 use super::pace::Pace;
 use super::payload::Pattern;
-use super::subscribers::{Follow, RECORDS_PER_CLOCK, counts};
+use super::subscribers::{Consume, RECORDS_PER_CLOCK, counts};
 use crate::clock::now_ns;
 
 /// Maximum number of unacknowledged batches before the publisher awaits the oldest ack.
 pub const UNANSWERED_BATCHES: usize = 512;
 
-impl Follow for Subscription {
-    async fn follow(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
+impl Consume for Subscription {
+    async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
         loop {
             let Some(mut delivery) = self.next_batch().await.map_err(failed)? else {
                 anyhow::bail!("a subscription was closed");
@@ -43,7 +43,7 @@ impl Follow for Subscription {
                     None => break,
                 }
             }
-            meter.tell();
+            meter.report_progress();
         }
     }
 }
@@ -83,7 +83,7 @@ async fn publish_batches(
     let mut unanswered: VecDeque<Ack> = VecDeque::with_capacity(UNANSWERED_BATCHES);
     let mut sent = span.from;
     while let Some(end) = span.end_of_batch(sent, batch_records) {
-        pace.room_for(end).await?;
+        pace.wait_until_allowed(end).await?;
         let mut batch = publisher.batch();
         let now = now_ns();
         for sequence in sent..end {
@@ -125,7 +125,7 @@ async fn publish_singly(
         let value = values.write(sent, now_ns());
         publisher.send(Record::new(value)).await?.await?;
         sent = end;
-        pace.room_for(sent + 1).await?;
+        pace.wait_until_allowed(sent + 1).await?;
     }
     Ok(sent)
 }
@@ -148,7 +148,8 @@ async fn publish_concurrently(
             let mut unanswered = VecDeque::with_capacity(most_unanswered + 1);
             while let Some(end) = span.end_of_batch(sent, 1) {
                 // Relaxed is enough: no other memory depends on this count, and a stale value only delays the pacing.
-                pace.room_for(total.fetch_add(1, Ordering::Relaxed) + 1).await?;
+                pace.wait_until_allowed(total.fetch_add(1, Ordering::Relaxed) + 1)
+                    .await?;
                 let value = values.write(sent, now_ns());
                 unanswered.push_back(publisher.send(Record::new(value)).await?);
                 sent = end;

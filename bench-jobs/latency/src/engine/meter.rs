@@ -79,11 +79,11 @@ pub struct Meter {
     counted_bytes: u64,
     last_ns: u64,
     /// Records that have been reported to the shared counters.
-    told: u64,
+    reported: u64,
 }
 
 /// The totals of all subscribers of a run.
-pub struct Got {
+pub struct Totals {
     /// Value bytes of the deliveries that count.
     pub counted_bytes: u64,
     /// When the last of those deliveries arrived.
@@ -110,7 +110,7 @@ impl Meter {
             received_bytes: 0,
             counted_bytes: 0,
             last_ns: 0,
-            told: 0,
+            reported: 0,
         }
     }
 
@@ -175,14 +175,14 @@ impl Meter {
     }
 
     /// Reports the arrivals since the last call to the shared counters and the publishers.
-    pub fn tell(&mut self) {
+    pub fn report_progress(&mut self) {
         let accounted = match &self.verifier {
             Some(verifier) => verifier.accounted(),
             None => self.received(),
         };
-        self.shared.arrivals.add(accounted - self.told);
-        self.shared.marks.moved(self.told, accounted);
-        self.told = accounted;
+        self.shared.arrivals.add(accounted - self.reported);
+        self.shared.marks.moved(self.reported, accounted);
+        self.reported = accounted;
     }
 
     /// What this subscriber shares with the others.
@@ -220,7 +220,7 @@ impl Meter {
     }
 }
 
-impl Got {
+impl Totals {
     /// Sums up the subscribers, and checks them against the number of records that each publisher has sent.
     pub fn of(meters: &[Meter], published: &[u64]) -> Self {
         let mut got = Self {
@@ -288,7 +288,7 @@ mod tests {
             for (sequence, now) in [(0, 90), (1, 110), (2, 190), (3, 250)] {
                 meter.record(0, values.write(sequence, now - 5), now);
             }
-            let got = Got::of(&[meter], &[4]);
+            let got = Totals::of(&[meter], &[4]);
             assert_eq!((got.counted_bytes, got.records), (2 * 256, 4));
             assert_eq!(
                 (got.latency.len(), got.latency.max(), got.last_ns),

@@ -56,11 +56,11 @@ impl Pace {
     }
 
     /// Waits until the limit allows a total of `sent` records.
-    pub async fn room_for(&self, sent: u64) -> anyhow::Result<()> {
-        while !self.has_room_for(sent) {
+    pub async fn wait_until_allowed(&self, sent: u64) -> anyhow::Result<()> {
+        while !self.allows(sent) {
             let mut moved = pin!(self.moved.notified());
             moved.as_mut().enable();
-            if self.has_room_for(sent) {
+            if self.allows(sent) {
                 break;
             }
             if tokio::time::timeout(self.stall, moved).await.is_err() {
@@ -70,7 +70,7 @@ impl Pace {
         Ok(())
     }
 
-    fn has_room_for(&self, sent: u64) -> bool {
+    fn allows(&self, sent: u64) -> bool {
         sent.saturating_sub(self.delivered.load(Ordering::SeqCst)) <= self.in_flight
     }
 }
@@ -133,15 +133,15 @@ mod tests {
     async fn publishers_go_as_far_as_the_slowest_subscriber_allows() {
         let pace = Arc::new(Pace::new(10, STALL));
         let marks = Marks::new(2, 5, Report::Here(pace.clone()));
-        pace.room_for(10).await.unwrap();
+        pace.wait_until_allowed(10).await.unwrap();
         marks.moved(0, 9);
-        assert!(!pace.has_room_for(11), "the other has nothing yet");
+        assert!(!pace.allows(11), "the other has nothing yet");
         marks.moved(0, 4);
         marks.moved(4, 5);
-        assert!(pace.has_room_for(15) && !pace.has_room_for(16));
+        assert!(pace.allows(15) && !pace.allows(16));
         marks.moved(9, 11);
         marks.moved(5, 12);
-        pace.room_for(20).await.unwrap();
+        pace.wait_until_allowed(20).await.unwrap();
     }
 
     #[test]
@@ -150,16 +150,16 @@ mod tests {
         let marks = Marks::new(3, 1, Report::Here(pace.clone()));
         for record in 0..10 * MARKS as u64 {
             for _ in 0..3 {
-                assert!(!pace.has_room_for(record + 2));
+                assert!(!pace.allows(record + 2));
                 marks.moved(record, record + 1);
             }
-            assert!(pace.has_room_for(record + 2));
+            assert!(pace.allows(record + 2));
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn silence_is_an_error() {
-        let failed = Pace::new(1, STALL).room_for(2).await.unwrap_err();
+        let failed = Pace::new(1, STALL).wait_until_allowed(2).await.unwrap_err();
         assert!(failed.to_string().contains("nothing arrived"), "{failed}");
     }
 }

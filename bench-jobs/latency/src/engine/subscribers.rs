@@ -13,27 +13,27 @@ use super::meter::{Meter, Shared};
 pub const RECORDS_PER_CLOCK: u32 = 64;
 
 /// Time to keep reading after the last expected record, to catch duplicates.
-pub const SETTLE: Duration = Duration::from_millis(20);
+pub const DUPLICATE_GRACE: Duration = Duration::from_millis(20);
 
 /// What a subscriber reads from.
-pub trait Follow: Send + 'static {
+pub trait Consume: Send + 'static {
     /// Counts deliveries until the subscription ends or fails.
-    fn follow(&mut self, meter: &mut Meter) -> impl Future<Output = anyhow::Result<()>> + Send;
+    fn consume_all(&mut self, meter: &mut Meter) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
 /// The running subscriber tasks.
-pub struct Following<S> {
+pub struct Consumers<S> {
     shared: Arc<Shared>,
     tasks: JoinSet<(Meter, S)>,
 }
 
-impl<S: Follow> Following<S> {
+impl<S: Consume> Consumers<S> {
     /// Begins to read.
     pub fn begin(subscribers: Vec<S>, shared: Shared) -> Self {
         let shared = Arc::new(shared);
         let mut tasks = JoinSet::new();
         for subscriber in subscribers {
-            tasks.spawn(follow(subscriber, Meter::new(shared.clone())));
+            tasks.spawn(consume_all(subscriber, Meter::new(shared.clone())));
         }
         Self { shared, tasks }
     }
@@ -56,10 +56,10 @@ impl<S: Follow> Following<S> {
     }
 }
 
-async fn follow<S: Follow>(mut subscriber: S, mut meter: Meter) -> (Meter, S) {
+async fn consume_all<S: Consume>(mut subscriber: S, mut meter: Meter) -> (Meter, S) {
     let shared = meter.shared();
     tokio::select! {
-        ended = subscriber.follow(&mut meter) => if let Err(error) = ended {
+        ended = subscriber.consume_all(&mut meter) => if let Err(error) = ended {
             shared.arrivals.fail(format!("{error:#}"));
         },
         () = shared.stop.cancelled() => {}

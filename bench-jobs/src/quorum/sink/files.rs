@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use crate::broker::RETAINED_BYTES_OF_A_COPY;
+use crate::broker::RETAINED_BYTES_PER_REPLICA;
 
 const SMALL_COMMIT_BYTES: u64 = 64 << 10;
 const JOURNAL_BYTES: u64 = 16 << 20;
 const SEGMENT_BYTES: u64 = 64 << 20;
-const SEGMENTS_KEPT: u64 = RETAINED_BYTES_OF_A_COPY / SEGMENT_BYTES;
+const SEGMENTS_KEPT: u64 = RETAINED_BYTES_PER_REPLICA / SEGMENT_BYTES;
 
 pub(super) struct Files {
     directory: PathBuf,
@@ -124,7 +124,7 @@ mod tests {
         files.make_room(SMALL_COMMIT_BYTES + 1).unwrap();
         let began = std::time::Instant::now();
         while segment_path(folder.path(), 0).exists() {
-            assert!(began.elapsed() < crate::quorum::PATIENCE);
+            assert!(began.elapsed() < crate::quorum::ACK_TIMEOUT);
             std::thread::yield_now();
         }
     }

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use super::files::Files;
 use super::{dial, read_answer, read_exactly};
 use crate::case::ends::Access;
-use crate::limits::quic::{listen, shake_hands};
+use crate::limits::quic::{accept_connection, listen};
 
 /// Maximum lag of the slowest replica in bytes: twice what a publisher has in flight. This bounds every queue here, and keeps the sink
 /// from being fast by writing only two replicas.
@@ -37,7 +37,7 @@ impl Synced {
         self.0.iter().copied().min().unwrap_or(0)
     }
 
-    fn by_most(&self) -> u64 {
+    fn by_majority(&self) -> u64 {
         let most_have =
             |batches: &u64| 2 * self.0.iter().filter(|&other| other >= batches).count() > self.0.len();
         self.0.iter().copied().filter(most_have).max().unwrap_or(0)
@@ -59,12 +59,13 @@ impl Node {
         for follower in &self.followers {
             let (batches, answers) = dial(follower).await?;
             followers.push(batches);
-            tasks.spawn(hear(answers, followers.len(), report.clone()));
+            tasks.spawn(receive_acks(answers, followers.len(), report.clone()));
         }
         let (disk, waiting) = mpsc::channel();
         std::thread::spawn(move || write(files, &waiting, &report));
         tasks.spawn(async move {
-            let connection = shake_hands(listening.endpoint.accept().await.context("nobody came")?).await?;
+            let connection =
+                accept_connection(listening.endpoint.accept().await.context("nobody came")?).await?;
             let (answers, batches) = connection.accept_bi().await?;
             tokio::select! {
                 biased;
@@ -115,7 +116,11 @@ fn write(mut files: Files, waiting: &mpsc::Receiver<Bytes>, report: &watch::Send
     }
 }
 
-async fn hear(mut answers: RecvStream, copy: usize, report: watch::Sender<Synced>) -> anyhow::Result<()> {
+async fn receive_acks(
+    mut answers: RecvStream,
+    copy: usize,
+    report: watch::Sender<Synced>,
+) -> anyhow::Result<()> {
     loop {
         let batches = read_answer(&mut answers).await?;
         report.send_modify(|synced| synced.0[copy] = batches);
@@ -126,9 +131,9 @@ async fn answer(mut answers: SendStream, mut synced: watch::Receiver<Synced>) ->
     let mut safe = 0;
     loop {
         safe = synced
-            .wait_for(move |synced| synced.by_most() > safe)
+            .wait_for(move |synced| synced.by_majority() > safe)
             .await?
-            .by_most();
+            .by_majority();
         answers
             .write_chunk(Bytes::copy_from_slice(&safe.to_le_bytes()))
             .await?;
@@ -143,8 +148,8 @@ mod tests {
     fn the_answer_leaves_at_two_of_three_and_the_backlog_counts_from_the_third() {
         for copies in [[9, 5, 1], [1, 9, 5], [5, 1, 5]] {
             let synced = Synced(copies.into());
-            assert_eq!((synced.by_most(), synced.by_all()), (5, 1));
+            assert_eq!((synced.by_majority(), synced.by_all()), (5, 1));
         }
-        assert_eq!(Synced(vec![7]).by_most(), 7);
+        assert_eq!(Synced(vec![7]).by_majority(), 7);
     }
 }
