@@ -393,6 +393,9 @@ pub enum SubscribeError {
     /// The broker is of a version without named subscriptions.
     #[error("the broker does not know named subscriptions; upgrade it, or use position() and resume()")]
     NamesUnsupported,
+    /// The subscription was given both a name and a shard.
+    #[error("a named subscription reads all shards; leave out either name() or shard()")]
+    NameAndShard,
 }
 
 impl SubscribeError {
@@ -417,6 +420,7 @@ impl SubscribeError {
             | Self::Damaged { .. }
             | Self::SubscriptionName { .. }
             | Self::NameAndPosition
+            | Self::NameAndShard
             | Self::NotNamed
             | Self::NamesUnsupported => ErrorKind::DoNotRetry,
         }

@@ -9,7 +9,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use felix_wire::{ErrorKind, Nanos, Offset, ShardId, SlowPolicy, StreamName, SubscriptionName};
+use felix_wire::{ErrorCode, ErrorKind, Nanos, Offset, ShardId, SlowPolicy, StreamName, SubscriptionName};
 
 use crate::client::Client;
 use crate::cursor::Cursor;
@@ -54,6 +54,7 @@ pub struct SubscribeBuilder {
     client: Client,
     stream: String,
     name: Option<String>,
+    shard: Option<u32>,
     start: Start,
     position: Option<Position>,
     policy: Option<SlowPolicy>,
@@ -66,6 +67,7 @@ impl SubscribeBuilder {
             client,
             stream: stream.to_owned(),
             name: None,
+            shard: None,
             start: Start::Latest,
             position: None,
             policy: None,
@@ -87,6 +89,13 @@ impl SubscribeBuilder {
     #[must_use]
     pub fn name(mut self, name: &str) -> Self {
         self.name = Some(name.to_owned());
+        self
+    }
+
+    /// Reads only this shard, counted from 0. A [named](Self::name) subscription always reads all shards.
+    #[must_use]
+    pub fn shard(mut self, shard: u32) -> Self {
+        self.shard = Some(shard);
         self
     }
 
@@ -112,7 +121,7 @@ impl SubscribeBuilder {
         self
     }
 
-    /// Opens the subscription on every shard, within the delivery time-out. Once this returns, the broker answers for every
+    /// Opens the subscription on every shard that it reads, within the delivery time-out. Once this returns, the broker answers for every
     /// record from here on. See [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does not exist yet.
     ///
     /// With [`Start::Earliest`] or [`resume`](Self::resume), shards whose broker is away are opened later. Other starts wait for them.
@@ -125,6 +134,9 @@ impl SubscribeBuilder {
         if self.position.is_some() {
             return Err(SubscribeError::NameAndPosition);
         }
+        if self.shard.is_some() {
+            return Err(SubscribeError::NameAndShard);
+        }
         let checked = SubscriptionName::new(name).map(Some);
         checked.map_err(|_| SubscribeError::SubscriptionName { name: name.clone() })
     }
@@ -134,6 +146,13 @@ impl SubscribeBuilder {
         let name = self.checked_name()?;
         let (links, patience) = (self.client.links(), self.client.delivery_timeout());
         let metadata = links.metadata(&stream).await?;
+        if let Some(shard) = self.shard.filter(|shard| *shard >= metadata.shards) {
+            let last = metadata.shards.saturating_sub(1);
+            return Err(SubscribeError::Refused {
+                code: ErrorCode::UnknownShard,
+                message: format!("the stream {stream} has no shard {shard}; choose one from 0 to {last}"),
+            });
+        }
         let wish = Arc::new(Wish {
             routes: (0..metadata.shards)
                 .map(|shard| Route::new(links, &stream, ShardId(shard)))
@@ -155,6 +174,7 @@ impl SubscribeBuilder {
         Ok(Subscription {
             wish,
             shards,
+            resumed_from: self.position.clone(),
             turn: 0,
             failed: None,
             ended: false,
@@ -175,7 +195,8 @@ impl SubscribeBuilder {
             };
             ShardReader::new(wish.clone(), ShardId(shard), cursor)
         };
-        let mut shards: Vec<_> = (0..wish.shards).map(reader).collect();
+        let numbers = self.shard.map_or(0..wish.shards, |shard| shard..shard + 1);
+        let mut shards: Vec<_> = numbers.map(reader).collect();
         // Shard 0 comes first for a named subscription, which gets its generation there.
         let (first, others) = shards.split_at_mut(usize::from(wish.named.is_some()));
         open_together(first, false, away).await?;
@@ -195,7 +216,10 @@ type Take<T> = fn(&mut Inbox) -> Result<Option<T>, SubscribeError>;
 /// longer kept, or belonged to a former life of the stream, comes as a gap.
 pub struct Subscription {
     wish: Arc<Wish>,
+    /// All shards in their order, or the only one that is read.
     shards: Vec<ShardReader>,
+    /// Where the shards stand that are not read.
+    resumed_from: Option<Position>,
     /// The shard that was read last. What is left of its frame comes first, then a frame of the next shard that has one:
     /// so a busy shard does not starve the others.
     turn: usize,
@@ -257,9 +281,20 @@ impl Subscription {
     /// Where it stands: behind the last record, batch or gap that it has yielded, in each shard. A program that saves this when
     /// it is done with what was yielded misses nothing after its own restart; see [`Position::save`] and
     /// [`SubscribeBuilder::resume`].
+    ///
+    /// If it reads [one shard](SubscribeBuilder::shard), the others stay at the position that it has resumed from, or else at offset 0.
     pub fn position(&self) -> Position {
-        let place = |reader: &ShardReader| reader.place().unwrap_or_else(|| self.wish.beginning());
-        Position::new(self.shards.iter().map(place))
+        let mut readers = self.shards.iter().peekable();
+        Position::new((0..self.wish.shards).map(|shard| {
+            let place = match readers.next_if(|reader| reader.shard.0 == shard) {
+                Some(reader) => reader.place(),
+                None => self
+                    .resumed_from
+                    .as_ref()
+                    .and_then(|from| from.of(shard as usize)),
+            };
+            place.unwrap_or_else(|| self.wish.beginning())
+        }))
     }
 
     /// Says that everything that it has yielded is done, so that the next subscription of its [name](SubscribeBuilder::name) begins

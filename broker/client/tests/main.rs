@@ -8,6 +8,7 @@ mod disks_may_be_full_or_fail;
 mod flush_waits_for_what_was_sent_before;
 mod futures_may_be_dropped_at_any_point;
 mod large_records_take_batches_of_their_own;
+mod one_shard_may_be_read_alone;
 mod openings_may_be_refused_or_late;
 mod paths_may_carry_little;
 mod programs_go_on_after_their_own_restart;

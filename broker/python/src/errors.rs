@@ -36,6 +36,9 @@ pub(crate) fn of_subscribe(error: SubscribeError) -> PyErr {
         SubscribeError::NotNamed => FinalError::new_err(
             "only a named subscription can commit; subscribe with name=, or save its position() yourself",
         ),
+        SubscribeError::NameAndShard => {
+            PyValueError::new_err("a named subscription reads all shards; leave out name or shard")
+        }
         SubscribeError::NameAndPosition => PyValueError::new_err(
             "a named subscription goes on where its name stood; leave out name or resume",
         ),

@@ -18,6 +18,7 @@ use crate::errors::{self, ClosedError};
 pub(crate) struct Options {
     start: (String, Option<u64>),
     name: Option<String>,
+    shard: Option<u64>,
     resume: Option<String>,
     policy: Option<String>,
     window_bytes: u64,
@@ -40,6 +41,13 @@ impl Options {
         let mut builder = builder.start(start).window_bytes(self.window_bytes);
         if let Some(name) = self.name {
             builder = builder.name(&name);
+        }
+        if let Some(shard) = self.shard {
+            builder = builder.shard(
+                shard
+                    .try_into()
+                    .map_err(|_| wrong("shard must be less than 2**32"))?,
+            );
         }
         if let Some(text) = self.resume {
             let position = text

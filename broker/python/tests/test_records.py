@@ -36,6 +36,23 @@ def test_pipelined_records_of_a_key_keep_their_order(broker: Broker, client: fel
     assert [int(record.value) for record in records if record.key == b"3"] == list(range(3, 2000, 10))
 
 
+def test_one_shard_may_be_read_alone(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("wide", {"shards": 4})
+    with client.publisher("wide") as publisher:
+        receipts = [publisher.publish("", key=str(number)) for number in range(40)]
+    for shard in (0, 3):
+        expected = [receipt for receipt in receipts if receipt.shard == shard]
+        records = islice(client.subscribe("wide", start="earliest", shard=shard), len(expected))
+        assert expected
+        assert [felix.Receipt(record.shard, record.offset) for record in records] == expected
+    with pytest.raises(felix.FinalError, match="from 0 to 3"):
+        client.subscribe("wide", shard=4)
+    with pytest.raises(ValueError, match="shard must be"):
+        client.subscribe("wide", shard=-1)
+    with pytest.raises(ValueError, match="leave out name or shard"):
+        client.subscribe("wide", shard=0, name="billing")
+
+
 def test_a_subscription_begins_where_it_is_told_to(client: felix.Client) -> None:
     publisher = client.publisher("orders")
     for value in "abc":

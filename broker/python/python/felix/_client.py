@@ -69,6 +69,7 @@ class Client:
         *,
         start: Literal["latest", "earliest"] | int | datetime = "latest",
         name: str | None = None,
+        shard: int | None = None,
         resume: str | None = None,
         policy: Literal["block", "drop_new", "drop_old"] | None = None,
         window_bytes: int | None = None,
@@ -80,6 +81,7 @@ class Client:
             start: Where it begins, unless `resume` or a known `name` says so. An int is an offset in every shard.
             name: Resumes at this name's committed offsets, and ends its former subscription. The stream must be durable
                 or a quorum stream.
+            shard: Reads only this shard, counted from 0. Not with `name`.
             resume: Resumes at the `position()` of a former subscription.
             policy: What happens when it is too slow for a memory stream. The stream has a default.
             window_bytes: How far it may fall behind before the policy acts. The stream has a default.
@@ -89,6 +91,7 @@ class Client:
         options: dict[str, object] = {
             "start": check.start(start),
             "name": check.text("name", name),
+            "shard": None if shard is None else check.unsigned("shard", shard),
             "resume": check.text("resume", resume),
             "policy": check.text("policy", policy),
             "window_bytes": check.unsigned("window_bytes", window_bytes or 0),
