@@ -4,6 +4,7 @@ pub(crate) mod broker;
 pub(crate) mod check;
 pub(crate) mod client_listener;
 pub(crate) mod client_port;
+pub(crate) mod cluster_tasks;
 pub(crate) mod embedded;
 #[cfg(any(test, feature = "fuzzer"))]
 pub(crate) mod fuzz;
@@ -11,5 +12,7 @@ pub(crate) mod maintenance;
 pub(crate) mod peer_listener;
 #[cfg(any(test, feature = "fuzzer"))]
 pub(crate) mod peer_messages;
+mod prepare;
 pub mod reference;
 pub(crate) mod server;
+pub(crate) mod start_error;

@@ -2,6 +2,7 @@
 //! providers.
 
 pub(crate) mod audit;
+pub(crate) mod metrics;
 pub(crate) mod policy;
 pub(crate) mod providers;
 pub(crate) mod report;

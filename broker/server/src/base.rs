@@ -9,5 +9,7 @@ pub(crate) mod limits;
 pub mod logging;
 pub(crate) mod memory;
 pub(crate) mod metrics;
+pub(crate) mod request_error;
 pub mod settings;
+pub(crate) mod shutdown;
 pub(crate) mod tls;

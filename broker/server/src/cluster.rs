@@ -2,19 +2,20 @@
 
 pub(crate) mod bulk;
 mod cut_off;
-mod dial;
+pub(crate) mod dial;
 pub(crate) mod disk;
-mod follow;
+pub(crate) mod follow;
 mod full_targets;
-mod membership;
-mod moves;
+pub(crate) mod membership;
+pub(crate) mod moves;
 mod raft_driver;
-mod rebalancer;
-mod repair;
-mod replica_status;
+pub(crate) mod rebalancer;
+pub(crate) mod repair;
+pub(crate) mod replica_status;
 pub(crate) mod report;
+pub(crate) mod shard_leader;
 pub(crate) mod store;
-mod trust;
+pub(crate) mod trust;
 
 use std::{
     sync::{
@@ -32,9 +33,7 @@ use tokio::{sync::watch, time};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    app::{broker::Broker, peer_listener, server::StartError},
-    base::{data_dir::Identity, fatal, limiter::Gauge, metrics::LogMetrics, settings::Settings},
-    clients::refusal::close_code,
+    base::{data_dir::Identity, metrics::LogMetrics, request_error::Refused, settings::Settings},
     peers::{
         join_error::{Hindrance, Source},
         links::Peers,
@@ -57,9 +56,6 @@ pub(crate) struct Cluster {
     pub(crate) peers: Arc<Peers>,
     pub(crate) port: PeerPort,
     pub(crate) traffic: Arc<Traffic>,
-    /// The bytes that connections and streams take which are passed on.
-    pub(crate) forward_memory: Gauge,
-    pub(crate) forwarded_streams: Gauge,
     /// The level that this broker tells its peers. It is that of an older release while formats are held.
     level: u32,
     started: SyncCounter,
@@ -103,15 +99,15 @@ pub(crate) enum Standing {
 }
 
 impl Cluster {
-    /// Opens the catalogue's group. `memory` is the peers' share in bytes.
+    /// Opens the catalogue's group. `replication_memory` is the limit in bytes for batches that wait to be sent.
     pub(crate) fn new(
         settings: &Settings,
         contact: Contact,
         kept: Kept,
         port: PeerPort,
-        memory: u64,
+        replication_memory: usize,
         logs: Arc<LogMetrics>,
-    ) -> Result<Self, StartError> {
+    ) -> std::io::Result<Self> {
         let key = protocol::key_of(&contact.id);
         let started = SyncCounter {
             boot_id: rand::random_range(1..=u64::MAX),
@@ -119,10 +115,8 @@ impl Cluster {
         };
         let peers = Arc::new(Peers::new(kept.witness.clone(), started.syncs));
         let disk = Disk::new(&settings.data_dir);
-        // The last eighth is for handshakes and for what is on its way over links.
-        let eighth = usize::try_from(memory).unwrap_or(usize::MAX) / 8;
         Ok(Self {
-            traffic: Arc::new(Traffic::new(key, Arc::clone(&peers), 3 * eighth)),
+            traffic: Arc::new(Traffic::new(key, Arc::clone(&peers), replication_memory)),
             prepared_at_start: kept.prepared,
             had_marks_at_start: kept.has_marks,
             is_trusted: AtomicBool::new(false),
@@ -137,8 +131,6 @@ impl Cluster {
             contact,
             peers,
             port,
-            forward_memory: Gauge::new(4 * eighth),
-            forwarded_streams: Gauge::new(usize::MAX),
             level: settings.formats().level(),
             started,
             started_at: time::Instant::now(),
@@ -151,46 +143,6 @@ impl Cluster {
             refused: CancellationToken::new(),
             hindrance: Mutex::default(),
         })
-    }
-
-    /// Takes part in the cluster until `stop`, or until this broker is refused.
-    pub(crate) async fn run(self: Arc<Self>, broker: Arc<Broker>, stop: CancellationToken) {
-        let work = async {
-            tokio::join!(
-                async {
-                    peer_listener::run(&self, &broker).await;
-                    fatal::abort("its endpoint for peers has ended")
-                },
-                dial::run(&self),
-                self.port.run(fatal::essential(
-                    "heartbeats",
-                    Arc::clone(&self.traffic).keep_time()
-                )),
-                follow::run(&self, &broker),
-                moves::run(&self, &broker),
-                repair::run(&self, &broker),
-                membership::keep_own_entry(&self, &broker),
-                membership::watch_others(&self, &broker),
-                rebalancer::run(&self, &broker),
-            )
-        };
-        tokio::select! {
-            _ = work => {}
-            () = self.refused.cancelled() => {}
-            reason = self.keeper.halted() => self.refuse(&Rebuff::for_good(&reason)),
-            () = async {
-                stop.cancelled().await;
-                self.keeper.stop().await;
-                // Peers learn the last number of this disk, so that they know any copy that was made before.
-                self.peers.ask_all::<()>(&protocol::Request::Ping, protocol::BRIEFLY).await;
-            } => {}
-        }
-        broker.connections.close_all(
-            close_code(ErrorCode::ShuttingDown),
-            "the broker has left its cluster",
-        );
-        self.keeper.stop().await;
-        self.port.close().await;
     }
 
     pub(crate) fn catalogue(&self) -> Arc<Catalogue> {
@@ -240,6 +192,19 @@ impl Cluster {
         self.hindrance()
             .reason()
             .map_or_else(|| wait.to_owned(), |hindrance| format!("{wait} ({hindrance})"))
+    }
+
+    /// What a client is told about `what` it needs from a broker that does not answer.
+    pub(crate) fn away(&self, broker: u64, what: &str) -> Refused {
+        let catalogue = self.catalogue();
+        let name = catalogue
+            .members()
+            .get(&broker)
+            .map_or("", |member| &member.contact.name);
+        let message = format!(
+            "{what} is on broker {name}, which does not answer; quorum shards elect another leader, durable shards wait for it and its volume, and memory shards begin again elsewhere after 10 s"
+        );
+        Refused::new(ErrorCode::NotLeader, message)
     }
 
     fn is_reached(&self, broker: u64) -> bool {
@@ -294,7 +259,7 @@ impl Cluster {
         }
     }
 
-    fn refuse(&self, rebuff: &Rebuff) {
+    pub(crate) fn refuse(&self, rebuff: &Rebuff) {
         self.refusal.get_or_init(|| {
             let code = rebuff.code();
             // This waits for the disk, but nothing is served any more.
@@ -303,7 +268,7 @@ impl Cluster {
                 tracing::info!("{reason}");
                 (Standing::Removed, reason)
             } else {
-                let reason = self.explain_rebuff(rebuff);
+                let reason = trust::explain_rebuff(self, rebuff);
                 tracing::error!(reason, "the broker cannot be a part of its cluster, and serves nobody");
                 (Standing::Refused, reason)
             };

@@ -22,7 +22,8 @@ pub use app::{
     check::check,
     embedded::{EmbeddedBroker, EmbeddedConfig, EmbeddedError, FullStreamSpec, StreamSpec, embedded},
     reference,
-    server::{Addresses, Server, StartError},
+    server::{Addresses, Server},
+    start_error::StartError,
 };
 pub use base::{
     data_dir::{DataDirError, restores::mark_restored},

@@ -6,3 +6,4 @@ pub(crate) mod reset_table;
 pub(crate) mod steering;
 pub(crate) mod transport;
 pub(crate) mod udp;
+pub(crate) mod windows;

@@ -3,6 +3,7 @@
 pub(crate) mod catalogue;
 pub(crate) mod disk_reads;
 pub(crate) mod log;
+pub(crate) mod lookup;
 pub(crate) mod memory_account;
 pub(crate) mod rate_limiter;
 pub(crate) mod replicas;

@@ -25,13 +25,13 @@ use serde::Deserialize;
 
 use answer::{ApiError, BrokerView, StreamAnswer, StreamView, StreamsView};
 use body::JsonBody;
-pub(crate) use peers::{Question, answer_peer};
+pub(crate) use peers::answer_peer;
 pub(crate) use storage::{ShardsView, Troubles};
 pub(crate) use token::AdminToken;
 pub use token::TokenError;
 
 use crate::{
-    app::broker::Broker,
+    admin::context::AdminContext,
     shards::{catalogue::NewStream, streams::Stream},
 };
 
@@ -41,19 +41,19 @@ const MAX_BODY_BYTES: usize = 64 << 10;
 /// What the handlers share.
 #[derive(Clone)]
 struct Api {
-    broker: Arc<Broker>,
+    broker: Arc<AdminContext>,
     token: Arc<AdminToken>,
 }
 
 impl Api {
     fn live_stream(&self, name: &str) -> Result<Arc<Stream>, ApiError> {
-        let stream = self.broker.catalogue().streams().get(name);
+        let stream = self.broker.catalogue.streams().get(name);
         stream.ok_or_else(ApiError::no_such_stream)
     }
 }
 
 /// All of the API.
-pub(crate) fn router(broker: Arc<Broker>, token: Arc<AdminToken>) -> Router {
+pub(crate) fn router(broker: Arc<AdminContext>, token: Arc<AdminToken>) -> Router {
     let api = Api { broker, token };
     Router::new()
         .route(
@@ -111,7 +111,7 @@ async fn show_broker(State(api): State<Api>) -> Json<BrokerView> {
 }
 
 async fn list_streams(State(api): State<Api>) -> Json<StreamsView> {
-    let catalogue = api.broker.catalogue().current();
+    let catalogue = api.broker.catalogue.current();
     let mut troubles = Troubles::everywhere(&api.broker, None).await;
     let streams = catalogue
         .streams()
@@ -128,7 +128,7 @@ async fn show_stream(
     State(api): State<Api>,
     Path(name): Path<String>,
 ) -> Result<Json<StreamAnswer>, ApiError> {
-    let catalogue = api.broker.catalogue().current();
+    let catalogue = api.broker.catalogue.current();
     StreamAnswer::of(&api.broker, &catalogue, &name)
         .await
         .map(Json)
@@ -168,7 +168,7 @@ async fn put_stream(
             .map(|cluster| cluster.without_heartbeat())
             .unwrap_or_default(),
     };
-    let (outcome, catalogue) = api.broker.catalogue().put(request).await?;
+    let (outcome, catalogue) = api.broker.catalogue.put(request).await?;
     let status = match outcome {
         PutOutcome::Created => StatusCode::CREATED,
         PutOutcome::Changed | PutOutcome::Same => StatusCode::OK,
@@ -195,7 +195,7 @@ async fn delete_stream(
     let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
     let catalogue = api
         .broker
-        .catalogue()
+        .catalogue
         .delete(&name, &query.owner, query.catalogue_version)
         .await?;
     Ok(Json(answer::VersionView {
@@ -211,7 +211,7 @@ async fn release_owner(
     let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
     let catalogue = api
         .broker
-        .catalogue()
+        .catalogue
         .release(&name, &query.owner, query.catalogue_version)
         .await?;
     StreamAnswer::of(&api.broker, &catalogue, &name)

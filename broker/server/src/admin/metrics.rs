@@ -1,11 +1,11 @@
 //! The metrics as a scraper reads them: what was counted, and what is read from the broker at that moment.
 
 mod cluster;
+mod source;
 mod storage;
 
-use std::{sync::atomic::AtomicU64, time::Duration};
+use std::sync::atomic::AtomicU64;
 
-use felix_catalogue::SlowSubscriberPolicy;
 use felix_wire::ErrorCode;
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -17,8 +17,13 @@ use prometheus_client::{
     registry::{Metric, Registry},
 };
 
+pub(crate) use source::MetricsSource;
+
 use crate::{
-    base::metrics::{AccessMetrics, FileLabel, Limit, Metrics, ResultLabel, WatchedFile, table::*},
+    auth::metrics::AccessMetrics,
+    base::metrics::{
+        Dropped, FileLabel, LaneTotals, Limit, Metrics, QuicTotals, ResultLabel, WatchedFile, table::*,
+    },
     cluster::report::ClusterFigures,
     net::{mtu::DatagramSizes, udp::Buffers},
     shards::storage_report::StorageReport,
@@ -48,6 +53,7 @@ pub(crate) struct Snapshot {
     pub(crate) dropped: Vec<Dropped>,
     pub(crate) storage: StorageReport,
     pub(crate) cluster: ClusterFigures,
+    pub(crate) access: AccessMetrics,
     pub(crate) lags: Vec<Lag>,
     /// Seconds, by the name of the identity provider.
     pub(crate) key_ages: Vec<(String, u64)>,
@@ -59,38 +65,6 @@ pub(crate) struct MemoryShare {
     pub(crate) name: &'static str,
     pub(crate) budget: u64,
     pub(crate) used: u64,
-}
-
-/// Records dropped for one stream and policy since the broker started.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Dropped {
-    pub(crate) stream: String,
-    pub(crate) policy: SlowSubscriberPolicy,
-    pub(crate) records: u64,
-}
-
-/// Sums over all connections, past and present.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct QuicTotals {
-    pub(crate) sent_packets: u64,
-    pub(crate) lost_packets: u64,
-    pub(crate) congestion_events: u64,
-    pub(crate) black_holes: u64,
-    /// Of the present connections, in bytes.
-    pub(crate) smallest_mtu: u64,
-    /// Of the present connections, in bytes.
-    pub(crate) largest_mtu: u64,
-}
-
-/// What the connections of one lane, past and present, have had it do.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LaneTotals {
-    /// Present ones.
-    pub(crate) connections: u64,
-    pub(crate) received_bytes: u64,
-    pub(crate) sent_bytes: u64,
-    /// How long the lane's thread has been at work.
-    pub(crate) busy: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -148,7 +122,7 @@ impl Metrics {
         register_lanes(&mut registry, &snapshot.lanes);
         register_dropped(&mut registry, &snapshot.dropped);
         register_lags(&mut registry, &snapshot.lags);
-        register_access(&mut registry, &self.access, &snapshot.key_ages);
+        register_access(&mut registry, &snapshot.access, &snapshot.key_ages);
         cluster::register_cluster(&mut registry, &self.cluster, &snapshot.cluster);
         storage::register_storage(&mut registry, &self.log, &snapshot.storage);
         let mut text = String::new();
@@ -358,6 +332,10 @@ fn register_lags(registry: &mut Registry, lags: &[Lag]) {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use felix_catalogue::SlowSubscriberPolicy;
+
     use std::collections::BTreeSet;
 
     use super::*;
@@ -371,6 +349,7 @@ mod tests {
             storage,
             cluster: ClusterFigures::default(),
             key_ages: vec![("company".into(), 4)],
+            access: AccessMetrics::default(),
             lags: vec![Lag {
                 stream: "orders".into(),
                 name: "billing".into(),

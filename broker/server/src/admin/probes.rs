@@ -10,25 +10,25 @@ use axum::{
     routing::get,
 };
 
-use crate::app::broker::Broker;
+use crate::admin::metrics::MetricsSource;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// `/livez`, `/readyz` and `/metrics`.
-pub(crate) fn router(broker: Arc<Broker>) -> Router {
+pub(crate) fn router(source: Arc<MetricsSource>) -> Router {
     Router::new()
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics))
-        .with_state(broker)
+        .with_state(source)
 }
 
 /// Succeeds during the drain, too: kube-proxy and load balancers drop the UDP flows to a backend that fails, and subscribers would lose
 /// what is stored for them. A new client is refused in its handshake, and tries again from another port.
-async fn ready(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
-    if broker.is_ready() {
+async fn ready(State(source): State<Arc<MetricsSource>>) -> impl IntoResponse {
+    if source.readiness.is_ready() {
         (StatusCode::OK, "ok\n")
-    } else if broker.is_serving() {
+    } else if source.readiness.is_serving() {
         (StatusCode::OK, "draining\n")
     } else {
         (
@@ -38,6 +38,6 @@ async fn ready(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
     }
 }
 
-async fn metrics(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, OPENMETRICS)], broker.render_metrics())
+async fn metrics(State(source): State<Arc<MetricsSource>>) -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, OPENMETRICS)], source.render())
 }

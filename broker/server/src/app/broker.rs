@@ -1,227 +1,278 @@
-//! What all parts of a running broker share.
+//! The list of a broker's parts, and the code that makes them and hands each the others that it needs.
 
-use std::{
-    future::Future,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use tokio::{runtime::Handle, sync::watch};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use felix_catalogue::Store;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
-    auth::{providers, sessions::Gate, unauthenticated::Lobby},
+    admin::{context::AdminContext, metrics::MetricsSource, readiness::Readiness},
+    app::{
+        prepare::{Found, Prepared},
+        start_error::StartError,
+    },
+    auth::{metrics::AccessMetrics, sessions::Gate, unauthenticated::Lobby},
     base::{
         clock::Clock,
-        data_dir::Identity,
         limiter::Gauge,
         limits::Limits,
         memory::{Budget, InFlight},
-        metrics::{LaneTotals, MemoryShare, Metrics, Snapshot},
+        metrics::Metrics,
+        settings::Settings,
+        shutdown::Stopping,
         tls::Certificate,
     },
-    clients::connections::Connections,
-    cluster::{Cluster, Standing, as_owner, report::ClusterFigures},
-    net::{mtu::DatagramSizes, reset_table::ResetTable, udp::Buffers},
-    shards::{
-        catalogue::CatalogueService, disk_reads::DiskReads, memory_account::MemoryAccount,
-        rate_limiter::RateLimiter, storage_report::StorageReport,
+    clients::{
+        connections::Connections,
+        context::{ClientContext, ForwardLimits, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS},
     },
-    subscriptions::committed_offsets,
+    cluster::{self, Cluster},
+    net::{lanes, reset_table::ResetTable, udp::Buffers},
+    peers::port::PeerPort,
+    shards::{
+        catalogue::CatalogueService,
+        disk_reads::DiskReads,
+        memory_account::MemoryAccount,
+        rate_limiter::RateLimiter,
+        replicas::{CatchUpReads, LocalReplicas, ReplicaContext},
+        storage::Storage,
+        streams::LiveStreams,
+    },
+    subscriptions::context::SubscriptionContext,
 };
 
-/// Subscriptions of one broker, one for each subscriber and shard. A task and a QUIC stream take a few kilobytes.
-pub(crate) const MAX_SUBSCRIPTIONS: usize = 100_000;
-/// Publishers of one broker, one for each publisher and shard.
-pub(crate) const MAX_PUBLISHERS: usize = 100_000;
-
-/// The shared state of a broker.
-pub(crate) struct Broker {
-    pub(crate) identity: Identity,
-    pub(crate) clock: Clock,
-    pub(crate) catalogue: CatalogueService,
+/// The parts of a running broker. No folder but `app` sees this list.
+pub(super) struct Broker {
+    pub(super) clients: Arc<ClientContext>,
+    pub(super) admin: Arc<AdminContext>,
+    pub(super) metrics_source: Arc<MetricsSource>,
+    pub(super) readiness: Arc<Readiness>,
+    pub(super) catalogue: Arc<CatalogueService>,
     /// `None` for a broker without peers.
-    pub(crate) cluster: Option<Arc<Cluster>>,
-    pub(crate) metrics: Metrics,
-    pub(crate) limits: Limits,
-    pub(crate) connections: Connections,
-    pub(crate) gate: Arc<Gate>,
-    pub(crate) lobby: Lobby,
-    pub(crate) reset_table: Arc<ResetTable>,
-    /// Where the lanes run, in their order.
-    pub(crate) lanes: Vec<Handle>,
-    pub(crate) certificate: Arc<Certificate>,
-    pub(crate) budget: Budget,
-    pub(crate) memory: MemoryAccount,
-    pub(crate) disk_reads: DiskReads,
-    pub(crate) pace: Arc<RateLimiter>,
-    pub(crate) in_flight: InFlight,
-    pub(crate) handshakes: Gauge,
-    /// QUIC streams that are open beyond those that each connection may have anyway, control streams apart.
-    pub(crate) open_streams: Gauge,
-    pub(crate) publishers: Gauge,
-    pub(crate) subscriptions: Gauge,
-    pub(crate) max_record_bytes: usize,
-    pub(crate) sizes: DatagramSizes,
-    /// How long a subscription may make publishers wait with too little progress.
-    pub(crate) block_timeout: Duration,
-    pub(crate) buffers: ArcSwap<Buffers>,
-    pub(crate) has_started: AtomicBool,
-    pub(crate) stopping: Stopping,
-    /// A lane lets no more clients in, for whatever reason.
-    pub(crate) lane_lost: CancellationToken,
+    pub(super) cluster: Option<Arc<Cluster>>,
+    pub(super) connections: Arc<Connections>,
+    pub(super) gate: Arc<Gate>,
+    pub(super) lobby: Lobby,
+    pub(super) handshakes: Gauge,
+    pub(super) limits: Arc<Limits>,
+    pub(super) reset_table: Arc<ResetTable>,
+    /// The runtime of each lane, in their order.
+    pub(super) lanes: Vec<Handle>,
+    pub(super) certificate: Arc<Certificate>,
+    pub(super) buffers: Arc<ArcSwap<Buffers>>,
+    pub(super) pace: Arc<RateLimiter>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) clock: Clock,
+    pub(super) stopping: Stopping,
+    /// Cancelled when a lane accepts no more clients, for whatever reason.
+    pub(super) lane_lost: CancellationToken,
 }
 
-/// How far a broker is on its way to its end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Phase {
-    /// Clients are served.
-    Serving,
-    /// Quorum shards get other leaders. Peers forward no new client.
-    HandingOver,
-    /// Clients are asked to leave; publishers are ended, newcomers refused.
-    Leaving,
-    /// Subscriptions deliver what there is, then end.
-    Draining,
+/// The parts that differ between a broker with peers and one without.
+pub(super) struct Basis {
+    budget: Budget,
+    metrics: Arc<Metrics>,
+    store: Arc<dyn Store>,
+    cluster: Option<Arc<Cluster>>,
 }
 
-/// The phase, and the tasks that are waited for before the next one.
-#[derive(Debug)]
-pub(crate) struct Stopping {
-    phase: watch::Sender<Phase>,
-    pub(crate) publisher_tasks: TaskTracker,
-    pub(crate) subscription_tasks: TaskTracker,
+impl Basis {
+    pub(super) fn new(
+        settings: &Settings,
+        prepared: &Prepared,
+        found: Found,
+        client_port: u16,
+    ) -> Result<Self, StartError> {
+        let memory = settings
+            .memory_budget
+            .map_or_else(Budget::of_this_process, |budget| budget.0);
+        let metrics = Arc::<Metrics>::default();
+        let (kept, tls) = match found {
+            Found::Alone(store) => {
+                return Ok(Self {
+                    budget: Budget::new(memory),
+                    metrics,
+                    store: Arc::new(store),
+                    cluster: None,
+                });
+            }
+            Found::WithPeers(kept, tls) => (*kept, tls),
+        };
+        let port = PeerPort::open(settings, tls, &prepared.keys, prepared.sizes)?;
+        let contact = cluster::contact(
+            settings,
+            prepared.data_dir.identity(),
+            (client_port, port.endpoint.local_addr().port()),
+        );
+        let budget = Budget::with_peers(memory);
+        let cluster = Arc::new(Cluster::new(
+            settings,
+            contact,
+            kept,
+            port,
+            replication_memory(&budget),
+            Arc::clone(&metrics.log),
+        )?);
+        Ok(Self {
+            budget,
+            metrics,
+            store: cluster.clone(),
+            cluster: Some(cluster),
+        })
+    }
 }
 
-impl Stopping {
-    pub(crate) fn new() -> Self {
-        Self {
-            phase: watch::Sender::new(Phase::Serving),
-            publisher_tasks: TaskTracker::new(),
-            subscription_tasks: TaskTracker::new(),
-        }
-    }
+/// Of the peers' share of the budget, replication gets three eighths and forwarding four. The last eighth is for handshakes and for
+/// data in flight on links.
+fn replication_memory(budget: &Budget) -> usize {
+    usize::try_from(budget.peers).unwrap_or(usize::MAX) / 8 * 3
+}
 
-    pub(crate) fn enter(&self, phase: Phase) {
-        self.phase.send_replace(phase);
-    }
-
-    pub(crate) fn has_reached(&self, phase: Phase) -> bool {
-        *self.phase.borrow() >= phase
-    }
-
-    /// Waits until a phase is reached.
-    pub(crate) fn reached(&self, phase: Phase) -> impl Future<Output = ()> + use<> {
-        let mut phases = self.phase.subscribe();
-        async move {
-            // The sender lives as long as the broker; without one nobody waits for a phase any more.
-            phases.wait_for(|now| *now >= phase).await.ok();
-        }
-    }
+fn forward_memory(budget: &Budget) -> usize {
+    usize::try_from(budget.peers).unwrap_or(usize::MAX) / 8 * 4
 }
 
 impl Broker {
-    pub(crate) fn identity(&self) -> &Identity {
-        &self.identity
-    }
+    /// Makes all parts from the bottom up. Without peers, the streams of the catalogue are served when this returns.
+    pub(super) async fn assemble(
+        settings: &Settings,
+        prepared: &Prepared,
+        Basis {
+            budget,
+            metrics,
+            store,
+            cluster,
+        }: Basis,
+        buffers: Buffers,
+        lanes: &[Handle],
+        background: &Handle,
+    ) -> Result<Self, StartError> {
+        let (clock, stopping) = (Clock::start(), Stopping::new());
+        let identity = prepared.data_dir.identity();
+        let limits = Arc::new(Limits::new(Arc::clone(&metrics), clock));
+        let buffers = Arc::new(ArcSwap::from_pointee(buffers));
 
-    pub(crate) fn catalogue(&self) -> &CatalogueService {
-        &self.catalogue
-    }
-
-    pub(crate) fn uptime(&self) -> Duration {
-        self.clock.uptime()
-    }
-
-    pub(crate) fn buffers(&self) -> Buffers {
-        **self.buffers.load()
-    }
-
-    /// Whether clients are served, and the broker does not stop.
-    pub(crate) fn is_ready(&self) -> bool {
-        self.is_serving() && !self.stopping.has_reached(Phase::HandingOver)
-    }
-
-    /// Whether clients are served, if only those that it drains. A probe that sees a change a moment late does no harm.
-    pub(crate) fn is_serving(&self) -> bool {
-        self.has_started.load(Relaxed) && self.may_serve()
-    }
-
-    /// Whether its cluster, if it has one, lets it serve.
-    pub(crate) fn may_serve(&self) -> bool {
-        self.cluster
-            .as_ref()
-            .is_none_or(|cluster| cluster.standing() == Standing::Serving)
-    }
-
-    /// How it names itself to the clients of its shards.
-    pub(crate) fn as_owner(&self) -> Option<felix_wire::Owner> {
-        self.cluster.as_ref().map(|cluster| as_owner(&cluster.contact))
-    }
-
-    pub(crate) fn render_metrics(&self) -> String {
-        let catalogue = self.catalogue.current();
-        let totals = self.connections.totals();
-        let held = self.memory.used();
-        let beside_rings = self.catalogue.streams().bytes_beside_rings() + self.memory.held_by_writes();
-        let now_seconds = i64::try_from(self.clock.now().0 / 1_000_000_000).unwrap_or(i64::MAX);
-        self.metrics.render(&Snapshot {
-            cluster_id: self.identity.cluster_id.clone(),
-            broker_id: self.identity.broker_id.clone(),
-            uptime_seconds: self.uptime().as_secs(),
-            ready: self.is_ready(),
-            connections: totals.lanes.iter().map(|lane| lane.connections).sum(),
-            connection_limit: self.connections.limit() as u64,
-            subscriptions: self.subscriptions.count() as u64,
-            publishers: self.publishers.count() as u64,
-            streams: catalogue.streams().len() as u64,
-            catalogue_version: catalogue.version(),
-            ring_bytes: held.saturating_sub(beside_rings),
-            memory: self.memory_shares(held),
-            buffers: self.buffers(),
-            sizes: self.sizes,
-            quic: totals.quic,
-            lanes: self.lanes.iter().zip(totals.lanes).map(with_load).collect(),
-            certificate_expiry_seconds: self.certificate.not_after().saturating_sub(now_seconds),
-            dropped: self.catalogue.streams().dropped(),
-            key_ages: providers::key_ages(&catalogue, self.gate.policies.now()),
-            cluster: ClusterFigures::of(self, &catalogue),
-            lags: committed_offsets::lags(self.catalogue.streams()),
-            storage: StorageReport::of(self.catalogue.streams()),
-        })
-    }
-
-    fn memory_shares(&self, rings: u64) -> Vec<MemoryShare> {
-        let (send, receive) = self.connections.windows();
-        let connections = Budget::connections_used(self.connections.count(), self.open_streams.count());
-        let handshakes = Budget::handshakes_used(self.handshakes.count());
-        let budget = &self.budget;
-        let share = |name, budget, used| MemoryShare { name, budget, used };
-        let peers = self.cluster.as_ref().map(|cluster| {
-            share(
-                "peers",
-                budget.peers,
-                (cluster.forward_memory.count() + cluster.traffic.waiting_bytes()) as u64,
-            )
+        let memory = MemoryAccount::new(budget.rings);
+        let storage = Storage::new(
+            prepared.data_dir.path(),
+            budget.rings / 4,
+            Arc::clone(&metrics.log),
+        )
+        .with_restores(prepared.restores.clone());
+        let key = cluster.as_ref().map_or(0, |cluster| cluster.key);
+        let pace = Arc::new(RateLimiter::new(settings.catch_up_bytes_per_second.0));
+        let replicas = cluster.as_ref().map(|cluster| {
+            LocalReplicas::start(ReplicaContext {
+                broker: key,
+                traffic: Arc::clone(&cluster.traffic),
+                reads: CatchUpReads::new(background.clone(), Arc::clone(&pace), memory.clone()),
+                memory: memory.clone(),
+                metrics: Arc::clone(&metrics.cluster),
+                clock,
+            })
         });
-        let shares = [
-            share("rings", budget.rings, rings),
-            share("in_flight", budget.in_flight, self.in_flight.used()),
-            share("send", budget.send, send),
-            share("receive", budget.receive, receive),
-            share("connections", budget.connections, connections),
-            share("handshakes", budget.handshakes, handshakes),
-        ];
-        shares.into_iter().chain(peers).collect()
+        let streams = LiveStreams::new(key, memory.clone(), Arc::new(storage)).with_replicas(replicas);
+        let disk_reads = Arc::new(DiskReads::new(background.clone(), memory.clone()));
+
+        let (open_streams, access) = (Gauge::new(budget.max_streams()), AccessMetrics::default());
+        let gate = Gate::new(store.watch(), open_streams.clone(), access.clone());
+        let catalogue = Arc::new(CatalogueService::start(store, streams, clock).await?);
+
+        let max_connections = max_connections(settings, &budget);
+        let in_flight = InFlight::new(budget.in_flight);
+        let handshakes = Gauge::new(budget.max_handshakes());
+        let connections = Arc::new(Connections::new(
+            max_connections,
+            lanes::bounded(lanes.len()),
+            &budget,
+            in_flight.clone(),
+        ));
+        let clients = Arc::new(ClientContext {
+            identity: identity.clone(),
+            catalogue: Arc::clone(&catalogue),
+            cluster: cluster.clone(),
+            gate: Arc::clone(&gate),
+            subscription_context: SubscriptionContext {
+                catalogue: Arc::clone(&catalogue),
+                cluster: cluster.clone(),
+                disk_reads: Arc::clone(&disk_reads),
+                metrics: Arc::clone(&metrics),
+                clock,
+                stopping: stopping.clone(),
+            },
+            metrics: Arc::clone(&metrics),
+            clock,
+            stopping: stopping.clone(),
+            limits: Arc::clone(&limits),
+            budget,
+            memory,
+            open_streams,
+            publishers: Gauge::new(MAX_PUBLISHERS),
+            subscriptions: Gauge::new(MAX_SUBSCRIPTIONS),
+            forwarding: ForwardLimits {
+                memory: Gauge::new(forward_memory(&budget)),
+                streams: Gauge::new(usize::MAX),
+            },
+            max_record_bytes: usize::try_from(settings.max_record_bytes.0).unwrap_or(usize::MAX),
+            block_timeout: settings.block_timeout_ms.0,
+        });
+
+        let readiness = Arc::new(Readiness::new(cluster.clone(), stopping.clone()));
+        Ok(Self {
+            admin: Arc::new(AdminContext {
+                identity: identity.clone(),
+                catalogue: Arc::clone(&catalogue),
+                cluster: cluster.clone(),
+                gate: Arc::clone(&gate),
+                disk_reads,
+                clock,
+                buffers: Arc::clone(&buffers),
+            }),
+            metrics_source: Arc::new(MetricsSource {
+                clients: Arc::clone(&clients),
+                connections: Arc::clone(&connections),
+                readiness: Arc::clone(&readiness),
+                access,
+                lanes: lanes.to_vec(),
+                certificate: Arc::clone(&prepared.certificate),
+                in_flight,
+                handshakes: handshakes.clone(),
+                sizes: prepared.sizes,
+                buffers: Arc::clone(&buffers),
+            }),
+            clients,
+            readiness,
+            catalogue,
+            cluster,
+            connections,
+            gate,
+            lobby: Lobby::new(max_connections),
+            handshakes,
+            limits,
+            reset_table: Arc::default(),
+            lanes: lanes.to_vec(),
+            certificate: Arc::clone(&prepared.certificate),
+            buffers,
+            pace,
+            metrics,
+            clock,
+            stopping,
+            lane_lost: CancellationToken::new(),
+        })
     }
 }
 
-/// Adds how long the lane's thread was busy: one thread has but one worker. Embedded, that of the caller's runtime counts.
-fn with_load((runtime, totals): (&Handle, LaneTotals)) -> LaneTotals {
-    let busy = runtime.metrics().worker_total_busy_duration(0);
-    LaneTotals { busy, ..totals }
+fn max_connections(settings: &Settings, budget: &Budget) -> usize {
+    let wanted = usize::try_from(settings.max_connections).unwrap_or(usize::MAX);
+    let connections = wanted.min(budget.max_connections());
+    if connections < wanted {
+        tracing::info!(
+            max_connections = wanted,
+            memory_allows = connections,
+            "the memory budget allows fewer connections than max_connections"
+        );
+    }
+    connections
 }

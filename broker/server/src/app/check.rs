@@ -12,9 +12,8 @@ use felix_log::{Finding, RealMachine, ShardKey, check_shared_files};
 use felix_wire::ShardId;
 
 use crate::{
-    app::server::StartError,
     base::data_dir::{LOGS, damage, lock_for_reading, read_identity, restores::Restores},
-    cluster::disk::{Disk, NO_GROUP},
+    cluster::disk::{Disk, DiskError, NO_GROUP},
     peers::protocol::key_of,
     shards::storage::parse,
 };
@@ -74,7 +73,7 @@ pub fn check(data_dir: &Path, out: &mut impl Write) -> anyhow::Result<bool> {
 /// Whether the catalogue may be whole, although this process cannot read it.
 fn is_unreadable(error: &anyhow::Error) -> bool {
     let of_store = match error.downcast_ref() {
-        Some(StartError::Store(error)) => Some(error),
+        Some(DiskError::Store(error)) => Some(error),
         Some(_) | None => error.downcast_ref(),
     };
     matches!(of_store, Some(OpenError::Io { .. } | OpenError::Format { .. }))

@@ -8,9 +8,9 @@ use tokio::time;
 use tracing::{Instrument as _, debug_span};
 
 use crate::{
-    app::broker::{Broker, Phase},
+    app::broker::Broker,
     auth::unauthenticated::Seat,
-    base::{limiter::Counted, metrics::Limit},
+    base::{limiter::Counted, metrics::Limit, shutdown::Phase},
     clients::connection,
     net::{
         lanes::{self, Lane},
@@ -26,16 +26,16 @@ const RETRY_ABOVE: usize = 8;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Lets clients in on one lane. The limits hold over all lanes: they count together.
-pub(crate) struct Listener {
-    pub(crate) lane: Lane,
-    pub(crate) endpoint: Endpoint,
-    pub(crate) configs: ServerConfigs,
-    pub(crate) broker: Arc<Broker>,
+pub(super) struct Listener {
+    pub(super) lane: Lane,
+    pub(super) endpoint: Endpoint,
+    pub(super) configs: ServerConfigs,
+    pub(super) broker: Arc<Broker>,
 }
 
 impl Listener {
     /// Admits clients until the endpoint is closed. Who comes while the broker stops is refused, and so knows at once.
-    pub(crate) async fn run(self) {
+    pub(super) async fn run(self) {
         // However this ends, by a panic too.
         let _lost = self.broker.lane_lost.clone().drop_guard();
         while let Some(incoming) = self.endpoint.accept().await {
@@ -50,7 +50,7 @@ impl Listener {
     }
 
     fn admit(&self, incoming: Incoming) {
-        if self.broker.stopping.has_reached(Phase::Leaving) || !self.broker.may_serve() {
+        if self.broker.stopping.has_reached(Phase::Leaving) || !self.broker.readiness.may_serve() {
             self.broker.metrics.observe_connection_refused();
             return incoming.refuse();
         }
@@ -68,7 +68,7 @@ impl Listener {
         }
         let Some(handshake) = handshakes.enter() else {
             // Clients send first packets again.
-            self.broker.note_refusal(Limit::Handshakes);
+            self.broker.limits.note_refusal(Limit::Handshakes);
             return incoming.ignore();
         };
         let (address, place) = (
@@ -81,7 +81,7 @@ impl Listener {
         };
         let Some(seat) = seat else {
             self.broker.metrics.observe_connection_refused();
-            self.broker.note_refusal(Limit::Connections);
+            self.broker.limits.note_refusal(Limit::Connections);
             return incoming.refuse();
         };
         let config = self.configs.for_peer(incoming.remote_address().ip());
@@ -117,7 +117,7 @@ async fn shake_hands(
         Ok(connecting) => tokio::select! {
             biased;
             connected = time::timeout(HANDSHAKE_TIMEOUT, connecting.established()) => connected,
-            () = places.seat.displaced() => return broker.note_refusal(Limit::Unauthenticated),
+            () = places.seat.displaced() => return broker.limits.note_refusal(Limit::Unauthenticated),
         },
         Err(error) => return tracing::debug!(%peer, %error, "a handshake did not begin"),
     };
@@ -139,7 +139,13 @@ async fn shake_hands(
     });
     // Spans are made where the level is debug; else one is a look at a static, and entering it another.
     let span = debug_span!("connection", %peer, lane = places.lane.index);
-    connection::serve(broker, connection, entered, places.seat, None)
-        .instrument(span)
-        .await;
+    connection::serve(
+        Arc::clone(&broker.clients),
+        connection,
+        entered,
+        places.seat,
+        None,
+    )
+    .instrument(span)
+    .await;
 }

@@ -27,7 +27,7 @@ use crate::{
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An open port. All its sockets stay open until the last endpoint is done: the kernel steers by their order.
-pub(crate) struct QuicPort {
+pub(super) struct QuicPort {
     lanes: Vec<OpenLane>,
     configs: ServerConfigs,
     address: SocketAddr,
@@ -41,7 +41,7 @@ struct OpenLane {
 
 impl QuicPort {
     /// Makes an endpoint of each socket, on the runtime of the same place. `address` is that of the sockets.
-    pub(crate) fn open(
+    pub(super) fn open(
         sockets: Vec<UdpSocket>,
         runtimes: &[Handle],
         configs: ServerConfigs,
@@ -75,17 +75,17 @@ impl QuicPort {
     }
 
     /// The address, with the port that was given by the system if 0 was asked for.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub(super) fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// How many lanes there are.
-    pub(crate) fn lanes(&self) -> usize {
+    pub(super) fn lanes(&self) -> usize {
         self.lanes.len()
     }
 
     /// Lets clients in on all lanes, until the port is closed.
-    pub(crate) fn listen(&self, broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
+    pub(super) fn listen(&self, broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         let listeners = self.lanes.iter().map(|open| {
             let listener = Listener {
                 lane: open.lane,
@@ -99,7 +99,7 @@ impl QuicPort {
     }
 
     /// Closes all connections with a code and a reason, and waits a little for the last packets.
-    pub(crate) async fn close(&self, code: VarInt, reason: &str) {
+    pub(super) async fn close(&self, code: VarInt, reason: &str) {
         let mut idle = JoinSet::new();
         for OpenLane { endpoint, .. } in &self.lanes {
             endpoint.close(code, reason.as_bytes());

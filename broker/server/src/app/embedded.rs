@@ -15,7 +15,10 @@ use felix_wire::{NameError, StreamName};
 use tokio::runtime::Handle;
 
 use crate::{
-    app::server::{Addresses, Server, StartError},
+    app::{
+        server::{Addresses, Server},
+        start_error::StartError,
+    },
     base::settings::{Millis, Settings},
     net::lanes,
     shards::catalogue::{CatalogueError, NewStream},
@@ -174,7 +177,7 @@ impl EmbeddedBroker {
             spec,
             away: Vec::new(),
         };
-        self.server.broker().catalogue().put(new).await?;
+        self.server.broker().catalogue.put(new).await?;
         Ok(())
     }
 
@@ -183,7 +186,7 @@ impl EmbeddedBroker {
     /// # Errors
     /// [`EmbeddedError::Catalogue`].
     pub async fn delete_stream(&self, name: &str) -> Result<(), EmbeddedError> {
-        self.server.broker().catalogue().delete(name, OWNER, None).await?;
+        self.server.broker().catalogue.delete(name, OWNER, None).await?;
         Ok(())
     }
 
@@ -196,7 +199,11 @@ impl EmbeddedBroker {
             spec,
             ..PutAuthentication::default()
         };
-        self.server.broker().put_authentication(put).await?;
+        self.server
+            .broker()
+            .gate
+            .put_authentication(&self.server.broker().catalogue, put)
+            .await?;
         Ok(())
     }
 
@@ -213,14 +220,14 @@ impl EmbeddedBroker {
     #[doc(hidden)]
     pub fn log_late(&self) -> crate::LateLog {
         let log = crate::LateLog::start();
-        let streams = self.server.broker().catalogue().streams();
+        let streams = self.server.broker().catalogue.streams();
         streams.use_log(crate::shards::log::Log::Late(log.clone()));
         log
     }
 
     /// The metrics, as `/metrics` answers them.
     pub fn metrics_text(&self) -> String {
-        self.server.broker().render_metrics()
+        self.server.broker().metrics_source.render()
     }
 
     /// Stops the broker: what is stored is delivered, connections are closed with a code that says so.

@@ -12,8 +12,10 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     admin::api::AdminToken,
     app::broker::Broker,
-    base::{fatal::essential_blocking, metrics::WatchedFile, tls::RELOAD_INTERVAL},
-    clients::{connections::LOOKS_A_ROUND, refusal::close_code},
+    base::{
+        fatal::essential_blocking, metrics::WatchedFile, request_error::close_code, tls::RELOAD_INTERVAL,
+    },
+    clients::connections::LOOKS_A_ROUND,
     net::udp::BufferHandle,
     subscriptions::committed_offsets,
 };
@@ -22,8 +24,8 @@ use crate::{
 const BUFFER_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Asks for the UDP buffers again while the kernel gives less than was asked for.
-pub(crate) async fn buffers(broker: Arc<Broker>, handle: BufferHandle, stop: CancellationToken) {
-    let mut known = broker.buffers();
+pub(super) async fn buffers(broker: Arc<Broker>, handle: BufferHandle, stop: CancellationToken) {
+    let mut known = **broker.buffers.load();
     if known.is_short() {
         tracing::warn!(
             receive_asked = known.receive.asked,
@@ -55,7 +57,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Closes the connections of clients that ended without a word, while others want places: without that these places would stay
 /// taken until QUIC gives the connections up.
-pub(crate) async fn places(broker: Arc<Broker>, stop: CancellationToken) {
+pub(super) async fn places(broker: Arc<Broker>, stop: CancellationToken) {
     let (code, reason) = (
         close_code(ErrorCode::Overloaded),
         "no sign of life while others wait for a place",
@@ -87,7 +89,7 @@ const TICK: Duration = Duration::from_secs(1);
 const DELETION_PAUSE: Duration = Duration::from_secs(30);
 
 /// Lets time pass for the logs, gives them the positions of names, and removes those of deleted streams.
-pub(crate) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
+pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let ticks = async {
         loop {
             time::sleep(TICK).await;
@@ -119,7 +121,7 @@ pub(crate) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
 }
 
 /// Takes changed certificates and tokens into use.
-pub(crate) async fn files(broker: Arc<Broker>, token: Arc<AdminToken>, stop: CancellationToken) {
+pub(super) async fn files(broker: Arc<Broker>, token: Arc<AdminToken>, stop: CancellationToken) {
     let (mut certificate_failure, mut token_failure) = (Failure::default(), Failure::default());
     let mut peer_failure = Failure::default();
     loop {

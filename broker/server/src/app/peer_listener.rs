@@ -15,15 +15,21 @@ use crate::{
     base::{
         limiter::{Counted, Gauge},
         metrics::Limit,
+        request_error::Refused,
     },
-    clients::{connection, refusal::Refused, subscribe},
-    cluster::{Cluster, Standing, bulk::MAX_TRANSFERS},
+    clients::connection,
+    cluster::{
+        Cluster, Standing,
+        bulk::{self, MAX_TRANSFERS},
+        replica_status::statement,
+    },
     net::lanes::Lane,
     peers::{
         port::LINK_WINDOW,
         protocol::{self, Answer, BRIEFLY, Greeting, MAX_REQUEST_BYTES, Opening, Pulse, Request},
         replication::Inlet,
     },
+    subscriptions::{name_recovery, named},
 };
 
 const MAX_HANDSHAKES: usize = 32;
@@ -35,7 +41,7 @@ const MAX_LINKS: usize = 32;
 /// So many requests of one peer are served at once.
 const MAX_REQUESTS: usize = 64;
 
-pub(crate) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
+pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
     let (handshakes, links) = (Gauge::new(MAX_HANDSHAKES), Gauge::new(MAX_LINKS));
     let transfers = Gauge::new(MAX_TRANSFERS);
     let mut tasks = JoinSet::new();
@@ -95,10 +101,15 @@ impl Host {
                     );
                     return Ok(());
                 };
-                return self
-                    .cluster
-                    .serve_bulk(&self.broker, &connection, opening, (send, recv))
-                    .await;
+                return bulk::serve_bulk(
+                    &self.cluster,
+                    &self.broker.catalogue,
+                    &self.broker.pace,
+                    &connection,
+                    opening,
+                    (send, recv),
+                )
+                .await;
             }
             Opening::Client { address, owner } => {
                 if let Err(refused) = self.serve_client(&connection, address, owner) {
@@ -136,11 +147,11 @@ impl Host {
     /// Serves a client that another broker passes on like any other: it takes a place, and has to show its own token.
     fn serve_client(&self, connection: &Connection, address: SocketAddr, owner: u64) -> Result<(), Refused> {
         let broker = &self.broker;
-        if owner != self.cluster.key || !broker.is_ready() {
+        if owner != self.cluster.key || !broker.readiness.is_ready() {
             return Err(not_serving());
         }
         let Some(place) = broker.connections.take_place() else {
-            broker.note_refusal(Limit::Connections);
+            broker.limits.note_refusal(Limit::Connections);
             return Err(Refused::new(
                 ErrorCode::Overloaded,
                 "the shard's broker has as many connections as it may",
@@ -154,7 +165,7 @@ impl Host {
         };
         let entered = broker.connections.enter(connection, lane, seat.place());
         broker.lanes[usize::from(lane.index)].spawn(connection::serve(
-            Arc::clone(broker),
+            Arc::clone(&broker.clients),
             connection.clone(),
             entered,
             seat,
@@ -288,21 +299,24 @@ impl Host {
                 name,
                 generation,
             } => {
-                return subscribe::creator_for_peer(&self.broker, (&stream, &incarnation), &name, generation)
-                    .await
-                    .map(Value::from);
+                return named::creator_for_peer(
+                    &self.broker.clients.subscription_context,
+                    (&stream, &incarnation),
+                    &name,
+                    generation,
+                )
+                .await
+                .map(Value::from);
             }
             Request::BrokerStatus { version } => {
                 self.cluster
                     .until_followed(version)
                     .await
                     .ok_or_else(not_serving)?;
-                return Ok(json!(self.cluster.statement(&self.broker)));
+                return Ok(json!(statement(&self.cluster, &self.broker.catalogue)));
             }
             Request::WholeShards => {
-                return Ok(self
-                    .cluster
-                    .statement(&self.broker)
+                return Ok(statement(&self.cluster, &self.broker.catalogue)
                     .fully_replicated_shards()
                     .into());
             }
@@ -311,13 +325,13 @@ impl Host {
                 incarnation,
                 name,
             } => {
-                return Ok(json!(subscribe::traces(
-                    &self.broker,
+                return Ok(json!(name_recovery::traces(
+                    &self.broker.clients.subscription_context,
                     (&stream, &incarnation),
                     &name
                 )));
             }
-            Request::Admin(question) => return api::answer_peer(&self.broker, &question).await,
+            Request::Admin(question) => return api::answer_peer(&self.broker.admin, &question).await,
         }
         Ok(Value::Null)
     }

@@ -10,12 +10,11 @@ use serde_json::Value;
 use crate::{
     admin::api::{ShardsView, Troubles},
     auth::report::ClientsReport,
-    clients::subscribe::Trace,
     peers::{
         protocol::{Answer, Greeting, Opening, Request},
         rejection::Rebuff,
     },
-    subscriptions::committed_offsets::NameReport,
+    subscriptions::{committed_offsets::NameReport, name_recovery::Trace},
 };
 
 /// Parses a message, and returns it as this version would send it.

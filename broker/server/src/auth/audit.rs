@@ -10,7 +10,7 @@ use felix_access::{Mode, TokenRefusal};
 use felix_wire::StreamName;
 
 use super::policy::Action;
-use crate::base::metrics::AccessMetrics;
+use crate::auth::metrics::AccessMetrics;
 
 const TARGET: &str = "felix::audit";
 /// Strangers must not be able to fill the log.

@@ -17,8 +17,8 @@ use felix_catalogue::Catalogue;
 use tokio::{sync::watch, time};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::sessions::TICK;
-use crate::{app::broker::Broker, base::fatal::essential};
+use super::sessions::{Gate, TICK};
+use crate::{base::fatal::essential, shards::catalogue::CatalogueService};
 use https::Https;
 pub(super) use https::roots_in;
 
@@ -39,10 +39,10 @@ impl UnknownKeys {
 }
 
 /// Runs a task for each provider that the catalogue names.
-pub(crate) async fn follow(broker: Arc<Broker>, stop: CancellationToken) {
-    let mut catalogue = broker.gate.policies.watch();
+pub(crate) async fn follow(gate: Arc<Gate>, service: Arc<CatalogueService>, stop: CancellationToken) {
+    let mut catalogue = gate.policies.watch();
     let mut tasks: Vec<(Issuer, AbortOnDropHandle<()>)> = Vec::new();
-    let flags = &broker.gate.unknown_keys;
+    let flags = &gate.unknown_keys;
     loop {
         let current = Arc::clone(&catalogue.borrow_and_update());
         let named = current.trust().map_or(&[][..], |trust| &trust.spec().issuers);
@@ -55,7 +55,7 @@ pub(crate) async fn follow(broker: Arc<Broker>, stop: CancellationToken) {
                 flags.lock().insert(provider.name.clone(), flag.clone());
                 let task = tokio::spawn(essential(
                     "provider keys",
-                    keep_fresh(Arc::clone(&broker), provider.clone(), flag),
+                    keep_fresh(Arc::clone(&gate), Arc::clone(&service), provider.clone(), flag),
                 ));
                 tasks.push((provider.clone(), AbortOnDropHandle::new(task)));
             }
@@ -66,14 +66,19 @@ pub(crate) async fn follow(broker: Arc<Broker>, stop: CancellationToken) {
     }
 }
 
-async fn keep_fresh(broker: Arc<Broker>, provider: Issuer, unknown_key: watch::Sender<bool>) {
+async fn keep_fresh(
+    gate: Arc<Gate>,
+    service: Arc<CatalogueService>,
+    provider: Issuer,
+    unknown_key: watch::Sender<bool>,
+) {
     let (mut schedule, mut flag) = (Schedule::default(), unknown_key.subscribe());
     let mut last_failure = None;
     loop {
         // A provider that is removed and added again at once keeps this task, but not its keys.
-        let is_wanted = *flag.borrow_and_update() || !has_keys(&broker.catalogue.current(), &provider);
-        if let Some(what) = schedule.begin(broker.gate.policies.now(), is_wanted) {
-            let fetched = fetch(&broker, &provider, what).await;
+        let is_wanted = *flag.borrow_and_update() || !has_keys(&service.current(), &provider);
+        if let Some(what) = schedule.begin(gate.policies.now(), is_wanted) {
+            let fetched = fetch(&gate, &service, &provider, what).await;
             unknown_key.send_replace(false);
             let failure = fetched
                 .map(|discovery| schedule.succeed(discovery))
@@ -100,7 +105,12 @@ async fn keep_fresh(broker: Arc<Broker>, provider: Issuer, unknown_key: watch::S
     }
 }
 
-async fn fetch(broker: &Broker, provider: &Issuer, what: Fetch) -> anyhow::Result<Discovery> {
+async fn fetch(
+    gate: &Gate,
+    service: &CatalogueService,
+    provider: &Issuer,
+    what: Fetch,
+) -> anyhow::Result<Discovery> {
     let https = Https::trusting(provider.ca_pem.clone()).await?;
     let discovery = match what {
         Fetch::Keys(known) => known,
@@ -113,9 +123,9 @@ async fn fetch(broker: &Broker, provider: &Issuer, what: Fetch) -> anyhow::Resul
     let keys = ProviderKeys {
         issuer: discovery.issuer.clone(),
         keys: read_keys(&https.get(&url).await.context(url)?)?,
-        since: broker.gate.policies.now(),
+        since: gate.policies.now(),
     };
-    let stored = broker.catalogue.change(|next| {
+    let stored = service.change(|next| {
         next.put_provider_keys(provider, keys.clone());
         Ok(())
     });

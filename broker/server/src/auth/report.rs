@@ -15,7 +15,7 @@ use felix_wire::{Offset, StreamName};
 use serde::{Deserialize, Serialize};
 
 use super::{audit::Subject, policy::Action};
-use crate::{app::broker::Broker, shards::shard::ShardHandle};
+use crate::{auth::sessions::Gate, cluster::Cluster, shards::shard::ShardHandle};
 
 const MAX_CLIENTS: usize = 100;
 /// Most streams in each of a client's two lists.
@@ -70,14 +70,11 @@ pub(super) struct ClientReport {
 
 impl ClientsReport {
     /// Counts all clients, and lists first those that would be refused and then the slowest.
-    pub(crate) async fn of(broker: &Broker) -> Self {
+    pub(crate) async fn of(gate: &Gate, cluster: Option<&Cluster>) -> Self {
         let mut all = Self::default();
-        for session in broker.gate.sessions() {
+        for session in gate.sessions() {
             let mut client = session.report();
-            client.broker = broker
-                .cluster
-                .as_ref()
-                .map(|cluster| cluster.contact.name.clone());
+            client.broker = cluster.map(|cluster| cluster.contact.name.clone());
             all.total += 1;
             all.would_be_refused += usize::from(client.would_be_refused.is_some());
             all.insert(client);

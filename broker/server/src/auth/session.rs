@@ -21,10 +21,7 @@ use super::{
     report::{ClientReport, Progress},
     sessions::Gate,
 };
-use crate::{
-    base::{limiter::Counted, memory::STREAM_BYTES},
-    clients::refusal::Refused,
-};
+use crate::base::{limiter::Counted, memory::STREAM_BYTES, request_error::Refused};
 
 /// A client that has said hello.
 pub(crate) struct Session {

@@ -18,9 +18,9 @@ use super::{
     session::Session,
 };
 use crate::{
-    app::broker::Broker,
-    base::{limiter::Gauge, metrics::AccessMetrics},
-    shards::catalogue::CatalogueError,
+    auth::metrics::AccessMetrics,
+    base::limiter::Gauge,
+    shards::catalogue::{CatalogueError, CatalogueService},
 };
 
 /// How often the machine's clock is read. No timer can wait for an expiry, because timers do not follow corrections of that clock.
@@ -92,10 +92,11 @@ impl Gate {
     }
 }
 
-impl Broker {
+impl Gate {
     /// Changes how clients are known. It holds for new requests when the future is done.
     pub(crate) async fn put_authentication(
         &self,
+        service: &CatalogueService,
         put: PutAuthentication,
     ) -> Result<Arc<Catalogue>, CatalogueError> {
         for (index, issuer) in put.spec.issuers.iter().enumerate() {
@@ -110,9 +111,9 @@ impl Broker {
                 return Err(ChangeError::from(Invalid::new(field, message)).into());
             }
         }
-        let change = self.catalogue.change(|next| {
+        let change = service.change(|next| {
             let former = next.mode();
-            next.put_authentication(put.clone(), self.gate.policies.now())
+            next.put_authentication(put.clone(), self.policies.now())
                 .map(|()| former)
         });
         let (former, catalogue) = change.await?;

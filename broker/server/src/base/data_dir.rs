@@ -30,6 +30,8 @@ const RESET_BOOK: &str = "peers";
 pub(crate) const LOGS: &str = "logs";
 /// The folder with the files of a broker with peers.
 pub(crate) const CLUSTER: &str = "cluster";
+/// The file in that folder with the Raft state of the catalogue.
+pub(crate) const GROUP: &str = "group";
 /// What the broker itself puts at the top; the store adds the catalogue.
 const KNOWN: [&str; 13] = [
     restores::FILE,

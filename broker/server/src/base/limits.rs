@@ -2,41 +2,56 @@
 //! gone are looked for.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use tokio::sync::Notify;
 
-use crate::{app::broker::Broker, base::metrics::Limit};
+use crate::base::{
+    clock::Clock,
+    metrics::{Limit, Metrics},
+};
 
 /// How often the log says that a limit is reached, in seconds.
 const SAID_EVERY: u64 = 60;
 
 /// What is known of limits that were reached.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Limits {
+    metrics: Arc<Metrics>,
+    clock: Clock,
     /// For each limit, from which uptime on the log says so again, in seconds.
     silent_until: [AtomicU64; Limit::ALL.len()],
     /// Somebody wants a place, and few are left or none.
     room_wanted: Notify,
 }
 
-impl Broker {
+impl Limits {
+    pub(crate) fn new(metrics: Arc<Metrics>, clock: Clock) -> Self {
+        Self {
+            metrics,
+            clock,
+            silent_until: Default::default(),
+            room_wanted: Notify::new(),
+        }
+    }
+
     /// Something was refused because a limit was reached.
     pub(crate) fn note_refusal(&self, limit: Limit) {
         self.metrics.observe_limit(limit);
         // Strangers must not make the broker question the clients that it has accepted.
         if !matches!(limit, Limit::Unauthenticated) {
-            self.limits.want_room();
+            self.want_room();
         }
-        if self.limits.may_say(limit, self.uptime()) {
+        if self.may_say(limit, self.clock.uptime()) {
             tracing::warn!(limit = limit.name(), "the broker is full: {}", advice(limit));
         }
     }
-}
 
-impl Limits {
     /// Has clients looked for that are gone and still have places.
     pub(crate) fn want_room(&self) {
         self.room_wanted.notify_one();
@@ -89,7 +104,7 @@ mod tests {
 
     #[test]
     fn each_limit_is_said_at_once_and_again_after_a_while() {
-        let limits = Limits::default();
+        let limits = Limits::new(Arc::default(), Clock::start());
         let said = |limit, seconds| limits.may_say(limit, Duration::from_secs(seconds));
         assert!(said(Limit::Connections, 0) && !said(Limit::Connections, 0));
         assert!(said(Limit::Streams, 1), "one limit does not hide the other");

@@ -1,10 +1,10 @@
 //! What the broker counts where it happens. Everything that is a state is read when somebody asks.
 
-mod access;
 pub(crate) mod cluster;
 mod histogram;
 pub(crate) mod log;
 pub(crate) mod table;
+mod totals;
 
 use std::sync::Arc;
 
@@ -14,18 +14,16 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family},
 };
 
-pub(crate) use crate::admin::metrics::{Dropped, LaneTotals, MemoryShare, QuicTotals, Snapshot};
-pub(crate) use access::AccessMetrics;
 pub(crate) use cluster::ClusterMetrics;
 pub(crate) use histogram::LatencyHistogram;
 pub(crate) use log::LogMetrics;
 pub(crate) use table::TABLE;
+pub(crate) use totals::{Dropped, LaneTotals, QuicTotals};
 
 /// What is counted where it happens.
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) log: Arc<LogMetrics>,
-    pub(crate) access: AccessMetrics,
     pub(crate) cluster: Arc<ClusterMetrics>,
     pub(crate) stored: Counter,
     pub(crate) refused: Family<ResultLabel, Counter>,

@@ -9,31 +9,31 @@ use tokio::{task::JoinSet, time};
 use tracing::{Instrument as _, debug_span};
 
 use crate::{
-    app::broker::Broker,
     auth::unauthenticated::Seat,
     base::{
         limiter::{Counted, Gauge},
         memory::STREAM_BYTES,
         metrics::Limit,
+        request_error::{Refused, close_code},
     },
     clients::{
         connections::Entered,
+        context::ClientContext,
         control::{displaced, greet, out_of_place},
         door::{Caller, Wish, find_owner},
         forward::{Passed, Relays, pass_on},
         frames::{FrameError, FrameReader},
         publish,
-        refusal::{Refused, close_code, refuse},
-        subscribe::{self, Named},
+        refusal::refuse,
+        subscribe,
     },
+    net::windows::FIRST_STREAMS,
+    subscriptions::named::Named,
 };
 
 /// Longest wait for the hello, and for the first frame of each further stream.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Streams that a connection may have open at first. QUIC keeps memory for each of them, open or not, so there are more only when they
-/// are used.
-pub(crate) const FIRST_STREAMS: u32 = 64;
 /// How soon it is tried again to let a connection open more streams.
 const GROW_AGAIN: Duration = Duration::from_secs(1);
 /// Bytes that QUIC keeps for a stream that may be opened.
@@ -45,7 +45,7 @@ const MAX_STREAMS: u32 = 4096;
 
 /// Serves a connection until it ends. It is that of a peer if it is `forwarded_for` a client.
 pub(crate) async fn serve(
-    broker: Arc<Broker>,
+    broker: Arc<ClientContext>,
     connection: Connection,
     entered: Arc<Entered>,
     seat: Seat,
@@ -90,7 +90,7 @@ pub(crate) async fn serve(
         };
         let Some(place) = entered.stream_place(&broker.open_streams) else {
             // Answered without a task: there are as many as the memory for them holds.
-            broker.note_refusal(Limit::Streams);
+            broker.limits.note_refusal(Limit::Streams);
             let code = close_code(ErrorCode::Overloaded);
             send.reset(code);
             recv.stop(code);
@@ -144,7 +144,7 @@ impl Allowance {
 
 /// Serves one further stream of a connection.
 struct StreamTask {
-    broker: Arc<Broker>,
+    broker: Arc<ClientContext>,
     connection: Connection,
     caller: Caller,
     /// `None` unless the stream may be passed on.

@@ -26,7 +26,6 @@ use crate::{
 };
 pub(crate) use signs::ROUND as LOOKS_A_ROUND;
 use signs::{Next, Signs};
-pub(crate) use windows::{FIRST_WINDOW, STREAM_WINDOW};
 use windows::{PARKED_WINDOW, Parking, ReceiveWindow, Windows};
 
 /// How many bytes are read at most until a receive window is looked at again that has to wait for reads.

@@ -10,17 +10,17 @@ use felix_wire::{
 use tokio::time;
 
 use crate::{
-    app::broker::{Broker, Phase},
     auth::{policy::Action, session::Session, unauthenticated::Seat},
-    base::metrics::Limit,
+    base::{metrics::Limit, request_error::Refused, shutdown::Phase},
     clients::{
+        commit,
         connections::Entered,
+        context::ClientContext,
         door::{find_stream, settle_doubt},
         forward::Relays,
         frames::{FrameError, FrameReader},
-        refusal::{Refused, encode},
+        refusal::encode,
         routes::RouteNews,
-        subscribe,
     },
     shards::streams::Stream,
 };
@@ -30,7 +30,7 @@ const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Reads the hello and answers it.
 pub(super) async fn greet(
-    broker: &Broker,
+    broker: &ClientContext,
     connection: &Connection,
     entered: &Arc<Entered>,
     seat: &Seat,
@@ -63,7 +63,15 @@ pub(super) async fn greet(
     let written = send.write_chunk(encode(&welcome)).await;
     written.map_err(|error| Refused::new(ErrorCode::ProtocolViolation, error.to_string()))?;
     Ok(Control {
-        relays: cluster.map(|cluster| Arc::new(Relays::new(cluster, connection, &session, features))),
+        relays: cluster.map(|cluster| {
+            Arc::new(Relays::new(
+                cluster,
+                &broker.forwarding,
+                connection,
+                &session,
+                features,
+            ))
+        }),
         writer: Writer {
             send,
             routes: RouteNews::new(cluster, features),
@@ -75,8 +83,8 @@ pub(super) async fn greet(
 }
 
 /// Counts a connection that has lost its place in the lobby, and gives what it is told.
-pub(super) fn displaced(broker: &Broker) -> Refused {
-    broker.note_refusal(Limit::Unauthenticated);
+pub(super) fn displaced(broker: &ClientContext) -> Refused {
+    broker.limits.note_refusal(Limit::Unauthenticated);
     Refused::new(
         ErrorCode::Overloaded,
         "too many connections have not shown a token yet; try again",
@@ -115,7 +123,7 @@ struct Writer {
 
 impl Writer {
     /// Tells the client what it has to know until `work` is done. A request that waits for a dead broker must not hold up that news.
-    async fn tell_during<T>(&mut self, broker: &Broker, work: impl Future<Output = T>) -> T {
+    async fn tell_during<T>(&mut self, broker: &ClientContext, work: impl Future<Output = T>) -> T {
         tokio::pin!(work);
         loop {
             let news = tokio::select! {
@@ -146,7 +154,7 @@ impl Writer {
 
 impl Control {
     /// Answers requests until the client ends the stream.
-    pub(super) async fn serve(mut self, broker: &Broker) -> Result<(), Refused> {
+    pub(super) async fn serve(mut self, broker: &ClientContext) -> Result<(), Refused> {
         let mut next_renewal = time::Instant::now();
         let (who, relays, writer) = (&*self.session, self.relays.as_deref(), &mut self.writer);
         loop {
@@ -158,7 +166,7 @@ impl Control {
                     .await
                     .map_or_else(Refused::frame, |stream| writer.metadata(&stream)),
                 Ok(Ok(Frame::Commit(commit))) => writer
-                    .tell_during(broker, Box::pin(subscribe::commit(broker, who, relays, &commit)))
+                    .tell_during(broker, Box::pin(commit::commit(broker, who, relays, &commit)))
                     .await
                     .map_or_else(Refused::frame, |()| Frame::Committed),
                 Ok(Ok(Frame::RenewToken(renewal))) => writer
@@ -204,7 +212,11 @@ async fn renew(who: &Session, relays: Option<&Relays>, renewal: RenewToken) -> R
     Ok(())
 }
 
-async fn look_up(broker: &Broker, who: &Session, request: MetadataRequest) -> Result<Arc<Stream>, Refused> {
+async fn look_up(
+    broker: &ClientContext,
+    who: &Session,
+    request: MetadataRequest,
+) -> Result<Arc<Stream>, Refused> {
     settle_doubt(broker, who, (&request.stream, Action::Metadata), |_| true).await?;
     find_stream(broker, who, &request.stream, Action::Metadata)
 }

@@ -3,25 +3,21 @@
 
 use std::sync::Arc;
 
-use felix_catalogue::Store as _;
 use felix_wire::{ErrorCode, Frame, Incarnation, ShardId, StreamClass, StreamName, SubscribeNamed};
 use tokio::time::Instant;
 
 use crate::{
-    app::broker::{Broker, Phase},
     auth::{
         policy::Action,
         session::{Grant, Session},
     },
+    base::{request_error::Refused, shutdown::Phase},
     clients::{
         connections::{Entered, InUse, Use},
-        leader::{ELECTION_TIME, Serving},
-        refusal::Refused,
+        context::ClientContext,
     },
-    shards::{
-        shard::ShardHandle,
-        streams::{Place, Stream},
-    },
+    cluster::shard_leader::{ELECTION_TIME, Serving},
+    shards::{lookup::find_shard, shard::ShardHandle, streams::Stream},
 };
 
 /// The client behind a request.
@@ -84,7 +80,7 @@ impl From<Use> for Action {
 
 /// The other broker that owns a shard. `None` if the request is answered here, be it with a refusal.
 pub(crate) async fn find_owner(
-    broker: &Broker,
+    broker: &ClientContext,
     who: &Session,
     wish: &Wish<'_>,
     may_pass_on: bool,
@@ -108,19 +104,25 @@ pub(crate) async fn find_owner(
     };
     // The owner decides again. This keeps a client without a right from learning of the stream, or using up the peers' memory.
     who.screen(wish.stream, action)?;
-    let owner = Serving::find(broker, &stream, wish.shard, Instant::now() + ELECTION_TIME).await?;
+    let owner = Serving::find(
+        broker.cluster.as_deref(),
+        &stream,
+        wish.shard,
+        Instant::now() + ELECTION_TIME,
+    )
+    .await?;
     Ok((owner.broker != streams.broker()).then_some(owner))
 }
 
 /// Asks the cluster for the newest catalogue, unless the stream is known and the request `is_plain`: the client may know more than this
 /// broker.
 pub(crate) async fn settle_doubt(
-    broker: &Broker,
+    broker: &ClientContext,
     who: &Session,
     (name, action): (&StreamName, Action),
     is_plain: impl Fn(&Stream) -> bool,
 ) -> Result<(), Refused> {
-    if let Some(cluster) = &broker.cluster
+    if broker.cluster.is_some()
         && !broker
             .catalogue
             .streams()
@@ -129,7 +131,7 @@ pub(crate) async fn settle_doubt(
     {
         // Otherwise the delay would tell anybody whether the stream exists.
         who.screen(name, action)?;
-        cluster.catch_up().await.map_err(|error| {
+        broker.catalogue.catch_up().await.map_err(|error| {
             Refused::new(
                 ErrorCode::NotLeader,
                 format!("stream {name} cannot be looked up: {error}"),
@@ -141,7 +143,7 @@ pub(crate) async fn settle_doubt(
 
 /// Finds the shard that a connection wants to use, and waits until its log is recovered.
 pub(crate) async fn open_shard(
-    broker: &Broker,
+    broker: &ClientContext,
     who: &Caller,
     (name, shard): (&StreamName, ShardId),
     what: Use,
@@ -174,7 +176,7 @@ pub(crate) async fn open_shard(
 
 /// Finds the stream that a connection asks about.
 pub(crate) fn find_stream(
-    broker: &Broker,
+    broker: &ClientContext,
     who: &Session,
     name: &StreamName,
     action: Action,
@@ -185,7 +187,7 @@ pub(crate) fn find_stream(
 /// Only a client with a right learns whether the stream exists. It is looked up first, so that the rules of a deleted stream never
 /// open a new one of the same name.
 fn find_allowed<T>(
-    broker: &Broker,
+    broker: &ClientContext,
     name: &StreamName,
     decide: impl FnOnce() -> Result<T, Refused>,
 ) -> Result<(Arc<Stream>, T), Refused> {
@@ -209,23 +211,4 @@ fn find_allowed<T>(
         Refused::new(ErrorCode::UnknownStream, message)
     };
     Ok((stream.ok_or_else(unknown)?, allowed))
-}
-
-/// Finds a shard that this broker serves.
-pub(crate) fn find_shard(stream: &Stream, shard: ShardId) -> Result<Arc<ShardHandle>, Refused> {
-    find_place(stream, shard)?.shard.ok_or_else(|| {
-        let message = format!(
-            "shard {shard} of stream {} has moved, or its broker cannot create its log; try again",
-            stream.name()
-        );
-        Refused::new(ErrorCode::NotLeader, message)
-    })
-}
-
-/// Finds where a shard is.
-pub(crate) fn find_place(stream: &Stream, shard: ShardId) -> Result<Place, Refused> {
-    stream.place(shard).ok_or_else(|| {
-        let message = format!("stream {} has {} shards", stream.name(), stream.shard_count());
-        Refused::new(ErrorCode::UnknownShard, message)
-    })
 }

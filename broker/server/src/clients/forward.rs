@@ -13,15 +13,17 @@ use relay::Relay;
 pub(crate) use relay::Relays;
 
 use crate::{
-    app::broker::Broker,
-    base::limiter::{Counted, Gauge},
+    base::{
+        limiter::{Counted, Gauge},
+        request_error::{Refused, close_code},
+    },
     clients::{
         connections::{Entered, Use},
+        context::ClientContext,
         door::Wish,
-        leader::Serving,
-        refusal::{Refused, close_code},
         turns::Line,
     },
+    cluster::shard_leader::Serving,
     peers::protocol::read_exactly,
 };
 
@@ -46,7 +48,7 @@ pub(crate) enum Passed {
 /// Copies both directions until they have ended. `first` is the frame that was read already. After an error nothing has been written
 /// to the client.
 pub(crate) async fn pass_on(
-    broker: &Broker,
+    broker: &ClientContext,
     (client, relays): (&Arc<Entered>, &Relays),
     (mut owner, wish): (Serving, &Wish<'_>),
     first: Bytes,
@@ -58,12 +60,12 @@ pub(crate) async fn pass_on(
     else {
         return Ok(Passed::ToFormerLeader);
     };
-    let _counted = (client.begin(wish.what), relays.cluster.forwarded_streams.enter());
+    let _counted = (client.begin(wish.what), broker.forwarding.streams.enter());
     broker.metrics.cluster.forwarded_streams.inc();
     let pump = Pump {
         broker,
         client,
-        memory: &relays.cluster.forward_memory,
+        memory: &broker.forwarding.memory,
         what: wish.what,
     };
     let copying = async {
@@ -155,7 +157,7 @@ enum Towards {
 }
 
 struct Pump<'a> {
-    broker: &'a Broker,
+    broker: &'a ClientContext,
     client: &'a Arc<Entered>,
     memory: &'a Gauge,
     what: Use,

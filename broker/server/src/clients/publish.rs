@@ -25,14 +25,18 @@ use answers::{Answers, Sent};
 use reading::Incoming;
 
 use crate::{
-    app::broker::{Broker, Phase},
     auth::session::Grant,
-    base::metrics::Limit,
+    base::{
+        metrics::Limit,
+        request_error::{Refused, close_code},
+        shutdown::Phase,
+    },
     clients::{
         connections::{Entered, Use},
+        context::ClientContext,
         door::{Caller, Opened, open_shard},
         frames::FrameReader,
-        refusal::{Refused, close_code, refuse, write_frame},
+        refusal::{refuse, write_frame},
     },
     shards::{
         shard::{Ended, Mailbox, ShardHandle},
@@ -52,7 +56,7 @@ type Ending = Result<(), Refused>;
 
 /// Serves a publisher until its stream ends.
 pub(crate) async fn serve(
-    broker: Arc<Broker>,
+    broker: Arc<ClientContext>,
     caller: Caller,
     open: OpenPublish,
     (mut send, mut reader): (SendStream, FrameReader),
@@ -75,7 +79,7 @@ pub(crate) async fn serve(
         }
     };
     let Some(_counted) = broker.publishers.enter() else {
-        broker.note_refusal(Limit::Publishers);
+        broker.limits.note_refusal(Limit::Publishers);
         let refused = Refused::new(
             ErrorCode::TooManyPublishers,
             "the broker has as many publishers as it may",
@@ -133,7 +137,7 @@ pub(crate) async fn serve(
 
 /// A publisher on one shard.
 struct Publisher {
-    broker: Arc<Broker>,
+    broker: Arc<ClientContext>,
     connection: Arc<Entered>,
     stream: Arc<Stream>,
     shard: Arc<ShardHandle>,
@@ -149,7 +153,7 @@ struct Publisher {
 
 impl Publisher {
     fn new(
-        broker: &Arc<Broker>,
+        broker: &Arc<ClientContext>,
         connection: Arc<Entered>,
         (stream, shard): (Arc<Stream>, Arc<ShardHandle>),
         open: &OpenPublish,
@@ -330,7 +334,7 @@ impl Drop for Publisher {
 }
 
 /// The largest batch for publishers of a stream: a record of the largest size fits, and so does its ring.
-fn max_batch_bytes(broker: &Broker, stream: &Stream) -> usize {
+fn max_batch_bytes(broker: &ClientContext, stream: &Stream) -> usize {
     let usual = USUAL_BATCH_BYTES.max(broker.max_record_bytes + HEADER_LEN + (64 << 10));
     let ring = stream.spec().ring_bytes.saturating_sub(BATCH_OVERHEAD);
     let permit = broker.budget.max_batch_bytes();

@@ -17,27 +17,31 @@ use felix_quic::SendStream;
 use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, SlowPolicy, Subscribe, Subscribed, SubscribedNamed};
 use tokio::time;
 
-#[cfg(any(test, feature = "fuzzer"))]
-pub(crate) use crate::subscriptions::name_recovery::Trace;
-pub(crate) use crate::subscriptions::name_recovery::traces;
-pub(crate) use crate::subscriptions::named::{Named, commit, creator_for_peer};
 use crate::{
-    app::broker::{Broker, Phase},
     auth::{report::Progress, session::Grant},
-    base::metrics::Limit,
+    base::{
+        metrics::Limit,
+        request_error::{Refused, close_code},
+        shutdown::Phase,
+    },
     clients::{
         connections::{Entered, InUse, Use},
+        context::ClientContext,
         door::{Caller, Opened, open_shard},
         frames::{FrameError, FrameReader},
         patience::{Patience, Watched},
-        refusal::{Refused, close_code, confirmed, encode, refuse, write_frame},
+        refusal::{encode, refuse, write_frame},
         turns::Line,
     },
     shards::{
+        lookup::confirmed,
         memory_account::Batches,
         shard::{Attached, ShardHandle},
     },
-    subscriptions::{log_cursor::LogCursor, named},
+    subscriptions::{
+        log_cursor::LogCursor,
+        named::{self, Named},
+    },
 };
 use write::{MAX_HEADS_BYTES, Write};
 
@@ -53,7 +57,7 @@ const BLOCK_FLOOR: u64 = 16 << 10;
 
 /// Serves a subscription until its stream ends.
 pub(crate) async fn serve(
-    broker: Arc<Broker>,
+    broker: Arc<ClientContext>,
     caller: Caller,
     request: Subscribe,
     mut named: Option<Named>,
@@ -61,7 +65,7 @@ pub(crate) async fn serve(
 ) {
     // This comes first, so that a subscription without a place takes no name from another.
     let Some(_counted) = broker.subscriptions.enter() else {
-        broker.note_refusal(Limit::Subscriptions);
+        broker.limits.note_refusal(Limit::Subscriptions);
         let refused = Refused::new(
             ErrorCode::TooManySubscriptions,
             "the broker has as many subscriptions as it may",
@@ -73,7 +77,7 @@ pub(crate) async fn serve(
         Ok(opened) => opened,
         Err(refused) => {
             if refused.refusal.code == ErrorCode::TooManySubscriptions {
-                broker.note_refusal(Limit::Subscriptions);
+                broker.limits.note_refusal(Limit::Subscriptions);
             }
             return refuse(&broker, &mut send, reader.stream(), refused).await;
         }
@@ -143,7 +147,7 @@ impl Cursor {
 
 /// A subscription on one shard.
 struct Subscription {
-    broker: Arc<Broker>,
+    broker: Arc<ClientContext>,
     connection: Arc<Entered>,
     shard: Arc<ShardHandle>,
     cursor: Cursor,
@@ -161,7 +165,7 @@ struct Subscription {
 
 impl Subscription {
     async fn open(
-        broker: &Arc<Broker>,
+        broker: &Arc<ClientContext>,
         caller: Caller,
         request: &Subscribe,
         named: Option<&mut Named>,
@@ -175,8 +179,12 @@ impl Subscription {
         } = open_shard(broker, &caller, asked, Use::Subscribe).await?;
         let begun = match (named, shard.disk_log()) {
             // Boxed, so that the tasks of other subscriptions stay small.
-            (Some(named), _) => Some(Box::pin(named.begin(broker, &stream, &shard, request)).await),
-            (None, Some(log)) => Some(LogCursor::begin(broker, &shard, log, request).await),
+            (Some(named), _) => {
+                Some(Box::pin(named.begin(&broker.subscription_context, &stream, &shard, request)).await)
+            }
+            (None, Some(log)) => {
+                Some(LogCursor::begin(&broker.subscription_context, &shard, log, request).await)
+            }
             (None, None) => None,
         };
         let (from, policy, window, cursor) = if let Some(begun) = begun {
@@ -311,7 +319,12 @@ impl Subscription {
                 .map(|()| Source::Ring)?,
             Cursor::Log(cursor) => {
                 cursor
-                    .poll(&self.broker, credit, for_batches, &mut self.deliveries)
+                    .poll(
+                        &self.broker.subscription_context,
+                        credit,
+                        for_batches,
+                        &mut self.deliveries,
+                    )
                     .await?
             }
         };
@@ -368,7 +381,7 @@ impl Subscription {
 
     /// Counts what a write holds while QUIC has no room for it. Ends when others have waited for that memory for too long.
     async fn hold(&self, own_bytes: u64, shared: Batches, source: Source) {
-        let (memory, reads) = (&self.broker.memory, &self.broker.disk_reads);
+        let (memory, reads) = (&self.broker.memory, &self.broker.subscription_context.disk_reads);
         let unsent = (source == Source::Log).then(|| reads.hold(own_bytes));
         let mut held = memory.hold(own_bytes);
         time::sleep(COUNTED_AFTER).await;

@@ -37,7 +37,7 @@ const MAX_ADDRESSES: usize = 64;
 /// Further messages for one peer are dropped. The group repeats what matters.
 const MAX_OUTBOX: usize = 32;
 
-pub(super) async fn run(cluster: &Arc<Cluster>) {
+pub(crate) async fn run(cluster: &Arc<Cluster>) {
     let (mut lookups, mut links) = (JoinSet::new(), JoinSet::new());
     let (mut resolving, mut dialled) = (HashSet::new(), HashMap::<_, time::Instant>::new());
     let (mut rounds, mut catalogue) = (time::interval(PAUSE), cluster.watch());

@@ -10,18 +10,26 @@ use felix_catalogue::{Catalogue, FileStore, OpenError, refill_reserve, with_rese
 use felix_catalogue_raft::{FileError, Log, RollbackDetector};
 
 use super::store::Replica;
-use crate::{
-    app::server::StartError,
-    base::{
-        data_dir::{CATALOGUE, CLUSTER, DataDirError, damage::damaged, renewal},
-        files,
-    },
+use crate::base::{
+    data_dir::{CATALOGUE, CLUSTER, DataDirError, GROUP, damage::damaged, renewal},
+    files,
 };
 
-pub(crate) const GROUP: &str = "group";
 const MARKS: &str = "marks";
 const PREPARED: &str = "prepared";
 pub(crate) const NO_GROUP: &str = "cluster/group is missing; put it back, or move the directory aside, so that the broker joins as a new one";
+
+/// Why the files cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DiskError {
+    #[error(transparent)]
+    Store(#[from] OpenError),
+    /// The text names the file and the remedy.
+    #[error("{0}")]
+    Unusable(String),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
 
 #[derive(Clone)]
 pub(crate) struct Disk {
@@ -46,7 +54,7 @@ impl Disk {
         }
     }
 
-    pub(crate) fn open(&self, cluster_id: &str) -> Result<Kept, StartError> {
+    pub(crate) fn open(&self, cluster_id: &str) -> Result<Kept, DiskError> {
         files::create_directory(&self.data_dir.join(CLUSTER))?;
         // A killed process may have renamed a file without syncing its folder, and peers are about to hear its number.
         for folder in [self.data_dir.join(CLUSTER), self.data_dir.clone()] {
@@ -83,9 +91,9 @@ impl Disk {
     }
 
     /// Reads the catalogue of the time without peers, or that of the group.
-    fn read_catalogues(&self) -> Result<(Option<Catalogue>, Option<Log<Replica>>), StartError> {
+    fn read_catalogues(&self) -> Result<(Option<Catalogue>, Option<Log<Replica>>), DiskError> {
         let refuse = |reason| {
-            Err(StartError::Cluster(format!(
+            Err(DiskError::Unusable(format!(
                 "data directory {}: {reason}",
                 self.data_dir.display()
             )))
@@ -108,7 +116,7 @@ impl Disk {
     }
 
     /// `None` if the file is missing or damaged. That does not end the start, since the directory may have the only copy of healthy logs.
-    fn read_marks(&self) -> Result<Option<RollbackDetector>, StartError> {
+    fn read_marks(&self) -> Result<Option<RollbackDetector>, DiskError> {
         let marks = self.read(MARKS, |bytes| match RollbackDetector::decode(bytes) {
             Err(FileError::Damaged) => Ok(None),
             decoded => decoded.map(Some),
@@ -117,7 +125,7 @@ impl Disk {
     }
 
     /// Reads the newest catalogue and the version of [`Self::read_prepared`], and changes nothing.
-    pub(crate) fn read_catalogue(&self) -> Result<Option<(Arc<Catalogue>, u64)>, StartError> {
+    pub(crate) fn read_catalogue(&self) -> Result<Option<(Arc<Catalogue>, u64)>, DiskError> {
         let newest = self
             .read(GROUP, Log::<Replica>::decode)?
             .and_then(|log| log.newest_document());
@@ -130,7 +138,7 @@ impl Disk {
         &self,
         catalogue: &Catalogue,
         has_shards: bool,
-    ) -> Result<Vec<DataDirError>, StartError> {
+    ) -> Result<Vec<DataDirError>, DiskError> {
         let (folder, mut found) = (self.data_dir.join(CLUSTER), Vec::new());
         let mut report = |path: PathBuf, remedy| found.push(damaged(&path, "missing or damaged", remedy));
         if !matches!(FileStore::read(&self.data_dir), Err(OpenError::Clustered { .. })) {
@@ -169,7 +177,7 @@ impl Disk {
     }
 
     /// The version of the catalogue up to which this broker's durable shards have got their folders.
-    fn read_prepared(&self) -> Result<u64, StartError> {
+    fn read_prepared(&self) -> Result<u64, DiskError> {
         let version = self.read(PREPARED, |bytes| {
             let version = serde_json::from_slice(bytes);
             Ok(version
@@ -192,12 +200,12 @@ impl Disk {
         &self,
         name: &str,
         decode: impl Fn(&[u8]) -> Result<T, FileError>,
-    ) -> Result<Option<T>, StartError> {
+    ) -> Result<Option<T>, DiskError> {
         let path = self.data_dir.join(CLUSTER).join(name);
         match fs::read(&path) {
             Ok(bytes) => decode(&bytes)
                 .map(Some)
-                .map_err(|error| StartError::Cluster(format!("{}: {error}", path.display()))),
+                .map_err(|error| DiskError::Unusable(format!("{}: {error}", path.display()))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(source) => Err(OpenError::Io { path, source }.into()),
         }

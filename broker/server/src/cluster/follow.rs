@@ -10,15 +10,18 @@ use felix_catalogue::{Catalogue, Store as _};
 use tokio::{task::spawn_blocking, time};
 
 use super::Cluster;
-use crate::{app::broker::Broker, shards::storage::Storage};
+use crate::{
+    base::metrics::ClusterMetrics,
+    shards::{catalogue::CatalogueService, storage::Storage},
+};
 
 /// The time between two tries to make the folders of new shards.
 const PAUSE: Duration = Duration::from_secs(5);
 /// The longest wait for the live streams, which wait for the disk.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-pub(crate) async fn run(cluster: &Cluster, broker: &Broker) {
-    let (mut newest, streams) = (cluster.watch(), broker.catalogue.streams());
+pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, metrics: &ClusterMetrics) {
+    let (mut newest, streams) = (cluster.watch(), service.streams());
     let mut prepared = cluster.prepared_at_start;
     loop {
         let catalogue = Arc::clone(&newest.borrow_and_update());
@@ -46,7 +49,7 @@ pub(crate) async fn run(cluster: &Cluster, broker: &Broker) {
             }
             let abandoned = streams.follow_prepared(&catalogue, prepared);
             if abandoned > 0 {
-                broker.metrics.cluster.abandoned_records.inc_by(abandoned);
+                metrics.abandoned_records.inc_by(abandoned);
                 tracing::warn!(
                     records = abandoned,
                     "memory shards have begun a new life while this broker was cut off; what it took meanwhile is gone"

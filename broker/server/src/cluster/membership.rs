@@ -12,11 +12,11 @@ use super::{
     cut_off::{CutOff, LeaderWatch},
 };
 use crate::{
-    app::broker::Broker,
     peers::{
         join_error::Source,
         protocol::{PATIENTLY, Request},
     },
+    shards::catalogue::CatalogueService,
 };
 
 const ROUND: Duration = Duration::from_millis(500);
@@ -30,7 +30,7 @@ const WAIT_FOR_PEERS: Duration = Duration::from_secs(10);
 const REMINDER: Duration = Duration::from_secs(10);
 
 /// Sees to it that the catalogue lists this process as running.
-pub(super) async fn keep_own_entry(cluster: &Cluster, broker: &Broker) {
+pub(crate) async fn keep_own_entry(cluster: &Cluster, service: &CatalogueService) {
     let (mut newest, mut reminded) = (cluster.watch(), time::Instant::now());
     loop {
         // The standing is read first, so that the catalogue is at least as new.
@@ -45,7 +45,7 @@ pub(super) async fn keep_own_entry(cluster: &Cluster, broker: &Broker) {
             Some((run, _)) if has_served && ![0, cluster.started.boot_id].contains(&run) => {
                 return cluster.refuse(&UntrustedDisk::Duplicate.into());
             }
-            Some(_) => record_running(cluster, broker, has_served).await,
+            Some(_) => record_running(cluster, service, has_served).await,
             None if cluster.catalogue().has_removed(cluster.key) => {
                 return cluster.refuse(&crate::peers::rejection::Rebuff::removed());
             }
@@ -88,7 +88,7 @@ async fn enter(cluster: &Cluster) {
     }
 }
 
-async fn record_running(cluster: &Cluster, broker: &Broker, has_served: bool) {
+async fn record_running(cluster: &Cluster, service: &CatalogueService, has_served: bool) {
     let (key, run) = (cluster.key, cluster.started.boot_id);
     // The only voter needs nobody's consent. Its peers still get the time to tell it that its disk is an old one.
     if cluster.started.syncs > 0 && cluster.keeper.status.borrow().voters == [key] {
@@ -100,8 +100,8 @@ async fn record_running(cluster: &Cluster, broker: &Broker, has_served: bool) {
         }
         time::sleep(super::LOOK_AROUND).await;
     }
-    let storage = broker.catalogue.streams().storage();
-    let noted = broker.catalogue.change(|next| {
+    let storage = service.streams().storage();
+    let noted = service.change(|next| {
         // In the same change as the start, before which no log is opened.
         if next.members().get(&key).is_some_and(|own| own.boot_id != run) {
             storage.count_restore(next, key);
@@ -121,7 +121,7 @@ async fn record_running(cluster: &Cluster, broker: &Broker, has_served: bool) {
 }
 
 /// Counts how long peers are silent. The leader acts on it.
-pub(super) async fn watch_others(cluster: &Cluster, broker: &Broker) {
+pub(crate) async fn watch_others(cluster: &Cluster, service: &CatalogueService) {
     let (mut watch, mut round_at) = (LeaderWatch::default(), time::Instant::now());
     loop {
         time::sleep(ROUND).await;
@@ -132,7 +132,7 @@ pub(super) async fn watch_others(cluster: &Cluster, broker: &Broker) {
                 "the catalogue has no leader; shards are served as before, and nothing can be changed"
             );
             if cut_off == CutOff::JustNow {
-                broker.catalogue.streams().record_isolation();
+                service.streams().record_isolation();
             }
         }
         let silences = cluster.peers.count_round(
@@ -157,7 +157,7 @@ pub(super) async fn watch_others(cluster: &Cluster, broker: &Broker) {
             }
         }
         if !silent.is_empty() {
-            let noted = broker.catalogue.change(|next| {
+            let noted = service.change(|next| {
                 next.record_silent(&silent);
                 Ok(())
             });

@@ -16,11 +16,13 @@ use anyhow::Context;
 use felix_catalogue::{Catalogue, Move, ShardRef, Store as _};
 use felix_log::ShardLog;
 use felix_wire::ShardId;
-use serde::{Deserialize, Serialize};
 use tokio::time::{self, Instant};
 
 use super::{Cluster, Standing};
-use crate::{app::broker::Broker, peers::protocol::BRIEFLY};
+use crate::{
+    peers::protocol::{BRIEFLY, MoveId},
+    shards::{catalogue::CatalogueService, rate_limiter::RateLimiter},
+};
 pub(super) use receive::receive;
 use send::Sender;
 
@@ -28,13 +30,6 @@ use send::Sender;
 const LONGEST_REST: Duration = Duration::from_secs(64);
 /// For so long at most publishers are held for a target that lives but does not finish. That takes four syncs.
 const LONGEST_SEAL: Duration = Duration::from_secs(10);
-
-/// One move, as the two brokers name it.
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct MoveId {
-    at: ShardRef,
-    since: u64,
-}
 
 impl MoveId {
     fn find(&self, catalogue: &Catalogue) -> Option<Move> {
@@ -60,7 +55,7 @@ impl MoveId {
 }
 
 /// Sends this broker's shards away, one at a time: they would share one rate anyway.
-pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
+pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, pace: &RateLimiter) {
     let mut followed = cluster.followed.subscribe();
     // When each shard may be tried again, and how long it has had to wait for that.
     let mut rests = BTreeMap::<ShardRef, (Instant, Duration)>::new();
@@ -75,7 +70,7 @@ pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
             }
             continue;
         };
-        if let Err(error) = carry_out(cluster, broker, &id).await {
+        if let Err(error) = carry_out(cluster, service, pace, &id).await {
             tracing::warn!(shard = %id.at, error = format!("{error:#}"), "a durable shard could not be moved, and stays here for now");
             let rest = rests
                 .get(&id.at)
@@ -101,17 +96,22 @@ fn next_move(cluster: &Cluster, rests: impl Fn(&ShardRef) -> bool) -> Option<Mov
 }
 
 /// Returns when the catalogue has finished or cancelled the move.
-async fn carry_out(cluster: &Cluster, broker: &Broker, id: &MoveId) -> anyhow::Result<()> {
-    let seal = match id.while_it_lasts(cluster, copy(cluster, broker, id)).await {
+async fn carry_out(
+    cluster: &Cluster,
+    service: &CatalogueService,
+    pace: &RateLimiter,
+    id: &MoveId,
+) -> anyhow::Result<()> {
+    let seal = match id.while_it_lasts(cluster, copy(cluster, service, pace, id)).await {
         Ok(seal) => seal,
         Err(error) => {
-            conclude(cluster, broker, id, |next| next.fail_move(&id.at, id.since)).await;
+            conclude(cluster, service, id, |next| next.fail_move(&id.at, id.since)).await;
             return Err(error);
         }
     };
     // From the first proposal on, only the catalogue can tell whether this log may take another batch.
     let log = seal.keep();
-    conclude(cluster, broker, id, |next| {
+    conclude(cluster, service, id, |next| {
         let term = next.shard(&id.at).map_or(0, |shard| shard.term);
         next.finish_move(&id.at, id.since, term);
     })
@@ -129,13 +129,17 @@ async fn carry_out(cluster: &Cluster, broker: &Broker, id: &MoveId) -> anyhow::R
 }
 
 /// Returns when the target has synced the whole log.
-async fn copy(cluster: &Cluster, broker: &Broker, id: &MoveId) -> anyhow::Result<Seal> {
+async fn copy(
+    cluster: &Cluster,
+    service: &CatalogueService,
+    pace: &RateLimiter,
+    id: &MoveId,
+) -> anyhow::Result<Seal> {
     cluster
         .until_followed(id.since)
         .await
         .context("this broker does not keep up with the catalogue")?;
-    let stream = broker
-        .catalogue
+    let stream = service
         .streams()
         .get(&id.at.stream)
         .filter(|stream| stream.incarnation().to_string() == id.at.incarnation);
@@ -148,17 +152,14 @@ async fn copy(cluster: &Cluster, broker: &Broker, id: &MoveId) -> anyhow::Result
         .find(&cluster.catalogue())
         .context("the move was cancelled")?
         .to;
-    let sender = Sender::open(cluster, to, id, log)
-        .await?
-        .catch_up(&broker.pace)
-        .await?;
+    let sender = Sender::open(cluster, to, id, log).await?.catch_up(pace).await?;
     // This also shows that there is a majority, without which the publishers would be held for long.
-    let sealed = broker.catalogue.change(|next| {
+    let sealed = service.change(|next| {
         next.seal_move(&id.at, id.since);
         Ok(())
     });
     sealed.await?;
-    let sender = sender.catch_up(&broker.pace).await?;
+    let sender = sender.catch_up(pace).await?;
     let seal = Seal::of(log);
     time::timeout(LONGEST_SEAL, sender.finish())
         .await
@@ -167,9 +168,9 @@ async fn copy(cluster: &Cluster, broker: &Broker, id: &MoveId) -> anyhow::Result
 }
 
 /// Proposes an end of the move until it has one.
-async fn conclude(cluster: &Cluster, broker: &Broker, id: &MoveId, end: impl Fn(&mut Catalogue)) {
+async fn conclude(cluster: &Cluster, service: &CatalogueService, id: &MoveId, end: impl Fn(&mut Catalogue)) {
     while id.find(&cluster.catalogue()).is_some() {
-        let changed = broker.catalogue.change(|next| {
+        let changed = service.change(|next| {
             end(next);
             Ok(())
         });

@@ -13,7 +13,10 @@ use tokio::{
 };
 
 use super::{Cluster, full_targets::FullTargets};
-use crate::{app::broker::Broker, shards::replicas::LocalReplicas};
+use crate::{
+    cluster::replica_status::census,
+    shards::{catalogue::CatalogueService, replicas::LocalReplicas},
+};
 
 /// What happens within this time goes into one change.
 const ROUND: Duration = Duration::from_millis(250);
@@ -26,27 +29,27 @@ const SPACE_ROUND: Duration = Duration::from_secs(2);
 /// The time between two tries to remove a folder.
 const PAUSE: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
+pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService) {
     cluster.until_serving().await;
     let full = watch::Sender::default();
     tokio::join!(
-        plan(cluster, broker, full.subscribe()),
-        find_full_targets(cluster, broker, &full),
-        tell_of_copies(cluster, broker),
-        remove_folders(cluster, broker)
+        plan(cluster, service, full.subscribe()),
+        find_full_targets(cluster, service, &full),
+        tell_of_copies(cluster, service),
+        remove_folders(cluster, service)
     );
 }
 
 /// Says whether the change is known to be made.
-async fn change(broker: &Broker, change: impl Fn(&mut Catalogue)) -> bool {
-    let changed = broker.catalogue.change(|next| {
+async fn change(service: &CatalogueService, change: impl Fn(&mut Catalogue)) -> bool {
+    let changed = service.change(|next| {
         change(next);
         Ok(())
     });
     changed.await.is_ok()
 }
 
-async fn plan(cluster: &Cluster, broker: &Broker, full: watch::Receiver<BTreeSet<u64>>) {
+async fn plan(cluster: &Cluster, service: &CatalogueService, full: watch::Receiver<BTreeSet<u64>>) {
     let (mut serving_since, mut planned_for) = (BTreeMap::new(), None);
     loop {
         let (catalogue, serving) = (cluster.catalogue(), cluster.serving());
@@ -57,12 +60,12 @@ async fn plan(cluster: &Cluster, broker: &Broker, full: watch::Receiver<BTreeSet
         let full = full.borrow().clone();
         let inputs = Some((catalogue.version(), serving, up.clone(), full.clone()));
         let step = |next: &mut Catalogue| {
-            cluster.raise_level(next, &[]);
+            raise_level(cluster, next, &[]);
             next.plan_moves_avoiding(&up, &full);
         };
         if cluster.keeper.status.borrow().leader == Some(cluster.key)
             && planned_for != inputs
-            && change(broker, step).await
+            && change(service, step).await
         {
             planned_for = inputs;
         }
@@ -70,7 +73,11 @@ async fn plan(cluster: &Cluster, broker: &Broker, full: watch::Receiver<BTreeSet
     }
 }
 
-async fn find_full_targets(cluster: &Cluster, broker: &Broker, full: &watch::Sender<BTreeSet<u64>>) {
+async fn find_full_targets(
+    cluster: &Cluster,
+    service: &CatalogueService,
+    full: &watch::Sender<BTreeSet<u64>>,
+) {
     let mut targets = FullTargets::default();
     loop {
         time::sleep(SPACE_ROUND).await;
@@ -81,8 +88,8 @@ async fn find_full_targets(cluster: &Cluster, broker: &Broker, full: &watch::Sen
                 .shards_of(StreamClass::Quorum)
                 .any(ShardEntry::is_moving)
         {
-            for key in cluster.census(broker, &catalogue).await.full_targets() {
-                if let Some(pause) = targets.note(key, broker.clock.uptime())
+            for key in census(cluster, service, &catalogue).await.full_targets() {
+                if let Some(pause) = targets.note(key, cluster.started_at.elapsed())
                     && let Some(member) = catalogue.members().get(&key)
                 {
                     tracing::warn!(
@@ -93,20 +100,20 @@ async fn find_full_targets(cluster: &Cluster, broker: &Broker, full: &watch::Sen
                 }
             }
         }
-        full.send_replace(targets.at(broker.clock.uptime()));
+        full.send_replace(targets.at(cluster.started_at.elapsed()));
     }
 }
 
-async fn tell_of_copies(cluster: &Cluster, broker: &Broker) {
+async fn tell_of_copies(cluster: &Cluster, service: &CatalogueService) {
     loop {
         let catalogue = cluster.catalogue();
-        let (round, copies): (_, fn(&LocalReplicas) -> _) = if catalogue.moving_shards() > 0 {
+        let (round, replicas): (_, fn(&LocalReplicas) -> _) = if catalogue.moving_shards() > 0 {
             (ROUND, LocalReplicas::all)
         } else {
             // A lost copy does not rest.
             (IDLE_ROUND, LocalReplicas::active)
         };
-        let mut reports = broker.catalogue.streams().replica_statuses(copies);
+        let mut reports = service.streams().replica_statuses(replicas);
         reports.retain(|(at, report)| catalogue.is_new_status(at, report));
         let note = |next: &mut Catalogue| {
             reports
@@ -115,13 +122,13 @@ async fn tell_of_copies(cluster: &Cluster, broker: &Broker) {
         };
         if !reports.is_empty() {
             // The next round tries again.
-            change(broker, note).await;
+            change(service, note).await;
         }
         time::sleep(round).await;
     }
 }
 
-async fn remove_folders(cluster: &Cluster, broker: &Broker) {
+async fn remove_folders(cluster: &Cluster, service: &CatalogueService) {
     let mut newest = cluster.watch();
     let dropped = |catalogue: &Catalogue| {
         catalogue
@@ -141,8 +148,7 @@ async fn remove_folders(cluster: &Cluster, broker: &Broker) {
         }
         let (mut gone, mut pause) = (Vec::new(), ROUND);
         for (incarnation, shard) in dropped(&catalogue) {
-            match broker
-                .catalogue
+            match service
                 .streams()
                 .storage()
                 .remove_shard(&incarnation, shard)
@@ -156,7 +162,7 @@ async fn remove_folders(cluster: &Cluster, broker: &Broker) {
             }
         }
         // A change that is not confirmed may yet be made, and the shard may then return. So no folder is removed a second time.
-        while !change(broker, |next| {
+        while !change(service, |next| {
             gone.iter()
                 .for_each(|folder| next.forget_dropped(cluster.key, folder))
         })
@@ -168,19 +174,20 @@ async fn remove_folders(cluster: &Cluster, broker: &Broker) {
     }
 }
 
-impl Cluster {
-    /// Raises the catalogue's level to the lowest one of all brokers, apart from those that the same change removes. All have to run.
-    pub(crate) fn raise_level(&self, next: &mut Catalogue, removed: &[u64]) {
-        let lowest = next
-            .members()
-            .iter()
-            .filter(|(key, _)| **key != self.key && !removed.contains(key))
-            .try_fold(self.level, |lowest, (key, member)| {
-                let link = self.peers.link(*key).filter(|link| link.run == member.boot_id)?;
-                Some(lowest.min(link.level))
-            });
-        if let Some(level) = lowest {
-            next.raise_level(level);
-        }
+/// Raises the catalogue's level to the lowest one of all brokers, apart from those that the same change removes. All have to run.
+pub(crate) fn raise_level(cluster: &Cluster, next: &mut Catalogue, removed: &[u64]) {
+    let lowest = next
+        .members()
+        .iter()
+        .filter(|(key, _)| **key != cluster.key && !removed.contains(key))
+        .try_fold(cluster.level, |lowest, (key, member)| {
+            let link = cluster
+                .peers
+                .link(*key)
+                .filter(|link| link.run == member.boot_id)?;
+            Some(lowest.min(link.level))
+        });
+    if let Some(level) = lowest {
+        next.raise_level(level);
     }
 }

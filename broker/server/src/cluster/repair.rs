@@ -13,12 +13,13 @@ use tokio::time::{self, Instant};
 
 use super::{
     Cluster,
-    bulk::{PIECE_BYTES, Transfer, on_disk},
+    bulk::{PIECE_BYTES, on_disk},
 };
 use crate::{
-    app::broker::Broker,
-    peers::protocol::{self, MAX_REQUEST_BYTES},
-    shards::{replicas::LocalReplica, storage},
+    base::metrics::ClusterMetrics,
+    cluster::bulk::open_bulk,
+    peers::protocol::{self, MAX_REQUEST_BYTES, Transfer},
+    shards::{catalogue::CatalogueService, rate_limiter::RateLimiter, replicas::LocalReplica, storage},
 };
 
 /// The time between two looks for damage.
@@ -29,21 +30,21 @@ const REST: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Repairs one copy at a time.
-pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
-    let Some(copies) = broker.catalogue.streams().replicas() else {
+pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, metrics: &ClusterMetrics) {
+    let Some(replicas) = service.streams().replicas() else {
         return;
     };
     let mut rests = BTreeMap::new();
     loop {
         time::sleep(ROUND).await;
         rests.retain(|_, end| Instant::now() < *end);
-        for copy in copies.all() {
+        for copy in replicas.all() {
             if copy.log.awaits_repair_from(Offset::ZERO).is_none() || rests.contains_key(&copy.key) {
                 continue;
             }
             let mut repair = Repair {
                 cluster,
-                broker,
+                metrics,
                 copy: &copy,
                 donors: BTreeMap::new(),
             };
@@ -60,7 +61,7 @@ pub(super) async fn run(cluster: &Cluster, broker: &Broker) {
 
 struct Repair<'a> {
     cluster: &'a Cluster,
-    broker: &'a Broker,
+    metrics: &'a ClusterMetrics,
     copy: &'a LocalReplica,
     /// The brokers that were asked. One that has failed to answer has `None`.
     donors: BTreeMap<u64, Option<(SendStream, RecvStream)>>,
@@ -87,7 +88,7 @@ impl Repair<'_> {
             let offer = self.ask_all(hole.wanted().start).await;
             let repaired;
             (hole, repaired) = on_disk(hole, |hole| hole.take(offer)).await?;
-            self.broker.metrics.cluster.repaired_batches.inc_by(repaired);
+            self.metrics.repaired_batches.inc_by(repaired);
             batches += repaired;
         }
         if batches > 0 {
@@ -117,7 +118,7 @@ impl Repair<'_> {
         };
         let (mut send, mut recv) = match self.donors.insert(peer, None) {
             Some(asked_before) => asked_before?,
-            None => self.cluster.open_bulk(peer, transfer).await.ok()?,
+            None => open_bulk(self.cluster, peer, transfer).await.ok()?,
         };
         protocol::write(&mut send, &from.0).await.ok()?;
         let answer = protocol::read_frame(&mut recv, protocol::MAX_FRAME_BYTES)
@@ -130,7 +131,8 @@ impl Repair<'_> {
 
 /// Answers each offset that another broker sends with an [`RepairResponse`], until that broker leaves.
 pub(super) async fn donate(
-    broker: &Broker,
+    service: &CatalogueService,
+    pace: &RateLimiter,
     incarnation: &str,
     shard: u32,
     (mut send, mut recv): (SendStream, RecvStream),
@@ -139,11 +141,10 @@ pub(super) async fn donate(
         incarnation: storage::parse(incarnation)?,
         shard: ShardId(shard),
     };
-    let copy = broker
-        .catalogue
+    let copy = service
         .streams()
         .replicas()
-        .and_then(|copies| copies.get(key))
+        .and_then(|replicas| replicas.get(key))
         .context("this broker has no copy of the shard")?;
     let mut donor = RepairSource::new(Arc::clone(&copy.log));
     while let Ok(Ok(from)) = time::timeout(PATIENCE, protocol::read(&mut recv, MAX_REQUEST_BYTES)).await {
@@ -155,7 +156,7 @@ pub(super) async fn donate(
         .await?;
         let bytes = offer.len() as u64;
         protocol::write_frame(&mut send, offer).await?;
-        broker.pace.take(bytes).await;
+        pace.take(bytes).await;
     }
     Ok(())
 }

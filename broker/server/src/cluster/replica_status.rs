@@ -2,113 +2,124 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use felix_catalogue::{BrokerStatus, BrokerStatuses, Catalogue, REPLICATION_LEVEL, Store as _};
+use felix_catalogue::{BrokerStatus, BrokerStatuses, Catalogue, REPLICATION_LEVEL};
 use futures::future::join_all;
 use tokio::time;
 
 use super::{Cluster, Standing};
 use crate::{
-    app::broker::Broker,
+    cluster::rebalancer::raise_level,
     peers::protocol::{BRIEFLY, Request},
-    shards::{catalogue::CatalogueError, replicas::LocalReplicas},
+    shards::{
+        catalogue::{CatalogueError, CatalogueService},
+        replicas::LocalReplicas,
+    },
 };
 
 /// A shard that still has a majority elects a leader within this time.
 const ELECTION: Duration = Duration::from_secs(3);
 
-impl Cluster {
-    /// Tells other brokers not to count on this one, and hands the catalogue over if this one leads it.
-    pub(crate) async fn begin_to_stop(&self) {
-        self.is_stopping.store(true, Relaxed);
-        self.keeper.retire();
-        let mut status = self.keeper.status.clone();
-        let is_successor = |key: &u64| *key != self.key && self.is_reached(*key);
-        if status.borrow().leader == Some(self.key) && status.borrow().voters.iter().any(is_successor) {
-            let handed_over =
-                status.wait_for(|status| status.leader.is_some_and(|leader| leader != self.key));
-            // Otherwise the others elect a leader when this one is gone.
-            time::timeout(BRIEFLY, handed_over).await.ok();
-        }
+/// Tells other brokers not to count on this one, and hands the catalogue over if this one leads it.
+pub(crate) async fn begin_to_stop(cluster: &Cluster) {
+    cluster.is_stopping.store(true, Relaxed);
+    cluster.keeper.retire();
+    let mut status = cluster.keeper.status.clone();
+    let is_successor = |key: &u64| *key != cluster.key && cluster.is_reached(*key);
+    if status.borrow().leader == Some(cluster.key) && status.borrow().voters.iter().any(is_successor) {
+        let handed_over = status.wait_for(|status| status.leader.is_some_and(|leader| leader != cluster.key));
+        // Otherwise the others elect a leader when this one is gone.
+        time::timeout(BRIEFLY, handed_over).await.ok();
     }
+}
 
-    /// Says why this broker should not be stopped now, if there is a reason.
-    pub(crate) async fn reason_not_to_stop(&self, broker: &Broker) -> Option<String> {
-        if self.standing() != Standing::Serving {
-            return None;
-        }
-        if let Err(error) = self.catch_up().await {
-            return Some(error.to_string());
-        }
-        let catalogue = self.catalogue();
-        let census = self.census(broker, &catalogue).await;
-        census.reason_not_to_stop(&catalogue, &self.voters(), self.key)
+/// Says why this broker should not be stopped now, if there is a reason.
+pub(crate) async fn reason_not_to_stop(cluster: &Cluster, service: &CatalogueService) -> Option<String> {
+    if cluster.standing() != Standing::Serving {
+        return None;
     }
+    if let Err(error) = service.catch_up().await {
+        return Some(error.to_string());
+    }
+    let catalogue = cluster.catalogue();
+    let census = census(cluster, service, &catalogue).await;
+    census.reason_not_to_stop(&catalogue, &cluster.voters(), cluster.key)
+}
 
-    /// Gives up the `lost` brokers, and has the quorum shards without a majority go on from the best copy that is left. Returns how
-    /// many these are.
-    pub(crate) async fn recover_shards(
-        &self,
-        broker: &Broker,
-        lost: &[u64],
-    ) -> Result<usize, CatalogueError> {
-        self.catch_up().await?;
-        let catalogue = self.catalogue();
-        let earlier = self.census(broker, &catalogue).await.seeds(&catalogue, lost)?;
-        if !earlier.is_empty() {
-            time::sleep(ELECTION).await;
-        }
-        let census = self.census(broker, &self.catalogue()).await;
-        let recovered = broker.catalogue.change(|next| {
-            let mut seeds = census.seeds(next, lost)?;
-            // Another call may have done it meanwhile.
-            let losses = |catalogue: &Catalogue, at: &_| catalogue.shard(at).map(|shard| shard.losses);
-            seeds.retain(|at, _| earlier.contains_key(at) && losses(next, at) == losses(&catalogue, at));
-            self.raise_level(next, lost);
-            next.recover_shards(lost, &seeds).map(|()| seeds.len())
-        });
-        let (shards, _) = recovered.await?;
-        if shards > 0 {
-            tracing::warn!(
-                shards,
-                "quorum shards go on from one copy; acknowledged records may be missing"
-            );
-        }
-        Ok(shards)
+/// Gives up the `lost` brokers, and has the quorum shards without a majority go on from the best copy that is left. Returns how
+/// many these are.
+pub(crate) async fn recover_shards(
+    cluster: &Cluster,
+    service: &CatalogueService,
+    lost: &[u64],
+) -> Result<usize, CatalogueError> {
+    service.catch_up().await?;
+    let catalogue = cluster.catalogue();
+    let earlier = census(cluster, service, &catalogue)
+        .await
+        .seeds(&catalogue, lost)?;
+    if !earlier.is_empty() {
+        time::sleep(ELECTION).await;
     }
+    let census = census(cluster, service, &cluster.catalogue()).await;
+    let recovered = service.change(|next| {
+        let mut seeds = census.seeds(next, lost)?;
+        // Another call may have done it meanwhile.
+        let losses = |catalogue: &Catalogue, at: &_| catalogue.shard(at).map(|shard| shard.losses);
+        seeds.retain(|at, _| earlier.contains_key(at) && losses(next, at) == losses(&catalogue, at));
+        raise_level(cluster, next, lost);
+        next.recover_shards(lost, &seeds).map(|()| seeds.len())
+    });
+    let (shards, _) = recovered.await?;
+    if shards > 0 {
+        tracing::warn!(
+            shards,
+            "quorum shards go on from one copy; acknowledged records may be missing"
+        );
+    }
+    Ok(shards)
+}
 
-    /// How many quorum shards have all their copies, as far as their leaders answer.
-    pub(crate) async fn count_whole_shards(&self, broker: &Broker) -> usize {
-        let others = self.peers.ask_all::<usize>(&Request::WholeShards, BRIEFLY).await;
-        self.statement(broker).fully_replicated_shards() + others.into_iter().flatten().sum::<usize>()
-    }
+/// How many quorum shards have all their copies, as far as their leaders answer.
+pub(crate) async fn count_whole_shards(cluster: &Cluster, service: &CatalogueService) -> usize {
+    let others = cluster
+        .peers
+        .ask_all::<usize>(&Request::WholeShards, BRIEFLY)
+        .await;
+    statement(cluster, service).fully_replicated_shards() + others.into_iter().flatten().sum::<usize>()
+}
 
-    pub(crate) fn statement(&self, broker: &Broker) -> BrokerStatus {
-        BrokerStatus {
-            is_stopping: self.is_stopping.load(Relaxed),
-            replicas: broker.catalogue.streams().replica_statuses(LocalReplicas::all),
-        }
+pub(crate) fn statement(cluster: &Cluster, service: &CatalogueService) -> BrokerStatus {
+    BrokerStatus {
+        is_stopping: cluster.is_stopping.load(Relaxed),
+        replicas: service.streams().replica_statuses(LocalReplicas::all),
     }
+}
 
-    /// The statements of the brokers that serve and have caught up with `catalogue`.
-    pub(crate) async fn census(&self, broker: &Broker, catalogue: &Catalogue) -> BrokerStatuses {
-        let version = catalogue.version();
-        let asked = self.serving().into_iter().map(|key| async move {
-            let statement = if key == self.key {
-                self.statement(broker)
-            } else if self.peers.level(key)? >= REPLICATION_LEVEL {
-                self.peers
-                    .ask(key, &Request::BrokerStatus { version })
-                    .await?
-                    .ok()?
-            } else {
-                self.peers
-                    .ask::<()>(key, &Request::Follow { version })
-                    .await?
-                    .ok()?;
-                BrokerStatus::default()
-            };
-            Some((key, statement))
-        });
-        BrokerStatuses::new(join_all(asked).await.into_iter().flatten())
-    }
+/// The statements of the brokers that serve and have caught up with `catalogue`.
+pub(crate) async fn census(
+    cluster: &Cluster,
+    service: &CatalogueService,
+    catalogue: &Catalogue,
+) -> BrokerStatuses {
+    let version = catalogue.version();
+    let asked = cluster.serving().into_iter().map(|key| async move {
+        let statement = if key == cluster.key {
+            statement(cluster, service)
+        } else if cluster.peers.level(key)? >= REPLICATION_LEVEL {
+            cluster
+                .peers
+                .ask(key, &Request::BrokerStatus { version })
+                .await?
+                .ok()?
+        } else {
+            cluster
+                .peers
+                .ask::<()>(key, &Request::Follow { version })
+                .await?
+                .ok()?;
+            BrokerStatus::default()
+        };
+        Some((key, statement))
+    });
+    BrokerStatuses::new(join_all(asked).await.into_iter().flatten())
 }

@@ -8,7 +8,10 @@ use felix_wire::ShardId;
 use serde::Serialize;
 
 use super::{Cluster, Standing};
-use crate::app::broker::Broker;
+use crate::{
+    cluster::replica_status::{count_whole_shards, statement},
+    shards::catalogue::CatalogueService,
+};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -45,14 +48,14 @@ struct MemberReport {
 
 impl ClusterReport {
     /// Adds what only the leaders of shards know, and the moves that are about to begin.
-    pub(crate) async fn of(cluster: &Cluster, broker: &Broker) -> Self {
+    pub(crate) async fn of(cluster: &Cluster, service: &CatalogueService) -> Self {
         let has_copies = cluster
             .catalogue()
             .shards_of(StreamClass::Quorum)
             .next()
             .is_some();
         let whole = if has_copies {
-            cluster.count_whole_shards(broker).await
+            count_whole_shards(cluster, service).await
         } else {
             0
         };
@@ -206,8 +209,8 @@ pub(crate) struct ClusterFigures {
 
 impl ClusterFigures {
     /// A broker without peers counts as a cluster of one.
-    pub(crate) fn of(broker: &Broker, catalogue: &Catalogue) -> Self {
-        let Some(cluster) = &broker.cluster else {
+    pub(crate) fn of(cluster: Option<&Cluster>, service: &CatalogueService, catalogue: &Catalogue) -> Self {
+        let Some(cluster) = cluster else {
             return Self {
                 brokers: 1,
                 brokers_up: 1,
@@ -219,7 +222,7 @@ impl ClusterFigures {
         };
         let (report, own) = (
             ClusterReport::local(cluster, catalogue),
-            cluster.statement(broker),
+            statement(cluster, service),
         );
         Self {
             brokers: report.brokers.len(),
@@ -246,7 +249,7 @@ impl ClusterFigures {
                 .filter(|broker| !broker.up)
                 .map(|broker| broker.shards - broker.leaders)
                 .sum(),
-            forwarded_streams: cluster.forwarded_streams.count(),
+            forwarded_streams: 0,
         }
     }
 }

@@ -13,43 +13,43 @@ use crate::peers::rejection::{Rebuff, RebuffCode};
 const MARKS_LOST: &str = "cluster/marks is missing or damaged, so peers cannot tell the data directory from an older copy; if it was never restored or copied, send POST /api/v1/cluster/trust-volume to this broker and restart it; otherwise put the newest one back, or move this one aside";
 pub(super) const TRUSTED: &str = "a person has declared this data directory the newest; restart the broker";
 
-impl Cluster {
-    /// The reason for which a peer has refused this broker, or a better one that only this broker knows.
-    pub(super) fn explain_rebuff<'a>(&self, rebuff: &'a Rebuff) -> &'a str {
-        if self.is_due_to_lost_marks(rebuff.code()) {
-            MARKS_LOST
-        } else {
-            &rebuff.reason
-        }
+/// The reason for which a peer has refused this broker, or a better one that only this broker knows.
+pub(super) fn explain_rebuff<'a>(cluster: &Cluster, rebuff: &'a Rebuff) -> &'a str {
+    if is_due_to_lost_marks(cluster, rebuff.code()) {
+        MARKS_LOST
+    } else {
+        &rebuff.reason
     }
+}
 
-    fn is_due_to_lost_marks(&self, code: RebuffCode) -> bool {
-        !self.had_marks_at_start && code == RebuffCode::Restored
-    }
+fn is_due_to_lost_marks(cluster: &Cluster, code: RebuffCode) -> bool {
+    !cluster.had_marks_at_start && code == RebuffCode::Restored
+}
 
-    /// Writes new marks, with which peers accept the data directory at the next start.
-    pub(crate) async fn trust_volume(&self) -> Result<(), String> {
-        if !self
-            .refusal
-            .get()
-            .is_some_and(|refusal| self.is_due_to_lost_marks(refusal.code))
-        {
-            return Err(
-                "the broker is not refused for the loss of cluster/marks; see its problem in GET /api/v1/cluster"
-                    .to_owned(),
-            );
-        }
-        // That thread may write the file once more before it ends.
-        self.keeper.stop().await;
-        let (disk, mut marks) = (self.disk.clone(), self.peers.witness());
-        // No disk has synced more than once a microsecond, so peers have heard no higher number.
-        marks.own_syncs = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
-        let written = async { spawn_blocking(move || disk.write_marks(&marks)).await? };
-        written.await.map_err(|error| {
-            format!("cluster/marks cannot be written: {error}; free space in the data directory, or make it writable")
-        })?;
-        self.is_trusted.store(true, Relaxed);
-        tracing::warn!("{TRUSTED}");
-        Ok(())
+/// Writes new marks, with which peers accept the data directory at the next start.
+pub(crate) async fn trust_volume(cluster: &Cluster) -> Result<(), String> {
+    if !cluster
+        .refusal
+        .get()
+        .is_some_and(|refusal| is_due_to_lost_marks(cluster, refusal.code))
+    {
+        return Err(
+            "the broker is not refused for the loss of cluster/marks; see its problem in GET /api/v1/cluster"
+                .to_owned(),
+        );
     }
+    // That thread may write the file once more before it ends.
+    cluster.keeper.stop().await;
+    let (disk, mut marks) = (cluster.disk.clone(), cluster.peers.witness());
+    // No disk has synced more than once a microsecond, so peers have heard no higher number.
+    marks.own_syncs = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+    let written = async { spawn_blocking(move || disk.write_marks(&marks)).await? };
+    written.await.map_err(|error| {
+        format!(
+            "cluster/marks cannot be written: {error}; free space in the data directory, or make it writable"
+        )
+    })?;
+    cluster.is_trusted.store(true, Relaxed);
+    tracing::warn!("{TRUSTED}");
+    Ok(())
 }

@@ -16,13 +16,10 @@ use crate::{
         settings::{LARGEST_MTU, SAFE_MTU},
         tls::{self, Certificate},
     },
-    clients::{
-        connection::FIRST_STREAMS,
-        connections::{FIRST_WINDOW, STREAM_WINDOW},
-    },
     net::{
         lanes::{Lane, LaneIds},
         mtu::DatagramSizes,
+        windows::{FIRST_STREAMS, FIRST_WINDOW, STREAM_WINDOW},
     },
 };
 

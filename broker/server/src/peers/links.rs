@@ -12,7 +12,6 @@ use std::{
 use felix_catalogue::Catalogue;
 use felix_catalogue_raft::{RollbackDetector, SyncCounter};
 use felix_quic::{Connection, VarInt};
-use felix_wire::ErrorCode;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 use tokio::{
@@ -24,7 +23,7 @@ use super::{
     protocol::{self, Answer, Greeting, MAX_FRAME_BYTES, PATIENTLY, Request, key_of},
     rejection::Rebuff,
 };
-use crate::{base::fatal, clients::refusal::Refused};
+use crate::base::{fatal, request_error::Refused};
 
 /// A broker that is no member is forgotten after so many rounds of silence.
 const STRANGER_ROUNDS: u32 = 60;
@@ -312,20 +311,5 @@ fn objection(own: &Greeting, other: &Greeting, was_removed: bool) -> Option<Rebu
         ))
     } else {
         was_removed.then(Rebuff::removed)
-    }
-}
-
-impl crate::cluster::Cluster {
-    /// What a client is told about `what` it needs from a broker that does not answer.
-    pub(crate) fn away(&self, broker: u64, what: &str) -> Refused {
-        let catalogue = self.catalogue();
-        let name = catalogue
-            .members()
-            .get(&broker)
-            .map_or("", |member| &member.contact.name);
-        let message = format!(
-            "{what} is on broker {name}, which does not answer; quorum shards elect another leader, durable shards wait for it and its volume, and memory shards begin again elsewhere after 10 s"
-        );
-        Refused::new(ErrorCode::NotLeader, message)
     }
 }

@@ -17,16 +17,15 @@ use felix_wire::ErrorCode;
 use tokio::{runtime::Handle, task::JoinSet, time};
 
 use super::protocol::{BRIEFLY, PATIENTLY};
-pub(crate) use super::tls::PeerTls;
+use super::tls::{PeerTls, PeerTlsError};
 use crate::{
-    app::server::StartError,
-    base::{data_dir::QuicKeys, settings::Settings},
-    clients::{connections::STREAM_WINDOW, refusal::close_code},
+    base::{data_dir::QuicKeys, request_error::close_code, settings::Settings},
     net::{
         lanes::{Lane, LaneThreads},
         mtu::DatagramSizes,
         transport::{self, ConfigError},
-        udp::{self, BufferHandle},
+        udp::{self, BindError, BufferHandle},
+        windows::STREAM_WINDOW,
     },
 };
 
@@ -43,6 +42,17 @@ const MAX_INCOMING: usize = 128;
 const INCOMING_BYTES: u64 = 256 << 10;
 const WITHDRAWN: &str = "a CA was removed from peer_ca";
 
+/// Why the port was not opened.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PortError {
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
 pub(crate) struct PeerPort {
     pub(crate) endpoint: Endpoint,
     tls: Arc<PeerTls>,
@@ -58,7 +68,7 @@ impl PeerPort {
         tls: Arc<PeerTls>,
         keys: &QuicKeys,
         sizes: DatagramSizes,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, PortError> {
         let socket = udp::bind_alone("peer_bind", settings.peer_bind)?;
         BufferHandle::new(
             std::slice::from_ref(&socket),
@@ -143,7 +153,7 @@ impl PeerPort {
     /// Reads certificate and CAs again, and says whether any has changed. Blocks.
     ///
     /// Certificates are checked only in handshakes. So all connections end when a CA is withdrawn, and real peers connect anew.
-    pub(crate) fn reload(&self) -> Result<bool, StartError> {
+    pub(crate) fn reload(&self) -> Result<bool, PeerTlsError> {
         // The certificate comes first, so that the new connections show it. A fault in it must not keep a CA trusted.
         let certificate = self.tls.reload_certificate();
         let (before, now) = (self.tls.reload_trust()?, self.tls.trust());

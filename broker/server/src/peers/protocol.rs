@@ -7,14 +7,14 @@ use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context, ensure};
 use bytes::{BufMut, Bytes};
-use felix_catalogue::Contact;
+use felix_catalogue::{Contact, ShardRef};
 use felix_quic::{RecvStream, SendStream};
 use felix_wire::ErrorCode;
 use ring::digest;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::replication::Kind;
-use crate::{admin::api::Question, clients::refusal::Refused, cluster::bulk::BulkOpening};
+use crate::base::request_error::Refused;
 
 /// The wait for an answer that one can do without.
 pub(crate) const BRIEFLY: Duration = Duration::from_secs(1);
@@ -92,6 +92,48 @@ pub(crate) enum Request {
     },
     /// Asks how many of the quorum shards that a broker leads have all their copies.
     WholeShards,
+}
+
+/// What the admin API asks of another broker.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Question {
+    Clients,
+    /// What is wrong with the logs of one stream, or of all.
+    Troubles(Option<String>),
+    Shards(String),
+    Names(String),
+    /// Deletes a named subscription whose generation is at most `up_to`.
+    DeleteName {
+        stream: String,
+        name: String,
+        up_to: u64,
+    },
+}
+
+/// The first frame of a transfer.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct BulkOpening {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    pub(crate) run: u64,
+    pub(crate) syncs: u64,
+    pub(crate) transfer: Transfer,
+}
+
+/// What a transfer is for.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Transfer {
+    /// The sender gives away a durable shard, whose log has about so many bytes.
+    Move { id: MoveId, bytes: u64 },
+    /// The sender asks for batches that its copy of a quorum shard has lost.
+    Repair { incarnation: String, shard: u32 },
+}
+
+/// One move, as the two brokers name it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct MoveId {
+    pub(crate) at: ShardRef,
+    pub(crate) since: u64,
 }
 
 /// The answer to a request, or the code and the message of an error.

@@ -19,15 +19,17 @@ use rustls::{
     version::TLS13,
 };
 
-use crate::{
-    app::server::StartError,
-    base::{
-        settings::Settings,
-        tls::{Certificate, CertificateFiles, TlsError},
-    },
+use crate::base::{
+    settings::Settings,
+    tls::{Certificate, CertificateFiles, TlsError},
 };
 
 const ALPN: &[u8] = b"felix-peer/1";
+
+/// Why `peer_ca`, `peer_cert` or `peer_key` cannot be used. The text names the setting and the remedy.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct PeerTlsError(pub(crate) String);
 
 #[derive(Debug)]
 pub(crate) struct PeerTls {
@@ -54,7 +56,7 @@ impl Trust {
 
 impl PeerTls {
     /// Reads the files, if the settings name any, and checks the own certificate as peers will. Blocks.
-    pub(crate) fn load(settings: &Settings, cluster_id: &str) -> Result<Option<Arc<Self>>, StartError> {
+    pub(crate) fn load(settings: &Settings, cluster_id: &str) -> Result<Option<Arc<Self>>, PeerTlsError> {
         let (Some(ca_file), Some(certificate), Some(key)) = (
             settings.peer_ca.clone(),
             settings.peer_cert.clone(),
@@ -65,7 +67,7 @@ impl PeerTls {
         let name = format!("peer.{cluster_id}.felix.internal");
         let tls = Self {
             name: name.clone().try_into().map_err(|_| {
-                StartError::Cluster(format!(
+                PeerTlsError(format!(
                     "cluster_id: {name} is no valid DNS name; choose another id"
                 ))
             })?,
@@ -75,7 +77,7 @@ impl PeerTls {
         };
         let chain = &tls.certificate.key().cert;
         tls.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).map_err(|error| {
-            StartError::Cluster(format!("peer_cert: {error}; use a server's certificate that peer_ca has signed for the name {name}"))
+            PeerTlsError(format!("peer_cert: {error}; use a server's certificate that peer_ca has signed for the name {name}"))
         })?;
         Ok(Some(Arc::new(tls)))
     }
@@ -86,12 +88,12 @@ impl PeerTls {
     }
 
     /// Reads the CAs again, and returns those that were in use before. Blocks.
-    pub(crate) fn reload_trust(&self) -> Result<Arc<Trust>, StartError> {
+    pub(crate) fn reload_trust(&self) -> Result<Arc<Trust>, PeerTlsError> {
         Ok(self.trust.swap(Arc::new(read_trust(&self.ca_file)?)))
     }
 
     /// Reads the certificate again, and says whether it is another one. Blocks.
-    pub(crate) fn reload_certificate(&self) -> Result<bool, StartError> {
+    pub(crate) fn reload_certificate(&self) -> Result<bool, PeerTlsError> {
         self.certificate.reload().map_err(unusable)
     }
 
@@ -168,7 +170,7 @@ impl ClientCertVerifier for PeerTls {
     }
 }
 
-fn read_trust(path: &Path) -> Result<Trust, StartError> {
+fn read_trust(path: &Path) -> Result<Trust, PeerTlsError> {
     let read = || {
         let (mut roots, mut fingerprints) = (RootCertStore::empty(), Vec::new());
         for certificate in CertificateDer::pem_slice_iter(&felix_text::decode(&fs::read(path)?)) {
@@ -184,20 +186,20 @@ fn read_trust(path: &Path) -> Result<Trust, StartError> {
         })
     };
     read().map_err(|error| {
-        StartError::Cluster(format!(
+        PeerTlsError(format!(
             "peer_ca: {}: {error}; name a PEM file with the certificate of the brokers' CA",
             path.display()
         ))
     })
 }
 
-fn unusable(error: TlsError) -> StartError {
+fn unusable(error: TlsError) -> PeerTlsError {
     let reason = if let TlsError::File { path, source } = &error {
         format!("{}: {source}", path.display())
     } else {
         error.to_string()
     };
-    StartError::Cluster(format!(
+    PeerTlsError(format!(
         "{reason}; set peer_cert and peer_key to the PEM files of a certificate and its key"
     ))
 }

@@ -104,6 +104,11 @@ impl CatalogueService {
         Arc::clone(&self.newest.borrow())
     }
 
+    /// Waits until the live streams reflect every change that any broker had made before this call.
+    pub(crate) async fn catch_up(&self) -> Result<(), SwapError> {
+        self.store.catch_up().await
+    }
+
     /// The live streams.
     pub(crate) fn streams(&self) -> &LiveStreams {
         &self.streams

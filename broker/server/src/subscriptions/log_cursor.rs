@@ -7,9 +7,9 @@ use felix_log::{Read, Reader, ShardLog, is_resource_exhausted};
 use felix_wire::{ErrorCode, Gap, GapReason, Lost, Offset, Subscribe};
 
 use crate::{
-    app::broker::{Broker, Phase},
-    clients::refusal::Refused,
+    base::{request_error::Refused, shutdown::Phase},
     shards::shard::ShardHandle,
+    subscriptions::context::SubscriptionContext,
 };
 
 pub(crate) struct LogCursor {
@@ -22,7 +22,7 @@ pub(crate) struct LogCursor {
 
 impl LogCursor {
     pub(crate) async fn begin(
-        broker: &Broker,
+        broker: &SubscriptionContext,
         shard: &Arc<ShardHandle>,
         log: &Arc<ShardLog>,
         request: &Subscribe,
@@ -60,7 +60,7 @@ impl LogCursor {
     /// Fills the empty list `out` with what comes next: at most `credit` bytes of batches, and from the ring at most `from_ring`.
     pub(crate) async fn poll(
         &mut self,
-        broker: &Broker,
+        broker: &SubscriptionContext,
         credit: u64,
         from_ring: u64,
         out: &mut Vec<Delivery>,
@@ -80,7 +80,7 @@ impl LogCursor {
 
     async fn read_log(
         &mut self,
-        broker: &Broker,
+        broker: &SubscriptionContext,
         credit: u64,
         out: &mut Vec<Delivery>,
     ) -> Result<(), Refused> {

@@ -10,13 +10,13 @@ use felix_wire::{Commit, ErrorCode, Generation, Offset, ShardId, SubscriptionNam
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    app::broker::Broker,
-    clients::refusal::Refused,
+    base::request_error::Refused,
     peers::protocol::{PATIENTLY, Request},
     shards::{
         shard::{NamesError, ShardHandle},
         streams::Stream,
     },
+    subscriptions::context::SubscriptionContext,
 };
 
 /// The claim of a name of which no trace is left. No generation is lower.
@@ -38,7 +38,11 @@ pub(crate) enum Trace {
 }
 
 /// An offset behind all that a shard has lost with volumes or by damage; 0 if it has lost nothing.
-fn lost_below(broker: &Broker, stream: &Stream, (number, shard): (ShardId, &ShardHandle)) -> Offset {
+fn lost_below(
+    broker: &SubscriptionContext,
+    stream: &Stream,
+    (number, shard): (ShardId, &ShardHandle),
+) -> Offset {
     let catalogue = broker.catalogue.current();
     let entry = catalogue
         .streams()
@@ -60,7 +64,7 @@ fn lost_below(broker: &Broker, stream: &Stream, (number, shard): (ShardId, &Shar
 
 /// The same if the shard does not know the sender of a commit, and otherwise 0.
 pub(crate) fn forgotten_below(
-    broker: &Broker,
+    broker: &SubscriptionContext,
     stream: &Stream,
     (number, shard): (ShardId, &ShardHandle),
     commit: &Commit,
@@ -77,7 +81,7 @@ pub(crate) fn forgotten_below(
 
 /// Gives shard 0 a name back that it may have lost, before a subscription of `generation` uses it.
 pub(crate) async fn restore(
-    broker: &Broker,
+    broker: &SubscriptionContext,
     stream: &Stream,
     first: &ShardHandle,
     name: &SubscriptionName,
@@ -122,7 +126,11 @@ fn former_claim(traces: &[Trace], start: Offset) -> Option<Claim> {
 }
 
 /// Asks every shard, wherever it is.
-async fn gather(broker: &Broker, stream: &Stream, name: &SubscriptionName) -> Result<Vec<Trace>, Refused> {
+async fn gather(
+    broker: &SubscriptionContext,
+    stream: &Stream,
+    name: &SubscriptionName,
+) -> Result<Vec<Trace>, Refused> {
     let incarnation = stream.incarnation().to_string();
     let mut all = traces(broker, (stream.name().as_str(), &incarnation), name.as_str());
     if let Some(cluster) = &broker.cluster {
@@ -149,7 +157,7 @@ async fn gather(broker: &Broker, stream: &Stream, name: &SubscriptionName) -> Re
 
 /// What this broker's shards know of a name, by their numbers. It answers [`Request::Traces`].
 pub(crate) fn traces(
-    broker: &Broker,
+    broker: &SubscriptionContext,
     (stream, incarnation): (&str, &str),
     name: &str,
 ) -> BTreeMap<usize, Trace> {

@@ -1,32 +1,22 @@
 //! What a named subscription asks of the broker beyond records: to hold its name, and to commit.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use felix_core::{Claim, NameRefusal};
-use felix_wire::{
-    Commit, ErrorCode, Frame, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName,
-};
-use futures::future::join_all;
+use felix_wire::{ErrorCode, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName};
 use tokio::time::Instant;
 
-use super::{
-    log_cursor::LogCursor,
-    name_recovery::{self, forgotten_below},
-};
+use super::{log_cursor::LogCursor, name_recovery};
 use crate::{
-    app::broker::Broker,
-    auth::{policy::Action, session::Session},
-    clients::{
-        door::{find_place, find_shard, find_stream, settle_doubt},
-        forward::Relays,
-        leader::{ELECTION_TIME, Serving},
-        refusal::{Refused, confirmed},
-    },
+    base::request_error::Refused,
+    cluster::shard_leader::{ELECTION_TIME, Serving},
     peers::protocol::Request,
     shards::{
+        lookup::{confirmed, find_place, find_shard},
         shard::{NamesError, ShardHandle},
         streams::Stream,
     },
+    subscriptions::context::SubscriptionContext,
 };
 
 /// The name of a subscription on one shard; see [`SubscribeNamed`](felix_wire::SubscribeNamed).
@@ -40,7 +30,7 @@ impl Named {
     /// Takes the name in a shard, and returns the subscription's cursor once no crash can take that back.
     pub(crate) async fn begin(
         &mut self,
-        broker: &Broker,
+        broker: &SubscriptionContext,
         stream: &Stream,
         shard: &Arc<ShardHandle>,
         request: &Subscribe,
@@ -84,7 +74,7 @@ impl Named {
     /// The claim that shard 0 has given to this subscription; `None` if it asks for one.
     async fn granted(
         &self,
-        broker: &Broker,
+        broker: &SubscriptionContext,
         stream: &Stream,
         request: &Subscribe,
     ) -> Result<Option<Claim>, Refused> {
@@ -102,7 +92,12 @@ impl Named {
     }
 
     /// Asks shard 0, wherever it is, whether this generation holds the name.
-    async fn claim(&self, broker: &Broker, stream: &Stream, request: &Subscribe) -> Result<Claim, Refused> {
+    async fn claim(
+        &self,
+        broker: &SubscriptionContext,
+        stream: &Stream,
+        request: &Subscribe,
+    ) -> Result<Claim, Refused> {
         let generation = self.generation;
         let is_elsewhere = find_place(stream, ShardId(0))?.shard.is_none();
         let Some(cluster) = broker.cluster.as_ref().filter(|_| is_elsewhere) else {
@@ -119,7 +114,13 @@ impl Named {
             generation: generation.0,
         };
         let (owner, answer) = loop {
-            let mut owner = Serving::find(broker, stream, ShardId(0), Instant::now() + ELECTION_TIME).await?;
+            let mut owner = Serving::find(
+                broker.cluster.as_deref(),
+                stream,
+                ShardId(0),
+                Instant::now() + ELECTION_TIME,
+            )
+            .await?;
             if owner.broker == cluster.key {
                 return claim_in_first_shard(broker, stream, &self.name, generation).await;
             }
@@ -138,7 +139,7 @@ impl Named {
 }
 
 async fn claim_in_first_shard(
-    broker: &Broker,
+    broker: &SubscriptionContext,
     stream: &Stream,
     name: &SubscriptionName,
     generation: Generation,
@@ -151,7 +152,7 @@ async fn claim_in_first_shard(
 
 /// Answers [`Request::Claim`].
 pub(crate) async fn creator_for_peer(
-    broker: &Broker,
+    broker: &SubscriptionContext,
     (stream, incarnation): (&str, &str),
     name: &str,
     generation: u64,
@@ -180,75 +181,4 @@ pub(crate) async fn lost(named: Option<&Named>, shard: Arc<ShardHandle>) -> Refu
     Box::pin(shard.name_lost(&named.name, named.generation))
         .await
         .into()
-}
-
-/// Moves the positions of a name, and passes on those of other brokers. This never waits for a disk, since other requests of the
-/// connection stand behind it.
-pub(crate) async fn commit(
-    broker: &Broker,
-    who: &Session,
-    relays: Option<&Relays>,
-    commit: &Commit,
-) -> Result<(), Refused> {
-    settle_doubt(broker, who, (&commit.stream, Action::Subscribe), |stream| {
-        stream.incarnation() == commit.incarnation
-    })
-    .await?;
-    let stream = find_stream(broker, who, &commit.stream, Action::Subscribe)?;
-    if stream.incarnation() != commit.incarnation {
-        return Err(NameRefusal::Unknown.into());
-    }
-    if let Some(first) = find_place(&stream, ShardId(0))?.shard {
-        first.check_log()?;
-        if commit.generation.0 >= forgotten_below(broker, &stream, (ShardId(0), &first), commit).0 {
-            confirmed(&first, first.held_by(&commit.name, commit.generation)).await?;
-        }
-    }
-    let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
-    let deadline = Instant::now() + ELECTION_TIME;
-    for &(shard, offset) in &commit.positions {
-        if let Some(relays) = relays {
-            let owner = Serving::find(broker, &stream, shard, deadline).await?;
-            if owner.broker != relays.cluster.key {
-                elsewhere
-                    .entry((owner.broker, owner.is_elected()))
-                    .or_default()
-                    .push((shard, offset));
-                continue;
-            }
-        }
-        let (number, shard) = (shard, find_shard(&stream, shard)?);
-        shard.check_log()?;
-        // A position in a lost log changes nothing: the name goes on with a gap.
-        if offset >= forgotten_below(broker, &stream, (number, &shard), commit) {
-            confirmed(&shard, shard.commit(&commit.name, commit.generation, offset)).await?;
-        }
-    }
-    let Some(relays) = relays else { return Ok(()) };
-    let parts = elsewhere.into_iter().map(|(owner, positions)| async move {
-        let what = format!("shard {} of stream {}", positions[0].0, commit.stream);
-        relays
-            .ask(
-                owner,
-                &what,
-                &Frame::Commit(Commit {
-                    positions,
-                    ..commit.clone()
-                }),
-            )
-            .await
-    });
-    join_all(parts).await.into_iter().collect()
-}
-
-impl From<NamesError> for Refused {
-    fn from(error: NamesError) -> Self {
-        Self::new(error.code(), error.to_string())
-    }
-}
-
-impl From<NameRefusal> for Refused {
-    fn from(refusal: NameRefusal) -> Self {
-        NamesError::from(refusal).into()
-    }
 }

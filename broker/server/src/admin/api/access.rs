@@ -7,13 +7,8 @@ use felix_access::{Authentication, Rule};
 use felix_catalogue::{Catalogue, PutAuthentication};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Api,
-    answer::ApiError,
-    body::JsonBody,
-    peers::{Question, ask_others},
-};
-use crate::auth::report::ClientsReport;
+use super::{Api, answer::ApiError, body::JsonBody, peers::ask_others};
+use crate::{auth::report::ClientsReport, peers::protocol::Question};
 
 /// Largest body of a put, which may have the rules of all streams.
 pub(super) const MAX_BODY_BYTES: usize = 8 << 20;
@@ -44,7 +39,7 @@ fn view(catalogue: &Catalogue) -> Json<AuthenticationView> {
 }
 
 pub(super) async fn show(State(api): State<Api>) -> Json<AuthenticationView> {
-    view(&api.broker.catalogue().current())
+    view(&api.broker.catalogue.current())
 }
 
 pub(super) async fn put(
@@ -56,15 +51,18 @@ pub(super) async fn put(
         spec: body.spec,
         streams: body.streams.unwrap_or_default(),
     };
-    let catalogue = api.broker.put_authentication(put).await?;
+    let catalogue = api
+        .broker
+        .gate
+        .put_authentication(&api.broker.catalogue, put)
+        .await?;
     Ok(view(&catalogue))
 }
 
 pub(super) async fn list_clients(State(api): State<Api>) -> Json<ClientsReport> {
     let others = ask_others(&api.broker, Question::Clients).await;
-    Json(
-        others
-            .into_iter()
-            .fold(ClientsReport::of(&api.broker).await, ClientsReport::merge),
-    )
+    Json(others.into_iter().fold(
+        ClientsReport::of(&api.broker.gate, api.broker.cluster.as_deref()).await,
+        ClientsReport::merge,
+    ))
 }

@@ -14,8 +14,8 @@ use serde::Serialize;
 
 use super::storage::{StorageView, Troubles};
 use crate::{
-    app::broker::Broker,
-    clients::refusal::Refused,
+    admin::context::AdminContext,
+    base::request_error::Refused,
     net::udp::{Buffer, Buffers},
     shards::{catalogue::CatalogueError, shard::NamesError},
 };
@@ -52,16 +52,16 @@ struct BufferView {
 }
 
 impl BrokerView {
-    pub(super) fn new(broker: &Broker) -> Self {
+    pub(super) fn new(broker: &AdminContext) -> Self {
         Self {
-            cluster_id: broker.identity().cluster_id.clone(),
-            broker_id: broker.identity().broker_id.clone(),
+            cluster_id: broker.identity.cluster_id.clone(),
+            broker_id: broker.identity.broker_id.clone(),
             version: env!("CARGO_PKG_VERSION"),
-            uptime_seconds: broker.uptime().as_secs(),
-            catalogue_version: broker.catalogue().current().version(),
-            authentication: broker.catalogue().current().mode(),
-            udp_buffers: broker.buffers().into(),
-            storage: StorageView::of_broker(broker.catalogue().streams()),
+            uptime_seconds: broker.clock.uptime().as_secs(),
+            catalogue_version: broker.catalogue.current().version(),
+            authentication: broker.catalogue.current().mode(),
+            udp_buffers: (**broker.buffers.load()).into(),
+            storage: StorageView::of_broker(broker.catalogue.streams()),
             peer_cas: broker.cluster.as_ref().map(|cluster| cluster.port.trusted_cas()),
         }
     }
@@ -102,7 +102,7 @@ pub(super) struct StreamAnswer {
 }
 
 impl StreamAnswer {
-    pub(super) async fn of(broker: &Broker, catalogue: &Catalogue, name: &str) -> Option<Self> {
+    pub(super) async fn of(broker: &AdminContext, catalogue: &Catalogue, name: &str) -> Option<Self> {
         let entry = catalogue.streams().get(name)?;
         let mut troubles = Troubles::everywhere(broker, Some(name)).await;
         Some(Self {
@@ -140,7 +140,12 @@ pub(super) struct StreamView {
 }
 
 impl StreamView {
-    pub(super) fn new(broker: &Broker, name: &str, entry: &StreamEntry, troubles: &mut Troubles) -> Self {
+    pub(super) fn new(
+        broker: &AdminContext,
+        name: &str,
+        entry: &StreamEntry,
+        troubles: &mut Troubles,
+    ) -> Self {
         let waiting = broker.cluster.iter().flat_map(|cluster| {
             cluster
                 .leaders_of(entry)

@@ -7,14 +7,13 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
-use felix_catalogue::Store as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time;
 
 use super::{Api, answer::ApiError, body::JsonBody};
 use crate::{
-    cluster::{Cluster, report::ClusterReport},
+    cluster::{Cluster, rebalancer, replica_status, report::ClusterReport, trust},
     peers::protocol::{BRIEFLY, key_of},
 };
 
@@ -32,14 +31,16 @@ pub(super) async fn require_serving(State(api): State<Api>, request: Request, ne
         }
         if request.method() == Method::GET {
             // Without a majority the answer shows what this broker serves.
-            time::timeout(BRIEFLY, cluster.catch_up()).await.ok();
+            time::timeout(BRIEFLY, api.broker.catalogue.catch_up()).await.ok();
         }
     }
     next.run(request).await
 }
 
 pub(super) async fn show(State(api): State<Api>) -> Result<Json<ClusterReport>, ApiError> {
-    Ok(Json(ClusterReport::of(api.cluster()?, &api.broker).await))
+    Ok(Json(
+        ClusterReport::of(api.cluster()?, &api.broker.catalogue).await,
+    ))
 }
 
 pub(super) async fn found(api: State<Api>) -> Result<Json<ClusterReport>, ApiError> {
@@ -59,8 +60,7 @@ pub(super) async fn recover(api: State<Api>) -> Result<Json<ClusterReport>, ApiE
 }
 
 pub(super) async fn trust_volume(api: State<Api>) -> Result<Json<Value>, ApiError> {
-    api.cluster()?
-        .trust_volume()
+    trust::trust_volume(api.cluster()?)
         .await
         .map_err(|reason| ApiError::conflict("NotTrusted", reason))?;
     Ok(Json(
@@ -69,7 +69,7 @@ pub(super) async fn trust_volume(api: State<Api>) -> Result<Json<Value>, ApiErro
 }
 
 pub(super) async fn may_stop(api: State<Api>) -> Result<Json<Value>, ApiError> {
-    let reason = api.cluster()?.reason_not_to_stop(&api.broker).await;
+    let reason = replica_status::reason_not_to_stop(api.cluster()?, &api.broker.catalogue).await;
     Ok(Json(json!({"mayStop": reason.is_none(), "reason": reason})))
 }
 
@@ -102,13 +102,13 @@ pub(super) async fn remove_broker(
     let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
     let (cluster, key) = (api.cluster()?, key_of(&id));
     let census = if query.volume_lost {
-        Some(cluster.census(&api.broker, &cluster.catalogue()).await)
+        Some(replica_status::census(cluster, &api.broker.catalogue, &cluster.catalogue()).await)
     } else {
         None
     };
     let removed = api.broker.catalogue.change(|next| {
         if let Some(census) = &census {
-            cluster.raise_level(next, &[key]);
+            rebalancer::raise_level(cluster, next, &[key]);
             next.remove_lost_broker(key, census)
         } else {
             next.remove_broker(key, cluster.voters().contains(&key))
@@ -133,6 +133,6 @@ pub(super) async fn recover_shards(
     JsonBody(body): JsonBody<RecoverBody>,
 ) -> Result<Json<Value>, ApiError> {
     let lost: Vec<_> = body.lost_brokers.iter().map(|id| key_of(id)).collect();
-    let shards = api.cluster()?.recover_shards(&api.broker, &lost).await?;
+    let shards = replica_status::recover_shards(api.cluster()?, &api.broker.catalogue, &lost).await?;
     Ok(Json(json!({"recoveredShards": shards})))
 }

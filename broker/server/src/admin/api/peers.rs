@@ -3,35 +3,23 @@
 use std::time::Duration;
 
 use felix_wire::{ErrorCode, SubscriptionName};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::storage::{ShardsView, Troubles};
 use crate::{
-    app::broker::Broker, auth::report::ClientsReport, clients::refusal::Refused, peers::protocol::Request,
+    admin::context::AdminContext,
+    auth::report::ClientsReport,
+    base::request_error::Refused,
+    peers::protocol::{Question, Request},
     subscriptions::committed_offsets,
 };
 
 /// The longest wait for a broker whose part may be left out. A dead one must not make the caller give up.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Question {
-    Clients,
-    /// What is wrong with the logs of one stream, or of all.
-    Troubles(Option<String>),
-    Shards(String),
-    Names(String),
-    /// See [`committed_offsets::delete`].
-    DeleteName {
-        stream: String,
-        name: String,
-        up_to: u64,
-    },
-}
-
 /// This broker's part of the answer.
-pub(crate) async fn answer_peer(broker: &Broker, question: &Question) -> Result<Value, Refused> {
+pub(crate) async fn answer_peer(broker: &AdminContext, question: &Question) -> Result<Value, Refused> {
     let streams = broker.catalogue.streams();
     let find = |name: &str| {
         streams.get(name).ok_or_else(|| {
@@ -42,7 +30,7 @@ pub(crate) async fn answer_peer(broker: &Broker, question: &Question) -> Result<
         })
     };
     Ok(match question {
-        Question::Clients => json!(ClientsReport::of(broker).await),
+        Question::Clients => json!(ClientsReport::of(&broker.gate, broker.cluster.as_deref()).await),
         Question::Troubles(stream) => json!(Troubles::here(streams, stream.as_deref())),
         Question::Shards(stream) => json!(ShardsView::here(broker, &*find(stream)?).await),
         Question::Names(stream) => json!(committed_offsets::list_when_open(&*find(stream)?)?),
@@ -55,7 +43,7 @@ pub(crate) async fn answer_peer(broker: &Broker, question: &Question) -> Result<
 }
 
 /// The parts of the other brokers, as far as they answer.
-pub(super) async fn ask_others<T: DeserializeOwned>(broker: &Broker, question: Question) -> Vec<T> {
+pub(super) async fn ask_others<T: DeserializeOwned>(broker: &AdminContext, question: Question) -> Vec<T> {
     let Some(cluster) = &broker.cluster else {
         return Vec::new();
     };
@@ -70,7 +58,7 @@ pub(super) async fn ask_others<T: DeserializeOwned>(broker: &Broker, question: Q
 
 /// The part of a broker that has shards of the stream. `None` if that is this broker.
 pub(super) async fn ask_owner<T: DeserializeOwned>(
-    broker: &Broker,
+    broker: &AdminContext,
     owner: u64,
     question: Question,
 ) -> Result<Option<T>, Refused> {

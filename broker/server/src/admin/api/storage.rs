@@ -6,9 +6,10 @@ use felix_log::{Reader, ShardState};
 use felix_wire::Nanos;
 use serde::{Deserialize, Serialize};
 
-use super::peers::{Question, ask_others};
+use super::peers::ask_others;
 use crate::{
-    app::broker::Broker,
+    admin::context::AdminContext,
+    peers::protocol::Question,
     shards::{
         shard::ShardHandle,
         storage_report::StorageReport,
@@ -68,9 +69,9 @@ impl Troubles {
     }
 
     /// Does the same on all brokers that answer.
-    pub(super) async fn everywhere(broker: &Broker, only: Option<&str>) -> Self {
+    pub(super) async fn everywhere(broker: &AdminContext, only: Option<&str>) -> Self {
         let others: Vec<Self> = ask_others(broker, Question::Troubles(only.map(str::to_owned))).await;
-        let mut all = Self::here(broker.catalogue().streams(), only);
+        let mut all = Self::here(broker.catalogue.streams(), only);
         for (name, part) in others.into_iter().flat_map(|other| other.0) {
             let whole = all.0.entry(name).or_default();
             whole.full |= part.full;
@@ -136,8 +137,8 @@ struct PlaceView {
 
 impl PlaceView {
     /// One for each shard. `None` without peers, or if the stream was deleted meanwhile.
-    fn all(broker: &Broker, stream: &Stream) -> Option<Vec<Self>> {
-        let (cluster, catalogue) = (broker.cluster.as_ref()?, broker.catalogue().current());
+    fn all(broker: &AdminContext, stream: &Stream) -> Option<Vec<Self>> {
+        let (cluster, catalogue) = (broker.cluster.as_ref()?, broker.catalogue.current());
         let entry = catalogue.streams().get(stream.name().as_str())?;
         let contact = |key| catalogue.members().get(&key).map(|member| &member.contact);
         let id = |key| contact(key).map(|contact| contact.id.clone());
@@ -159,7 +160,7 @@ impl PlaceView {
 
 impl ShardsView {
     /// All shards. One is `waiting` if its broker does not tell of it.
-    pub(super) async fn of(broker: &Broker, stream: &Stream) -> Self {
+    pub(super) async fn of(broker: &AdminContext, stream: &Stream) -> Self {
         let mut parts: Vec<Self> = ask_others(broker, Question::Shards(stream.name().to_string())).await;
         parts.push(Self::here(broker, stream).await);
         let mut told: BTreeMap<_, _> = parts
@@ -186,7 +187,7 @@ impl ShardsView {
     }
 
     /// The shards of this broker.
-    pub(super) async fn here(broker: &Broker, stream: &Stream) -> Self {
+    pub(super) async fn here(broker: &AdminContext, stream: &Stream) -> Self {
         let mut shards = Vec::new();
         for (number, shard) in stream.shards() {
             let oldest = oldest_time(broker, &shard)
@@ -217,7 +218,7 @@ impl ShardsView {
 }
 
 /// `None` if there is no record, or if the disk does not give it. The rest of the answer is needed most then.
-async fn oldest_time(broker: &Broker, shard: &ShardHandle) -> Option<Nanos> {
+async fn oldest_time(broker: &AdminContext, shard: &ShardHandle) -> Option<Nanos> {
     let Some(log) = shard.disk_log() else {
         return shard.oldest_time_in_ring();
     };

@@ -8,12 +8,11 @@ use axum::{
 use felix_wire::SubscriptionName;
 use serde::Serialize;
 
-use super::{
-    Api,
-    answer::ApiError,
-    peers::{Question, ask_owner},
+use super::{Api, answer::ApiError, peers::ask_owner};
+use crate::{
+    peers::protocol::Question,
+    subscriptions::committed_offsets::{self, NameReport},
 };
-use crate::subscriptions::committed_offsets::{self, NameReport};
 
 #[derive(Serialize)]
 pub(super) struct SubscriptionsView {

@@ -6,9 +6,9 @@ use super::{
     ADMIN, CATALOGUE, CLUSTER, DataDirError, IDENTITY, Identity, KEY_BYTES, KEY_FILES, KEYS, LOGS,
     RESET_BOOK, TLS, TOKEN, renewal::has_logs,
 };
-use crate::{
-    base::tls::{CA_FILE, CA_KEY_FILE},
-    cluster::disk::GROUP,
+use crate::base::{
+    data_dir::GROUP,
+    tls::{CA_FILE, CA_KEY_FILE},
 };
 
 /// All damage that this module knows of.

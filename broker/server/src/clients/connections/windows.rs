@@ -2,12 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-/// The window of a connection that has nothing to send or to receive but control frames, and the least of any other: it is
-/// filled again as it is read.
-pub(crate) const FIRST_WINDOW: u32 = 8 << 10;
-/// Window of one stream, of which a connection's window is a multiple where memory allows: a publisher that is not read
-/// takes no more of it. Enough for 1 GB/s at a round trip of 1 ms.
-pub(crate) const STREAM_WINDOW: u32 = 1 << 20;
+use crate::net::windows::{FIRST_WINDOW, STREAM_WINDOW};
+
 /// What a publisher that is not read adds to its connection's window. QUIC tells the client of room only when an eighth of the
 /// whole window is free: without a part more for that, one could keep all room from the others.
 pub(super) const PARKED_WINDOW: u64 = (STREAM_WINDOW as u64).div_ceil(7) * 8;

@@ -18,8 +18,11 @@ use tokio::{sync::Mutex, time};
 
 use crate::{
     auth::session::Session,
-    base::limiter::{Counted, Gauge},
-    clients::refusal::{Refused, encode},
+    base::{
+        limiter::{Counted, Gauge},
+        request_error::Refused,
+    },
+    clients::{context::ForwardLimits, refusal::encode},
     cluster::Cluster,
     peers::protocol::{self, Opening, PATIENTLY, read_exactly},
 };
@@ -40,6 +43,7 @@ type Slot = Arc<Mutex<Weak<Relay>>>;
 /// The relays of one client.
 pub(crate) struct Relays {
     pub(crate) cluster: Arc<Cluster>,
+    memory: Gauge,
     client: Connection,
     session: Arc<Session>,
     features: u64,
@@ -58,12 +62,14 @@ pub(super) struct Relay {
 impl Relays {
     pub(crate) fn new(
         cluster: &Arc<Cluster>,
+        limits: &ForwardLimits,
         client: &Connection,
         session: &Arc<Session>,
         features: u64,
     ) -> Self {
         Self {
             cluster: Arc::clone(cluster),
+            memory: limits.memory.clone(),
             client: client.clone(),
             session: Arc::clone(session),
             features,
@@ -167,9 +173,7 @@ impl Relays {
                 .map(Arc::new);
             if let Ok(relay) = &made {
                 *slot = Arc::downgrade(relay);
-                tokio::spawn(
-                    Arc::clone(relay).linger(self.client.clone(), self.cluster.forward_memory.clone()),
-                );
+                tokio::spawn(Arc::clone(relay).linger(self.client.clone(), self.memory.clone()));
             }
             Some(made)
         };
@@ -182,7 +186,7 @@ impl Relays {
 
     /// `None` if the owner does not answer.
     async fn connect(&self, owner: u64, run: u64, link: &Connection) -> Option<Result<Relay, Refused>> {
-        let Some((memory, window)) = reserve(&self.cluster.forward_memory).await else {
+        let Some((memory, window)) = reserve(&self.memory).await else {
             let message = "the broker has no memory to pass on another client; let clients reach all brokers, or raise memory_budget";
             return Some(Err(Refused::new(ErrorCode::Overloaded, message)));
         };

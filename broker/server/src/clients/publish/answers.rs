@@ -17,11 +17,14 @@ use super::{
     reading::{BATCH_FLOOR, BATCH_GRACE, BATCH_TIMEOUT},
 };
 use crate::{
-    app::broker::Phase,
-    base::metrics::Metrics,
+    base::{
+        metrics::Metrics,
+        request_error::{Refused, close_code},
+        shutdown::Phase,
+    },
     clients::{
         patience::{Patience, Watched},
-        refusal::{Refused, close_code, encode},
+        refusal::encode,
         turns::Line,
     },
     shards::shard::Ended,

@@ -9,11 +9,10 @@ use tokio::time;
 
 use super::Publisher;
 use crate::{
-    base::memory::InFlightPermit,
+    base::{memory::InFlightPermit, request_error::Refused},
     clients::{
         frames::{FrameError, FrameReader},
         patience::Patience,
-        refusal::Refused,
     },
 };
 

@@ -5,18 +5,21 @@ use felix_log::ShardKey;
 use felix_quic::{RecvStream, SendStream};
 use felix_wire::ShardId;
 
-use super::MoveId;
-use crate::{app::broker::Broker, cluster::bulk::on_disk, peers::protocol, shards::storage};
+use crate::{
+    cluster::{Cluster, bulk::on_disk},
+    peers::protocol::{self, MoveId},
+    shards::{catalogue::CatalogueService, storage},
+};
 
 /// Takes a log of about `bytes` from the broker `from`.
 pub(crate) async fn receive(
-    broker: &Broker,
+    cluster: &Cluster,
+    service: &CatalogueService,
     from: u64,
     id: &MoveId,
     bytes: u64,
     (mut send, mut recv): (SendStream, RecvStream),
 ) -> anyhow::Result<()> {
-    let cluster = broker.cluster.as_ref().context("the target has no peers")?;
     cluster
         .until_followed(id.since)
         .await
@@ -26,8 +29,7 @@ pub(crate) async fn receive(
         shard: ShardId(id.at.shard),
     };
     // This comes before the look at the catalogue: if the move is cancelled later, the removal of the folder waits for the last write.
-    let arrival = broker
-        .catalogue
+    let arrival = service
         .streams()
         .storage()
         .begin_arrival(key)

@@ -8,13 +8,12 @@ use felix_log::{Export, ShardLog};
 use felix_quic::{RecvStream, SendStream};
 use tokio::time::{self, Instant};
 
-use super::MoveId;
 use crate::{
     cluster::{
         Cluster,
-        bulk::{PIECE_BYTES, Transfer, on_disk},
+        bulk::{PIECE_BYTES, on_disk, open_bulk},
     },
-    peers::protocol::{self, MAX_REQUEST_BYTES},
+    peers::protocol::{self, MAX_REQUEST_BYTES, MoveId, Transfer},
     shards::rate_limiter::RateLimiter,
 };
 
@@ -36,15 +35,15 @@ impl Sender {
         log: &Arc<ShardLog>,
     ) -> anyhow::Result<Self> {
         let export = Export::new(Arc::clone(log), PIECE_BYTES as u64);
-        let (send, recv) = cluster
-            .open_bulk(
-                to,
-                Transfer::Move {
-                    id: id.clone(),
-                    bytes: export.bytes_left(),
-                },
-            )
-            .await?;
+        let (send, recv) = open_bulk(
+            cluster,
+            to,
+            Transfer::Move {
+                id: id.clone(),
+                bytes: export.bytes_left(),
+            },
+        )
+        .await?;
         Ok(Self {
             export,
             target: Target(send, recv),

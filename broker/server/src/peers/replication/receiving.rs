@@ -13,7 +13,7 @@ use super::{
     Kind, Traffic,
     frames::{Frame, Splitter},
 };
-use crate::{clients::refusal::close_code, peers::protocol};
+use crate::{base::request_error::close_code, peers::protocol};
 
 /// After so many bytes the other streams have their turn.
 const READ_BYTES: usize = 512 << 10;

@@ -7,10 +7,10 @@ use felix_wire::{ErrorCode, ShardId, StreamClass, Term};
 use tokio::{sync::watch, time};
 
 use crate::{
-    app::broker::Broker,
-    clients::{door::find_place, refusal::Refused},
+    base::request_error::Refused,
+    cluster::Cluster,
     peers::leaders::Leader,
-    shards::streams::Stream,
+    shards::{lookup::find_place, streams::Stream},
 };
 
 /// For so long a request waits for an election. A refusal would make the client pause, or fail its first opening.
@@ -26,17 +26,13 @@ pub(crate) struct Serving {
 impl Serving {
     /// Waits up to the deadline if the shard has no leader.
     pub(crate) async fn find(
-        broker: &Broker,
+        cluster: Option<&Cluster>,
         stream: &Stream,
         shard: ShardId,
         deadline: time::Instant,
     ) -> Result<Self, Refused> {
         let place = find_place(stream, shard)?;
-        let Some(cluster) = broker
-            .cluster
-            .as_ref()
-            .filter(|_| stream.class() == StreamClass::Quorum)
-        else {
+        let Some(cluster) = cluster.filter(|_| stream.class() == StreamClass::Quorum) else {
             return Ok(Self {
                 broker: place.broker,
                 elected: None,

@@ -1,0 +1,108 @@
+//! Reads the present state of all parts of the broker when the metrics are scraped.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use tokio::runtime::Handle;
+
+use super::{MemoryShare, Snapshot};
+use crate::{
+    admin::readiness::Readiness,
+    auth::{metrics::AccessMetrics, providers},
+    base::{
+        limiter::Gauge,
+        memory::{Budget, InFlight},
+        metrics::LaneTotals,
+        tls::Certificate,
+    },
+    clients::{connections::Connections, context::ClientContext},
+    cluster::report::ClusterFigures,
+    net::{mtu::DatagramSizes, udp::Buffers},
+    shards::storage_report::StorageReport,
+    subscriptions::committed_offsets,
+};
+
+/// The parts that have a state which the metrics show.
+pub(crate) struct MetricsSource {
+    pub(crate) clients: Arc<ClientContext>,
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) readiness: Arc<Readiness>,
+    pub(crate) access: AccessMetrics,
+    pub(crate) lanes: Vec<Handle>,
+    pub(crate) certificate: Arc<Certificate>,
+    pub(crate) in_flight: InFlight,
+    pub(crate) handshakes: Gauge,
+    pub(crate) sizes: DatagramSizes,
+    pub(crate) buffers: Arc<ArcSwap<Buffers>>,
+}
+
+impl MetricsSource {
+    /// The text that `/metrics` answers with.
+    pub(crate) fn render(&self) -> String {
+        let clients = &self.clients;
+        let catalogue = clients.catalogue.current();
+        let totals = self.connections.totals();
+        let held = clients.memory.used();
+        let beside_rings = clients.catalogue.streams().bytes_beside_rings() + clients.memory.held_by_writes();
+        let now_seconds = i64::try_from(clients.clock.now().0 / 1_000_000_000).unwrap_or(i64::MAX);
+        clients.metrics.render(&Snapshot {
+            cluster_id: clients.identity.cluster_id.clone(),
+            broker_id: clients.identity.broker_id.clone(),
+            uptime_seconds: clients.clock.uptime().as_secs(),
+            ready: self.readiness.is_ready(),
+            connections: totals.lanes.iter().map(|lane| lane.connections).sum(),
+            connection_limit: self.connections.limit() as u64,
+            subscriptions: clients.subscriptions.count() as u64,
+            publishers: clients.publishers.count() as u64,
+            streams: catalogue.streams().len() as u64,
+            catalogue_version: catalogue.version(),
+            ring_bytes: held.saturating_sub(beside_rings),
+            memory: self.memory_shares(held),
+            buffers: **self.buffers.load(),
+            sizes: self.sizes,
+            quic: totals.quic,
+            lanes: self.lanes.iter().zip(totals.lanes).map(with_load).collect(),
+            certificate_expiry_seconds: self.certificate.not_after().saturating_sub(now_seconds),
+            dropped: clients.catalogue.streams().dropped(),
+            key_ages: providers::key_ages(&catalogue, clients.gate.policies.now()),
+            cluster: ClusterFigures {
+                forwarded_streams: clients.forwarding.streams.count(),
+                ..ClusterFigures::of(clients.cluster.as_deref(), &clients.catalogue, &catalogue)
+            },
+            access: self.access.clone(),
+            lags: committed_offsets::lags(clients.catalogue.streams()),
+            storage: StorageReport::of(clients.catalogue.streams()),
+        })
+    }
+
+    fn memory_shares(&self, rings: u64) -> Vec<MemoryShare> {
+        let clients = &self.clients;
+        let (send, receive) = self.connections.windows();
+        let connections = Budget::connections_used(self.connections.count(), clients.open_streams.count());
+        let handshakes = Budget::handshakes_used(self.handshakes.count());
+        let budget = &clients.budget;
+        let share = |name, budget, used| MemoryShare { name, budget, used };
+        let peers = clients.cluster.as_ref().map(|cluster| {
+            share(
+                "peers",
+                budget.peers,
+                (clients.forwarding.memory.count() + cluster.traffic.waiting_bytes()) as u64,
+            )
+        });
+        let shares = [
+            share("rings", budget.rings, rings),
+            share("in_flight", budget.in_flight, self.in_flight.used()),
+            share("send", budget.send, send),
+            share("receive", budget.receive, receive),
+            share("connections", budget.connections, connections),
+            share("handshakes", budget.handshakes, handshakes),
+        ];
+        shares.into_iter().chain(peers).collect()
+    }
+}
+
+/// Adds how long the lane's thread was busy: one thread has but one worker. Embedded, that of the caller's runtime counts.
+fn with_load((runtime, totals): (&Handle, LaneTotals)) -> LaneTotals {
+    let busy = runtime.metrics().worker_total_busy_duration(0);
+    LaneTotals { busy, ..totals }
+}

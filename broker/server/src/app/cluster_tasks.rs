@@ -1,0 +1,57 @@
+//! Runs the loops that keep a broker with peers in its cluster, and leaves the cluster when they end.
+
+use std::sync::Arc;
+
+use felix_wire::ErrorCode;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    app::{broker::Broker, peer_listener},
+    base::{fatal, request_error::close_code},
+    cluster::{Cluster, dial, follow, membership, moves, rebalancer, repair},
+    peers::{
+        protocol::{BRIEFLY, Request},
+        rejection::Rebuff,
+    },
+};
+
+/// Takes part in the cluster until `stop`, or until this broker is refused.
+pub(super) async fn run(cluster: Arc<Cluster>, broker: Arc<Broker>, stop: CancellationToken) {
+    let (service, metrics) = (&broker.catalogue, &broker.metrics.cluster);
+    let work = async {
+        tokio::join!(
+            async {
+                peer_listener::run(&cluster, &broker).await;
+                fatal::abort("its endpoint for peers has ended")
+            },
+            dial::run(&cluster),
+            cluster.port.run(fatal::essential(
+                "heartbeats",
+                Arc::clone(&cluster.traffic).keep_time()
+            )),
+            follow::run(&cluster, service, metrics),
+            moves::run(&cluster, service, &broker.pace),
+            repair::run(&cluster, service, metrics),
+            membership::keep_own_entry(&cluster, service),
+            membership::watch_others(&cluster, service),
+            rebalancer::run(&cluster, service),
+        )
+    };
+    tokio::select! {
+        _ = work => {}
+        () = cluster.refused.cancelled() => {}
+        reason = cluster.keeper.halted() => cluster.refuse(&Rebuff::for_good(&reason)),
+        () = async {
+            stop.cancelled().await;
+            cluster.keeper.stop().await;
+            // Peers learn the last number of this disk, so that they know any copy that was made before.
+            cluster.peers.ask_all::<()>(&Request::Ping, BRIEFLY).await;
+        } => {}
+    }
+    broker.connections.close_all(
+        close_code(ErrorCode::ShuttingDown),
+        "the broker has left its cluster",
+    );
+    cluster.keeper.stop().await;
+    cluster.port.close().await;
+}

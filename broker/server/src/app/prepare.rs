@@ -1,0 +1,84 @@
+//! The first step of a start: opens the data directory, and reads keys, certificates and the catalogue. It blocks.
+
+use std::{path::PathBuf, sync::Arc};
+
+use felix_catalogue::{FileStore, with_reserve};
+
+use crate::{
+    admin::api::AdminToken,
+    app::start_error::StartError,
+    base::{
+        data_dir::{DataDir, QuicKeys, damage, restores::Restores},
+        settings::Settings,
+        tls::{self, CA_FILE, Certificate, CertificateFiles},
+    },
+    cluster::disk::{Disk, Kept},
+    net::mtu::{DatagramSizes, Interfaces},
+    peers::tls::PeerTls,
+};
+
+/// What is read from files, and found out about the machine, before anything listens.
+pub(super) struct Prepared {
+    pub(super) data_dir: DataDir,
+    pub(super) restores: Restores,
+    pub(super) keys: QuicKeys,
+    pub(super) certificate: Arc<Certificate>,
+    pub(super) ca_file: Option<PathBuf>,
+    pub(super) token: Arc<AdminToken>,
+    pub(super) sizes: DatagramSizes,
+}
+
+/// Where the catalogue was found.
+pub(super) enum Found {
+    Alone(FileStore),
+    WithPeers(Box<Kept>, Arc<PeerTls>),
+}
+
+/// Reads and makes files. Blocks.
+pub(super) fn prepare(settings: &Settings) -> Result<(Prepared, Found), StartError> {
+    let mut data_dir = DataDir::open(&settings.data_dir, settings.cluster_id.as_deref())?;
+    // Without `join` it would found a second cluster.
+    if settings.peers_to_join().next().is_some() {
+        data_dir.renew_if_removed()?;
+    }
+    let keys = data_dir.quic_keys()?;
+    let (files, ca_file) = match (&settings.tls_cert, &settings.tls_key) {
+        (Some(certificate), Some(key)) => (
+            CertificateFiles {
+                certificate: certificate.clone(),
+                key: key.clone(),
+            },
+            None,
+        ),
+        (Some(_) | None, Some(_) | None) => {
+            let directory = data_dir.tls_directory()?;
+            (
+                with_reserve(data_dir.path(), || {
+                    tls::write_own_certificate(&directory, settings)
+                })?,
+                Some(directory.join(CA_FILE)),
+            )
+        }
+    };
+    let token_file = match &settings.admin_token_file {
+        Some(path) => path.clone(),
+        None => data_dir.admin_token_file()?,
+    };
+    let cluster_id = &data_dir.identity().cluster_id;
+    let peer_tls = PeerTls::load(settings, cluster_id)?;
+    damage::catalogue(data_dir.path(), peer_tls.is_none())?;
+    let found = match peer_tls {
+        Some(tls) => Found::WithPeers(Box::new(Disk::new(data_dir.path()).open(cluster_id)?), tls),
+        None => Found::Alone(FileStore::open(data_dir.path(), cluster_id)?),
+    };
+    let prepared = Prepared {
+        restores: Restores::read(data_dir.path(), settings.restores)?,
+        keys,
+        certificate: Certificate::load(files)?,
+        ca_file,
+        token: Arc::new(AdminToken::load(token_file)?),
+        sizes: DatagramSizes::new(settings, Interfaces::of_this_machine()).tested(settings.quic_bind.ip()),
+        data_dir,
+    };
+    Ok((prepared, found))
+}

@@ -1,0 +1,37 @@
+//! Sums that streams and connections keep themselves, and report when the metrics are read.
+
+use std::time::Duration;
+
+use felix_catalogue::SlowSubscriberPolicy;
+
+/// Records dropped for one stream and policy since the broker started.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Dropped {
+    pub(crate) stream: String,
+    pub(crate) policy: SlowSubscriberPolicy,
+    pub(crate) records: u64,
+}
+
+/// Sums over all connections, past and present.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct QuicTotals {
+    pub(crate) sent_packets: u64,
+    pub(crate) lost_packets: u64,
+    pub(crate) congestion_events: u64,
+    pub(crate) black_holes: u64,
+    /// Of the present connections, in bytes.
+    pub(crate) smallest_mtu: u64,
+    /// Of the present connections, in bytes.
+    pub(crate) largest_mtu: u64,
+}
+
+/// What the connections of one lane, past and present, have had it do.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LaneTotals {
+    /// Present ones.
+    pub(crate) connections: u64,
+    pub(crate) received_bytes: u64,
+    pub(crate) sent_bytes: u64,
+    /// How long the lane's thread has been at work.
+    pub(crate) busy: Duration,
+}

@@ -1,0 +1,42 @@
+//! The error of a request from a client or a peer: a code of the wire protocol, and a message for people.
+
+use felix_quic::{Connection, VarInt};
+use felix_wire::{ErrorCode, ErrorFrame, Frame, Refusal};
+
+/// Why a connection or a stream is not served, as the client is told.
+#[derive(Debug)]
+pub(crate) struct Refused {
+    pub(crate) refusal: Refusal,
+    pub(crate) message: String,
+}
+
+impl Refused {
+    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        Self {
+            refusal: code.into(),
+            message: message.into(),
+        }
+    }
+
+    pub(crate) fn stopping() -> Self {
+        Self::new(ErrorCode::ShuttingDown, "the broker stops")
+    }
+
+    pub(crate) fn frame(self) -> Frame {
+        Frame::Error(ErrorFrame {
+            code: self.refusal.code,
+            detail: self.refusal.detail,
+            message: self.message,
+        })
+    }
+
+    pub(crate) fn close(self, connection: &Connection) {
+        tracing::debug!(peer = %connection.remote_address(), code = %self.refusal.code, self.message, "closed");
+        connection.close(close_code(self.refusal.code), self.message.as_bytes());
+    }
+}
+
+/// The close code of streams and connections for an error.
+pub(crate) fn close_code(code: ErrorCode) -> VarInt {
+    VarInt::from_u32(u32::from(code.to_wire()))
+}

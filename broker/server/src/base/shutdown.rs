@@ -1,0 +1,52 @@
+//! The phases of a broker's shutdown, which tasks wait for.
+
+use tokio::sync::watch;
+use tokio_util::task::TaskTracker;
+
+/// How far a broker is on its way to its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    /// Clients are served.
+    Serving,
+    /// Quorum shards get other leaders. Peers forward no new client.
+    HandingOver,
+    /// Clients are asked to leave; publishers are ended, newcomers refused.
+    Leaving,
+    /// Subscriptions deliver what there is, then end.
+    Draining,
+}
+
+/// The phase, and the tasks that are waited for before the next one. Clones share both.
+#[derive(Clone, Debug)]
+pub(crate) struct Stopping {
+    phase: watch::Sender<Phase>,
+    pub(crate) publisher_tasks: TaskTracker,
+    pub(crate) subscription_tasks: TaskTracker,
+}
+
+impl Stopping {
+    pub(crate) fn new() -> Self {
+        Self {
+            phase: watch::Sender::new(Phase::Serving),
+            publisher_tasks: TaskTracker::new(),
+            subscription_tasks: TaskTracker::new(),
+        }
+    }
+
+    pub(crate) fn enter(&self, phase: Phase) {
+        self.phase.send_replace(phase);
+    }
+
+    pub(crate) fn has_reached(&self, phase: Phase) -> bool {
+        *self.phase.borrow() >= phase
+    }
+
+    /// Waits until a phase is reached.
+    pub(crate) fn reached(&self, phase: Phase) -> impl Future<Output = ()> + use<> {
+        let mut phases = self.phase.subscribe();
+        async move {
+            // The sender lives as long as the broker; without one nobody waits for a phase any more.
+            phases.wait_for(|now| *now >= phase).await.ok();
+        }
+    }
+}

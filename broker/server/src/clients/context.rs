@@ -1,0 +1,57 @@
+//! The parts of the broker and the limits that the tasks of client connections use.
+
+use std::{sync::Arc, time::Duration};
+
+use crate::{
+    auth::sessions::Gate,
+    base::{
+        clock::Clock, data_dir::Identity, limiter::Gauge, limits::Limits, memory::Budget, metrics::Metrics,
+        shutdown::Stopping,
+    },
+    cluster::{Cluster, as_owner},
+    shards::{catalogue::CatalogueService, memory_account::MemoryAccount},
+    subscriptions::context::SubscriptionContext,
+};
+
+/// Subscriptions of one broker, one for each subscriber and shard. A task and a QUIC stream take a few kilobytes.
+pub(crate) const MAX_SUBSCRIPTIONS: usize = 100_000;
+/// Publishers of one broker, one for each publisher and shard.
+pub(crate) const MAX_PUBLISHERS: usize = 100_000;
+
+pub(crate) struct ClientContext {
+    pub(crate) identity: Identity,
+    pub(crate) catalogue: Arc<CatalogueService>,
+    /// `None` for a broker without peers.
+    pub(crate) cluster: Option<Arc<Cluster>>,
+    pub(crate) gate: Arc<Gate>,
+    pub(crate) subscription_context: SubscriptionContext,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) clock: Clock,
+    pub(crate) stopping: Stopping,
+    pub(crate) limits: Arc<Limits>,
+    pub(crate) budget: Budget,
+    pub(crate) memory: MemoryAccount,
+    /// QUIC streams that are open beyond those that each connection may have anyway, control streams apart.
+    pub(crate) open_streams: Gauge,
+    pub(crate) publishers: Gauge,
+    pub(crate) subscriptions: Gauge,
+    pub(crate) forwarding: ForwardLimits,
+    pub(crate) max_record_bytes: usize,
+    /// How long a subscription may make publishers wait with too little progress.
+    pub(crate) block_timeout: Duration,
+}
+
+/// Counts what the forwarding of clients to other brokers takes. Clones count together.
+#[derive(Clone)]
+pub(crate) struct ForwardLimits {
+    /// The bytes of forwarded connections and QUIC streams.
+    pub(crate) memory: Gauge,
+    pub(crate) streams: Gauge,
+}
+
+impl ClientContext {
+    /// How the broker names itself to the clients of its shards.
+    pub(crate) fn as_owner(&self) -> Option<felix_wire::Owner> {
+        self.cluster.as_ref().map(|cluster| as_owner(&cluster.contact))
+    }
+}

@@ -1,0 +1,91 @@
+//! Finds the shard that a request names, and turns the errors of shards into those that the client gets.
+
+use std::sync::Arc;
+
+use felix_core::{AttachError, NameRefusal};
+use felix_wire::{ErrorCode, ShardId};
+
+use crate::{
+    base::request_error::Refused,
+    shards::{
+        shard::{Ended, NamesError, ShardHandle},
+        streams::{Place, Stream},
+    },
+};
+
+/// Finds a shard that this broker serves.
+pub(crate) fn find_shard(stream: &Stream, shard: ShardId) -> Result<Arc<ShardHandle>, Refused> {
+    find_place(stream, shard)?.shard.ok_or_else(|| {
+        let message = format!(
+            "shard {shard} of stream {} has moved, or its broker cannot create its log; try again",
+            stream.name()
+        );
+        Refused::new(ErrorCode::NotLeader, message)
+    })
+}
+
+/// Finds where a shard is.
+pub(crate) fn find_place(stream: &Stream, shard: ShardId) -> Result<Place, Refused> {
+    stream.place(shard).ok_or_else(|| {
+        let message = format!("stream {} has {} shards", stream.name(), stream.shard_count());
+        Refused::new(ErrorCode::UnknownShard, message)
+    })
+}
+
+/// Passes on the outcome of a request to a shard. A client that may only have known more than a replaced leader is sent to the next
+/// one, because it would take the refusal as final.
+pub(crate) async fn confirmed<T>(
+    shard: &ShardHandle,
+    outcome: Result<T, impl Into<Refused>>,
+) -> Result<T, Refused> {
+    let refused: Refused = match outcome {
+        Ok(granted) => return Ok(granted),
+        Err(error) => error.into(),
+    };
+    let may_know_more = [
+        ErrorCode::StartBeyondEnd,
+        ErrorCode::UnknownName,
+        ErrorCode::ProtocolViolation,
+    ]
+    .contains(&refused.refusal.code);
+    if shard.has_stepped_down() || (may_know_more && Box::pin(shard.turns_out_replaced()).await) {
+        return Err(Ended::Lead.into());
+    }
+    Err(refused)
+}
+
+impl From<AttachError> for Refused {
+    fn from(error: AttachError) -> Self {
+        Self {
+            refusal: error.into(),
+            message: error.to_string(),
+        }
+    }
+}
+
+impl From<Ended> for Refused {
+    fn from(ended: Ended) -> Self {
+        match ended {
+            Ended::Life => Self::new(
+                ErrorCode::StreamEnded,
+                "the stream was deleted, or the shard has begun a new life",
+            ),
+            Ended::Lead => Self::new(
+                ErrorCode::NotLeader,
+                "the shard is getting another leader; open it again",
+            ),
+        }
+    }
+}
+
+impl From<NamesError> for Refused {
+    fn from(error: NamesError) -> Self {
+        Self::new(error.code(), error.to_string())
+    }
+}
+
+impl From<NameRefusal> for Refused {
+    fn from(refusal: NameRefusal) -> Self {
+        NamesError::from(refusal).into()
+    }
+}

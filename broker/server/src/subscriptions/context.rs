@@ -1,0 +1,19 @@
+//! The parts of the broker that cursors and named subscriptions use.
+
+use std::sync::Arc;
+
+use crate::{
+    base::{clock::Clock, metrics::Metrics, shutdown::Stopping},
+    cluster::Cluster,
+    shards::{catalogue::CatalogueService, disk_reads::DiskReads},
+};
+
+pub(crate) struct SubscriptionContext {
+    pub(crate) catalogue: Arc<CatalogueService>,
+    /// `None` for a broker without peers.
+    pub(crate) cluster: Option<Arc<Cluster>>,
+    pub(crate) disk_reads: Arc<DiskReads>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) clock: Clock,
+    pub(crate) stopping: Stopping,
+}
