@@ -33,29 +33,29 @@ use tokio::{sync::watch, time};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    base::{data_dir::Identity, metrics::LogMetrics, request_error::Refused, settings::Settings},
+    base::{data_dir::Identity, metrics::LogMetrics, request_error::RequestError, settings::Settings},
     peers::{
         join_error::{Hindrance, Source},
         links::Peers,
         port::PeerPort,
-        protocol::{self, Greeting},
-        rejection::{Rebuff, RebuffCode},
-        replication::Traffic,
+        protocol::{self, PeerHello},
+        rejection::{PeerRejection, RejectionCode},
+        replication::ReplicationTransport,
     },
 };
 use disk::{Disk, Kept};
-use raft_driver::Keeper;
+use raft_driver::RaftDriver;
 
 /// For so long after its start a broker looks for an existing cluster before it founds one.
 const LOOK_AROUND: Duration = Duration::from_secs(1);
 
 /// This broker as a member of a cluster.
 pub(crate) struct Cluster {
-    pub(crate) key: u64,
+    pub(crate) node_id: u64,
     pub(crate) contact: Contact,
     pub(crate) peers: Arc<Peers>,
     pub(crate) port: PeerPort,
-    pub(crate) traffic: Arc<Traffic>,
+    pub(crate) replication: Arc<ReplicationTransport>,
     /// The level that this broker tells its peers. It is that of an older release while formats are held.
     level: u32,
     started: SyncCounter,
@@ -66,7 +66,7 @@ pub(crate) struct Cluster {
     had_marks_at_start: bool,
     /// Whether a person has declared the data directory the newest since the start.
     is_trusted: AtomicBool,
-    pub(crate) keeper: Keeper,
+    pub(crate) keeper: RaftDriver,
     /// The version of the catalogue that the live streams stand for.
     followed: watch::Sender<u64>,
     has_begun: AtomicBool,
@@ -78,15 +78,15 @@ pub(crate) struct Cluster {
 
 /// Why this broker takes no further part.
 struct Refusal {
-    standing: Standing,
-    code: RebuffCode,
+    state: MemberState,
+    code: RejectionCode,
     reason: String,
 }
 
 /// How far a broker is on its way into the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Standing {
+pub(crate) enum MemberState {
     /// It is no member yet.
     Waiting,
     /// No majority has noted its start yet.
@@ -108,7 +108,7 @@ impl Cluster {
         replication_memory: usize,
         logs: Arc<LogMetrics>,
     ) -> std::io::Result<Self> {
-        let key = protocol::key_of(&contact.id);
+        let key = protocol::node_id_of(&contact.id);
         let started = SyncCounter {
             boot_id: rand::random_range(1..=u64::MAX),
             syncs: kept.log.syncs() + kept.witness.own_syncs,
@@ -116,18 +116,22 @@ impl Cluster {
         let peers = Arc::new(Peers::new(kept.witness.clone(), started.syncs));
         let disk = Disk::new(&settings.data_dir);
         Ok(Self {
-            traffic: Arc::new(Traffic::new(key, Arc::clone(&peers), replication_memory)),
+            replication: Arc::new(ReplicationTransport::new(
+                key,
+                Arc::clone(&peers),
+                replication_memory,
+            )),
             prepared_at_start: kept.prepared,
             had_marks_at_start: kept.has_marks,
             is_trusted: AtomicBool::new(false),
-            keeper: Keeper::start(
+            keeper: RaftDriver::start(
                 (key, started.boot_id),
                 kept,
                 disk.clone(),
                 Arc::clone(&peers),
                 logs,
             )?,
-            key,
+            node_id: key,
             contact,
             peers,
             port,
@@ -149,41 +153,43 @@ impl Cluster {
         Arc::clone(&self.keeper.newest.borrow())
     }
 
-    pub(crate) fn standing(&self) -> Standing {
+    pub(crate) fn state(&self) -> MemberState {
         if let Some(refusal) = self.refusal.get() {
-            refusal.standing
+            refusal.state
         } else if self.has_begun.load(Relaxed) {
-            Standing::Serving
+            MemberState::Serving
         } else if self.catalogue().bootstrap_id() == 0 {
-            Standing::Waiting
+            MemberState::Waiting
         } else {
-            Standing::Starting
+            MemberState::Starting
         }
     }
 
     /// Waits until a majority has accepted this broker's disk.
     pub(crate) async fn until_serving(&self) {
         let mut followed = self.followed.subscribe();
-        while self.standing() != Standing::Serving && followed.changed().await.is_ok() {}
+        while self.state() != MemberState::Serving && followed.changed().await.is_ok() {}
     }
 
     /// Why this broker does not serve, and what helps.
     pub(crate) fn problem(&self) -> Option<String> {
-        if self.standing() == Standing::Waiting
+        if self.state() == MemberState::Waiting
             && let Some(name) = self.peers.holder_of_a_catalogue()
         {
             return Some(self.with_hindrance(&format!("broker {name} has a catalogue, and has not taken this broker in yet; ask it why with GET /api/v1/cluster")));
         }
-        let wait = match self.standing() {
-            Standing::Serving => return None,
-            Standing::Refused if self.is_trusted.load(Relaxed) => return Some(trust::TRUSTED.to_owned()),
-            Standing::Refused | Standing::Removed => {
+        let wait = match self.state() {
+            MemberState::Serving => return None,
+            MemberState::Refused if self.is_trusted.load(Relaxed) => return Some(trust::TRUSTED.to_owned()),
+            MemberState::Refused | MemberState::Removed => {
                 return self.refusal.get().map(|refusal| refusal.reason.clone());
             }
-            Standing::Waiting => {
+            MemberState::Waiting => {
                 "the broker has not joined a cluster yet; check join, or found a new cluster with POST /api/v1/cluster/found"
             }
-            Standing::Starting => "the broker waits for a majority of its cluster; start the other brokers",
+            MemberState::Starting => {
+                "the broker waits for a majority of its cluster; start the other brokers"
+            }
         };
         Some(self.with_hindrance(wait))
     }
@@ -195,7 +201,7 @@ impl Cluster {
     }
 
     /// What a client is told about `what` it needs from a broker that does not answer.
-    pub(crate) fn away(&self, broker: u64, what: &str) -> Refused {
+    pub(crate) fn unreachable_error(&self, broker: u64, what: &str) -> RequestError {
         let catalogue = self.catalogue();
         let name = catalogue
             .members()
@@ -204,11 +210,11 @@ impl Cluster {
         let message = format!(
             "{what} is on broker {name}, which does not answer; quorum shards elect another leader, durable shards wait for it and its volume, and memory shards begin again elsewhere after 10 s"
         );
-        Refused::new(ErrorCode::NotLeader, message)
+        RequestError::new(ErrorCode::NotLeader, message)
     }
 
     fn is_reached(&self, broker: u64) -> bool {
-        broker == self.key || self.peers.link(broker).is_some()
+        broker == self.node_id || self.peers.link(broker).is_some()
     }
 
     /// Makes this broker the first member, unless it is a member already.
@@ -232,14 +238,14 @@ impl Cluster {
 
     /// Makes this broker's catalogue the truth, after most volumes were lost.
     pub(crate) async fn recover(&self) -> Result<(), String> {
-        match self.standing() {
-            Standing::Waiting | Standing::Refused | Standing::Removed => {
+        match self.state() {
+            MemberState::Waiting | MemberState::Refused | MemberState::Removed => {
                 Err(self.problem().unwrap_or_default())
             }
-            Standing::Starting | Standing::Serving if self.keeper.catch_up().await.is_ok() => {
+            MemberState::Starting | MemberState::Serving if self.keeper.catch_up().await.is_ok() => {
                 Err("the cluster has a majority and needs no recovery".to_owned())
             }
-            Standing::Starting | Standing::Serving => self
+            MemberState::Starting | MemberState::Serving => self
                 .keeper
                 .recover()
                 .await
@@ -247,9 +253,9 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn greeting(&self) -> Greeting {
+    pub(crate) fn greeting(&self) -> PeerHello {
         let catalogue = self.catalogue();
-        Greeting {
+        PeerHello {
             contact: self.contact.clone(),
             run: self.started.boot_id,
             syncs_at_start: self.started.syncs,
@@ -259,20 +265,20 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn refuse(&self, rebuff: &Rebuff) {
+    pub(crate) fn refuse(&self, rebuff: &PeerRejection) {
         self.refusal.get_or_init(|| {
             let code = rebuff.code();
             // This waits for the disk, but nothing is served any more.
-            let (standing, reason) = if code == RebuffCode::Removed && self.disk.note_removed().unwrap_or(false) {
+            let (state, reason) = if code == RejectionCode::Removed && self.disk.note_removed().unwrap_or(false) {
                 let reason = "the broker was removed from the cluster; stop it, or start it again with join, so that it joins as a new one";
                 tracing::info!("{reason}");
-                (Standing::Removed, reason)
+                (MemberState::Removed, reason)
             } else {
                 let reason = trust::explain_rebuff(self, rebuff);
                 tracing::error!(reason, "the broker cannot be a part of its cluster, and serves nobody");
-                (Standing::Refused, reason)
+                (MemberState::Refused, reason)
             };
-            Refusal { standing, code, reason: reason.to_owned() }
+            Refusal { state, code, reason: reason.to_owned() }
         });
         self.refused.cancel();
     }
@@ -280,7 +286,7 @@ impl Cluster {
     /// Waits until this broker learns that it was removed. Says whether that was before this start, and a further start makes it join.
     pub(crate) async fn until_removed(&self) -> bool {
         self.refused.cancelled().await;
-        if self.standing() != Standing::Removed {
+        if self.state() != MemberState::Removed {
             return std::future::pending().await;
         }
         !self.has_begun.load(Relaxed) && !self.join.is_empty()

@@ -24,7 +24,7 @@ use crate::{
     base::metrics::{
         Dropped, FileLabel, LaneTotals, Limit, Metrics, QuicTotals, ResultLabel, WatchedFile, table::*,
     },
-    cluster::report::ClusterFigures,
+    cluster::report::ClusterGauges,
     net::{mtu::DatagramSizes, udp::Buffers},
     shards::storage_report::StorageReport,
     subscriptions::committed_offsets::Lag,
@@ -52,7 +52,7 @@ pub(crate) struct Snapshot {
     pub(crate) certificate_expiry_seconds: i64,
     pub(crate) dropped: Vec<Dropped>,
     pub(crate) storage: StorageReport,
-    pub(crate) cluster: ClusterFigures,
+    pub(crate) cluster: ClusterGauges,
     pub(crate) access: AccessMetrics,
     pub(crate) lags: Vec<Lag>,
     /// Seconds, by the name of the identity provider.
@@ -347,7 +347,7 @@ mod tests {
         storage.bytes.push(("orders".into(), 9));
         Snapshot {
             storage,
-            cluster: ClusterFigures::default(),
+            cluster: ClusterGauges::default(),
             key_ages: vec![("company".into(), 4)],
             access: AccessMetrics::default(),
             lags: vec![Lag {

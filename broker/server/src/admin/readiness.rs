@@ -7,7 +7,7 @@ use std::sync::{
 
 use crate::{
     base::shutdown::{Phase, Stopping},
-    cluster::{Cluster, Standing},
+    cluster::{Cluster, MemberState},
 };
 
 pub(crate) struct Readiness {
@@ -44,6 +44,6 @@ impl Readiness {
     pub(crate) fn may_serve(&self) -> bool {
         self.cluster
             .as_ref()
-            .is_none_or(|cluster| cluster.standing() == Standing::Serving)
+            .is_none_or(|cluster| cluster.state() == MemberState::Serving)
     }
 }

@@ -16,7 +16,7 @@ use crate::{
     auth::{metrics::AccessMetrics, sessions::Gate, unauthenticated::Lobby},
     base::{
         clock::Clock,
-        limiter::Gauge,
+        limiter::Limiter,
         limits::Limits,
         memory::{Budget, InFlight},
         metrics::Metrics,
@@ -55,7 +55,7 @@ pub(super) struct Broker {
     pub(super) connections: Arc<Connections>,
     pub(super) gate: Arc<Gate>,
     pub(super) lobby: Lobby,
-    pub(super) handshakes: Gauge,
+    pub(super) handshakes: Limiter,
     pub(super) limits: Arc<Limits>,
     pub(super) reset_table: Arc<ResetTable>,
     /// The runtime of each lane, in their order.
@@ -161,12 +161,12 @@ impl Broker {
             Arc::clone(&metrics.log),
         )
         .with_restores(prepared.restores.clone());
-        let key = cluster.as_ref().map_or(0, |cluster| cluster.key);
+        let key = cluster.as_ref().map_or(0, |cluster| cluster.node_id);
         let pace = Arc::new(RateLimiter::new(settings.catch_up_bytes_per_second.0));
         let replicas = cluster.as_ref().map(|cluster| {
             LocalReplicas::start(ReplicaContext {
                 broker: key,
-                traffic: Arc::clone(&cluster.traffic),
+                replication: Arc::clone(&cluster.replication),
                 reads: CatchUpReads::new(background.clone(), Arc::clone(&pace), memory.clone()),
                 memory: memory.clone(),
                 metrics: Arc::clone(&metrics.cluster),
@@ -176,13 +176,13 @@ impl Broker {
         let streams = LiveStreams::new(key, memory.clone(), Arc::new(storage)).with_replicas(replicas);
         let disk_reads = Arc::new(DiskReads::new(background.clone(), memory.clone()));
 
-        let (open_streams, access) = (Gauge::new(budget.max_streams()), AccessMetrics::default());
+        let (open_streams, access) = (Limiter::new(budget.max_streams()), AccessMetrics::default());
         let gate = Gate::new(store.watch(), open_streams.clone(), access.clone());
         let catalogue = Arc::new(CatalogueService::start(store, streams, clock).await?);
 
         let max_connections = max_connections(settings, &budget);
         let in_flight = InFlight::new(budget.in_flight);
-        let handshakes = Gauge::new(budget.max_handshakes());
+        let handshakes = Limiter::new(budget.max_handshakes());
         let connections = Arc::new(Connections::new(
             max_connections,
             lanes::bounded(lanes.len()),
@@ -209,11 +209,11 @@ impl Broker {
             budget,
             memory,
             open_streams,
-            publishers: Gauge::new(MAX_PUBLISHERS),
-            subscriptions: Gauge::new(MAX_SUBSCRIPTIONS),
+            publishers: Limiter::new(MAX_PUBLISHERS),
+            subscriptions: Limiter::new(MAX_SUBSCRIPTIONS),
             forwarding: ForwardLimits {
-                memory: Gauge::new(forward_memory(&budget)),
-                streams: Gauge::new(usize::MAX),
+                memory: Limiter::new(forward_memory(&budget)),
+                streams: Limiter::new(usize::MAX),
             },
             max_record_bytes: usize::try_from(settings.max_record_bytes.0).unwrap_or(usize::MAX),
             block_timeout: settings.block_timeout_ms.0,

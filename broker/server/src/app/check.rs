@@ -14,7 +14,7 @@ use felix_wire::ShardId;
 use crate::{
     base::data_dir::{LOGS, damage, lock_for_reading, read_identity, restores::Restores},
     cluster::disk::{Disk, DiskError, NO_GROUP},
-    peers::protocol::key_of,
+    peers::protocol::node_id_of,
     shards::storage::parse,
 };
 
@@ -154,7 +154,7 @@ fn read_placement(data_dir: &Path) -> anyhow::Result<Option<Placement>> {
                 .read_catalogue()?
                 .map(|(catalogue, prepared)| Placement {
                     catalogue,
-                    broker: Some(key_of(&identity.broker_id)),
+                    broker: Some(node_id_of(&identity.broker_id)),
                     prepared,
                 }))
         }

@@ -10,7 +10,7 @@ use tracing::{Instrument as _, debug_span};
 use crate::{
     app::broker::Broker,
     auth::unauthenticated::Seat,
-    base::{limiter::Counted, metrics::Limit, shutdown::Phase},
+    base::{limiter::Permit, metrics::Limit, shutdown::Phase},
     clients::connection,
     net::{
         lanes::{self, Lane},
@@ -101,7 +101,7 @@ impl Listener {
 /// The places that a connection takes while it begins.
 struct Places {
     lane: Lane,
-    handshake: Counted,
+    handshake: Permit,
     seat: Seat,
 }
 

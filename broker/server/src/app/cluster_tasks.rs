@@ -10,8 +10,8 @@ use crate::{
     base::{fatal, request_error::close_code},
     cluster::{Cluster, dial, follow, membership, moves, rebalancer, repair},
     peers::{
-        protocol::{BRIEFLY, Request},
-        rejection::Rebuff,
+        protocol::{Request, SHORT_TIMEOUT},
+        rejection::PeerRejection,
     },
 };
 
@@ -27,7 +27,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, broker: Arc<Broker>, stop: Cancel
             dial::run(&cluster),
             cluster.port.run(fatal::essential(
                 "heartbeats",
-                Arc::clone(&cluster.traffic).keep_time()
+                Arc::clone(&cluster.replication).keep_time()
             )),
             follow::run(&cluster, service, metrics),
             moves::run(&cluster, service, &broker.pace),
@@ -40,12 +40,12 @@ pub(super) async fn run(cluster: Arc<Cluster>, broker: Arc<Broker>, stop: Cancel
     tokio::select! {
         _ = work => {}
         () = cluster.refused.cancelled() => {}
-        reason = cluster.keeper.halted() => cluster.refuse(&Rebuff::for_good(&reason)),
+        reason = cluster.keeper.halted() => cluster.refuse(&PeerRejection::for_good(&reason)),
         () = async {
             stop.cancelled().await;
             cluster.keeper.stop().await;
             // Peers learn the last number of this disk, so that they know any copy that was made before.
-            cluster.peers.ask_all::<()>(&Request::Ping, BRIEFLY).await;
+            cluster.peers.request_all::<()>(&Request::Ping, SHORT_TIMEOUT).await;
         } => {}
     }
     broker.connections.close_all(

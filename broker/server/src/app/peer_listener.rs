@@ -13,20 +13,20 @@ use crate::{
     admin::api,
     app::broker::Broker,
     base::{
-        limiter::{Counted, Gauge},
+        limiter::{Limiter, Permit},
         metrics::Limit,
-        request_error::Refused,
+        request_error::RequestError,
     },
     clients::connection,
     cluster::{
-        Cluster, Standing,
+        Cluster, MemberState,
         bulk::{self, MAX_TRANSFERS},
-        replica_status::statement,
+        replica_status::own_status,
     },
     net::lanes::Lane,
     peers::{
         port::LINK_WINDOW,
-        protocol::{self, Answer, BRIEFLY, Greeting, MAX_REQUEST_BYTES, Opening, Pulse, Request},
+        protocol::{self, Answer, MAX_REQUEST_BYTES, Opening, PeerHello, Pulse, Request, SHORT_TIMEOUT},
         replication::Inlet,
     },
     subscriptions::{name_recovery, named},
@@ -42,8 +42,8 @@ const MAX_LINKS: usize = 32;
 const MAX_REQUESTS: usize = 64;
 
 pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
-    let (handshakes, links) = (Gauge::new(MAX_HANDSHAKES), Gauge::new(MAX_LINKS));
-    let transfers = Gauge::new(MAX_TRANSFERS);
+    let (handshakes, links) = (Limiter::new(MAX_HANDSHAKES), Limiter::new(MAX_LINKS));
+    let transfers = Limiter::new(MAX_TRANSFERS);
     let mut tasks = JoinSet::new();
     while let Some(incoming) = cluster.port.endpoint.accept().await {
         while tasks.try_join_next().is_some() {}
@@ -73,12 +73,12 @@ pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
 struct Host {
     cluster: Arc<Cluster>,
     broker: Arc<Broker>,
-    links: Gauge,
-    transfers: Gauge,
+    links: Limiter,
+    transfers: Limiter,
 }
 
 impl Host {
-    async fn admit(&self, incoming: Incoming, handshake: Counted) -> anyhow::Result<()> {
+    async fn admit(&self, incoming: Incoming, handshake: Permit) -> anyhow::Result<()> {
         let opened = async {
             let connection = incoming.accept(None)?.established().await?;
             let (send, mut recv) = connection.accept_bi().await?;
@@ -130,7 +130,7 @@ impl Host {
         match met {
             Ok(key) => self.serve_link(&connection, key, &other, recv).await,
             Err(rebuff) => {
-                time::timeout(BRIEFLY, connection.closed()).await.ok();
+                time::timeout(SHORT_TIMEOUT, connection.closed()).await.ok();
                 if rebuff.is_final {
                     tracing::warn!(
                         peer = other.contact.name,
@@ -145,14 +145,19 @@ impl Host {
     }
 
     /// Serves a client that another broker passes on like any other: it takes a place, and has to show its own token.
-    fn serve_client(&self, connection: &Connection, address: SocketAddr, owner: u64) -> Result<(), Refused> {
+    fn serve_client(
+        &self,
+        connection: &Connection,
+        address: SocketAddr,
+        owner: u64,
+    ) -> Result<(), RequestError> {
         let broker = &self.broker;
-        if owner != self.cluster.key || !broker.readiness.is_ready() {
+        if owner != self.cluster.node_id || !broker.readiness.is_ready() {
             return Err(not_serving());
         }
         let Some(place) = broker.connections.take_place() else {
             broker.limits.note_refusal(Limit::Connections);
-            return Err(Refused::new(
+            return Err(RequestError::new(
                 ErrorCode::Overloaded,
                 "the shard's broker has as many connections as it may",
             ));
@@ -174,7 +179,7 @@ impl Host {
         Ok(())
     }
 
-    async fn serve_link(&self, connection: &Connection, key: u64, other: &Greeting, recv: RecvStream) {
+    async fn serve_link(&self, connection: &Connection, key: u64, other: &PeerHello, recv: RecvStream) {
         connection.prefer();
         connection.set_receive_window(LINK_WINDOW.into());
         connection.set_send_window(LINK_WINDOW.into());
@@ -197,7 +202,7 @@ impl Host {
         }
     }
 
-    async fn take_pulses(&self, key: u64, other: &Greeting, mut recv: RecvStream) -> anyhow::Result<()> {
+    async fn take_pulses(&self, key: u64, other: &PeerHello, mut recv: RecvStream) -> anyhow::Result<()> {
         let cluster = &self.cluster;
         loop {
             let Pulse {
@@ -237,7 +242,7 @@ impl Host {
         self,
         connection: Connection,
         key: u64,
-        other: Greeting,
+        other: PeerHello,
         (mut send, mut recv): (SendStream, RecvStream),
     ) -> anyhow::Result<()> {
         let (syncs, request) = protocol::read(&mut recv, MAX_REQUEST_BYTES).await?;
@@ -252,7 +257,7 @@ impl Host {
             let cluster = &self.cluster;
             cluster.until_serving().await;
             let inlet = Inlet {
-                traffic: Arc::clone(&cluster.traffic),
+                replication: Arc::clone(&cluster.replication),
                 peer: key,
                 run: other.run,
                 connection,
@@ -273,10 +278,10 @@ impl Host {
         protocol::write(&mut send, &answer).await
     }
 
-    async fn answer(&self, key: u64, other: &Greeting, request: Request) -> Result<Value, Refused> {
+    async fn answer(&self, key: u64, other: &PeerHello, request: Request) -> Result<Value, RequestError> {
         match request {
             Request::Ping | Request::Replicate(_) => {}
-            _ if self.cluster.standing() != Standing::Serving => return Err(not_serving()),
+            _ if self.cluster.state() != MemberState::Serving => return Err(not_serving()),
             Request::Follow { version } => self
                 .cluster
                 .until_followed(version)
@@ -291,7 +296,7 @@ impl Host {
                         next.admit(key, &other.contact)
                     })
                     .await;
-                admitted.map_err(|error| Refused::new(ErrorCode::Forbidden, error.to_string()))?;
+                admitted.map_err(|error| RequestError::new(ErrorCode::Forbidden, error.to_string()))?;
             }
             Request::Claim {
                 stream,
@@ -313,10 +318,10 @@ impl Host {
                     .until_followed(version)
                     .await
                     .ok_or_else(not_serving)?;
-                return Ok(json!(statement(&self.cluster, &self.broker.catalogue)));
+                return Ok(json!(own_status(&self.cluster, &self.broker.catalogue)));
             }
             Request::WholeShards => {
-                return Ok(statement(&self.cluster, &self.broker.catalogue)
+                return Ok(own_status(&self.cluster, &self.broker.catalogue)
                     .fully_replicated_shards()
                     .into());
             }
@@ -337,8 +342,8 @@ impl Host {
     }
 }
 
-fn not_serving() -> Refused {
-    Refused::new(
+fn not_serving() -> RequestError {
+    RequestError::new(
         ErrorCode::NotLeader,
         "a broker that is needed does not serve now; try again",
     )

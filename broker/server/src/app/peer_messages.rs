@@ -11,8 +11,8 @@ use crate::{
     admin::api::{ShardsView, Troubles},
     auth::report::ClientsReport,
     peers::{
-        protocol::{Answer, Greeting, Opening, Request},
-        rejection::Rebuff,
+        protocol::{Answer, Opening, PeerHello, Request},
+        rejection::PeerRejection,
     },
     subscriptions::{committed_offsets::NameReport, name_recovery::Trace},
 };
@@ -22,7 +22,7 @@ type Rewrite = fn(&[u8]) -> serde_json::Result<Value>;
 
 pub(crate) const MESSAGES: &[(&str, Rewrite)] = &[
     ("Opening", rewrite::<Opening>),
-    ("LinkAnswer", rewrite::<Result<Greeting, Rebuff>>),
+    ("LinkAnswer", rewrite::<Result<PeerHello, PeerRejection>>),
     ("Request", rewrite::<(u64, Request)>),
     ("EmptyAnswer", rewrite::<Answer<()>>),
     ("NumberAnswer", rewrite::<Answer<u64>>),

@@ -129,7 +129,7 @@ impl Server {
         let table = Arc::clone(&broker.reset_table);
         tasks.extend([
             background.spawn(essential(
-                "stateless reset table",
+                "stateless-reset table",
                 reset_table::keep(table, table_file, reset_sender, stop_serving.clone()),
             )),
             background.spawn(essential(

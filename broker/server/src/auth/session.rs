@@ -21,7 +21,7 @@ use super::{
     report::{ClientReport, Progress},
     sessions::Gate,
 };
-use crate::base::{limiter::Counted, memory::STREAM_BYTES, request_error::Refused};
+use crate::base::{limiter::Permit, memory::STREAM_BYTES, request_error::RequestError};
 
 /// A client that has said hello.
 pub(crate) struct Session {
@@ -48,14 +48,14 @@ struct Token {
     bytes: Box<[u8]>,
     checked: Checked,
     checked_by: Arc<Verifier>,
-    _memory: Counted,
+    _memory: Permit,
 }
 
 /// A publisher or a subscription on one shard.
 struct Open {
     stream: StreamName,
     action: Action,
-    revoke: oneshot::Sender<Refused>,
+    revoke: oneshot::Sender<RequestError>,
     /// Whether the log has told that it would be refused.
     is_tolerated: bool,
     progress: Option<Arc<Progress>>,
@@ -65,11 +65,11 @@ struct Open {
 pub(crate) struct Grant {
     session: Arc<Session>,
     id: u64,
-    revoked: oneshot::Receiver<Refused>,
+    revoked: oneshot::Receiver<RequestError>,
 }
 
 impl Token {
-    fn new(gate: &Gate, bytes: &[u8], policy: &Policy) -> Result<Self, Refused> {
+    fn new(gate: &Gate, bytes: &[u8], policy: &Policy) -> Result<Self, RequestError> {
         Ok(Self {
             _memory: reserve(gate, bytes.len())?,
             bytes: bytes.into(),
@@ -80,10 +80,10 @@ impl Token {
 }
 
 /// Counts the memory for a token and for the groups that it names. A token below 4 KiB is a part of what every connection may have.
-fn reserve(gate: &Gate, bytes: usize) -> Result<Counted, Refused> {
+fn reserve(gate: &Gate, bytes: usize) -> Result<Permit, RequestError> {
     let places = gate.places.enter_many(2 * bytes / STREAM_BYTES as usize);
     places.ok_or_else(|| {
-        Refused::new(
+        RequestError::new(
             ErrorCode::Overloaded,
             "the broker has no memory for so long a token; try again, or raise memory_budget",
         )
@@ -97,7 +97,7 @@ impl Session {
         connection: &Connection,
         hello: &Hello,
         forwarded_for: Option<SocketAddr>,
-    ) -> Result<Arc<Self>, Refused> {
+    ) -> Result<Arc<Self>, RequestError> {
         let token = match hello.auth {
             AuthMethod::Token => &hello.token[..],
             AuthMethod::None | AuthMethod::Unlisted(_) => &[],
@@ -142,12 +142,12 @@ impl Session {
     }
 
     /// Counts the memory for a renewal while it is read.
-    pub(crate) fn reserve(&self, bytes: usize) -> Result<Counted, Refused> {
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<Permit, RequestError> {
         reserve(&self.gate, bytes)
     }
 
     /// Takes a new token. A bad one never replaces a good one.
-    pub(crate) fn renew(&self, token: &[u8]) -> Result<(), Refused> {
+    pub(crate) fn renew(&self, token: &[u8]) -> Result<(), RequestError> {
         let (mut state, policy) = self.lock_with_policy();
         let token = Token::new(&self.gate, token, &policy)?;
         let was_good = state.token.checked.at(policy.now).is_ok();
@@ -166,13 +166,13 @@ impl Session {
     }
 
     /// Decides about a request that is answered at once.
-    pub(crate) fn check(&self, stream: &StreamName, action: Action) -> Result<(), Refused> {
+    pub(crate) fn check(&self, stream: &StreamName, action: Action) -> Result<(), RequestError> {
         let (mut state, policy) = self.lock_with_policy();
         self.judge_request(&mut state, &policy, stream, action).map(drop)
     }
 
     /// Refuses early what would be refused later. What is only tolerated is left to the later decision, so that it is counted once.
-    pub(crate) fn screen(&self, stream: &StreamName, action: Action) -> Result<(), Refused> {
+    pub(crate) fn screen(&self, stream: &StreamName, action: Action) -> Result<(), RequestError> {
         let (mut state, policy) = self.lock_with_policy();
         match policy.mode() {
             Mode::Token => self.judge_request(&mut state, &policy, stream, action).map(drop),
@@ -181,7 +181,7 @@ impl Session {
     }
 
     /// Decides about a publisher or a subscription.
-    pub(crate) fn open(self: &Arc<Self>, stream: &StreamName, action: Action) -> Result<Grant, Refused> {
+    pub(crate) fn open(self: &Arc<Self>, stream: &StreamName, action: Action) -> Result<Grant, RequestError> {
         let (mut state, policy) = self.lock_with_policy();
         let is_tolerated = self.judge_request(&mut state, &policy, stream, action)?;
         let (revoke, revoked) = oneshot::channel();
@@ -230,7 +230,7 @@ impl Session {
     }
 
     /// Logs what is new about the token, and closes the connection if it needs a better one.
-    fn judge_token(&self, state: &mut State, policy: &Policy) -> Result<(), Refused> {
+    fn judge_token(&self, state: &mut State, policy: &Policy) -> Result<(), RequestError> {
         if policy.mode() == Mode::None {
             return Ok(());
         }
@@ -241,7 +241,7 @@ impl Session {
             Err(refusal) if policy.mode() == Mode::Token => {
                 if is_new || self.connection.close_reason().is_none() {
                     self.note_refused(&state.token, policy, &refusal);
-                    Refused::from(refusal.clone()).close(&self.connection);
+                    RequestError::from(refusal.clone()).close(&self.connection);
                 }
                 return Err(refusal.into());
             }
@@ -259,7 +259,7 @@ impl Session {
         policy: &Policy,
         stream: &StreamName,
         action: Action,
-    ) -> Result<bool, Refused> {
+    ) -> Result<bool, RequestError> {
         self.judge_token(state, policy)?;
         // A client without a good token only gets here if the broker lets everybody in.
         let who = state.token.checked.at(policy.now).ok();
@@ -273,12 +273,12 @@ impl Session {
             &reason,
         );
         match policy.mode() {
-            Mode::Token => Err(Refused::new(ErrorCode::Forbidden, reason)),
+            Mode::Token => Err(RequestError::new(ErrorCode::Forbidden, reason)),
             Mode::None | Mode::Audit => Ok(true),
         }
     }
 
-    fn judge_all(&self, state: &mut State, policy: &Policy) -> Result<(), Refused> {
+    fn judge_all(&self, state: &mut State, policy: &Policy) -> Result<(), RequestError> {
         self.judge_token(state, policy)?;
         let Ok(who) = state.token.checked.at(policy.now) else {
             return Ok(());
@@ -308,7 +308,9 @@ impl Session {
         }
         for (id, reason) in lost {
             if let Some(open) = state.open.remove(&id) {
-                open.revoke.send(Refused::new(ErrorCode::Forbidden, reason)).ok();
+                open.revoke
+                    .send(RequestError::new(ErrorCode::Forbidden, reason))
+                    .ok();
             }
         }
         Ok(())
@@ -360,10 +362,10 @@ impl Drop for Session {
 
 impl Grant {
     /// Waits until the right is taken away. Polling this reads one atomic. It must not be called again after it has returned.
-    pub(crate) async fn revoked(&mut self) -> Refused {
+    pub(crate) async fn revoked(&mut self) -> RequestError {
         (&mut self.revoked)
             .await
-            .unwrap_or_else(|_| Refused::new(ErrorCode::Forbidden, "the right was taken away"))
+            .unwrap_or_else(|_| RequestError::new(ErrorCode::Forbidden, "the right was taken away"))
     }
 
     /// Lets the list of clients show how far behind a subscription is.
@@ -383,7 +385,7 @@ impl Drop for Grant {
     }
 }
 
-impl From<TokenRefusal> for Refused {
+impl From<TokenRefusal> for RequestError {
     fn from(refusal: TokenRefusal) -> Self {
         let code = if refusal.is_temporary() {
             ErrorCode::TokenNotYetValid

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     auth::metrics::AccessMetrics,
-    base::limiter::Gauge,
+    base::limiter::Limiter,
     shards::catalogue::{CatalogueError, CatalogueService},
 };
 
@@ -34,7 +34,7 @@ pub(crate) struct Gate {
     pub(super) audit: Audit,
     pub(super) unknown_keys: UnknownKeys,
     /// The places of open streams, which also pay for the memory of long tokens.
-    pub(super) places: Gauge,
+    pub(super) places: Limiter,
     /// By the ID of the connection.
     sessions: Mutex<HashMap<usize, Weak<Session>>>,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Gate {
 impl Gate {
     pub(crate) fn new(
         catalogue: watch::Receiver<Arc<Catalogue>>,
-        places: Gauge,
+        places: Limiter,
         metrics: AccessMetrics,
     ) -> Arc<Self> {
         Arc::new(Self {

@@ -12,7 +12,7 @@ use std::{
 
 use tokio_util::sync::CancellationToken;
 
-use crate::base::limiter::Counted;
+use crate::base::limiter::Permit;
 
 /// The connections that have yet to show a token. Clones share them.
 #[derive(Clone)]
@@ -31,7 +31,7 @@ struct Waiting {
 struct Guest {
     address: IpAddr,
     /// For a moment it is shared by the connection that has to go and the one that comes.
-    place: Arc<Counted>,
+    place: Arc<Permit>,
     displaced: CancellationToken,
 }
 
@@ -55,7 +55,7 @@ impl Lobby {
     }
 
     /// Gives a newcomer a free place or that of another. `None` if accepted clients have all places.
-    pub(crate) fn enter(&self, address: IpAddr, free_place: Option<Counted>) -> Option<Seat> {
+    pub(crate) fn enter(&self, address: IpAddr, free_place: Option<Permit>) -> Option<Seat> {
         let mut waiting = self.lock();
         let place = match free_place.filter(|_| waiting.count < self.limit) {
             Some(place) => Arc::new(place),
@@ -72,11 +72,11 @@ impl Lobby {
     }
 
     /// A seat that nobody takes away, for a broker that asks for no tokens.
-    pub(crate) fn pass(&self, address: IpAddr, place: Counted) -> Seat {
+    pub(crate) fn pass(&self, address: IpAddr, place: Permit) -> Seat {
         self.seat(address, Arc::new(place))
     }
 
-    fn seat(&self, address: IpAddr, place: Arc<Counted>) -> Seat {
+    fn seat(&self, address: IpAddr, place: Arc<Permit>) -> Seat {
         let displaced = CancellationToken::new();
         Seat {
             lobby: self.clone(),
@@ -94,7 +94,7 @@ impl Lobby {
 }
 
 impl Waiting {
-    fn displace(&mut self) -> Option<Arc<Counted>> {
+    fn displace(&mut self) -> Option<Arc<Permit>> {
         let lot = |guests: &&Vec<_>| (guests.len(), rand::random::<u32>());
         let most = self.by_address.values().max_by_key(lot)?;
         let guest = Arc::clone(&most[rand::random_range(..most.len())]);
@@ -117,7 +117,7 @@ impl Waiting {
 }
 
 impl Seat {
-    pub(crate) fn place(&self) -> Arc<Counted> {
+    pub(crate) fn place(&self) -> Arc<Permit> {
         Arc::clone(&self.guest.place)
     }
 
@@ -142,14 +142,14 @@ impl Drop for Seat {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::limiter::Gauge;
+    use crate::base::limiter::Limiter;
 
     const GOOD: [u8; 4] = [127, 0, 0, 1];
     const STRANGE: [u8; 4] = [127, 0, 0, 2];
 
     #[test]
     fn a_flood_from_one_address_takes_a_quarter_and_displaces_only_itself() {
-        let (lobby, places) = (Lobby::new(16), Gauge::new(16));
+        let (lobby, places) = (Lobby::new(16), Limiter::new(16));
         let good = lobby.enter(GOOD.into(), places.enter()).unwrap();
         let flood: Vec<_> = (0..1000)
             .map(|_| lobby.enter(STRANGE.into(), places.enter()).unwrap())
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn the_last_place_is_taken_from_a_stranger_but_not_from_an_accepted_client() {
-        let (lobby, places) = (Lobby::new(16), Gauge::new(1));
+        let (lobby, places) = (Lobby::new(16), Limiter::new(1));
         let stranger = lobby.enter(STRANGE.into(), places.enter()).unwrap();
         let good = lobby.enter(GOOD.into(), places.enter()).unwrap();
         assert!(good.keep() && !stranger.keep());

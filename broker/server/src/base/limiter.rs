@@ -7,19 +7,19 @@ use std::sync::{
 
 /// How many of something there are, and how many there may be. Clones count together.
 #[derive(Clone, Debug)]
-pub(crate) struct Gauge {
+pub(crate) struct Limiter {
     count: Arc<AtomicUsize>,
     limit: usize,
 }
 
 /// One or several that are there until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Counted {
+pub(crate) struct Permit {
     count: Arc<AtomicUsize>,
     number: usize,
 }
 
-impl Gauge {
+impl Limiter {
     pub(crate) fn new(limit: usize) -> Self {
         Self {
             count: Arc::default(),
@@ -28,16 +28,16 @@ impl Gauge {
     }
 
     /// Counts one more, unless there are as many as there may be.
-    pub(crate) fn enter(&self) -> Option<Counted> {
+    pub(crate) fn enter(&self) -> Option<Permit> {
         self.enter_many(1)
     }
 
     /// Counts so many more, all or none.
-    pub(crate) fn enter_many(&self, number: usize) -> Option<Counted> {
+    pub(crate) fn enter_many(&self, number: usize) -> Option<Permit> {
         let more = |count| (count + number <= self.limit).then_some(count + number);
         self.count.fetch_update(Relaxed, Relaxed, more).ok()?;
         let count = Arc::clone(&self.count);
-        Some(Counted { count, number })
+        Some(Permit { count, number })
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -49,7 +49,7 @@ impl Gauge {
     }
 }
 
-impl Counted {
+impl Permit {
     /// Gives back all but `number` of them.
     pub(crate) fn shrunk_to(mut self, number: usize) -> Self {
         let spare = self.number.saturating_sub(number);
@@ -59,7 +59,7 @@ impl Counted {
     }
 }
 
-impl Drop for Counted {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.count.fetch_sub(self.number, Relaxed);
     }
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn the_limit_holds_and_places_come_back() {
-        let gauge = Gauge::new(2);
+        let gauge = Limiter::new(2);
         let first = gauge.enter().unwrap();
         let _second = gauge.clone().enter().unwrap();
         assert!(gauge.enter().is_none());

@@ -5,12 +5,12 @@ use felix_wire::{ErrorCode, ErrorFrame, Frame, Refusal};
 
 /// Why a connection or a stream is not served, as the client is told.
 #[derive(Debug)]
-pub(crate) struct Refused {
+pub(crate) struct RequestError {
     pub(crate) refusal: Refusal,
     pub(crate) message: String,
 }
 
-impl Refused {
+impl RequestError {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             refusal: code.into(),

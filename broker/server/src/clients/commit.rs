@@ -9,13 +9,13 @@ use tokio::time::Instant;
 
 use crate::{
     auth::{policy::Action, session::Session},
-    base::request_error::Refused,
+    base::request_error::RequestError,
     clients::{
         context::ClientContext,
         door::{find_stream, settle_doubt},
         forward::Relays,
     },
-    cluster::shard_leader::{ELECTION_TIME, Serving},
+    cluster::shard_leader::{ELECTION_TIMEOUT, ShardLeader},
     shards::lookup::{confirmed, find_place, find_shard},
     subscriptions::name_recovery::forgotten_below,
 };
@@ -27,7 +27,7 @@ pub(crate) async fn commit(
     who: &Session,
     relays: Option<&Relays>,
     commit: &Commit,
-) -> Result<(), Refused> {
+) -> Result<(), RequestError> {
     settle_doubt(broker, who, (&commit.stream, Action::Subscribe), |stream| {
         stream.incarnation() == commit.incarnation
     })
@@ -51,11 +51,11 @@ pub(crate) async fn commit(
         }
     }
     let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
-    let deadline = Instant::now() + ELECTION_TIME;
+    let deadline = Instant::now() + ELECTION_TIMEOUT;
     for &(shard, offset) in &commit.positions {
         if let Some(relays) = relays {
-            let owner = Serving::find(broker.cluster.as_deref(), &stream, shard, deadline).await?;
-            if owner.broker != relays.cluster.key {
+            let owner = ShardLeader::find(broker.cluster.as_deref(), &stream, shard, deadline).await?;
+            if owner.broker != relays.cluster.node_id {
                 elsewhere
                     .entry((owner.broker, owner.is_elected()))
                     .or_default()

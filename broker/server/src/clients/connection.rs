@@ -11,10 +11,10 @@ use tracing::{Instrument as _, debug_span};
 use crate::{
     auth::unauthenticated::Seat,
     base::{
-        limiter::{Counted, Gauge},
+        limiter::{Limiter, Permit},
         memory::STREAM_BYTES,
         metrics::Limit,
-        request_error::{Refused, close_code},
+        request_error::{RequestError, close_code},
     },
     clients::{
         connections::Entered,
@@ -59,7 +59,7 @@ pub(crate) async fn serve(
         Ok(Ok(control)) => control,
         Ok(Err(refused)) => return refused.close(&connection),
         Err(_) => {
-            let refused = Refused::new(ErrorCode::ProtocolViolation, "no hello in time");
+            let refused = RequestError::new(ErrorCode::ProtocolViolation, "no hello in time");
             return refused.close(&connection);
         }
     };
@@ -114,7 +114,7 @@ pub(crate) async fn serve(
 struct Allowance {
     streams: u32,
     /// Places that pay for what QUIC keeps for streams that are not open. It keeps that until the connection ends.
-    paid: Vec<Counted>,
+    paid: Vec<Permit>,
 }
 
 impl Allowance {
@@ -131,7 +131,7 @@ impl Allowance {
     }
 
     /// Doubles it if that can be paid.
-    fn grow(&mut self, connection: &Connection, places: &Gauge) -> bool {
+    fn grow(&mut self, connection: &Connection, places: &Limiter) -> bool {
         let Some(paid) = places.enter_many(self.streams.div_ceil(STREAMS_A_PLACE) as usize) else {
             return false;
         };
@@ -149,7 +149,7 @@ struct StreamTask {
     caller: Caller,
     /// `None` unless the stream may be passed on.
     relays: Option<Arc<Relays>>,
-    _place: Counted,
+    _place: Permit,
 }
 
 impl StreamTask {
@@ -167,7 +167,7 @@ impl StreamTask {
         first: &Frame,
         bytes: Bytes,
         (send, recv): (&mut SendStream, &mut RecvStream),
-    ) -> Result<bool, Refused> {
+    ) -> Result<bool, RequestError> {
         let Some(wish) = Wish::of(first).filter(|_| self.broker.cluster.is_some()) else {
             return Ok(false);
         };
@@ -195,11 +195,11 @@ impl StreamTask {
         &self,
         send: &mut SendStream,
         reader: &mut FrameReader,
-    ) -> Result<Option<Frame>, Refused> {
+    ) -> Result<Option<Frame>, RequestError> {
         let read = time::timeout(FIRST_FRAME_TIMEOUT, reader.control_with_bytes(MAX_REQUEST_BYTES)).await;
         // It may be the connection that has no room for it.
         let (first, bytes) =
-            match read.map_err(|_| Refused::new(ErrorCode::Overloaded, "no first frame in time"))? {
+            match read.map_err(|_| RequestError::new(ErrorCode::Overloaded, "no first frame in time"))? {
                 Ok(first) => first,
                 Err(FrameError::End | FrameError::Read(_)) => return Ok(None),
                 Err(error @ (FrameError::Cut | FrameError::Decode(_))) => return Err(error.into()),
@@ -240,7 +240,8 @@ impl StreamTask {
         let violation = refused.refusal.code == ErrorCode::ProtocolViolation;
         refuse(&self.broker, &mut send, reader.stream(), refused).await;
         if violation {
-            Refused::new(ErrorCode::ProtocolViolation, "a stream broke the protocol").close(&self.connection);
+            RequestError::new(ErrorCode::ProtocolViolation, "a stream broke the protocol")
+                .close(&self.connection);
         }
     }
 }

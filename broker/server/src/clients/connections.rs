@@ -15,7 +15,7 @@ use felix_quic::{Connection, VarInt};
 
 use crate::{
     base::{
-        limiter::{Counted, Gauge},
+        limiter::{Limiter, Permit},
         memory::{Budget, InFlight, OWN_STREAMS},
         metrics::{LaneTotals, QuicTotals},
         settings::MIN_MEMORY_BUDGET,
@@ -42,7 +42,7 @@ const _: () = assert!(parking_share(Budget::new(MIN_MEMORY_BUDGET).receive) >= P
 /// All present connections. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Connections {
-    places: Gauge,
+    places: Limiter,
     in_flight: InFlight,
     present: Arc<Mutex<Present>>,
 }
@@ -99,11 +99,11 @@ pub(crate) struct Entered {
     connections: Connections,
     id: usize,
     in_flight: InFlight,
-    own_streams: Gauge,
+    own_streams: Limiter,
     turns: Turns,
     wake_group: WakeGroup,
     reads: Arc<Reads>,
-    _place: Arc<Counted>,
+    _place: Arc<Permit>,
 }
 
 impl Connections {
@@ -119,7 +119,7 @@ impl Connections {
             former,
         };
         Self {
-            places: Gauge::new(limit),
+            places: Limiter::new(limit),
             in_flight,
             present: Arc::new(Mutex::new(present)),
         }
@@ -141,12 +141,12 @@ impl Connections {
     }
 
     /// Takes a place before the handshake, if there is one left.
-    pub(crate) fn take_place(&self) -> Option<Counted> {
+    pub(crate) fn take_place(&self) -> Option<Permit> {
         self.places.enter()
     }
 
     /// Adds a connection of a lane after the handshake.
-    pub(crate) fn enter(&self, connection: &Connection, lane: Lane, place: Arc<Counted>) -> Arc<Entered> {
+    pub(crate) fn enter(&self, connection: &Connection, lane: Lane, place: Arc<Permit>) -> Arc<Entered> {
         let id = connection.stable_id();
         let reads = Arc::new(Reads::default());
         let member = Member {
@@ -164,7 +164,7 @@ impl Connections {
             connections: self.clone(),
             id,
             in_flight: self.in_flight.for_connection(),
-            own_streams: Gauge::new(OWN_STREAMS),
+            own_streams: Limiter::new(OWN_STREAMS),
             turns: Turns::new(),
             wake_group: WakeGroup::default(),
             reads,
@@ -359,7 +359,7 @@ impl Entered {
     }
 
     /// A place for a further stream: one of the connection's own, else one of those that all connections share.
-    pub(crate) fn stream_place(&self, shared: &Gauge) -> Option<Counted> {
+    pub(crate) fn stream_place(&self, shared: &Limiter) -> Option<Permit> {
         self.own_streams.enter().or_else(|| shared.enter())
     }
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use crate::{
     auth::sessions::Gate,
     base::{
-        clock::Clock, data_dir::Identity, limiter::Gauge, limits::Limits, memory::Budget, metrics::Metrics,
+        clock::Clock, data_dir::Identity, limiter::Limiter, limits::Limits, memory::Budget, metrics::Metrics,
         shutdown::Stopping,
     },
     cluster::{Cluster, as_owner},
@@ -32,9 +32,9 @@ pub(crate) struct ClientContext {
     pub(crate) budget: Budget,
     pub(crate) memory: MemoryAccount,
     /// QUIC streams that are open beyond those that each connection may have anyway, control streams apart.
-    pub(crate) open_streams: Gauge,
-    pub(crate) publishers: Gauge,
-    pub(crate) subscriptions: Gauge,
+    pub(crate) open_streams: Limiter,
+    pub(crate) publishers: Limiter,
+    pub(crate) subscriptions: Limiter,
     pub(crate) forwarding: ForwardLimits,
     pub(crate) max_record_bytes: usize,
     /// How long a subscription may make publishers wait with too little progress.
@@ -45,8 +45,8 @@ pub(crate) struct ClientContext {
 #[derive(Clone)]
 pub(crate) struct ForwardLimits {
     /// The bytes of forwarded connections and QUIC streams.
-    pub(crate) memory: Gauge,
-    pub(crate) streams: Gauge,
+    pub(crate) memory: Limiter,
+    pub(crate) streams: Limiter,
 }
 
 impl ClientContext {

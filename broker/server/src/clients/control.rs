@@ -11,7 +11,7 @@ use tokio::time;
 
 use crate::{
     auth::{policy::Action, session::Session, unauthenticated::Seat},
-    base::{metrics::Limit, request_error::Refused, shutdown::Phase},
+    base::{metrics::Limit, request_error::RequestError, shutdown::Phase},
     clients::{
         commit,
         connections::Entered,
@@ -35,9 +35,10 @@ pub(super) async fn greet(
     entered: &Arc<Entered>,
     seat: &Seat,
     forwarded_for: Option<SocketAddr>,
-) -> Result<Control, Refused> {
-    let lost =
-        |error: felix_quic::ConnectionError| Refused::new(ErrorCode::ProtocolViolation, error.to_string());
+) -> Result<Control, RequestError> {
+    let lost = |error: felix_quic::ConnectionError| {
+        RequestError::new(ErrorCode::ProtocolViolation, error.to_string())
+    };
     let (mut send, recv) = connection.accept_bi().await.map_err(lost)?;
     let mut reader = FrameReader::new(Arc::clone(entered), recv);
     let first = reader.control(MAX_HELLO_BYTES).await?;
@@ -61,7 +62,7 @@ pub(super) async fn greet(
         broker_id: broker.identity.broker_id.clone(),
     });
     let written = send.write_chunk(encode(&welcome)).await;
-    written.map_err(|error| Refused::new(ErrorCode::ProtocolViolation, error.to_string()))?;
+    written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))?;
     Ok(Control {
         relays: cluster.map(|cluster| {
             Arc::new(Relays::new(
@@ -83,24 +84,24 @@ pub(super) async fn greet(
 }
 
 /// Counts a connection that has lost its place in the lobby, and gives what it is told.
-pub(super) fn displaced(broker: &ClientContext) -> Refused {
+pub(super) fn displaced(broker: &ClientContext) -> RequestError {
     broker.limits.note_refusal(Limit::Unauthenticated);
-    Refused::new(
+    RequestError::new(
         ErrorCode::Overloaded,
         "too many connections have not shown a token yet; try again",
     )
 }
 
-fn agree(hello: &Hello) -> Result<u16, Refused> {
+fn agree(hello: &Hello) -> Result<u16, RequestError> {
     if (hello.min_version..=hello.max_version).contains(&VERSION) {
         return Ok(VERSION);
     }
     let message = format!("this broker speaks version {VERSION} of the protocol only");
-    Err(Refused::new(ErrorCode::UnsupportedVersion, message))
+    Err(RequestError::new(ErrorCode::UnsupportedVersion, message))
 }
 
-pub(super) fn out_of_place(kind: FrameKind) -> Refused {
-    Refused::new(
+pub(super) fn out_of_place(kind: FrameKind) -> RequestError {
+    RequestError::new(
         ErrorCode::ProtocolViolation,
         format!("a {kind:?} frame has no place here"),
     )
@@ -154,7 +155,7 @@ impl Writer {
 
 impl Control {
     /// Answers requests until the client ends the stream.
-    pub(super) async fn serve(mut self, broker: &ClientContext) -> Result<(), Refused> {
+    pub(super) async fn serve(mut self, broker: &ClientContext) -> Result<(), RequestError> {
         let mut next_renewal = time::Instant::now();
         let (who, relays, writer) = (&*self.session, self.relays.as_deref(), &mut self.writer);
         loop {
@@ -164,15 +165,15 @@ impl Control {
                 Ok(Ok(Frame::MetadataRequest(request))) => writer
                     .tell_during(broker, Box::pin(look_up(broker, who, request)))
                     .await
-                    .map_or_else(Refused::frame, |stream| writer.metadata(&stream)),
+                    .map_or_else(RequestError::frame, |stream| writer.metadata(&stream)),
                 Ok(Ok(Frame::Commit(commit))) => writer
                     .tell_during(broker, Box::pin(commit::commit(broker, who, relays, &commit)))
                     .await
-                    .map_or_else(Refused::frame, |()| Frame::Committed),
+                    .map_or_else(RequestError::frame, |()| Frame::Committed),
                 Ok(Ok(Frame::RenewToken(renewal))) => writer
                     .tell_during(broker, Box::pin(renew(who, relays, renewal)))
                     .await
-                    .map_or_else(Refused::frame, |()| Frame::TokenRenewed),
+                    .map_or_else(RequestError::frame, |()| Frame::TokenRenewed),
                 Ok(Err(refused)) => refused.frame(),
                 Ok(Ok(other)) => return Err(out_of_place(other.kind())),
                 Err(FrameError::End | FrameError::Read(_)) => return Ok(()),
@@ -190,7 +191,7 @@ async fn read_request(
     reader: &mut FrameReader,
     session: &Session,
     next_renewal: &mut time::Instant,
-) -> Result<Result<Frame, Refused>, FrameError> {
+) -> Result<Result<Frame, RequestError>, FrameError> {
     let head = reader.head().await?;
     if head.kind != FrameKind::RenewToken {
         return reader.rest_of(head, MAX_REQUEST_BYTES).await.map(Ok);
@@ -204,7 +205,7 @@ async fn read_request(
     }
 }
 
-async fn renew(who: &Session, relays: Option<&Relays>, renewal: RenewToken) -> Result<(), Refused> {
+async fn renew(who: &Session, relays: Option<&Relays>, renewal: RenewToken) -> Result<(), RequestError> {
     who.renew(&renewal.token)?;
     if let Some(relays) = relays {
         relays.renew(renewal).await;
@@ -216,7 +217,7 @@ async fn look_up(
     broker: &ClientContext,
     who: &Session,
     request: MetadataRequest,
-) -> Result<Arc<Stream>, Refused> {
+) -> Result<Arc<Stream>, RequestError> {
     settle_doubt(broker, who, (&request.stream, Action::Metadata), |_| true).await?;
     find_stream(broker, who, &request.stream, Action::Metadata)
 }

@@ -11,12 +11,12 @@ use crate::{
         policy::Action,
         session::{Grant, Session},
     },
-    base::{request_error::Refused, shutdown::Phase},
+    base::{request_error::RequestError, shutdown::Phase},
     clients::{
         connections::{Entered, InUse, Use},
         context::ClientContext,
     },
-    cluster::shard_leader::{ELECTION_TIME, Serving},
+    cluster::shard_leader::{ELECTION_TIMEOUT, ShardLeader},
     shards::{lookup::find_shard, shard::ShardHandle, streams::Stream},
 };
 
@@ -84,7 +84,7 @@ pub(crate) async fn find_owner(
     who: &Session,
     wish: &Wish<'_>,
     may_pass_on: bool,
-) -> Result<Option<Serving>, Refused> {
+) -> Result<Option<ShardLeader>, RequestError> {
     let streams = broker.catalogue.streams();
     let action = wish.what.into();
     let is_plain = |stream: &Stream| {
@@ -104,11 +104,11 @@ pub(crate) async fn find_owner(
     };
     // The owner decides again. This keeps a client without a right from learning of the stream, or using up the peers' memory.
     who.screen(wish.stream, action)?;
-    let owner = Serving::find(
+    let owner = ShardLeader::find(
         broker.cluster.as_deref(),
         &stream,
         wish.shard,
-        Instant::now() + ELECTION_TIME,
+        Instant::now() + ELECTION_TIMEOUT,
     )
     .await?;
     Ok((owner.broker != streams.broker()).then_some(owner))
@@ -121,7 +121,7 @@ pub(crate) async fn settle_doubt(
     who: &Session,
     (name, action): (&StreamName, Action),
     is_plain: impl Fn(&Stream) -> bool,
-) -> Result<(), Refused> {
+) -> Result<(), RequestError> {
     if broker.cluster.is_some()
         && !broker
             .catalogue
@@ -132,7 +132,7 @@ pub(crate) async fn settle_doubt(
         // Otherwise the delay would tell anybody whether the stream exists.
         who.screen(name, action)?;
         broker.catalogue.catch_up().await.map_err(|error| {
-            Refused::new(
+            RequestError::new(
                 ErrorCode::NotLeader,
                 format!("stream {name} cannot be looked up: {error}"),
             )
@@ -147,14 +147,14 @@ pub(crate) async fn open_shard(
     who: &Caller,
     (name, shard): (&StreamName, ShardId),
     what: Use,
-) -> Result<Opened, Refused> {
+) -> Result<Opened, RequestError> {
     // What is stored is delivered for some time after the last batch was taken.
     let last_phase = match what {
         Use::Publish => Phase::Leaving,
         Use::Subscribe => Phase::Draining,
     };
     if broker.stopping.has_reached(last_phase) {
-        return Err(Refused::stopping());
+        return Err(RequestError::stopping());
     }
     let (stream, mut grant) = find_allowed(broker, name, || who.session.open(name, what.into()))?;
     let shard = find_shard(&stream, shard)?;
@@ -162,9 +162,9 @@ pub(crate) async fn open_shard(
         biased;
         refused = grant.revoked() => return Err(refused),
         recovered = shard.recovered() => recovered.map_err(|reason| {
-            Refused::new(ErrorCode::LogFailed, format!("the broker cannot open a log of stream {name}: {reason}"))
+            RequestError::new(ErrorCode::LogFailed, format!("the broker cannot open a log of stream {name}: {reason}"))
         })?,
-        () = broker.stopping.reached(last_phase) => return Err(Refused::stopping()),
+        () = broker.stopping.reached(last_phase) => return Err(RequestError::stopping()),
     }
     Ok(Opened {
         stream,
@@ -180,7 +180,7 @@ pub(crate) fn find_stream(
     who: &Session,
     name: &StreamName,
     action: Action,
-) -> Result<Arc<Stream>, Refused> {
+) -> Result<Arc<Stream>, RequestError> {
     find_allowed(broker, name, || who.check(name, action)).map(|(stream, ())| stream)
 }
 
@@ -189,8 +189,8 @@ pub(crate) fn find_stream(
 fn find_allowed<T>(
     broker: &ClientContext,
     name: &StreamName,
-    decide: impl FnOnce() -> Result<T, Refused>,
-) -> Result<(Arc<Stream>, T), Refused> {
+    decide: impl FnOnce() -> Result<T, RequestError>,
+) -> Result<(Arc<Stream>, T), RequestError> {
     let stream = broker.catalogue.streams().get(name.as_str());
     let allowed = decide()?;
     // In a cluster the rules may be several changes ahead, and those of a new stream must not open the deleted one either.
@@ -201,14 +201,14 @@ fn find_allowed<T>(
             .get(name.as_str())
             .is_some_and(|entry| entry.incarnation != stream.incarnation().to_string())
     {
-        return Err(Refused::new(
+        return Err(RequestError::new(
             ErrorCode::NotLeader,
             format!("stream {name} is being created anew; try again"),
         ));
     }
     let unknown = || {
         let message = format!("there is no stream {name}; create it first");
-        Refused::new(ErrorCode::UnknownStream, message)
+        RequestError::new(ErrorCode::UnknownStream, message)
     };
     Ok((stream.ok_or_else(unknown)?, allowed))
 }

@@ -14,8 +14,8 @@ pub(crate) use relay::Relays;
 
 use crate::{
     base::{
-        limiter::{Counted, Gauge},
-        request_error::{Refused, close_code},
+        limiter::{Limiter, Permit},
+        request_error::{RequestError, close_code},
     },
     clients::{
         connections::{Entered, Use},
@@ -23,7 +23,7 @@ use crate::{
         door::Wish,
         turns::Line,
     },
-    cluster::shard_leader::Serving,
+    cluster::shard_leader::ShardLeader,
     peers::protocol::read_exactly,
 };
 
@@ -50,10 +50,10 @@ pub(crate) enum Passed {
 pub(crate) async fn pass_on(
     broker: &ClientContext,
     (client, relays): (&Arc<Entered>, &Relays),
-    (mut owner, wish): (Serving, &Wish<'_>),
+    (mut owner, wish): (ShardLeader, &Wish<'_>),
     first: Bytes,
     (to_client, from_client): (&mut SendStream, &mut RecvStream),
-) -> Result<Passed, Refused> {
+) -> Result<Passed, RequestError> {
     let what = format!("shard {} of stream {}", wish.shard, wish.stream);
     let Some(((_relay, mut to_owner, mut from_owner), answer)) =
         Box::pin(open(relays, &mut owner, &what, first)).await?
@@ -101,10 +101,10 @@ type Upstream = (Arc<Relay>, SendStream, RecvStream);
 /// Opens the stream at the owner. From an elected one it also reads the answer, and gives `None` if that one is gone first.
 async fn open(
     relays: &Relays,
-    owner: &mut Serving,
+    owner: &mut ShardLeader,
     what: &str,
     first: Bytes,
-) -> Result<Option<(Upstream, Option<Bytes>)>, Refused> {
+) -> Result<Option<(Upstream, Option<Bytes>)>, RequestError> {
     let key = owner.broker;
     if !owner.is_elected() {
         return Ok(Some((relays.open(key, what, first).await?, None)));
@@ -117,11 +117,11 @@ async fn open(
                 Some(ReadError::Reset(code)) if *code == close_code(ErrorCode::Overloaded) => {
                     relay::takes_no_stream(what)
                 }
-                Some(_) | None => relays.cluster.away(key, what),
+                Some(_) | None => relays.cluster.unreachable_error(key, what),
             })??;
         Ok(Some(((relay, send, recv), Some(answer))))
     };
-    let outcome: Result<_, Refused> = tokio::select! {
+    let outcome: Result<_, RequestError> = tokio::select! {
         outcome = attempt => outcome,
         () = owner.deposed() => return Ok(None),
     };
@@ -137,7 +137,7 @@ async fn open(
 }
 
 /// The bytes of a leader's first frame, unless it says that it leads no more.
-async fn read_answer(recv: &mut RecvStream) -> anyhow::Result<Result<Bytes, Refused>> {
+async fn read_answer(recv: &mut RecvStream) -> anyhow::Result<Result<Bytes, RequestError>> {
     let mut bytes = read_exactly(recv, FRAME_HEAD_LEN).await?;
     let head = FrameHead::decode(bytes[..].try_into()?, MAX_REQUEST_BYTES)?;
     bytes.extend(read_exactly(recv, head.length as usize).await?);
@@ -145,7 +145,7 @@ async fn read_answer(recv: &mut RecvStream) -> anyhow::Result<Result<Bytes, Refu
     if let Ok(Frame::Error(error)) = Frame::decode(head.kind, bytes.slice(FRAME_HEAD_LEN..))
         && error.code == ErrorCode::NotLeader
     {
-        return Ok(Err(Refused::new(error.code, error.message)));
+        return Ok(Err(RequestError::new(error.code, error.message)));
     }
     Ok(Ok(bytes))
 }
@@ -159,7 +159,7 @@ enum Towards {
 struct Pump<'a> {
     broker: &'a ClientContext,
     client: &'a Arc<Entered>,
-    memory: &'a Gauge,
+    memory: &'a Limiter,
     what: Use,
 }
 
@@ -209,7 +209,7 @@ impl Pump<'_> {
     }
 
     /// Copies what has arrived, since QUIC's chunks share their memory with much else. A stream that waits holds nothing.
-    async fn read(&self, from: &mut RecvStream) -> Result<Option<(Bytes, Option<Counted>)>, ReadError> {
+    async fn read(&self, from: &mut RecvStream) -> Result<Option<(Bytes, Option<Permit>)>, ReadError> {
         poll_fn(|cx| {
             let is_roomy = self.memory.count() < self.memory.limit() / 4 * 3;
             let memory = is_roomy.then(|| self.memory.enter_many(PIECE_BYTES)).flatten();

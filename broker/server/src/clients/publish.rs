@@ -28,7 +28,7 @@ use crate::{
     auth::session::Grant,
     base::{
         metrics::Limit,
-        request_error::{Refused, close_code},
+        request_error::{RequestError, close_code},
         shutdown::Phase,
     },
     clients::{
@@ -52,7 +52,7 @@ const LEAVE_TIME: Duration = Duration::from_millis(100);
 const LAST_ACKS: Duration = Duration::from_secs(1);
 
 /// How a publisher's stream ends: as its client wanted, or with an error.
-type Ending = Result<(), Refused>;
+type Ending = Result<(), RequestError>;
 
 /// Serves a publisher until its stream ends.
 pub(crate) async fn serve(
@@ -80,7 +80,7 @@ pub(crate) async fn serve(
     };
     let Some(_counted) = broker.publishers.enter() else {
         broker.limits.note_refusal(Limit::Publishers);
-        let refused = Refused::new(
+        let refused = RequestError::new(
             ErrorCode::TooManyPublishers,
             "the broker has as many publishers as it may",
         );
@@ -90,8 +90,8 @@ pub(crate) async fn serve(
     // batches would be unknown there.
     let unsealed = tokio::select! {
         biased;
-        unsealed = publisher.shard.unsealed() => unsealed.map_err(Refused::from),
-        () = broker.stopping.reached(Phase::Leaving) => Err(Refused::stopping()),
+        unsealed = publisher.shard.unsealed() => unsealed.map_err(RequestError::from),
+        () = broker.stopping.reached(Phase::Leaving) => Err(RequestError::stopping()),
         _ = send.stopped() => return,
     };
     if let Err(refused) = unsealed {
@@ -197,7 +197,7 @@ impl Publisher {
         reader: &mut FrameReader,
         answers: &mut Answers,
         mut grant: Grant,
-    ) -> Result<Ending, Refused> {
+    ) -> Result<Ending, RequestError> {
         let leaving = async {
             self.broker.stopping.reached(Phase::Leaving).await;
             time::sleep(LEAVE_TIME).await;
@@ -213,7 +213,7 @@ impl Publisher {
                     tokio::select! {
                         biased;
                         refused = grant.revoked() => break Err(refused),
-                        () = &mut leaving => break Err(Refused::stopping()),
+                        () = &mut leaving => break Err(RequestError::stopping()),
                         incoming = &mut next, if answers.may_be_more() => break incoming,
                         () = &mut woken => {
                             woken.set(self.mailbox.woken.notified());
@@ -247,7 +247,7 @@ impl Publisher {
 
     /// Why the client has to open the stream again, if it has to. There it learns what has changed, and sends again what was not
     /// answered.
-    fn what_has_changed(&self) -> Option<Refused> {
+    fn what_has_changed(&self) -> Option<RequestError> {
         // A batch that has begun to come is told itself that the life is over.
         if let Err(ended) = self.shard.check_served()
             && (ended == Ended::Lead || !self.begun.load(Relaxed))
@@ -255,7 +255,7 @@ impl Publisher {
             return Some(ended.into());
         }
         let is_other = max_batch_bytes(&self.broker, &self.stream) != self.max_batch_bytes;
-        is_other.then(|| Refused::new(ErrorCode::StreamEnded, "the largest batch has changed"))
+        is_other.then(|| RequestError::new(ErrorCode::StreamEnded, "the largest batch has changed"))
     }
 
     /// Has the shard answer a batch, now or later.

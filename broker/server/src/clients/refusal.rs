@@ -9,7 +9,7 @@ use tokio::time;
 
 use crate::{
     base::{
-        request_error::{Refused, close_code},
+        request_error::{RequestError, close_code},
         shutdown::Phase,
     },
     clients::{context::ClientContext, frames::FrameError},
@@ -18,7 +18,7 @@ use crate::{
 /// How long a client has for the last words of a broker that stops.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-impl From<FrameError> for Refused {
+impl From<FrameError> for RequestError {
     fn from(error: FrameError) -> Self {
         let code = match &error {
             FrameError::Decode(error) => error.code(),
@@ -57,7 +57,7 @@ pub(crate) async fn refuse(
     broker: &ClientContext,
     send: &mut SendStream,
     recv: &mut RecvStream,
-    refused: Refused,
+    refused: RequestError,
 ) {
     let code = close_code(refused.refusal.code);
     tracing::debug!(code = %refused.refusal.code, refused.message, "a stream is refused");

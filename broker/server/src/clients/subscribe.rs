@@ -21,7 +21,7 @@ use crate::{
     auth::{report::Progress, session::Grant},
     base::{
         metrics::Limit,
-        request_error::{Refused, close_code},
+        request_error::{RequestError, close_code},
         shutdown::Phase,
     },
     clients::{
@@ -66,7 +66,7 @@ pub(crate) async fn serve(
     // This comes first, so that a subscription without a place takes no name from another.
     let Some(_counted) = broker.subscriptions.enter() else {
         broker.limits.note_refusal(Limit::Subscriptions);
-        let refused = Refused::new(
+        let refused = RequestError::new(
             ErrorCode::TooManySubscriptions,
             "the broker has as many subscriptions as it may",
         );
@@ -95,7 +95,7 @@ pub(crate) async fn serve(
         refused = grant.revoked() => Err(refused),
         served = subscription.begin(&answer, &mut send, &mut reader) => served,
         refused = name_lost => Err(refused),
-        () = patience => Err(Refused::new(
+        () = patience => Err(RequestError::new(
             ErrorCode::TooSlow,
             "the subscription reads too slowly for a policy that makes publishers wait",
         )),
@@ -169,7 +169,7 @@ impl Subscription {
         caller: Caller,
         request: &Subscribe,
         named: Option<&mut Named>,
-    ) -> Result<(Self, Subscribed, InUse, Grant), Refused> {
+    ) -> Result<(Self, Subscribed, InUse, Grant), RequestError> {
         let asked = (&request.stream, request.shard);
         let Opened {
             stream,
@@ -235,7 +235,7 @@ impl Subscription {
         answer: &Frame,
         send: &mut SendStream,
         reader: &mut FrameReader,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestError> {
         // Stays set where this is dropped.
         self.writing = true;
         let written = write_frame(&self.broker, send, answer).await;
@@ -249,7 +249,7 @@ impl Subscription {
     }
 
     /// Delivers until the subscriber leaves or the broker stops.
-    async fn serve(&mut self, send: &mut SendStream, reader: &mut FrameReader) -> Result<(), Refused> {
+    async fn serve(&mut self, send: &mut SendStream, reader: &mut FrameReader) -> Result<(), RequestError> {
         let shard = Arc::clone(&self.shard);
         let draining = self.broker.stopping.reached(Phase::Draining);
         tokio::pin!(draining);
@@ -270,7 +270,7 @@ impl Subscription {
                 }
                 // If there is more to deliver, it waits for credit.
                 if drains && !self.cursor.would_lose_records() {
-                    return Err(Refused::stopping());
+                    return Err(RequestError::stopping());
                 }
                 tokio::select! {
                     () = woken => {}
@@ -286,7 +286,7 @@ impl Subscription {
                         "a {:?} frame has no place on a subscription's stream",
                         other.kind()
                     );
-                    return Err(Refused::new(ErrorCode::ProtocolViolation, message));
+                    return Err(RequestError::new(ErrorCode::ProtocolViolation, message));
                 }
                 Err(FrameError::End | FrameError::Read(_)) => return Ok(()),
                 Err(error @ (FrameError::Cut | FrameError::Decode(_))) => return Err(error.into()),
@@ -300,7 +300,7 @@ impl Subscription {
     }
 
     /// Sends what can be sent at once; `None` if there was nothing.
-    async fn deliver(&mut self, send: &mut SendStream) -> Result<Option<()>, Refused> {
+    async fn deliver(&mut self, send: &mut SendStream) -> Result<Option<()>, RequestError> {
         let credit = self.credit_left();
         if credit == 0 {
             self.shard.check_served()?;
@@ -345,7 +345,7 @@ impl Subscription {
         send: &mut SendStream,
         mut write: Write,
         source: Source,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestError> {
         // The number is only compared with earlier values of itself, so no order with other memory is needed.
         let taken = |bytes| {
             self.taken.fetch_add(bytes as u64, Relaxed);
@@ -366,7 +366,7 @@ impl Subscription {
             () = self.hold(own, shared, source) => return Err(self.in_the_way()),
         };
         self.writing = false;
-        written.map_err(|error| Refused::new(ErrorCode::ProtocolViolation, error.to_string()))?;
+        written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))?;
         if let Some(next) = write.next {
             self.progress.advance(next);
         }
@@ -394,12 +394,12 @@ impl Subscription {
 
     /// Says that the subscription reads too slowly while memory is full. If its policy loses nothing, its user has to know that it was
     /// too slow. The others go on by themselves and are told what they lost.
-    fn in_the_way(&self) -> Refused {
+    fn in_the_way(&self) -> RequestError {
         let code = match self.cursor.blocking() {
             Some(_) => ErrorCode::TooSlow,
             None => ErrorCode::Overloaded,
         };
-        Refused::new(code, "the subscription reads too slowly while memory is used up")
+        RequestError::new(code, "the subscription reads too slowly while memory is used up")
     }
 
     /// Ends when the subscription has made publishers wait for too long, which only one of policy `block` does.
@@ -424,7 +424,7 @@ impl Subscription {
 }
 
 /// The policy and the window that hold for a subscription: its own if it asks for some, otherwise the stream's.
-fn terms(request: &Subscribe, spec: &StreamSpec) -> Result<(SlowPolicy, u64), Refused> {
+fn terms(request: &Subscribe, spec: &StreamSpec) -> Result<(SlowPolicy, u64), RequestError> {
     let default = match spec.slow_subscriber.policy {
         SlowSubscriberPolicy::DropNew => SlowPolicy::DropNew,
         SlowSubscriberPolicy::DropOld => SlowPolicy::DropOld,
@@ -434,7 +434,7 @@ fn terms(request: &Subscribe, spec: &StreamSpec) -> Result<(SlowPolicy, u64), Re
     if policy == SlowPolicy::Block && !spec.slow_subscriber.allow_block {
         let message =
             "the stream does not let subscriptions make publishers wait; set slowSubscriber.allowBlock";
-        return Err(Refused::new(ErrorCode::PolicyNotAllowed, message));
+        return Err(RequestError::new(ErrorCode::PolicyNotAllowed, message));
     }
     let window = if request.window == 0 {
         spec.slow_subscriber.window_bytes

@@ -7,10 +7,10 @@ use felix_catalogue_raft::SyncCounter;
 use felix_quic::{Connection, RecvStream, SendStream};
 use tokio::{task::spawn_blocking, time};
 
-use super::{Cluster, Standing, moves, repair};
+use super::{Cluster, MemberState, moves, repair};
 use crate::{
     net::windows::STREAM_WINDOW,
-    peers::protocol::{self, BulkOpening, Opening, PATIENTLY, Transfer},
+    peers::protocol::{self, BulkOpening, Opening, REQUEST_TIMEOUT, Transfer},
     shards::{catalogue::CatalogueService, rate_limiter::RateLimiter},
 };
 
@@ -34,7 +34,7 @@ pub(crate) async fn open_bulk(
     transfer: Transfer,
 ) -> anyhow::Result<(SendStream, RecvStream)> {
     ensure!(
-        cluster.standing() == Standing::Serving,
+        cluster.state() == MemberState::Serving,
         "this broker does not serve"
     );
     let link = cluster
@@ -53,7 +53,7 @@ pub(crate) async fn open_bulk(
         .await?;
     let (mut send, recv) = connection.open_bi().await?;
     let opening = BulkOpening {
-        from: cluster.key,
+        from: cluster.node_id,
         to: peer,
         run: cluster.started.boot_id,
         syncs: cluster.peers.own_syncs(),
@@ -80,7 +80,7 @@ pub(crate) async fn serve_bulk(
         transfer,
     } = opening;
     ensure!(
-        to == cluster.key && cluster.standing() == Standing::Serving,
+        to == cluster.node_id && cluster.state() == MemberState::Serving,
         "this broker does not serve the transfer"
     );
     ensure!(
@@ -100,7 +100,7 @@ pub(crate) async fn serve_bulk(
     };
     match served {
         // The last bytes are still on their way.
-        Ok(()) => drop(time::timeout(PATIENTLY, connection.closed()).await),
+        Ok(()) => drop(time::timeout(REQUEST_TIMEOUT, connection.closed()).await),
         Err(error) => connection.close(felix_quic::VarInt::default(), format!("{error:#}").as_bytes()),
     }
     Ok(())

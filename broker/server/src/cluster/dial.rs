@@ -20,8 +20,8 @@ use crate::{
         join_error::{Hindrance, Source},
         links::Link,
         port::LINK_WINDOW,
-        protocol::{self, Greeting, MAX_REQUEST_BYTES, Opening, PATIENTLY, Pulse},
-        rejection::{Rebuff, RebuffCode},
+        protocol::{self, MAX_REQUEST_BYTES, Opening, PeerHello, Pulse, REQUEST_TIMEOUT},
+        rejection::{PeerRejection, RejectionCode},
     },
 };
 
@@ -111,11 +111,11 @@ async fn keep_link(cluster: Arc<Cluster>, address: SocketAddr) -> SocketAddr {
         Err(error) => {
             // The own address may be in the list, so it is only worth a word if there is nothing else.
             let is_itself = error
-                .downcast_ref::<Rebuff>()
-                .is_some_and(|rebuff| rebuff.code() == RebuffCode::Itself);
+                .downcast_ref::<PeerRejection>()
+                .is_some_and(|rebuff| rebuff.code() == RejectionCode::Itself);
             if !is_itself || (cluster.hindrance().reason().is_none() && cluster.peers.addresses().is_empty())
             {
-                let is_answer = error.is::<Rebuff>() && !is_itself;
+                let is_answer = error.is::<PeerRejection>() && !is_itself;
                 let source = if is_answer {
                     Source::Answer
                 } else {
@@ -123,7 +123,7 @@ async fn keep_link(cluster: Arc<Cluster>, address: SocketAddr) -> SocketAddr {
                 };
                 cluster.note_hindrance(source, format!("{address}: {error:#}"));
             }
-            if error.is::<Rebuff>() {
+            if error.is::<PeerRejection>() {
                 time::sleep(PAUSE_AFTER_REBUFF).await;
             }
         }
@@ -142,7 +142,10 @@ async fn connect(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<Conne
     }
 }
 
-async fn greet(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<(Greeting, Connection, SendStream)> {
+async fn greet(
+    cluster: &Cluster,
+    address: SocketAddr,
+) -> anyhow::Result<(PeerHello, Connection, SendStream)> {
     let connection = connect(cluster, address).await?;
     let own = cluster.greeting();
     let exchange = async {
@@ -150,11 +153,11 @@ async fn greet(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<(Greeti
         protocol::write(&mut send, &Opening::Link(own.clone())).await?;
         anyhow::Ok((
             send,
-            protocol::read::<Result<Greeting, Rebuff>>(&mut recv, MAX_REQUEST_BYTES).await?,
+            protocol::read::<Result<PeerHello, PeerRejection>>(&mut recv, MAX_REQUEST_BYTES).await?,
         ))
     };
     // The peer may first have to wait for this broker's former process.
-    let (send, answer) = time::timeout(2 * PATIENTLY, exchange)
+    let (send, answer) = time::timeout(2 * REQUEST_TIMEOUT, exchange)
         .await
         .context("the peer does not greet")??;
     // What was said of a broker before it founded the cluster no longer holds.
@@ -172,15 +175,15 @@ async fn greet(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<(Greeti
     Ok((other, connection, send))
 }
 
-async fn carry(cluster: &Cluster, other: &Greeting, connection: Connection, mut send: SendStream) {
+async fn carry(cluster: &Cluster, other: &PeerHello, connection: Connection, mut send: SendStream) {
     let (outbox, mut messages) = mpsc::channel(MAX_OUTBOX);
     let link = Link {
         connection: connection.clone(),
-        run: other.run,
+        boot_id: other.run,
         level: other.level,
         outbox,
     };
-    let key = protocol::key_of(&other.contact.id);
+    let key = protocol::node_id_of(&other.contact.id);
     if let Err(first) = cluster.peers.add_link(key, link) {
         drop((connection, send));
         first.connection.closed().await;
@@ -206,7 +209,7 @@ async fn carry(cluster: &Cluster, other: &Greeting, connection: Connection, mut 
     };
     let replication = async {
         cluster.until_serving().await;
-        let sending = Arc::clone(&cluster.traffic).send_over(key, connection.clone());
+        let sending = Arc::clone(&cluster.replication).send_over(key, connection.clone());
         cluster
             .port
             .run(sending)

@@ -28,13 +28,13 @@ pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, metrics: 
         // Until its start is noted, the catalogue names the lives and terms of the former process.
         let is_noted = catalogue
             .members()
-            .get(&cluster.key)
+            .get(&cluster.node_id)
             .is_some_and(|own| own.boot_id == cluster.started.boot_id);
         let mut has_failed = false;
         if is_noted || cluster.has_begun.load(Relaxed) {
             while let Err(error) = streams
                 .storage()
-                .finish_restore(&catalogue, cluster.key, prepared)
+                .finish_restore(&catalogue, cluster.node_id, prepared)
                 .await
             {
                 tracing::error!(%error, "the offsets of the restored volume cannot leap, so nothing is served; free space in the data directory, or make it writable");
@@ -81,17 +81,17 @@ async fn prepare(
 ) -> io::Result<u64> {
     // The catalogue at the start may have lacked its last change. If all logs are lost too, nothing has opened the volume.
     if prepared > 0 && storage.volume().is_none() {
-        storage.start(Arc::clone(catalogue), cluster.key).await?;
+        storage.start(Arc::clone(catalogue), cluster.node_id).await?;
     }
     let mut version = prepared;
     for (_, entry) in catalogue.durable_streams() {
         if entry
             .shards
             .iter()
-            .any(|shard| shard.placed_on(cluster.key) > Some(prepared))
+            .any(|shard| shard.placed_on(cluster.node_id) > Some(prepared))
         {
             storage
-                .create(entry, |shard| shard.placed_on(cluster.key) > Some(prepared))
+                .create(entry, |shard| shard.placed_on(cluster.node_id) > Some(prepared))
                 .await?;
             version = catalogue.version();
         }

@@ -8,13 +8,13 @@ use felix_wire::ErrorCode;
 use tokio::time;
 
 use super::{
-    Cluster, Standing,
+    Cluster, MemberState,
     cut_off::{CutOff, LeaderWatch},
 };
 use crate::{
     peers::{
         join_error::Source,
-        protocol::{PATIENTLY, Request},
+        protocol::{REQUEST_TIMEOUT, Request},
     },
     shards::catalogue::CatalogueService,
 };
@@ -34,11 +34,11 @@ pub(crate) async fn keep_own_entry(cluster: &Cluster, service: &CatalogueService
     let (mut newest, mut reminded) = (cluster.watch(), time::Instant::now());
     loop {
         // The standing is read first, so that the catalogue is at least as new.
-        let has_served = cluster.standing() == Standing::Serving;
+        let has_served = cluster.state() == MemberState::Serving;
         let own = newest
             .borrow_and_update()
             .members()
-            .get(&cluster.key)
+            .get(&cluster.node_id)
             .map(|own| (own.boot_id, own.silent));
         match own {
             Some((run, false)) if run == cluster.started.boot_id => {}
@@ -46,8 +46,8 @@ pub(crate) async fn keep_own_entry(cluster: &Cluster, service: &CatalogueService
                 return cluster.refuse(&UntrustedDisk::Duplicate.into());
             }
             Some(_) => record_running(cluster, service, has_served).await,
-            None if cluster.catalogue().has_removed(cluster.key) => {
-                return cluster.refuse(&crate::peers::rejection::Rebuff::removed());
+            None if cluster.catalogue().has_removed(cluster.node_id) => {
+                return cluster.refuse(&crate::peers::rejection::PeerRejection::removed());
             }
             None => enter(cluster).await,
         }
@@ -71,7 +71,11 @@ async fn enter(cluster: &Cluster) {
     if cluster.catalogue().version() > 1 {
         return;
     }
-    for answer in cluster.peers.ask_all::<()>(&Request::Join, PATIENTLY).await {
+    for answer in cluster
+        .peers
+        .request_all::<()>(&Request::Join, REQUEST_TIMEOUT)
+        .await
+    {
         match answer {
             Ok(()) => cluster.note_hindrance(
                 Source::Answer,
@@ -89,7 +93,7 @@ async fn enter(cluster: &Cluster) {
 }
 
 async fn record_running(cluster: &Cluster, service: &CatalogueService, has_served: bool) {
-    let (key, run) = (cluster.key, cluster.started.boot_id);
+    let (key, run) = (cluster.node_id, cluster.started.boot_id);
     // The only voter needs nobody's consent. Its peers still get the time to tell it that its disk is an old one.
     if cluster.started.syncs > 0 && cluster.keeper.status.borrow().voters == [key] {
         while !cluster.join.is_empty()
@@ -143,12 +147,12 @@ pub(crate) async fn watch_others(cluster: &Cluster, service: &CatalogueService) 
                 DOUBTFUL_ROUNDS
             },
         );
-        if leader != Some(cluster.key) {
+        if leader != Some(cluster.node_id) {
             continue;
         }
         let mut silent = Vec::new();
         for (key, member) in catalogue.members() {
-            if *key != cluster.key && !member.silent && silences.get(key) > Some(&SILENT_ROUNDS) {
+            if *key != cluster.node_id && !member.silent && silences.get(key) > Some(&SILENT_ROUNDS) {
                 tracing::warn!(
                     peer = member.contact.name,
                     "a peer is silent; its memory shards begin a new life elsewhere"

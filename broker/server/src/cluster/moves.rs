@@ -18,9 +18,9 @@ use felix_log::ShardLog;
 use felix_wire::ShardId;
 use tokio::time::{self, Instant};
 
-use super::{Cluster, Standing};
+use super::{Cluster, MemberState};
 use crate::{
-    peers::protocol::{BRIEFLY, MoveId},
+    peers::protocol::{MoveId, SHORT_TIMEOUT},
     shards::{catalogue::CatalogueService, rate_limiter::RateLimiter},
 };
 pub(super) use receive::receive;
@@ -66,7 +66,7 @@ pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, pace: &Ra
         let Some(id) = next_move(cluster, |at| rests.get(at).is_some_and(|(end, _)| now < *end)) else {
             tokio::select! {
                 _ = followed.changed() => {}
-                () = time::sleep(BRIEFLY), if !rests.is_empty() => {}
+                () = time::sleep(SHORT_TIMEOUT), if !rests.is_empty() => {}
             }
             continue;
         };
@@ -74,7 +74,7 @@ pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, pace: &Ra
             tracing::warn!(shard = %id.at, error = format!("{error:#}"), "a durable shard could not be moved, and stays here for now");
             let rest = rests
                 .get(&id.at)
-                .map_or(BRIEFLY, |(_, rest)| LONGEST_REST.min(2 * *rest));
+                .map_or(SHORT_TIMEOUT, |(_, rest)| LONGEST_REST.min(2 * *rest));
             rests.insert(id.at, (Instant::now() + rest, rest));
         }
     }
@@ -82,10 +82,10 @@ pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, pace: &Ra
 
 fn next_move(cluster: &Cluster, rests: impl Fn(&ShardRef) -> bool) -> Option<MoveId> {
     // Until then the catalogue may name the moves of the former process.
-    let catalogue = (cluster.standing() == Standing::Serving).then(|| cluster.catalogue())?;
+    let catalogue = (cluster.state() == MemberState::Serving).then(|| cluster.catalogue())?;
     let own = catalogue
         .stored_shards()
-        .filter(|(at, shard)| shard.broker == cluster.key && !rests(at));
+        .filter(|(at, shard)| shard.broker == cluster.node_id && !rests(at));
     own.filter_map(|(at, shard)| {
         Some(MoveId {
             at,
@@ -119,7 +119,7 @@ async fn carry_out(
     if cluster
         .catalogue()
         .shard(&id.at)
-        .is_some_and(|shard| shard.broker == cluster.key)
+        .is_some_and(|shard| shard.broker == cluster.node_id)
     {
         log.unseal();
         anyhow::bail!("the move was cancelled");
@@ -175,7 +175,7 @@ async fn conclude(cluster: &Cluster, service: &CatalogueService, id: &MoveId, en
             Ok(())
         });
         if !changed.await.is_ok_and(|((), after)| id.find(&after).is_none()) {
-            time::sleep(BRIEFLY).await;
+            time::sleep(SHORT_TIMEOUT).await;
         }
     }
 }

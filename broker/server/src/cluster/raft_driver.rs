@@ -65,7 +65,7 @@ struct Reads {
 }
 
 /// The handle of the thread.
-pub(crate) struct Keeper {
+pub(crate) struct RaftDriver {
     pub(crate) newest: watch::Receiver<Arc<Catalogue>>,
     pub(crate) status: watch::Receiver<Status>,
     reads: watch::Sender<Reads>,
@@ -73,7 +73,7 @@ pub(crate) struct Keeper {
     stop: CancellationToken,
 }
 
-impl Keeper {
+impl RaftDriver {
     pub(crate) fn start(
         (key, run): (u64, u64),
         kept: Kept,

@@ -14,7 +14,7 @@ use tokio::{
 
 use super::{Cluster, full_targets::FullTargets};
 use crate::{
-    cluster::replica_status::census,
+    cluster::replica_status::broker_statuses,
     shards::{catalogue::CatalogueService, replicas::LocalReplicas},
 };
 
@@ -63,7 +63,7 @@ async fn plan(cluster: &Cluster, service: &CatalogueService, full: watch::Receiv
             raise_level(cluster, next, &[]);
             next.plan_moves_avoiding(&up, &full);
         };
-        if cluster.keeper.status.borrow().leader == Some(cluster.key)
+        if cluster.keeper.status.borrow().leader == Some(cluster.node_id)
             && planned_for != inputs
             && change(service, step).await
         {
@@ -82,13 +82,13 @@ async fn find_full_targets(
     loop {
         time::sleep(SPACE_ROUND).await;
         let catalogue = cluster.catalogue();
-        let leads = cluster.keeper.status.borrow().leader == Some(cluster.key);
+        let leads = cluster.keeper.status.borrow().leader == Some(cluster.node_id);
         if leads
             && catalogue
                 .shards_of(StreamClass::Quorum)
                 .any(ShardEntry::is_moving)
         {
-            for key in census(cluster, service, &catalogue).await.full_targets() {
+            for key in broker_statuses(cluster, service, &catalogue).await.full_targets() {
                 if let Some(pause) = targets.note(key, cluster.started_at.elapsed())
                     && let Some(member) = catalogue.members().get(&key)
                 {
@@ -133,7 +133,7 @@ async fn remove_folders(cluster: &Cluster, service: &CatalogueService) {
     let dropped = |catalogue: &Catalogue| {
         catalogue
             .members()
-            .get(&cluster.key)
+            .get(&cluster.node_id)
             .map(|own| own.dropped.clone())
             .unwrap_or_default()
     };
@@ -164,7 +164,7 @@ async fn remove_folders(cluster: &Cluster, service: &CatalogueService) {
         // A change that is not confirmed may yet be made, and the shard may then return. So no folder is removed a second time.
         while !change(service, |next| {
             gone.iter()
-                .for_each(|folder| next.forget_dropped(cluster.key, folder))
+                .for_each(|folder| next.forget_dropped(cluster.node_id, folder))
         })
         .await
         {
@@ -179,12 +179,12 @@ pub(crate) fn raise_level(cluster: &Cluster, next: &mut Catalogue, removed: &[u6
     let lowest = next
         .members()
         .iter()
-        .filter(|(key, _)| **key != cluster.key && !removed.contains(key))
+        .filter(|(key, _)| **key != cluster.node_id && !removed.contains(key))
         .try_fold(cluster.level, |lowest, (key, member)| {
             let link = cluster
                 .peers
                 .link(*key)
-                .filter(|link| link.run == member.boot_id)?;
+                .filter(|link| link.boot_id == member.boot_id)?;
             Some(lowest.min(link.level))
         });
     if let Some(level) = lowest {

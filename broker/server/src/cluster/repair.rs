@@ -99,7 +99,7 @@ impl Repair<'_> {
 
     async fn ask_all(&mut self, from: Offset) -> RepairResponse {
         let (mut peers, mut offer) = (self.copy.other_brokers(), RepairResponse::NOTHING);
-        peers.sort_by_cached_key(|peer| !self.cluster.traffic.is_alive(*peer));
+        peers.sort_by_cached_key(|peer| !self.cluster.replication.is_alive(*peer));
         for peer in peers {
             let answer = time::timeout(PATIENCE, self.ask(peer, from)).await;
             offer = offer.or(answer.ok().flatten().unwrap_or(RepairResponse::Later));

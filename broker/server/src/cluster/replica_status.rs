@@ -6,10 +6,10 @@ use felix_catalogue::{BrokerStatus, BrokerStatuses, Catalogue, REPLICATION_LEVEL
 use futures::future::join_all;
 use tokio::time;
 
-use super::{Cluster, Standing};
+use super::{Cluster, MemberState};
 use crate::{
     cluster::rebalancer::raise_level,
-    peers::protocol::{BRIEFLY, Request},
+    peers::protocol::{Request, SHORT_TIMEOUT},
     shards::{
         catalogue::{CatalogueError, CatalogueService},
         replicas::LocalReplicas,
@@ -24,25 +24,26 @@ pub(crate) async fn begin_to_stop(cluster: &Cluster) {
     cluster.is_stopping.store(true, Relaxed);
     cluster.keeper.retire();
     let mut status = cluster.keeper.status.clone();
-    let is_successor = |key: &u64| *key != cluster.key && cluster.is_reached(*key);
-    if status.borrow().leader == Some(cluster.key) && status.borrow().voters.iter().any(is_successor) {
-        let handed_over = status.wait_for(|status| status.leader.is_some_and(|leader| leader != cluster.key));
+    let is_successor = |key: &u64| *key != cluster.node_id && cluster.is_reached(*key);
+    if status.borrow().leader == Some(cluster.node_id) && status.borrow().voters.iter().any(is_successor) {
+        let handed_over =
+            status.wait_for(|status| status.leader.is_some_and(|leader| leader != cluster.node_id));
         // Otherwise the others elect a leader when this one is gone.
-        time::timeout(BRIEFLY, handed_over).await.ok();
+        time::timeout(SHORT_TIMEOUT, handed_over).await.ok();
     }
 }
 
 /// Says why this broker should not be stopped now, if there is a reason.
 pub(crate) async fn reason_not_to_stop(cluster: &Cluster, service: &CatalogueService) -> Option<String> {
-    if cluster.standing() != Standing::Serving {
+    if cluster.state() != MemberState::Serving {
         return None;
     }
     if let Err(error) = service.catch_up().await {
         return Some(error.to_string());
     }
     let catalogue = cluster.catalogue();
-    let census = census(cluster, service, &catalogue).await;
-    census.reason_not_to_stop(&catalogue, &cluster.voters(), cluster.key)
+    let statuses = broker_statuses(cluster, service, &catalogue).await;
+    statuses.reason_not_to_stop(&catalogue, &cluster.voters(), cluster.node_id)
 }
 
 /// Gives up the `lost` brokers, and has the quorum shards without a majority go on from the best copy that is left. Returns how
@@ -54,15 +55,15 @@ pub(crate) async fn recover_shards(
 ) -> Result<usize, CatalogueError> {
     service.catch_up().await?;
     let catalogue = cluster.catalogue();
-    let earlier = census(cluster, service, &catalogue)
+    let earlier = broker_statuses(cluster, service, &catalogue)
         .await
         .seeds(&catalogue, lost)?;
     if !earlier.is_empty() {
         time::sleep(ELECTION).await;
     }
-    let census = census(cluster, service, &cluster.catalogue()).await;
+    let statuses = broker_statuses(cluster, service, &cluster.catalogue()).await;
     let recovered = service.change(|next| {
-        let mut seeds = census.seeds(next, lost)?;
+        let mut seeds = statuses.seeds(next, lost)?;
         // Another call may have done it meanwhile.
         let losses = |catalogue: &Catalogue, at: &_| catalogue.shard(at).map(|shard| shard.losses);
         seeds.retain(|at, _| earlier.contains_key(at) && losses(next, at) == losses(&catalogue, at));
@@ -83,12 +84,12 @@ pub(crate) async fn recover_shards(
 pub(crate) async fn count_whole_shards(cluster: &Cluster, service: &CatalogueService) -> usize {
     let others = cluster
         .peers
-        .ask_all::<usize>(&Request::WholeShards, BRIEFLY)
+        .request_all::<usize>(&Request::WholeShards, SHORT_TIMEOUT)
         .await;
-    statement(cluster, service).fully_replicated_shards() + others.into_iter().flatten().sum::<usize>()
+    own_status(cluster, service).fully_replicated_shards() + others.into_iter().flatten().sum::<usize>()
 }
 
-pub(crate) fn statement(cluster: &Cluster, service: &CatalogueService) -> BrokerStatus {
+pub(crate) fn own_status(cluster: &Cluster, service: &CatalogueService) -> BrokerStatus {
     BrokerStatus {
         is_stopping: cluster.is_stopping.load(Relaxed),
         replicas: service.streams().replica_statuses(LocalReplicas::all),
@@ -96,30 +97,30 @@ pub(crate) fn statement(cluster: &Cluster, service: &CatalogueService) -> Broker
 }
 
 /// The statements of the brokers that serve and have caught up with `catalogue`.
-pub(crate) async fn census(
+pub(crate) async fn broker_statuses(
     cluster: &Cluster,
     service: &CatalogueService,
     catalogue: &Catalogue,
 ) -> BrokerStatuses {
     let version = catalogue.version();
     let asked = cluster.serving().into_iter().map(|key| async move {
-        let statement = if key == cluster.key {
-            statement(cluster, service)
+        let own_status = if key == cluster.node_id {
+            own_status(cluster, service)
         } else if cluster.peers.level(key)? >= REPLICATION_LEVEL {
             cluster
                 .peers
-                .ask(key, &Request::BrokerStatus { version })
+                .request(key, &Request::BrokerStatus { version })
                 .await?
                 .ok()?
         } else {
             cluster
                 .peers
-                .ask::<()>(key, &Request::Follow { version })
+                .request::<()>(key, &Request::Follow { version })
                 .await?
                 .ok()?;
             BrokerStatus::default()
         };
-        Some((key, statement))
+        Some((key, own_status))
     });
     BrokerStatuses::new(join_all(asked).await.into_iter().flatten())
 }

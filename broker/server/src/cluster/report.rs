@@ -7,9 +7,9 @@ use felix_log::ShardKey;
 use felix_wire::ShardId;
 use serde::Serialize;
 
-use super::{Cluster, Standing};
+use super::{Cluster, MemberState};
 use crate::{
-    cluster::replica_status::{count_whole_shards, statement},
+    cluster::replica_status::{count_whole_shards, own_status},
     shards::catalogue::CatalogueService,
 };
 
@@ -17,7 +17,7 @@ use crate::{
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ClusterReport {
     broker_id: String,
-    state: Standing,
+    state: MemberState,
     problem: Option<String>,
     leader: Option<String>,
     catalogue_version: u64,
@@ -113,7 +113,7 @@ impl ClusterReport {
         brokers.sort_by(|one, other| one.name.cmp(&other.name));
         Self {
             broker_id: cluster.contact.id.clone(),
-            state: cluster.standing(),
+            state: cluster.state(),
             problem: cluster.problem(),
             leader: status
                 .leader
@@ -144,7 +144,7 @@ impl Cluster {
         let catalogue = self.catalogue();
         // Brokers of a lower level send none.
         let is_away = |key: &u64| {
-            catalogue.level() >= felix_catalogue::REPLICATION_LEVEL && !self.traffic.is_alive(*key)
+            catalogue.level() >= felix_catalogue::REPLICATION_LEVEL && !self.replication.is_alive(*key)
         };
         catalogue.members().keys().copied().filter(is_away).collect()
     }
@@ -175,23 +175,23 @@ impl Cluster {
                 incarnation: incarnation?,
                 shard: ShardId(number),
             };
-            self.traffic.leaders.of(key).map(|leader| leader.broker)
+            self.replication.leaders.of(key).map(|leader| leader.broker)
         })
     }
 
     /// The process that is reached under a key. It serves once the catalogue names it.
     fn run_of(&self, broker: u64) -> Option<u64> {
-        if broker == self.key {
+        if broker == self.node_id {
             Some(self.started.boot_id)
         } else {
-            self.peers.link(broker).map(|link| link.run)
+            self.peers.link(broker).map(|link| link.boot_id)
         }
     }
 }
 
 /// The values of the gauges.
 #[derive(Debug, Default)]
-pub(crate) struct ClusterFigures {
+pub(crate) struct ClusterGauges {
     pub(crate) brokers: usize,
     pub(crate) brokers_up: usize,
     pub(crate) leads: bool,
@@ -207,7 +207,7 @@ pub(crate) struct ClusterFigures {
     pub(crate) lag_records: u64,
 }
 
-impl ClusterFigures {
+impl ClusterGauges {
     /// A broker without peers counts as a cluster of one.
     pub(crate) fn of(cluster: Option<&Cluster>, service: &CatalogueService, catalogue: &Catalogue) -> Self {
         let Some(cluster) = cluster else {
@@ -222,7 +222,7 @@ impl ClusterFigures {
         };
         let (report, own) = (
             ClusterReport::local(cluster, catalogue),
-            statement(cluster, service),
+            own_status(cluster, service),
         );
         Self {
             brokers: report.brokers.len(),

@@ -7,30 +7,30 @@ use felix_wire::{ErrorCode, ShardId, StreamClass, Term};
 use tokio::{sync::watch, time};
 
 use crate::{
-    base::request_error::Refused,
+    base::request_error::RequestError,
     cluster::Cluster,
     peers::leaders::Leader,
     shards::{lookup::find_place, streams::Stream},
 };
 
 /// For so long a request waits for an election. A refusal would make the client pause, or fail its first opening.
-pub(crate) const ELECTION_TIME: Duration = Duration::from_secs(3);
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The broker that serves a shard now.
-pub(crate) struct Serving {
+pub(crate) struct ShardLeader {
     pub(crate) broker: u64,
     /// For a quorum shard, the term of that broker and the news of its successors.
     elected: Option<(Term, watch::Receiver<Option<Leader>>)>,
 }
 
-impl Serving {
+impl ShardLeader {
     /// Waits up to the deadline if the shard has no leader.
     pub(crate) async fn find(
         cluster: Option<&Cluster>,
         stream: &Stream,
         shard: ShardId,
         deadline: time::Instant,
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, RequestError> {
         let place = find_place(stream, shard)?;
         let Some(cluster) = cluster.filter(|_| stream.class() == StreamClass::Quorum) else {
             return Ok(Self {
@@ -38,7 +38,7 @@ impl Serving {
                 elected: None,
             });
         };
-        let mut news = cluster.traffic.leaders.watch(ShardKey {
+        let mut news = cluster.replication.leaders.watch(ShardKey {
             incarnation: stream.incarnation(),
             shard,
         });
@@ -49,7 +49,7 @@ impl Serving {
                 cluster.contact.name,
                 stream.name()
             );
-            Refused::new(ErrorCode::NotLeader, message)
+            RequestError::new(ErrorCode::NotLeader, message)
         })?;
         Ok(Self {
             broker: leader.broker,

@@ -7,7 +7,7 @@ use felix_catalogue_raft::{Availability, Document};
 use tokio::{sync::watch, time};
 
 use super::Cluster;
-use crate::peers::protocol::{BRIEFLY, Request};
+use crate::peers::protocol::{Request, SHORT_TIMEOUT};
 
 /// A proposal is repeated so often, since a change of the leader may lose it.
 const PROPOSALS: usize = 10;
@@ -94,7 +94,7 @@ impl Store for Cluster {
             };
             tokio::join!(
                 self.until_followed(swapped.version()),
-                self.peers.ask_all::<()>(&follow, BRIEFLY)
+                self.peers.request_all::<()>(&follow, SHORT_TIMEOUT)
             );
             Ok(swapped)
         })

@@ -8,13 +8,13 @@ use std::{sync::atomic::Ordering::Relaxed, time::UNIX_EPOCH};
 use tokio::task::spawn_blocking;
 
 use super::Cluster;
-use crate::peers::rejection::{Rebuff, RebuffCode};
+use crate::peers::rejection::{PeerRejection, RejectionCode};
 
 const MARKS_LOST: &str = "cluster/marks is missing or damaged, so peers cannot tell the data directory from an older copy; if it was never restored or copied, send POST /api/v1/cluster/trust-volume to this broker and restart it; otherwise put the newest one back, or move this one aside";
 pub(super) const TRUSTED: &str = "a person has declared this data directory the newest; restart the broker";
 
 /// The reason for which a peer has refused this broker, or a better one that only this broker knows.
-pub(super) fn explain_rebuff<'a>(cluster: &Cluster, rebuff: &'a Rebuff) -> &'a str {
+pub(super) fn explain_rebuff<'a>(cluster: &Cluster, rebuff: &'a PeerRejection) -> &'a str {
     if is_due_to_lost_marks(cluster, rebuff.code()) {
         MARKS_LOST
     } else {
@@ -22,8 +22,8 @@ pub(super) fn explain_rebuff<'a>(cluster: &Cluster, rebuff: &'a Rebuff) -> &'a s
     }
 }
 
-fn is_due_to_lost_marks(cluster: &Cluster, code: RebuffCode) -> bool {
-    !cluster.had_marks_at_start && code == RebuffCode::Restored
+fn is_due_to_lost_marks(cluster: &Cluster, code: RejectionCode) -> bool {
+    !cluster.had_marks_at_start && code == RejectionCode::Restored
 }
 
 /// Writes new marks, with which peers accept the data directory at the next start.

@@ -20,10 +20,10 @@ use tokio::{
 };
 
 use super::{
-    protocol::{self, Answer, Greeting, MAX_FRAME_BYTES, PATIENTLY, Request, key_of},
-    rejection::Rebuff,
+    protocol::{self, Answer, MAX_FRAME_BYTES, PeerHello, REQUEST_TIMEOUT, Request, node_id_of},
+    rejection::PeerRejection,
 };
-use crate::base::{fatal, request_error::Refused};
+use crate::base::{fatal, request_error::RequestError};
 
 /// A broker that is no member is forgotten after so many rounds of silence.
 const STRANGER_ROUNDS: u32 = 60;
@@ -32,7 +32,7 @@ const STRANGER_ROUNDS: u32 = 60;
 #[derive(Clone)]
 pub(crate) struct Link {
     pub(crate) connection: Connection,
-    pub(crate) run: u64,
+    pub(crate) boot_id: u64,
     pub(crate) level: u32,
     pub(crate) outbox: mpsc::Sender<Vec<u8>>,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Peers {
 struct State {
     witness: RollbackDetector,
     links: HashMap<u64, Link>,
-    greetings: HashMap<u64, Greeting>,
+    greetings: HashMap<u64, PeerHello>,
     /// The rounds since each was heard. They are counted and not read from the clock, so that a pause of this broker counts as one.
     silences: HashMap<u64, u32>,
     /// The runs that the catalogue named in the last round.
@@ -83,21 +83,21 @@ impl Peers {
     /// Decides whether a broker is listened to, and returns its key.
     pub(crate) async fn meet(
         &self,
-        own: &Greeting,
-        other: &Greeting,
+        own: &PeerHello,
+        other: &PeerHello,
         catalogue: &Catalogue,
-    ) -> Result<u64, Rebuff> {
-        let key = key_of(&other.contact.id);
+    ) -> Result<u64, PeerRejection> {
+        let key = node_id_of(&other.contact.id);
         if let Some(rebuff) = objection(own, other, catalogue.has_removed(key)) {
             return Err(rebuff);
         }
         // The link to a killed process stays open for a while, so only an answer shows that there are two.
-        let former = self.link(key).filter(|link| link.run != other.run);
+        let former = self.link(key).filter(|link| link.boot_id != other.run);
         let living = match &former {
             Some(link) => self
-                .ask_on::<()>(link, &Request::Ping, PATIENTLY)
+                .ask_on::<()>(link, &Request::Ping, REQUEST_TIMEOUT)
                 .await
-                .map(|_| link.run),
+                .map(|_| link.boot_id),
             None => None,
         };
         let mut state = self.lock();
@@ -210,7 +210,7 @@ impl Peers {
 
     /// The link to a peer, if there is one or it is made within a moment.
     pub(crate) async fn wait_for_link(&self, key: u64) -> Option<Link> {
-        let deadline = time::Instant::now() + protocol::BRIEFLY;
+        let deadline = time::Instant::now() + protocol::SHORT_TIMEOUT;
         loop {
             let changed = self.changed.notified();
             if let Some(link) = self.link(key) {
@@ -228,21 +228,21 @@ impl Peers {
     }
 
     /// `None` if the peer does not answer.
-    pub(crate) async fn ask<T: DeserializeOwned>(
+    pub(crate) async fn request<T: DeserializeOwned>(
         &self,
         key: u64,
         request: &Request,
-    ) -> Option<Result<T, Refused>> {
-        self.ask_on(&self.wait_for_link(key).await?, request, PATIENTLY)
+    ) -> Option<Result<T, RequestError>> {
+        self.ask_on(&self.wait_for_link(key).await?, request, REQUEST_TIMEOUT)
             .await
     }
 
     /// Asks all peers at once, and returns the answers that come in time.
-    pub(crate) async fn ask_all<T: DeserializeOwned>(
+    pub(crate) async fn request_all<T: DeserializeOwned>(
         &self,
         request: &Request,
         time: Duration,
-    ) -> Vec<Result<T, Refused>> {
+    ) -> Vec<Result<T, RequestError>> {
         let links: Vec<Link> = self.lock().links.values().cloned().collect();
         join_all(links.iter().map(|link| self.ask_on(link, request, time)))
             .await
@@ -256,7 +256,7 @@ impl Peers {
         link: &Link,
         request: &Request,
         time: Duration,
-    ) -> Option<Result<T, Refused>> {
+    ) -> Option<Result<T, RequestError>> {
         let exchange = async {
             let (mut send, mut recv) = link.connection.open_bi().await?;
             protocol::write(&mut send, &(self.own_syncs(), request)).await?;
@@ -293,23 +293,23 @@ impl State {
 }
 
 /// What speaks against another broker apart from its marks.
-fn objection(own: &Greeting, other: &Greeting, was_removed: bool) -> Option<Rebuff> {
+fn objection(own: &PeerHello, other: &PeerHello, was_removed: bool) -> Option<PeerRejection> {
     if other.run == own.run {
-        Some(Rebuff::itself())
+        Some(PeerRejection::itself())
     } else if other.contact.id == own.contact.id {
-        Some(Rebuff::for_now(
+        Some(PeerRejection::for_now(
             "both brokers have the same id; stop the one whose data directory is a copy",
         ))
     } else if own.founding == 0 {
         None
     } else if other.founding == 0 && other.has_catalogue {
         let reason = "the data directory has the catalogue of a broker without peers, and the cluster has its own; put the newest directory back, or move this one aside, so that the broker joins as a new one";
-        Some(Rebuff::for_good(reason))
+        Some(PeerRejection::for_good(reason))
     } else if ![0, own.founding].contains(&other.founding) {
-        Some(Rebuff::for_now(
+        Some(PeerRejection::for_now(
             "the brokers belong to two clusters that were founded with the same cluster_id; correct join, or move the data directories of one of them aside",
         ))
     } else {
-        was_removed.then(Rebuff::removed)
+        was_removed.then(PeerRejection::removed)
     }
 }

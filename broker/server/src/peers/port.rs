@@ -16,7 +16,7 @@ use felix_quic::{
 use felix_wire::ErrorCode;
 use tokio::{runtime::Handle, task::JoinSet, time};
 
-use super::protocol::{BRIEFLY, PATIENTLY};
+use super::protocol::{REQUEST_TIMEOUT, SHORT_TIMEOUT};
 use super::tls::{PeerTls, PeerTlsError};
 use crate::{
     base::{data_dir::QuicKeys, request_error::close_code, settings::Settings},
@@ -143,7 +143,7 @@ impl PeerPort {
             .connect_with(config, address, &self.tls.name.to_str())?;
         // `reload` may have closed all connections just before this one was among them.
         ensure!(self.tls.trust().includes(&trust), WITHDRAWN);
-        let connected = time::timeout(PATIENTLY, connecting.established())
+        let connected = time::timeout(REQUEST_TIMEOUT, connecting.established())
             .await
             .ok()
             .context("nobody answers")?;
@@ -173,7 +173,7 @@ impl PeerPort {
     pub(crate) async fn close(&self) {
         self.endpoint
             .close(close_code(ErrorCode::ShuttingDown), b"the broker stops");
-        time::timeout(BRIEFLY, self.endpoint.wait_idle()).await.ok();
+        time::timeout(SHORT_TIMEOUT, self.endpoint.wait_idle()).await.ok();
     }
 }
 

@@ -14,18 +14,18 @@ use ring::digest;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::replication::Kind;
-use crate::base::request_error::Refused;
+use crate::base::request_error::RequestError;
 
 /// The wait for an answer that one can do without.
-pub(crate) const BRIEFLY: Duration = Duration::from_secs(1);
+pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The wait for an answer that is needed.
-pub(crate) const PATIENTLY: Duration = Duration::from_secs(3);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const MAX_REQUEST_BYTES: usize = 4 << 10;
 /// A pulse or an answer may hold the whole catalogue. Memory is taken only as the bytes arrive.
 pub(crate) const MAX_FRAME_BYTES: usize = 256 << 20;
 
 /// The number that stands for a broker's id in the catalogue and in its group. It is never 0.
-pub(crate) fn key_of(id: &str) -> u64 {
+pub(crate) fn node_id_of(id: &str) -> u64 {
     let hash = digest::digest(&digest::SHA256, id.as_bytes());
     hash.as_ref()
         .first_chunk()
@@ -36,8 +36,8 @@ pub(crate) fn key_of(id: &str) -> u64 {
 /// What a connection is for.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Opening {
-    /// It is answered with a greeting or a [`Rebuff`](super::rejection::Rebuff).
-    Link(Greeting),
+    /// It is answered with a greeting or a [`PeerRejection`](super::rejection::Rebuff).
+    Link(PeerHello),
     /// The further streams are those of the client at `address`, from its hello on, and are meant for the broker `owner`.
     Client { address: SocketAddr, owner: u64 },
     /// The rest of the stream belongs to a transfer of files.
@@ -45,7 +45,7 @@ pub(crate) enum Opening {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Greeting {
+pub(crate) struct PeerHello {
     pub(crate) contact: Contact,
     pub(crate) run: u64,
     pub(crate) syncs_at_start: u64,
@@ -85,7 +85,7 @@ pub(crate) enum Request {
         incarnation: String,
         name: String,
     },
-    Admin(Question),
+    Admin(AdminRequest),
     /// Asks a broker about its copies. It is answered when this version of the catalogue is in force.
     BrokerStatus {
         version: u64,
@@ -96,7 +96,7 @@ pub(crate) enum Request {
 
 /// What the admin API asks of another broker.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Question {
+pub(crate) enum AdminRequest {
     Clients,
     /// What is wrong with the logs of one stream, or of all.
     Troubles(Option<String>),
@@ -139,8 +139,8 @@ pub(crate) struct MoveId {
 /// The answer to a request, or the code and the message of an error.
 pub(crate) type Answer<T> = Result<T, (u16, String)>;
 
-pub(crate) fn refused((code, message): (u16, String)) -> Refused {
-    Refused::new(ErrorCode::from_wire(code), message)
+pub(crate) fn refused((code, message): (u16, String)) -> RequestError {
+    RequestError::new(ErrorCode::from_wire(code), message)
 }
 
 /// A sign of life, which may carry a message of the catalogue's group.

@@ -12,17 +12,17 @@ const REMOVED: &str =
 /// Why a broker is not let in.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
 #[error("{reason}")]
-pub(crate) struct Rebuff {
+pub(crate) struct PeerRejection {
     pub(crate) reason: String,
     /// The fault lies with its data directory, so it has to stop serving.
     pub(crate) is_final: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    code: Option<RebuffCode>,
+    code: Option<RejectionCode>,
 }
 
 /// The reasons that the refused broker acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum RebuffCode {
+pub(crate) enum RejectionCode {
     /// It has dialled its own address.
     Itself,
     /// It was removed from the cluster.
@@ -34,26 +34,26 @@ pub(crate) enum RebuffCode {
     Other,
 }
 
-impl Rebuff {
+impl PeerRejection {
     pub(crate) fn itself() -> Self {
-        Self::new(RebuffCode::Itself, ITSELF, false)
+        Self::new(RejectionCode::Itself, ITSELF, false)
     }
 
     pub(crate) fn removed() -> Self {
-        Self::new(RebuffCode::Removed, REMOVED, true)
+        Self::new(RejectionCode::Removed, REMOVED, true)
     }
 
     /// The refused broker goes on, and dials again later.
     pub(crate) fn for_now(reason: &str) -> Self {
-        Self::new(RebuffCode::Other, reason, false)
+        Self::new(RejectionCode::Other, reason, false)
     }
 
     /// The refused broker stops serving.
     pub(crate) fn for_good(reason: &str) -> Self {
-        Self::new(RebuffCode::Other, reason, true)
+        Self::new(RejectionCode::Other, reason, true)
     }
 
-    fn new(code: RebuffCode, reason: &str, is_final: bool) -> Self {
+    fn new(code: RejectionCode, reason: &str, is_final: bool) -> Self {
         Self {
             reason: reason.to_owned(),
             is_final,
@@ -62,21 +62,21 @@ impl Rebuff {
     }
 
     /// The code that was sent, or the one that a text of 0.2.0 stands for.
-    pub(crate) fn code(&self) -> RebuffCode {
+    pub(crate) fn code(&self) -> RejectionCode {
         self.code.unwrap_or_else(|| match self.reason.as_str() {
-            ITSELF => RebuffCode::Itself,
-            REMOVED => RebuffCode::Removed,
-            reason if reason.starts_with(UntrustedDisk::RESTORED) => RebuffCode::Restored,
-            _ => RebuffCode::Other,
+            ITSELF => RejectionCode::Itself,
+            REMOVED => RejectionCode::Removed,
+            reason if reason.starts_with(UntrustedDisk::RESTORED) => RejectionCode::Restored,
+            _ => RejectionCode::Other,
         })
     }
 }
 
-impl From<UntrustedDisk> for Rebuff {
+impl From<UntrustedDisk> for PeerRejection {
     fn from(distrust: UntrustedDisk) -> Self {
         let code = match distrust {
-            UntrustedDisk::Restored { .. } => RebuffCode::Restored,
-            UntrustedDisk::Duplicate => RebuffCode::Other,
+            UntrustedDisk::Restored { .. } => RejectionCode::Restored,
+            UntrustedDisk::Duplicate => RejectionCode::Other,
         };
         Self::new(code, &distrust.to_string(), true)
     }
@@ -89,15 +89,15 @@ mod tests {
     use super::*;
     use crate::app::peer_messages::released;
 
-    fn read(message: Value) -> Rebuff {
+    fn read(message: Value) -> PeerRejection {
         serde_json::from_value(message).unwrap()
     }
 
     #[test]
     fn brokers_without_codes_understand_and_are_understood() {
         let today = [
-            Rebuff::itself(),
-            Rebuff::removed(),
+            PeerRejection::itself(),
+            PeerRejection::removed(),
             UntrustedDisk::Restored { found: 3, known: 9 }.into(),
             UntrustedDisk::Duplicate.into(),
         ];
@@ -114,8 +114,8 @@ mod tests {
     #[test]
     fn a_code_counts_whatever_the_text_says() {
         let code = |reason, code| read(json!({"reason": reason, "is_final": true, "code": code})).code();
-        assert_eq!(code("new words", "Removed"), RebuffCode::Removed);
-        assert_eq!(code(REMOVED, "OfALaterVersion"), RebuffCode::Other);
-        assert_eq!(json!(Rebuff::removed())["code"], "Removed");
+        assert_eq!(code("new words", "Removed"), RejectionCode::Removed);
+        assert_eq!(code(REMOVED, "OfALaterVersion"), RejectionCode::Other);
+        assert_eq!(json!(PeerRejection::removed())["code"], "Removed");
     }
 }

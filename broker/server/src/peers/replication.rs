@@ -49,7 +49,7 @@ pub(crate) trait Listener: Send + Sync {
     fn tick(&self);
 }
 
-pub(crate) struct Traffic {
+pub(crate) struct ReplicationTransport {
     pub(crate) leaders: Leaders,
     key: u64,
     peers: Arc<Peers>,
@@ -60,7 +60,7 @@ pub(crate) struct Traffic {
     listener: OnceLock<Weak<dyn Listener>>,
 }
 
-impl Traffic {
+impl ReplicationTransport {
     pub(crate) fn new(key: u64, peers: Arc<Peers>, memory: usize) -> Self {
         Self {
             leaders: Leaders::default(),
@@ -142,7 +142,7 @@ impl Traffic {
     }
 
     pub(crate) fn is_alive(&self, broker: u64) -> bool {
-        broker == self.key || self.process(broker).is_some()
+        broker == self.key || self.alive_boot_id(broker).is_some()
     }
 
     /// Ends when a peer is not alive.
@@ -152,7 +152,7 @@ impl Traffic {
     }
 
     /// The run of a peer that is alive. It changes when the peer restarts.
-    pub(crate) fn process(&self, peer: u64) -> Option<u64> {
+    pub(crate) fn alive_boot_id(&self, peer: u64) -> Option<u64> {
         self.lives().get(peer).filter(Life::is_alive).map(|life| life.run)
     }
 

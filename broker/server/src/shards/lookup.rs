@@ -6,7 +6,7 @@ use felix_core::{AttachError, NameRefusal};
 use felix_wire::{ErrorCode, ShardId};
 
 use crate::{
-    base::request_error::Refused,
+    base::request_error::RequestError,
     shards::{
         shard::{Ended, NamesError, ShardHandle},
         streams::{Place, Stream},
@@ -14,21 +14,21 @@ use crate::{
 };
 
 /// Finds a shard that this broker serves.
-pub(crate) fn find_shard(stream: &Stream, shard: ShardId) -> Result<Arc<ShardHandle>, Refused> {
+pub(crate) fn find_shard(stream: &Stream, shard: ShardId) -> Result<Arc<ShardHandle>, RequestError> {
     find_place(stream, shard)?.shard.ok_or_else(|| {
         let message = format!(
             "shard {shard} of stream {} has moved, or its broker cannot create its log; try again",
             stream.name()
         );
-        Refused::new(ErrorCode::NotLeader, message)
+        RequestError::new(ErrorCode::NotLeader, message)
     })
 }
 
 /// Finds where a shard is.
-pub(crate) fn find_place(stream: &Stream, shard: ShardId) -> Result<Place, Refused> {
+pub(crate) fn find_place(stream: &Stream, shard: ShardId) -> Result<Place, RequestError> {
     stream.place(shard).ok_or_else(|| {
         let message = format!("stream {} has {} shards", stream.name(), stream.shard_count());
-        Refused::new(ErrorCode::UnknownShard, message)
+        RequestError::new(ErrorCode::UnknownShard, message)
     })
 }
 
@@ -36,9 +36,9 @@ pub(crate) fn find_place(stream: &Stream, shard: ShardId) -> Result<Place, Refus
 /// one, because it would take the refusal as final.
 pub(crate) async fn confirmed<T>(
     shard: &ShardHandle,
-    outcome: Result<T, impl Into<Refused>>,
-) -> Result<T, Refused> {
-    let refused: Refused = match outcome {
+    outcome: Result<T, impl Into<RequestError>>,
+) -> Result<T, RequestError> {
+    let refused: RequestError = match outcome {
         Ok(granted) => return Ok(granted),
         Err(error) => error.into(),
     };
@@ -54,7 +54,7 @@ pub(crate) async fn confirmed<T>(
     Err(refused)
 }
 
-impl From<AttachError> for Refused {
+impl From<AttachError> for RequestError {
     fn from(error: AttachError) -> Self {
         Self {
             refusal: error.into(),
@@ -63,7 +63,7 @@ impl From<AttachError> for Refused {
     }
 }
 
-impl From<Ended> for Refused {
+impl From<Ended> for RequestError {
     fn from(ended: Ended) -> Self {
         match ended {
             Ended::Life => Self::new(
@@ -78,13 +78,13 @@ impl From<Ended> for Refused {
     }
 }
 
-impl From<NamesError> for Refused {
+impl From<NamesError> for RequestError {
     fn from(error: NamesError) -> Self {
         Self::new(error.code(), error.to_string())
     }
 }
 
-impl From<NameRefusal> for Refused {
+impl From<NameRefusal> for RequestError {
     fn from(refusal: NameRefusal) -> Self {
         NamesError::from(refusal).into()
     }

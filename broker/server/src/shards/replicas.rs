@@ -62,7 +62,7 @@ impl LocalReplicas {
             active: Arc::default(),
             is_stopping: AtomicBool::new(false),
         });
-        copies.outlets.traffic.listen(Arc::<Self>::downgrade(&copies));
+        copies.outlets.replication.listen(Arc::<Self>::downgrade(&copies));
         copies
     }
 
@@ -94,7 +94,11 @@ impl LocalReplicas {
 
     /// The broker that leads a shard, as far as this one knows.
     pub(crate) fn leader(&self, key: ShardKey) -> Option<u64> {
-        self.outlets.traffic.leaders.of(key).map(|leader| leader.broker)
+        self.outlets
+            .replication
+            .leaders
+            .of(key)
+            .map(|leader| leader.broker)
     }
 
     /// The bytes that replication holds beside the shards.
@@ -179,11 +183,11 @@ impl Listener for LocalReplicas {
         let ReplicaContext {
             clock,
             memory,
-            traffic,
+            replication,
             ..
         } = &*self.outlets;
         let (now, mut turns) = (clock.now(), Turns::new());
-        let is_for_all = self.alarm.tick(*traffic.leaders.changes().borrow());
+        let is_for_all = self.alarm.tick(*replication.leaders.changes().borrow());
         for copy in if is_for_all { self.all() } else { self.active() } {
             copy.tick(now, &mut turns);
         }

@@ -7,7 +7,7 @@ use felix_log::{Read, Reader, ShardLog, is_resource_exhausted};
 use felix_wire::{ErrorCode, Gap, GapReason, Lost, Offset, Subscribe};
 
 use crate::{
-    base::{request_error::Refused, shutdown::Phase},
+    base::{request_error::RequestError, shutdown::Phase},
     shards::shard::ShardHandle,
     subscriptions::context::SubscriptionContext,
 };
@@ -26,10 +26,10 @@ impl LogCursor {
         shard: &Arc<ShardHandle>,
         log: &Arc<ShardLog>,
         request: &Subscribe,
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, RequestError> {
         if request.policy.is_some() {
             let message = "a slow subscriber of a durable stream reads from the disk and loses nothing; subscribe without a policy";
-            return Err(Refused::new(ErrorCode::PolicyNotAllowed, message));
+            return Err(RequestError::new(ErrorCode::PolicyNotAllowed, message));
         }
         let reader = Reader::new(Arc::clone(log));
         let (next, opening_gap) = match shard.start_in_log(request.start, request.incarnation)? {
@@ -64,7 +64,7 @@ impl LogCursor {
         credit: u64,
         from_ring: u64,
         out: &mut Vec<Delivery>,
-    ) -> Result<Source, Refused> {
+    ) -> Result<Source, RequestError> {
         out.extend(self.opening_gap.take().map(Delivery::Gap));
         let source = self.shard.read(self.next, from_ring, out)?;
         if source == Source::Log {
@@ -83,7 +83,7 @@ impl LogCursor {
         broker: &SubscriptionContext,
         credit: u64,
         out: &mut Vec<Delivery>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestError> {
         // Damage in one copy is no gap. Its repair wakes the shard's readers.
         let copy = self.shard.disk_log().filter(|log| log.is_replicated());
         if copy.is_some_and(|log| log.awaits_repair_from(self.next) == Some(self.next)) {
@@ -92,7 +92,7 @@ impl LogCursor {
         let read = tokio::select! {
             biased;
             // The records will still be there for the next process.
-            () = broker.stopping.reached(Phase::Draining) => return Err(Refused::stopping()),
+            () = broker.stopping.reached(Phase::Draining) => return Err(RequestError::stopping()),
             read = broker.disk_reads.read(&mut self.reader, self.next, credit) => read,
         };
         self.shard.check_served()?;
@@ -115,12 +115,12 @@ impl LogCursor {
     }
 }
 
-fn unreadable(error: io::Error) -> Refused {
+fn unreadable(error: io::Error) -> RequestError {
     tracing::error!(%error, "a log cannot be read for a subscription");
     let code = if is_resource_exhausted(&error) {
         ErrorCode::Overloaded
     } else {
         ErrorCode::LogFailed
     };
-    Refused::new(code, format!("the broker cannot read the log: {error}"))
+    RequestError::new(code, format!("the broker cannot read the log: {error}"))
 }

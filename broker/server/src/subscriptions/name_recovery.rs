@@ -10,8 +10,8 @@ use felix_wire::{Commit, ErrorCode, Generation, Offset, ShardId, SubscriptionNam
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    base::request_error::Refused,
-    peers::protocol::{PATIENTLY, Request},
+    base::request_error::RequestError,
+    peers::protocol::{REQUEST_TIMEOUT, Request},
     shards::{
         shard::{NamesError, ShardHandle},
         streams::Stream,
@@ -86,7 +86,7 @@ pub(crate) async fn restore(
     first: &ShardHandle,
     name: &SubscriptionName,
     generation: Generation,
-) -> Result<(), Refused> {
+) -> Result<(), RequestError> {
     let start = lost_below(broker, stream, (ShardId(0), first));
     // Generations are offsets of shard 0, so this one was not given by a lost log.
     if generation.0 >= start.0 {
@@ -130,7 +130,7 @@ async fn gather(
     broker: &SubscriptionContext,
     stream: &Stream,
     name: &SubscriptionName,
-) -> Result<Vec<Trace>, Refused> {
+) -> Result<Vec<Trace>, RequestError> {
     let incarnation = stream.incarnation().to_string();
     let mut all = traces(broker, (stream.name().as_str(), &incarnation), name.as_str());
     if let Some(cluster) = &broker.cluster {
@@ -141,7 +141,7 @@ async fn gather(
         };
         let answers = cluster
             .peers
-            .ask_all::<BTreeMap<usize, Trace>>(&question, PATIENTLY)
+            .request_all::<BTreeMap<usize, Trace>>(&question, REQUEST_TIMEOUT)
             .await;
         all.extend(answers.into_iter().flatten().flatten());
     }
@@ -150,7 +150,7 @@ async fn gather(
             "shard 0 of stream {} may have lost names with a volume or by damage, and needs shard {missing} to get them back; try again when that is served",
             stream.name()
         );
-        return Err(Refused::new(ErrorCode::NotLeader, message));
+        return Err(RequestError::new(ErrorCode::NotLeader, message));
     }
     Ok(all.into_values().collect())
 }

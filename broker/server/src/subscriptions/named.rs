@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::{log_cursor::LogCursor, name_recovery};
 use crate::{
-    base::request_error::Refused,
-    cluster::shard_leader::{ELECTION_TIME, Serving},
+    base::request_error::RequestError,
+    cluster::shard_leader::{ELECTION_TIMEOUT, ShardLeader},
     peers::protocol::Request,
     shards::{
         lookup::{confirmed, find_place, find_shard},
@@ -34,7 +34,7 @@ impl Named {
         stream: &Stream,
         shard: &Arc<ShardHandle>,
         request: &Subscribe,
-    ) -> Result<LogCursor, Refused> {
+    ) -> Result<LogCursor, RequestError> {
         let granted = self.granted(broker, stream, request).await?;
         let name = &self.name;
         let log = shard.disk_log().ok_or(NamesError::NotDurable)?;
@@ -77,7 +77,7 @@ impl Named {
         broker: &SubscriptionContext,
         stream: &Stream,
         request: &Subscribe,
-    ) -> Result<Option<Claim>, Refused> {
+    ) -> Result<Option<Claim>, RequestError> {
         if ![Incarnation(0), stream.incarnation()].contains(&request.incarnation) {
             return Err(NameRefusal::Unknown.into());
         }
@@ -86,7 +86,7 @@ impl Named {
         }
         if request.shard != ShardId(0) || self.committed.is_some() {
             let message = "generation 0 is only for the first opening of shard 0; send the generation that shard 0 gave";
-            return Err(Refused::new(ErrorCode::ProtocolViolation, message));
+            return Err(RequestError::new(ErrorCode::ProtocolViolation, message));
         }
         Ok(None)
     }
@@ -97,7 +97,7 @@ impl Named {
         broker: &SubscriptionContext,
         stream: &Stream,
         request: &Subscribe,
-    ) -> Result<Claim, Refused> {
+    ) -> Result<Claim, RequestError> {
         let generation = self.generation;
         let is_elsewhere = find_place(stream, ShardId(0))?.shard.is_none();
         let Some(cluster) = broker.cluster.as_ref().filter(|_| is_elsewhere) else {
@@ -114,23 +114,24 @@ impl Named {
             generation: generation.0,
         };
         let (owner, answer) = loop {
-            let mut owner = Serving::find(
+            let mut owner = ShardLeader::find(
                 broker.cluster.as_deref(),
                 stream,
                 ShardId(0),
-                Instant::now() + ELECTION_TIME,
+                Instant::now() + ELECTION_TIMEOUT,
             )
             .await?;
-            if owner.broker == cluster.key {
+            if owner.broker == cluster.node_id {
                 return claim_in_first_shard(broker, stream, &self.name, generation).await;
             }
             tokio::select! {
-                answer = cluster.peers.ask(owner.broker, &question) => break (owner.broker, answer),
+                answer = cluster.peers.request(owner.broker, &question) => break (owner.broker, answer),
                 () = owner.deposed() => {}
             }
         };
-        let created =
-            answer.ok_or_else(|| cluster.away(owner, &format!("shard 0 of stream {}", stream.name())))??;
+        let created = answer.ok_or_else(|| {
+            cluster.unreachable_error(owner, &format!("shard 0 of stream {}", stream.name()))
+        })??;
         Ok(Claim {
             created: Generation(created),
             generation,
@@ -143,7 +144,7 @@ async fn claim_in_first_shard(
     stream: &Stream,
     name: &SubscriptionName,
     generation: Generation,
-) -> Result<Claim, Refused> {
+) -> Result<Claim, RequestError> {
     let first = find_shard(stream, ShardId(0))?;
     first.recovered().await.map_err(|_| NamesError::Failed)?;
     name_recovery::restore(broker, stream, &first, name, generation).await?;
@@ -156,7 +157,7 @@ pub(crate) async fn creator_for_peer(
     (stream, incarnation): (&str, &str),
     name: &str,
     generation: u64,
-) -> Result<u64, Refused> {
+) -> Result<u64, RequestError> {
     let stream = broker
         .catalogue
         .streams()
@@ -174,7 +175,7 @@ pub(crate) async fn creator_for_peer(
 }
 
 /// Ends when a subscription has lost its name, so never if it has none.
-pub(crate) async fn lost(named: Option<&Named>, shard: Arc<ShardHandle>) -> Refused {
+pub(crate) async fn lost(named: Option<&Named>, shard: Arc<ShardHandle>) -> RequestError {
     let Some(named) = named else {
         return std::future::pending().await;
     };

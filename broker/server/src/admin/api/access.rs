@@ -8,7 +8,7 @@ use felix_catalogue::{Catalogue, PutAuthentication};
 use serde::{Deserialize, Serialize};
 
 use super::{Api, answer::ApiError, body::JsonBody, peers::ask_others};
-use crate::{auth::report::ClientsReport, peers::protocol::Question};
+use crate::{auth::report::ClientsReport, peers::protocol::AdminRequest};
 
 /// Largest body of a put, which may have the rules of all streams.
 pub(super) const MAX_BODY_BYTES: usize = 8 << 20;
@@ -60,7 +60,7 @@ pub(super) async fn put(
 }
 
 pub(super) async fn list_clients(State(api): State<Api>) -> Json<ClientsReport> {
-    let others = ask_others(&api.broker, Question::Clients).await;
+    let others = ask_others(&api.broker, AdminRequest::Clients).await;
     Json(others.into_iter().fold(
         ClientsReport::of(&api.broker.gate, api.broker.cluster.as_deref()).await,
         ClientsReport::merge,

@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::storage::{StorageView, Troubles};
 use crate::{
     admin::context::AdminContext,
-    base::request_error::Refused,
+    base::request_error::RequestError,
     net::udp::{Buffer, Buffers},
     shards::{catalogue::CatalogueError, shard::NamesError},
 };
@@ -292,13 +292,13 @@ impl From<CatalogueError> for ApiError {
 
 impl From<NamesError> for ApiError {
     fn from(error: NamesError) -> Self {
-        Refused::from(error).into()
+        RequestError::from(error).into()
     }
 }
 
 /// What this broker or another says about names.
-impl From<Refused> for ApiError {
-    fn from(error: Refused) -> Self {
+impl From<RequestError> for ApiError {
+    fn from(error: RequestError) -> Self {
         let code = error.refusal.code;
         if code.kind() == ErrorKind::DoNotRetry {
             return Self::no_such_subscription();

@@ -14,7 +14,7 @@ use tokio::time;
 use super::{Api, answer::ApiError, body::JsonBody};
 use crate::{
     cluster::{Cluster, rebalancer, replica_status, report::ClusterReport, trust},
-    peers::protocol::{BRIEFLY, key_of},
+    peers::protocol::{SHORT_TIMEOUT, node_id_of},
 };
 
 impl Api {
@@ -31,7 +31,9 @@ pub(super) async fn require_serving(State(api): State<Api>, request: Request, ne
         }
         if request.method() == Method::GET {
             // Without a majority the answer shows what this broker serves.
-            time::timeout(BRIEFLY, api.broker.catalogue.catch_up()).await.ok();
+            time::timeout(SHORT_TIMEOUT, api.broker.catalogue.catch_up())
+                .await
+                .ok();
         }
     }
     next.run(request).await
@@ -82,7 +84,7 @@ pub(super) async fn drain(
     api.cluster()?;
     api.broker
         .catalogue
-        .change(|next| next.set_draining(key_of(&id), method == Method::PUT))
+        .change(|next| next.set_draining(node_id_of(&id), method == Method::PUT))
         .await?;
     show(api).await
 }
@@ -100,16 +102,16 @@ pub(super) async fn remove_broker(
     query: Result<Query<RemoveQuery>, QueryRejection>,
 ) -> Result<Json<ClusterReport>, ApiError> {
     let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
-    let (cluster, key) = (api.cluster()?, key_of(&id));
-    let census = if query.volume_lost {
-        Some(replica_status::census(cluster, &api.broker.catalogue, &cluster.catalogue()).await)
+    let (cluster, key) = (api.cluster()?, node_id_of(&id));
+    let statuses = if query.volume_lost {
+        Some(replica_status::broker_statuses(cluster, &api.broker.catalogue, &cluster.catalogue()).await)
     } else {
         None
     };
     let removed = api.broker.catalogue.change(|next| {
-        if let Some(census) = &census {
+        if let Some(statuses) = &statuses {
             rebalancer::raise_level(cluster, next, &[key]);
-            next.remove_lost_broker(key, census)
+            next.remove_lost_broker(key, statuses)
         } else {
             next.remove_broker(key, cluster.voters().contains(&key))
         }
@@ -117,7 +119,7 @@ pub(super) async fn remove_broker(
     tokio::select! {
         removed = removed => drop(removed?),
         // Nobody confirms a change to a broker that is no member any more.
-        _ = cluster.until_removed(), if key == cluster.key => {}
+        _ = cluster.until_removed(), if key == cluster.node_id => {}
     }
     show(api).await
 }
@@ -132,7 +134,7 @@ pub(super) async fn recover_shards(
     api: State<Api>,
     JsonBody(body): JsonBody<RecoverBody>,
 ) -> Result<Json<Value>, ApiError> {
-    let lost: Vec<_> = body.lost_brokers.iter().map(|id| key_of(id)).collect();
+    let lost: Vec<_> = body.lost_brokers.iter().map(|id| node_id_of(id)).collect();
     let shards = replica_status::recover_shards(api.cluster()?, &api.broker.catalogue, &lost).await?;
     Ok(Json(json!({"recoveredShards": shards})))
 }

@@ -10,8 +10,8 @@ use super::storage::{ShardsView, Troubles};
 use crate::{
     admin::context::AdminContext,
     auth::report::ClientsReport,
-    base::request_error::Refused,
-    peers::protocol::{Question, Request},
+    base::request_error::RequestError,
+    peers::protocol::{AdminRequest, Request},
     subscriptions::committed_offsets,
 };
 
@@ -19,37 +19,40 @@ use crate::{
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// This broker's part of the answer.
-pub(crate) async fn answer_peer(broker: &AdminContext, question: &Question) -> Result<Value, Refused> {
+pub(crate) async fn answer_peer(
+    broker: &AdminContext,
+    question: &AdminRequest,
+) -> Result<Value, RequestError> {
     let streams = broker.catalogue.streams();
     let find = |name: &str| {
         streams.get(name).ok_or_else(|| {
-            Refused::new(
+            RequestError::new(
                 ErrorCode::NotLeader,
                 "a broker does not know the stream; try again",
             )
         })
     };
     Ok(match question {
-        Question::Clients => json!(ClientsReport::of(&broker.gate, broker.cluster.as_deref()).await),
-        Question::Troubles(stream) => json!(Troubles::here(streams, stream.as_deref())),
-        Question::Shards(stream) => json!(ShardsView::here(broker, &*find(stream)?).await),
-        Question::Names(stream) => json!(committed_offsets::list_when_open(&*find(stream)?)?),
-        Question::DeleteName { stream, name, up_to } => {
+        AdminRequest::Clients => json!(ClientsReport::of(&broker.gate, broker.cluster.as_deref()).await),
+        AdminRequest::Troubles(stream) => json!(Troubles::here(streams, stream.as_deref())),
+        AdminRequest::Shards(stream) => json!(ShardsView::here(broker, &*find(stream)?).await),
+        AdminRequest::Names(stream) => json!(committed_offsets::list_when_open(&*find(stream)?)?),
+        AdminRequest::DeleteName { stream, name, up_to } => {
             let name = SubscriptionName::new(name)
-                .map_err(|error| Refused::new(ErrorCode::UnknownName, error.to_string()))?;
+                .map_err(|error| RequestError::new(ErrorCode::UnknownName, error.to_string()))?;
             json!(committed_offsets::delete(&*find(stream)?, &name, *up_to, broker.clock.now()).await?)
         }
     })
 }
 
 /// The parts of the other brokers, as far as they answer.
-pub(super) async fn ask_others<T: DeserializeOwned>(broker: &AdminContext, question: Question) -> Vec<T> {
+pub(super) async fn ask_others<T: DeserializeOwned>(broker: &AdminContext, question: AdminRequest) -> Vec<T> {
     let Some(cluster) = &broker.cluster else {
         return Vec::new();
     };
     cluster
         .peers
-        .ask_all(&Request::Admin(question), PATIENCE)
+        .request_all(&Request::Admin(question), PATIENCE)
         .await
         .into_iter()
         .flatten()
@@ -60,13 +63,13 @@ pub(super) async fn ask_others<T: DeserializeOwned>(broker: &AdminContext, quest
 pub(super) async fn ask_owner<T: DeserializeOwned>(
     broker: &AdminContext,
     owner: u64,
-    question: Question,
-) -> Result<Option<T>, Refused> {
-    let Some(cluster) = broker.cluster.as_ref().filter(|cluster| cluster.key != owner) else {
+    question: AdminRequest,
+) -> Result<Option<T>, RequestError> {
+    let Some(cluster) = broker.cluster.as_ref().filter(|cluster| cluster.node_id != owner) else {
         return Ok(None);
     };
-    let answer = cluster.peers.ask(owner, &Request::Admin(question)).await;
+    let answer = cluster.peers.request(owner, &Request::Admin(question)).await;
     answer
-        .ok_or_else(|| cluster.away(owner, "a shard of the stream"))?
+        .ok_or_else(|| cluster.unreachable_error(owner, "a shard of the stream"))?
         .map(Some)
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::peers::ask_others;
 use crate::{
     admin::context::AdminContext,
-    peers::protocol::Question,
+    peers::protocol::AdminRequest,
     shards::{
         shard::ShardHandle,
         storage_report::StorageReport,
@@ -70,7 +70,7 @@ impl Troubles {
 
     /// Does the same on all brokers that answer.
     pub(super) async fn everywhere(broker: &AdminContext, only: Option<&str>) -> Self {
-        let others: Vec<Self> = ask_others(broker, Question::Troubles(only.map(str::to_owned))).await;
+        let others: Vec<Self> = ask_others(broker, AdminRequest::Troubles(only.map(str::to_owned))).await;
         let mut all = Self::here(broker.catalogue.streams(), only);
         for (name, part) in others.into_iter().flat_map(|other| other.0) {
             let whole = all.0.entry(name).or_default();
@@ -161,7 +161,7 @@ impl PlaceView {
 impl ShardsView {
     /// All shards. One is `waiting` if its broker does not tell of it.
     pub(super) async fn of(broker: &AdminContext, stream: &Stream) -> Self {
-        let mut parts: Vec<Self> = ask_others(broker, Question::Shards(stream.name().to_string())).await;
+        let mut parts: Vec<Self> = ask_others(broker, AdminRequest::Shards(stream.name().to_string())).await;
         parts.push(Self::here(broker, stream).await);
         let mut told: BTreeMap<_, _> = parts
             .into_iter()

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::{Api, answer::ApiError, peers::ask_owner};
 use crate::{
-    peers::protocol::Question,
+    peers::protocol::AdminRequest,
     subscriptions::committed_offsets::{self, NameReport},
 };
 
@@ -26,7 +26,7 @@ pub(super) async fn list(
     let stream = api.live_stream(&stream)?;
     let mut parts = committed_offsets::list_when_open(&stream)?;
     for owner in stream.owners() {
-        let part = ask_owner(&api.broker, owner, Question::Names(stream.name().to_string())).await?;
+        let part = ask_owner(&api.broker, owner, AdminRequest::Names(stream.name().to_string())).await?;
         parts.append(&mut part.unwrap_or_default());
     }
     let subscriptions = committed_offsets::merge(parts);
@@ -42,7 +42,7 @@ pub(super) async fn delete(
         SubscriptionName::new(&name).map_err(|error| ApiError::invalid("subscription", error.to_string()))?;
     let (mut was_known, mut up_to) = (false, u64::MAX);
     for owner in stream.owners() {
-        let question = Question::DeleteName {
+        let question = AdminRequest::DeleteName {
             stream: stream.name().to_string(),
             name: name.to_string(),
             up_to,

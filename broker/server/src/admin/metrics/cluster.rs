@@ -5,10 +5,10 @@ use prometheus_client::registry::Registry;
 use super::{gauge, register};
 use crate::{
     base::metrics::{cluster::ClusterMetrics, table::*},
-    cluster::report::ClusterFigures,
+    cluster::report::ClusterGauges,
 };
 
-pub(super) fn register_cluster(registry: &mut Registry, counted: &ClusterMetrics, figures: &ClusterFigures) {
+pub(super) fn register_cluster(registry: &mut Registry, counted: &ClusterMetrics, figures: &ClusterGauges) {
     for (row, value) in [
         (&BROKERS, figures.brokers),
         (&BROKERS_UP, figures.brokers_up),

@@ -10,13 +10,13 @@ use crate::{
     admin::readiness::Readiness,
     auth::{metrics::AccessMetrics, providers},
     base::{
-        limiter::Gauge,
+        limiter::Limiter,
         memory::{Budget, InFlight},
         metrics::LaneTotals,
         tls::Certificate,
     },
     clients::{connections::Connections, context::ClientContext},
-    cluster::report::ClusterFigures,
+    cluster::report::ClusterGauges,
     net::{mtu::DatagramSizes, udp::Buffers},
     shards::storage_report::StorageReport,
     subscriptions::committed_offsets,
@@ -31,7 +31,7 @@ pub(crate) struct MetricsSource {
     pub(crate) lanes: Vec<Handle>,
     pub(crate) certificate: Arc<Certificate>,
     pub(crate) in_flight: InFlight,
-    pub(crate) handshakes: Gauge,
+    pub(crate) handshakes: Limiter,
     pub(crate) sizes: DatagramSizes,
     pub(crate) buffers: Arc<ArcSwap<Buffers>>,
 }
@@ -65,9 +65,9 @@ impl MetricsSource {
             certificate_expiry_seconds: self.certificate.not_after().saturating_sub(now_seconds),
             dropped: clients.catalogue.streams().dropped(),
             key_ages: providers::key_ages(&catalogue, clients.gate.policies.now()),
-            cluster: ClusterFigures {
+            cluster: ClusterGauges {
                 forwarded_streams: clients.forwarding.streams.count(),
-                ..ClusterFigures::of(clients.cluster.as_deref(), &clients.catalogue, &catalogue)
+                ..ClusterGauges::of(clients.cluster.as_deref(), &clients.catalogue, &catalogue)
             },
             access: self.access.clone(),
             lags: committed_offsets::lags(clients.catalogue.streams()),
@@ -86,7 +86,7 @@ impl MetricsSource {
             share(
                 "peers",
                 budget.peers,
-                (clients.forwarding.memory.count() + cluster.traffic.waiting_bytes()) as u64,
+                (clients.forwarding.memory.count() + cluster.replication.waiting_bytes()) as u64,
             )
         });
         let shares = [

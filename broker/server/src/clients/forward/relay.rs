@@ -19,12 +19,12 @@ use tokio::{sync::Mutex, time};
 use crate::{
     auth::session::Session,
     base::{
-        limiter::{Counted, Gauge},
-        request_error::Refused,
+        limiter::{Limiter, Permit},
+        request_error::RequestError,
     },
     clients::{context::ForwardLimits, refusal::encode},
     cluster::Cluster,
-    peers::protocol::{self, Opening, PATIENTLY, read_exactly},
+    peers::protocol::{self, Opening, REQUEST_TIMEOUT, read_exactly},
 };
 
 /// What a connection takes beside its windows.
@@ -43,7 +43,7 @@ type Slot = Arc<Mutex<Weak<Relay>>>;
 /// The relays of one client.
 pub(crate) struct Relays {
     pub(crate) cluster: Arc<Cluster>,
-    memory: Gauge,
+    memory: Limiter,
     client: Connection,
     session: Arc<Session>,
     features: u64,
@@ -56,7 +56,7 @@ pub(super) struct Relay {
     run: u64,
     control: Mutex<(SendStream, RecvStream)>,
     was_used: AtomicBool,
-    _memory: Counted,
+    _memory: Permit,
 }
 
 impl Relays {
@@ -83,18 +83,18 @@ impl Relays {
         owner: u64,
         what: &str,
         first: Bytes,
-    ) -> Result<(Arc<Relay>, SendStream, RecvStream), Refused> {
+    ) -> Result<(Arc<Relay>, SendStream, RecvStream), RequestError> {
         let relay = self.to(owner, what).await?;
-        let opened = time::timeout(PATIENTLY, relay.connection.open_bi()).await;
+        let opened = time::timeout(REQUEST_TIMEOUT, relay.connection.open_bi()).await;
         let opened = opened.map_err(|_| takes_no_stream(what))?;
-        let (mut send, recv) = opened.map_err(|_| self.cluster.away(owner, what))?;
+        let (mut send, recv) = opened.map_err(|_| self.cluster.unreachable_error(owner, what))?;
         // The frame is written to its end even if the caller gives up, since half of one would make the owner close the relay.
         let writing = tokio::spawn(async move { send.write_chunk(first).await.ok().map(|()| send) });
         let send = writing
             .await
             .ok()
             .flatten()
-            .ok_or_else(|| self.cluster.away(owner, what))?;
+            .ok_or_else(|| self.cluster.unreachable_error(owner, what))?;
         Ok((relay, send, recv))
     }
 
@@ -105,10 +105,10 @@ impl Relays {
         (owner, is_elected): (u64, bool),
         what: &str,
         request: &Frame,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestError> {
         let (lost, away) = (
-            || self.cluster.traffic.until_lost(owner),
-            || self.cluster.away(owner, what),
+            || self.cluster.replication.until_lost(owner),
+            || self.cluster.unreachable_error(owner, what),
         );
         let relay = tokio::select! {
             relay = self.to(owner, what) => relay?,
@@ -144,13 +144,13 @@ impl Relays {
         .await;
     }
 
-    async fn to(&self, owner: u64, what: &str) -> Result<Arc<Relay>, Refused> {
+    async fn to(&self, owner: u64, what: &str) -> Result<Arc<Relay>, RequestError> {
         let link = self
             .cluster
             .peers
             .wait_for_link(owner)
             .await
-            .ok_or_else(|| self.cluster.away(owner, what))?;
+            .ok_or_else(|| self.cluster.unreachable_error(owner, what))?;
         let slot = Arc::clone(
             self.slots
                 .lock()
@@ -162,13 +162,13 @@ impl Relays {
             let mut slot = slot.lock().await;
             if let Some(relay) = slot
                 .upgrade()
-                .filter(|relay| relay.run == link.run && relay.connection.close_reason().is_none())
+                .filter(|relay| relay.run == link.boot_id && relay.connection.close_reason().is_none())
             {
                 relay.was_used.store(true, Relaxed);
                 return Some(Ok(relay));
             }
             // Boxed, so that the tasks of streams stay small.
-            let made = Box::pin(self.connect(owner, link.run, &link.connection))
+            let made = Box::pin(self.connect(owner, link.boot_id, &link.connection))
                 .await?
                 .map(Arc::new);
             if let Ok(relay) = &made {
@@ -177,18 +177,18 @@ impl Relays {
             }
             Some(made)
         };
-        time::timeout(PATIENTLY, found)
+        time::timeout(REQUEST_TIMEOUT, found)
             .await
             .ok()
             .flatten()
-            .ok_or_else(|| self.cluster.away(owner, what))?
+            .ok_or_else(|| self.cluster.unreachable_error(owner, what))?
     }
 
     /// `None` if the owner does not answer.
-    async fn connect(&self, owner: u64, run: u64, link: &Connection) -> Option<Result<Relay, Refused>> {
+    async fn connect(&self, owner: u64, run: u64, link: &Connection) -> Option<Result<Relay, RequestError>> {
         let Some((memory, window)) = reserve(&self.memory).await else {
             let message = "the broker has no memory to pass on another client; let clients reach all brokers, or raise memory_budget";
-            return Some(Err(Refused::new(ErrorCode::Overloaded, message)));
+            return Some(Err(RequestError::new(ErrorCode::Overloaded, message)));
         };
         let connection = self
             .cluster
@@ -221,15 +221,15 @@ impl Relays {
     }
 }
 
-pub(super) fn takes_no_stream(what: &str) -> Refused {
-    Refused::new(
+pub(super) fn takes_no_stream(what: &str) -> RequestError {
+    RequestError::new(
         ErrorCode::Overloaded,
         format!("the broker of {what} takes no further stream now"),
     )
 }
 
 /// Takes the memory for a relay, and returns its window too. Clients that go to their owners soon give theirs back.
-async fn reserve(share: &Gauge) -> Option<(Counted, usize)> {
+async fn reserve(share: &Limiter) -> Option<(Permit, usize)> {
     for _ in 0..MEMORY_TRIES {
         // The first clients get large windows, and half of the memory is left for many with small ones.
         let window = ((share.limit() / 2).saturating_sub(share.count()) / 16).clamp(MIN_WINDOW, MAX_WINDOW);
@@ -243,9 +243,9 @@ async fn reserve(share: &Gauge) -> Option<(Counted, usize)> {
 
 impl Relay {
     /// `None` if no answer comes. The relay is closed then, since a late answer would be taken for the next.
-    async fn ask(&self, request: &Frame) -> Option<Result<(), Refused>> {
-        match time::timeout(PATIENTLY, self.exchange(request)).await {
-            Ok(Ok(Frame::Error(error))) => Some(Err(Refused::new(error.code, error.message))),
+    async fn ask(&self, request: &Frame) -> Option<Result<(), RequestError>> {
+        match time::timeout(REQUEST_TIMEOUT, self.exchange(request)).await {
+            Ok(Ok(Frame::Error(error))) => Some(Err(RequestError::new(error.code, error.message))),
             Ok(Ok(_)) => Some(Ok(())),
             Ok(Err(_)) | Err(_) => {
                 let refusal = self.refusal();
@@ -274,7 +274,7 @@ impl Relay {
     }
 
     /// Why the owner has closed the connection, if that concerns the client.
-    fn refusal(&self) -> Option<Refused> {
+    fn refusal(&self) -> Option<RequestError> {
         let ConnectionError::ApplicationClosed(close) = self.connection.close_reason()? else {
             return None;
         };
@@ -286,11 +286,11 @@ impl Relay {
             code
         };
         matches!(code, ErrorCode::TokenNotYetValid | ErrorCode::Overloaded)
-            .then(|| Refused::new(code, String::from_utf8_lossy(&close.reason)))
+            .then(|| RequestError::new(code, String::from_utf8_lossy(&close.reason)))
     }
 
     /// Keeps the relay between two uses, and ends it with the client's connection.
-    async fn linger(self: Arc<Self>, client: Connection, share: Gauge) {
+    async fn linger(self: Arc<Self>, client: Connection, share: Limiter) {
         let pause = || {
             if share.count() < share.limit() / 2 {
                 LINGER

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     base::{
         metrics::Metrics,
-        request_error::{Refused, close_code},
+        request_error::{RequestError, close_code},
         shutdown::Phase,
     },
     clients::{
@@ -128,7 +128,11 @@ impl Publisher {
 
     /// Hands gathered answers to QUIC, in as many frames as they need. The stream is reset if the client leaves no room for
     /// them for too long: meanwhile nothing more is read, of a batch either that has its memory already.
-    pub(super) async fn write(&self, send: &mut SendStream, answers: &mut Answers) -> Result<(), Refused> {
+    pub(super) async fn write(
+        &self,
+        send: &mut SendStream,
+        answers: &mut Answers,
+    ) -> Result<(), RequestError> {
         let acks = &mut answers.gathered;
         while !acks.is_empty() {
             let frame = Frame::Acks(Acks::take_from(acks));
@@ -143,7 +147,7 @@ impl Publisher {
                     return Err(refused);
                 }
             };
-            written.map_err(|error| Refused::new(ErrorCode::ProtocolViolation, error.to_string()))?;
+            written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))?;
             if let (Frame::Acks(written), true) = (frame, acks.is_empty()) {
                 // The room is used again.
                 *acks = written.into_entries();
@@ -164,7 +168,7 @@ impl Publisher {
         &self,
         send: &mut SendStream,
         answers: &mut Answers,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestError> {
         let too_late = time::sleep(LOG_TIMEOUT);
         tokio::pin!(too_late);
         loop {
@@ -183,7 +187,7 @@ impl Publisher {
             tokio::select! {
                 () = self.mailbox.woken.notified() => {}
                 () = &mut too_late => {
-                    return Err(Refused::new(ErrorCode::LogFailed, "the log did not answer in time"));
+                    return Err(RequestError::new(ErrorCode::LogFailed, "the log did not answer in time"));
                 }
             }
         }
@@ -205,6 +209,6 @@ impl Publisher {
     }
 }
 
-fn unread() -> Refused {
-    Refused::new(ErrorCode::Overloaded, "the client does not read its acks")
+fn unread() -> RequestError {
+    RequestError::new(ErrorCode::Overloaded, "the client does not read its acks")
 }

@@ -9,7 +9,7 @@ use tokio::time;
 
 use super::Publisher;
 use crate::{
-    base::{memory::InFlightPermit, request_error::Refused},
+    base::{memory::InFlightPermit, request_error::RequestError},
     clients::{
         frames::{FrameError, FrameReader},
         patience::Patience,
@@ -45,12 +45,12 @@ pub(super) enum Incoming {
 
 impl Publisher {
     /// The next batch; `None` when the client has ended the stream.
-    pub(super) async fn next(&self, reader: &mut FrameReader) -> Result<Option<Incoming>, Refused> {
+    pub(super) async fn next(&self, reader: &mut FrameReader) -> Result<Option<Incoming>, RequestError> {
         let head = match reader.head().await {
             Ok(head) if head.kind == FrameKind::Publish => head,
             Ok(head) => {
                 let message = format!("a {:?} frame has no place on a publisher's stream", head.kind);
-                return Err(Refused::new(ErrorCode::ProtocolViolation, message));
+                return Err(RequestError::new(ErrorCode::ProtocolViolation, message));
             }
             Err(FrameError::End) => return Ok(None),
             Err(error @ (FrameError::Cut | FrameError::Read(_) | FrameError::Decode(_))) => {
@@ -77,7 +77,7 @@ impl Publisher {
 
     /// Waits until subscriptions, the log and the memory budget have room for a batch. Meanwhile the publisher holds no memory. `None` if
     /// memory is full and the stream refuses batches then. An error if waiting would cut off other streams of the connection.
-    async fn room_for(&self, length: u32) -> Result<Option<InFlightPermit>, Refused> {
+    async fn room_for(&self, length: u32) -> Result<Option<InFlightPermit>, RequestError> {
         if !self.broker.memory.is_full()
             && self.shard.ask_for_room() == Admission::Open
             && let Some(permit) = self.connection.in_flight().try_take(length)
@@ -97,7 +97,7 @@ impl Publisher {
                 return Ok(waiting.await);
             }
             if self.connection.is_cut_off() {
-                return Err(Refused::new(
+                return Err(RequestError::new(
                     ErrorCode::Overloaded,
                     "there is no memory to let this publisher wait beside subscriptions of its connection",
                 ));
@@ -143,7 +143,7 @@ impl Publisher {
         reader: &mut FrameReader,
         length: usize,
         refusal: Refusal,
-    ) -> Result<Option<Incoming>, Refused> {
+    ) -> Result<Option<Incoming>, RequestError> {
         let reading = async {
             let mut head = BytesMut::with_capacity(HEADER_LEN);
             reader.fill(&mut head, length.min(HEADER_LEN)).await?;
@@ -157,7 +157,7 @@ impl Publisher {
     }
 
     /// Reads a batch, if it comes in time.
-    async fn read(&self, reader: &mut FrameReader, length: usize) -> Result<BytesMut, Refused> {
+    async fn read(&self, reader: &mut FrameReader, length: usize) -> Result<BytesMut, RequestError> {
         let begun = time::Instant::now();
         let mut body = BytesMut::with_capacity(length);
         let mut patience_of_its_connection = Patience::new(BATCH_STOPPED, 1);
@@ -187,12 +187,12 @@ fn is_below_the_floor(age: Duration, bytes: usize) -> bool {
     (bytes as f64) < owed
 }
 
-fn late() -> Refused {
-    Refused::new(ErrorCode::Overloaded, "a batch was not complete in time")
+fn late() -> RequestError {
+    RequestError::new(ErrorCode::Overloaded, "a batch was not complete in time")
 }
 
-fn too_slow() -> Refused {
-    Refused::new(
+fn too_slow() -> RequestError {
+    RequestError::new(
         ErrorCode::Overloaded,
         "a batch came too slowly while others waited for its memory",
     )

@@ -34,7 +34,7 @@ impl LeaderNews {
     pub(super) fn new(cluster: &Arc<Cluster>) -> Self {
         Self {
             cluster: Arc::clone(cluster),
-            changes: cluster.traffic.leaders.changes(),
+            changes: cluster.replication.leaders.changes(),
             streams: VecDeque::new(),
             living: None,
             next_round: time::Instant::now(),
@@ -71,7 +71,7 @@ impl LeaderNews {
                 return false;
             };
             let (incarnation, mut of_brokers) = (stream.incarnation(), BTreeMap::<u64, Vec<_>>::new());
-            for (shard, leader) in self.cluster.traffic.leaders.since(*told, incarnation) {
+            for (shard, leader) in self.cluster.replication.leaders.since(*told, incarnation) {
                 of_brokers
                     .entry(leader.broker)
                     .or_default()
@@ -97,7 +97,7 @@ impl LeaderNews {
         let mut living: Vec<_> = members
             .keys()
             .copied()
-            .filter(|key| self.cluster.traffic.is_alive(*key))
+            .filter(|key| self.cluster.replication.is_alive(*key))
             .collect();
         if 2 * living.len() <= members.values().filter(|member| !member.silent).count() {
             living.clear();

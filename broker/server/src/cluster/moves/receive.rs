@@ -38,7 +38,7 @@ pub(crate) async fn receive(
     let is_from_owner = catalogue.shard(&id.at).is_some_and(|shard| shard.broker == from);
     let is_wanted = id
         .find(&catalogue)
-        .is_some_and(|moving| moving.to == cluster.key && !moving.sealed);
+        .is_some_and(|moving| moving.to == cluster.node_id && !moving.sealed);
     ensure!(is_from_owner && is_wanted, "the target expects no such log");
     let take_all = async {
         let mut arriving = on_disk(arrival, move |arrival| arrival.begin(bytes)).await?;

@@ -10,7 +10,7 @@ use felix_wire::ErrorCode;
 use tokio::task;
 
 use super::{
-    Kind, Traffic,
+    Kind, ReplicationTransport,
     frames::{Frame, Splitter},
 };
 use crate::{base::request_error::close_code, peers::protocol};
@@ -20,7 +20,7 @@ const READ_BYTES: usize = 512 << 10;
 
 /// The receiving end of one stream.
 pub(crate) struct Inlet {
-    pub(crate) traffic: Arc<Traffic>,
+    pub(crate) replication: Arc<ReplicationTransport>,
     pub(crate) peer: u64,
     pub(crate) run: u64,
     pub(crate) connection: Connection,
@@ -39,23 +39,23 @@ impl Inlet {
             && let Some(ConnectionError::ApplicationClosed(close)) = self.connection.close_reason()
             && close.error_code == close_code(ErrorCode::ShuttingDown)
         {
-            let was_alive = self.traffic.lives().end(self.peer, self.run);
+            let was_alive = self.replication.lives().end(self.peer, self.run);
             if was_alive {
-                self.traffic.lose(self.peer);
+                self.replication.lose(self.peer);
             }
         }
     }
 
     async fn read(&self, mut send: SendStream, mut recv: RecvStream) -> anyhow::Result<()> {
-        let traffic = &self.traffic;
+        let replication = &self.replication;
         self.hear(0)?;
         protocol::write(&mut send, &()).await?;
         if self.kind == Kind::Urgent
-            && traffic
+            && replication
                 .lives()
                 .begin(self.peer, self.run, self.connection.stable_id())
         {
-            traffic.lose(self.peer);
+            replication.lose(self.peer);
         }
         let (mut splitter, mut chunks, mut frames) = (Splitter::default(), Vec::new(), Vec::new());
         let mut has_claims = false;
@@ -88,8 +88,8 @@ impl Inlet {
     }
 
     fn take(&self, frames: &mut Vec<Frame>) -> anyhow::Result<()> {
-        let (traffic, peer) = (&self.traffic, self.peer);
-        let link = traffic.lives().link(peer);
+        let (replication, peer) = (&self.replication, self.peer);
+        let link = replication.lives().link(peer);
         ensure!(
             link == Some(self.connection.stable_id()),
             "this link was given up, or a newer one has taken its place"
@@ -100,16 +100,16 @@ impl Inlet {
                 Frame::Message(message) => messages.push(message),
                 Frame::Pulse { syncs } => self.hear(syncs)?,
                 Frame::Claim(shard, term) => {
-                    traffic.leaders.set(peer, shard, term);
+                    replication.leaders.set(peer, shard, term);
                 }
-                Frame::AllClaims(claims) => traffic.leaders.replace(peer, claims),
+                Frame::AllClaims(claims) => replication.leaders.replace(peer, claims),
             }
         }
-        if self.kind == Kind::Urgent && traffic.lives().hear(peer) {
-            traffic.leaders.set_lost(peer, false);
+        if self.kind == Kind::Urgent && replication.lives().hear(peer) {
+            replication.leaders.set_lost(peer, false);
         }
         if !messages.is_empty() {
-            traffic
+            replication
                 .tell(|listener| listener.receive(peer, &mut messages.into_iter()))
                 .transpose()?;
         }
@@ -117,7 +117,7 @@ impl Inlet {
     }
 
     fn hear(&self, syncs: u64) -> anyhow::Result<()> {
-        let counts = self.traffic.peers.hear(
+        let counts = self.replication.peers.hear(
             self.peer,
             SyncCounter {
                 boot_id: self.run,

@@ -6,7 +6,7 @@ use anyhow::anyhow;
 use felix_quic::{Connection, SendStream, VarInt};
 use tokio::{sync::Notify, time};
 
-use super::{Kind, TICK, Traffic, frames::Frame, outbox::Outbox};
+use super::{Kind, ReplicationTransport, TICK, frames::Frame, outbox::Outbox};
 use crate::{
     base::fatal,
     peers::{
@@ -70,18 +70,18 @@ impl Queue {
 
 /// Takes an outlet out of use when its task ends.
 struct InUse<'a> {
-    traffic: &'a Traffic,
+    replication: &'a ReplicationTransport,
     outlet: Arc<Outlet>,
 }
 
 impl Drop for InUse<'_> {
     fn drop(&mut self) {
-        let mut outlets = self.traffic.outlets.write().unwrap_or_else(fatal::poisoned);
+        let mut outlets = self.replication.outlets.write().unwrap_or_else(fatal::poisoned);
         outlets.retain(|_, outlet| !Arc::ptr_eq(outlet, &self.outlet));
     }
 }
 
-impl Traffic {
+impl ReplicationTransport {
     /// Sends to a peer from the moment that it serves, until the link is of no more use.
     pub(crate) async fn send_over(self: Arc<Self>, peer: u64, connection: Connection) -> anyhow::Result<()> {
         let mut urgent = self.open(&connection, Kind::Urgent).await?;
@@ -116,7 +116,7 @@ impl Traffic {
         outlet.add_urgent(|outbox| outbox.push(&claims));
         outlets.insert(peer, Arc::clone(&outlet));
         InUse {
-            traffic: self,
+            replication: self,
             outlet,
         }
     }

@@ -8,14 +8,14 @@ use felix_replication::{Cause, Message, PeerStatus};
 use super::CatchUpReads;
 use crate::{
     base::{clock::Clock, metrics::ClusterMetrics},
-    peers::replication::{TICK, Traffic},
+    peers::replication::{ReplicationTransport, TICK},
     shards::memory_account::MemoryAccount,
 };
 
 pub(crate) struct ReplicaContext {
     /// This broker's key.
     pub(crate) broker: u64,
-    pub(crate) traffic: Arc<Traffic>,
+    pub(crate) replication: Arc<ReplicationTransport>,
     pub(crate) reads: Arc<CatchUpReads>,
     pub(crate) memory: MemoryAccount,
     pub(crate) metrics: Arc<ClusterMetrics>,
@@ -26,11 +26,11 @@ impl ReplicaContext {
     /// Drops the message if there is no link or no room. Its group repeats what matters.
     pub(super) fn send(&self, to: u64, message: &Message) {
         if message.is_urgent() {
-            self.traffic.send_urgent(to, |head| {
+            self.replication.send_urgent(to, |head| {
                 message.encode(head);
             });
         } else {
-            self.traffic.send_data(to, |head| {
+            self.replication.send_data(to, |head| {
                 message.encode(head).iter().map(|batch| batch.bytes().clone())
             });
         }
@@ -39,8 +39,8 @@ impl ReplicaContext {
     /// `None` unless the peer is alive.
     pub(super) fn contact(&self, peer: u64, shard: ShardKey) -> Option<PeerStatus> {
         Some(PeerStatus {
-            boot_id: self.traffic.process(peer)?,
-            leader_term: self.traffic.leaders.claim_of(peer, shard),
+            boot_id: self.replication.alive_boot_id(peer)?,
+            leader_term: self.replication.leaders.claim_of(peer, shard),
         })
     }
 

@@ -52,7 +52,7 @@ impl LocalReplicas {
             .drive(|replica, out| replica.serving_term().is_none() || replica.transfer_leadership(None, out))
             == Some(true)
         {
-            let mut leaders = self.outlets.traffic.leaders.watch(copy.key);
+            let mut leaders = self.outlets.replication.leaders.watch(copy.key);
             leaders
                 .wait_for(|leader| leader.is_some_and(|leader| leader.broker != self.outlets.broker))
                 .await

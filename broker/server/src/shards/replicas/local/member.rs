@@ -59,7 +59,7 @@ impl Member {
 
     pub(crate) fn any_link_keeps_up(&self) -> bool {
         self.outlets
-            .traffic
+            .replication
             .any_keeps_up(self.roster.copies.all().map(|copy| copy.broker))
     }
 
@@ -159,7 +159,7 @@ impl Member {
                     self.homing = Homing::new();
                     self.outlets.count_new_leader(cause);
                     copy.served.store(Some(copy.handle()));
-                    self.outlets.traffic.claim(copy.key, term);
+                    self.outlets.replication.claim(copy.key, term);
                 }
                 Event::SteppedDown { term } => {
                     tracing::debug!(shard = %copy.name, term = term.0, "this broker steps down");
@@ -188,7 +188,7 @@ impl Member {
     /// Gives up the claim, and returns the next handle unless the copy is closed.
     pub(crate) fn move_on(self: Box<Self>) -> Option<Arc<ShardHandle>> {
         let copy = self.copy.upgrade()?;
-        self.outlets.traffic.release(copy.key);
+        self.outlets.replication.release(copy.key);
         copy.served.store(None);
         if self.is_closed {
             return None;
