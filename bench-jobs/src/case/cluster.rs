@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
+use felix_admin::{ClusterStatus, MemberState, Shard, ShardList, paths};
 use felix_broker::FullStreamSpec;
-use hyper::Method;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
 use super::ends::Access;
 use super::felix::STREAM;
@@ -43,10 +43,11 @@ impl Cluster {
         let mut flags = peer_flags(directory)?;
         flags.extend_from_slice(more);
         let (first, view) = member(program, &flags, &directory.join("first")).await?;
-        let peer = view["brokers"][0]["peerAddress"]
-            .as_str()
+        let peer = view
+            .brokers
+            .first()
             .context("the broker names no address for its peers")?;
-        flags.push(format!("--join={peer}"));
+        flags.push(format!("--join={}", peer.peer_address));
         let (second, _) = member(program, &flags, &directory.join("second")).await?;
         let (third, _) = member(program, &flags, &directory.join("third")).await?;
         let brokers = [first, second, third];
@@ -56,12 +57,14 @@ impl Cluster {
         // What the catalogue still has to write for a new member must not be measured.
         wait_for(
             &brokers[0],
-            "cluster",
+            paths::CLUSTER,
             "the brokers did not all get a vote",
-            |view| {
-                (0..3)
-                    .map(|number| &view["brokers"][number])
-                    .all(|broker| broker["up"] == true && broker["voter"] == true)
+            |view: &ClusterStatus| {
+                view.brokers
+                    .iter()
+                    .filter(|broker| broker.up && broker.voter)
+                    .count()
+                    >= 3
             },
         )
         .await?;
@@ -78,17 +81,18 @@ impl Cluster {
         first.create_stream(name, spec).await?;
         let view = wait_for(
             first,
-            &format!("streams/{name}/shards"),
+            &paths::shards(name),
             "a shard found no leader",
-            |view| {
-                (0..usize::from(spec.shards))
-                    .map(|number| &view["shards"][number])
-                    .all(|shard| shard["leader"].is_string() && shard["state"] != "waiting")
+            |view: &ShardList| {
+                view.shards
+                    .iter()
+                    .all(|shard| leader_of(shard).is_some() && shard.state != "waiting")
             },
         )
         .await?;
+        let leader = view.shards.first().and_then(leader_of);
         for broker in &self.brokers {
-            if get(broker, "cluster").await?["brokerId"] == view["shards"][0]["leader"] {
+            if Some(&broker.admin()?.broker().await?.broker_id) == leader {
                 return Ok(broker);
             }
         }
@@ -161,23 +165,34 @@ fn peer_flags(directory: &Path) -> anyhow::Result<Vec<String>> {
 }
 
 /// Starts a broker, waits until it serves, and returns it with its view of the cluster.
-async fn member(program: &Path, flags: &[String], data: &Path) -> anyhow::Result<(BrokerProcess, Value)> {
+async fn member(
+    program: &Path,
+    flags: &[String],
+    data: &Path,
+) -> anyhow::Result<(BrokerProcess, ClusterStatus)> {
     let broker = BrokerProcess::start(program, flags, data).await?;
-    let serves = |view: &Value| view["state"] == "serving";
-    let view = wait_for(&broker, "cluster", "a broker did not join the cluster", serves).await?;
+    let serves = |view: &ClusterStatus| view.state == MemberState::Serving;
+    let view = wait_for(
+        &broker,
+        paths::CLUSTER,
+        "a broker did not join the cluster",
+        serves,
+    )
+    .await?;
     Ok((broker, view))
 }
 
 /// Asks the admin API until its answer is the wanted one.
-async fn wait_for(
+async fn wait_for<T: DeserializeOwned>(
     broker: &BrokerProcess,
     path: &str,
     failure: &'static str,
-    is_wanted: impl Fn(&Value) -> bool,
-) -> anyhow::Result<Value> {
+    is_wanted: impl Fn(&T) -> bool,
+) -> anyhow::Result<T> {
+    let admin = broker.admin()?;
     let asking = async {
         loop {
-            let view = get(broker, path).await?;
+            let view = admin.get(path).await?;
             if is_wanted(&view) {
                 return Ok(view);
             }
@@ -187,8 +202,6 @@ async fn wait_for(
     tokio::time::timeout(JOINING, asking).await.context(failure)?
 }
 
-async fn get(broker: &BrokerProcess, path: &str) -> anyhow::Result<Value> {
-    Ok(serde_json::from_str(
-        &broker.admin(Method::GET, path, String::new()).await?,
-    )?)
+fn leader_of(shard: &Shard) -> Option<&String> {
+    shard.placement.as_ref()?.leader.as_ref()
 }

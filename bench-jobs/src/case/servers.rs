@@ -2,23 +2,19 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
+use felix_admin::PutStream;
 use felix_broker::FullStreamSpec;
 use felix_client::Builder;
 use felix_latency::cpu;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::{Method, Request};
+use hyper::Request;
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
 use serde::Deserialize;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 use super::ends::Access;
 use super::felix::STREAM;
@@ -29,6 +25,9 @@ use crate::cli::Class;
 
 /// Longest answer of a broker that is read, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// Timeout for a request to the admin API.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where a broker listens, as its log says.
 #[derive(Debug, Deserialize, Eq, PartialEq)]
@@ -67,42 +66,28 @@ impl BrokerProcess {
 
     /// Creates a stream, unless it exists.
     pub(crate) async fn create_stream(&self, name: &str, spec: &FullStreamSpec) -> anyhow::Result<()> {
-        let body = serde_json::json!({"owner": "felix-bench", "spec": spec});
-        let answer = self
-            .admin(Method::PUT, &format!("streams/{name}"), body.to_string())
-            .await;
-        answer.map(drop).context("the broker did not take the stream")
+        let request = PutStream {
+            owner: "felix-bench".to_owned(),
+            catalogue_version: None,
+            spec,
+        };
+        let response = self.admin()?.put_stream(name, &request).await;
+        response.map(drop).context("the broker did not take the stream")
     }
 
-    /// Calls the admin API at a path below `/api/v1/`.
-    pub(super) async fn admin(&self, method: Method, path: &str, body: String) -> anyhow::Result<String> {
-        let (ca, token) = (&self.ca(), &self.data.join("admin/token"));
-        let mut roots = rustls::RootCertStore::empty();
-        for certificate in
-            CertificateDer::pem_file_iter(ca).with_context(|| format!("reading {}", ca.display()))?
-        {
-            roots.add(certificate?)?;
-        }
-        let provider = felix_tls::provider();
-        let config = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let token = std::fs::read_to_string(token).with_context(|| format!("reading {}", token.display()))?;
-        let tcp = TcpStream::connect(self.listening.admin)
-            .await
-            .context("connecting to the admin API")?;
-        let tls = TlsConnector::from(Arc::new(config))
-            .connect(ServerName::try_from("localhost")?, tcp)
-            .await?;
-        let request = Request::builder()
-            .method(method)
-            .uri(format!("/api/v1/{path}"))
-            .header("host", "localhost")
-            .header("authorization", format!("Bearer {}", token.trim()))
-            .header("content-type", "application/json")
-            .body(Full::new(Bytes::from(body)))?;
-        exchange(tls, request).await
+    /// A new client of its admin API. No idle connection outlives it and disturbs a measurement.
+    pub(super) fn admin(&self) -> anyhow::Result<felix_admin::Client> {
+        let token = self.data.join("admin/token");
+        let token =
+            std::fs::read_to_string(&token).with_context(|| format!("reading {}", token.display()))?;
+        Ok(felix_admin::Client::new(felix_admin::Config {
+            address: &self.listening.admin.to_string(),
+            server_name: "localhost",
+            ca_pem: self.access().ca_pem()?.as_ref(),
+            token: &token,
+            connect_timeout: ADMIN_TIMEOUT,
+            request_timeout: ADMIN_TIMEOUT,
+        })?)
     }
 
     pub(crate) fn access(&self) -> Access {
@@ -178,10 +163,7 @@ fn listening(line: &str) -> Option<Listening> {
 }
 
 /// Sends one request and returns the text of its answer. Fails unless that reports success.
-async fn exchange(
-    socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: Request<Full<Bytes>>,
-) -> anyhow::Result<String> {
+async fn exchange(socket: TcpStream, request: Request<Full<Bytes>>) -> anyhow::Result<String> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
     let driver = tokio::spawn(connection);
     let answer = sender.send_request(request).await?;
