@@ -3,6 +3,7 @@
 
 mod addresses_change_in_mid_stream;
 mod admin_api;
+mod authentication;
 mod bad_settings_are_refused;
 mod budgets_hold;
 mod certificates_and_tokens_are_reloaded;
@@ -10,11 +11,10 @@ mod connections_are_shared_evenly;
 mod connections_stay_on_their_lane;
 mod durable_streams;
 mod hostile_clients;
-mod known_clients;
 mod limits_hold;
+mod logging_never_blocks;
 mod named_subscriptions;
 mod named_subscriptions_survive_kills;
-mod nobody_reads_the_log;
 mod paths_carry_small_datagrams;
 mod paths_lose_reorder_and_double;
 mod records_go_through;

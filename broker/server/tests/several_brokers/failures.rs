@@ -12,7 +12,7 @@ use super::{
     site::{Site, until},
 };
 use crate::{
-    known_clients::setup as known,
+    authentication::setup as auth,
     support::{STREAM, wire, within},
 };
 
@@ -87,7 +87,7 @@ async fn durable_shards_wait_for_a_silent_broker_and_memory_shards_move() {
         }),
     ] {
         within(requests.write_all(&wire::encoded(&frame))).await.unwrap();
-        known::answer(&mut news).await.unwrap();
+        auth::answer(&mut news).await.unwrap();
     }
 
     site.signal(silent, Signal::STOP);
@@ -105,7 +105,7 @@ async fn durable_shards_wait_for_a_silent_broker_and_memory_shards_move() {
         "waiting"
     );
     assert_eq!(site.metric(near, "felix_shards_waiting").await, 1);
-    let (code, message) = known::hello(&site[near], "")
+    let (code, message) = auth::hello(&site[near], "")
         .await
         .unwrap()
         .open(wire::open_publish(7))
@@ -173,8 +173,8 @@ async fn without_a_majority_a_broker_serves_on_but_does_not_start() {
     };
     unknown_life.incarnation = Incarnation(7);
     let open = async |broker: &_| {
-        known::code(
-            known::hello(broker, "")
+        auth::code(
+            auth::hello(broker, "")
                 .await
                 .unwrap()
                 .open(Frame::Subscribe(unknown_life.clone()))

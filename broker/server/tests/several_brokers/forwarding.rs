@@ -10,7 +10,7 @@ use super::{
     site::{Site, until},
 };
 use crate::{
-    known_clients::setup::{self as known, BOTH, CHECKOUT, KEY, rule},
+    authentication::setup::{self as auth, BOTH, CHECKOUT, KEY, rule},
     support::{STREAM, wire, within},
 };
 
@@ -116,13 +116,13 @@ async fn names_and_large_records_work_through_one_broker() {
 #[tokio::test]
 async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
     let site = Site::new().with_three_brokers().await;
-    let expiry = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + known::HOUR;
-    let token = |account| KEY.sign(&known::with(known::claims(account), "exp", expiry));
+    let expiry = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + auth::HOUR;
+    let token = |account| KEY.sign(&auth::with(auth::claims(account), "exp", expiry));
     site.change(
         0,
         Method::PUT,
         "authentication",
-        Some(json!({"spec": known::document("token")})),
+        Some(json!({"spec": auth::document("token")})),
     )
     .await;
     site.put_stream(1, STREAM, json!({"access": [rule("shop/*", BOTH)]}))
@@ -130,11 +130,11 @@ async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
     let owner = site.owners(0, STREAM).await[0];
     let near = (owner + 1) % 3;
     assert_eq!(
-        known::code(known::hello(&site[near], "").await),
+        auth::code(auth::hello(&site[near], "").await),
         Some(ErrorCode::Unauthenticated)
     );
 
-    let mut client = known::hello(&site[near], token(CHECKOUT)).await.unwrap();
+    let mut client = auth::hello(&site[near], token(CHECKOUT)).await.unwrap();
     let (mut send, mut recv) = client.open(wire::open_publish(7)).await.unwrap();
     within(send.write_all(&wire::batch(7, 0, b"value")))
         .await
@@ -156,7 +156,7 @@ async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
 
     assert_eq!(client.renew(token("other/thing")).await, Ok(Frame::TokenRenewed));
     assert_eq!(
-        known::code(known::answer(&mut recv).await),
+        auth::code(auth::answer(&mut recv).await),
         Some(ErrorCode::Forbidden)
     );
     assert_eq!(
@@ -165,7 +165,7 @@ async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
         1
     );
     assert_eq!(
-        known::code(client.open(wire::open_publish(8)).await),
+        auth::code(client.open(wire::open_publish(8)).await),
         Some(ErrorCode::Forbidden)
     );
 
@@ -173,12 +173,12 @@ async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
     let (_send, mut recv) = client.open(wire::subscribe(None, 0)).await.unwrap();
     site.put_stream(near, STREAM, json!({"access": []})).await;
     assert_eq!(
-        known::code(known::answer(&mut recv).await),
+        auth::code(auth::answer(&mut recv).await),
         Some(ErrorCode::Forbidden)
     );
 
     // What is only tolerated is counted by the owner alone.
-    let audit = json!({"spec": known::document("audit")});
+    let audit = json!({"spec": auth::document("audit")});
     site.change(near, Method::PUT, "authentication", Some(audit))
         .await;
     site.get(owner, "streams").await;

@@ -2,10 +2,10 @@
 
 mod admin_api;
 mod audit_log;
-mod changes_of_type;
+mod mode_changes;
 mod provider;
 mod providers;
 mod rights;
 pub(crate) mod setup;
-mod strangers;
 mod tokens;
+mod unauthenticated;
