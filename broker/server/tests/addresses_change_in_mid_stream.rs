@@ -1,4 +1,4 @@
-//! Routers on the way give clients other addresses while records flow: nothing is lost, order is kept, nobody connects anew.
+//! A NAT changes the addresses of clients while records flow. Nothing is lost, order is kept, and nobody reconnects.
 
 use crate::support::{
     STREAM, broker_with_lanes, by_lane, client_of, client_through, next_number, publish, publish_with, within,
@@ -18,7 +18,7 @@ fn lanes_used(broker: &EmbeddedBroker) -> Vec<bool> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_lost_and_no_connection_is_made_anew() {
+async fn nothing_is_lost_and_nobody_reconnects() {
     let broker = broker_with_lanes(4, |_| {}).await;
     let path = |seed| Path::before(broker.addr(), Faults::NONE, seed).unwrap();
     let (publishers_path, subscribers_path) = (path(1), path(2));
@@ -33,7 +33,7 @@ async fn nothing_is_lost_and_no_connection_is_made_anew() {
         let (publisher, to_send) = (publisher.clone(), numbers.clone());
         let writing = tokio::spawn(async move { publish_with(&publisher, to_send, RECORD_BYTES).await });
         assert_eq!(next_number(&mut subscription).await, numbers.start);
-        // In turn, so that also the loss on one side alone is seen.
+        // The two sides alternate, so that a loss on one side alone would show too.
         if round.is_multiple_of(2) {
             subscribers_path.rebind().unwrap();
             // The broker learns the new address from this request, so the test need not wait for a ping.

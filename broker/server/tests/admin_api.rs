@@ -1,4 +1,4 @@
-//! The admin API: who may ask, what is answered, and how owners and versions keep changes apart.
+//! The admin API: its token, its responses, and how stream owners and catalogue versions prevent conflicting changes.
 
 use crate::support::http::Api;
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, embedded};
@@ -34,9 +34,9 @@ async fn nothing_is_answered_without_the_token() {
         "/api/v1/streams/x",
         "/nothing",
     ] {
-        let (status, answer) = stranger.call(Method::GET, path, None).await;
+        let (status, response) = stranger.call(Method::GET, path, None).await;
         assert_eq!(
-            (status, &answer["code"]),
+            (status, &response["code"]),
             (401, &json!("Unauthenticated")),
             "{path}"
         );
@@ -47,17 +47,17 @@ async fn nothing_is_answered_without_the_token() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_broker_says_who_it_is_and_what_its_buffers_are() {
+async fn the_broker_reports_its_identity_and_its_buffers() {
     let (broker, api) = broker_and_api().await;
-    let (status, answer) = api.call(Method::GET, "/api/v1/broker", None).await;
+    let (status, response) = api.call(Method::GET, "/api/v1/broker", None).await;
     assert_eq!(status, 200);
-    assert_eq!(answer["udpBuffers"]["receive"]["askedBytes"], 8 << 20);
-    assert!(answer["udpBuffers"]["send"]["grantedBytes"].as_u64().unwrap() > 0);
-    assert_eq!(answer["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(response["udpBuffers"]["receive"]["askedBytes"], 8 << 20);
+    assert!(response["udpBuffers"]["send"]["grantedBytes"].as_u64().unwrap() > 0);
+    assert_eq!(response["version"], env!("CARGO_PKG_VERSION"));
     let identity = std::fs::read_to_string(broker.data_dir().join("identity.json")).unwrap();
     let identity: Value = serde_json::from_str(&identity).unwrap();
-    assert_eq!(answer["clusterId"], identity["clusterId"]);
-    assert_eq!(answer["brokerId"], identity["brokerId"]);
+    assert_eq!(response["clusterId"], identity["clusterId"]);
+    assert_eq!(response["brokerId"], identity["brokerId"]);
     broker.shutdown().await;
 }
 
@@ -113,22 +113,22 @@ async fn another_owner_and_an_old_version_are_refused() {
     let (_, created) = put(&api, "orders", json!({"owner": "FelixStream/a/orders"})).await;
     let version = created["catalogueVersion"].as_u64().unwrap();
 
-    let (status, answer) = put(&api, "orders", json!({"owner": "FelixStream/b/orders"})).await;
-    assert_eq!((status, &answer["code"]), (409, &json!("OwnedByAnother")));
+    let (status, response) = put(&api, "orders", json!({"owner": "FelixStream/b/orders"})).await;
+    assert_eq!((status, &response["code"]), (409, &json!("OwnedByAnother")));
     assert_eq!(
-        (&answer["owner"], &answer["retry"]),
+        (&response["owner"], &response["retry"]),
         (&json!("FelixStream/a/orders"), &json!("do-not-retry"))
     );
-    let (status, answer) = api
+    let (status, response) = api
         .call(Method::DELETE, "/api/v1/streams/orders?owner=b", None)
         .await;
-    assert_eq!((status, &answer["code"]), (409, &json!("OwnedByAnother")));
+    assert_eq!((status, &response["code"]), (409, &json!("OwnedByAnother")));
 
     let stale = json!({"owner": "FelixStream/a/orders", "catalogueVersion": version - 1});
-    let (status, answer) = put(&api, "orders", stale).await;
-    assert_eq!((status, &answer["code"]), (409, &json!("VersionConflict")));
+    let (status, response) = put(&api, "orders", stale).await;
+    assert_eq!((status, &response["code"]), (409, &json!("VersionConflict")));
     assert_eq!(
-        (&answer["catalogueVersion"], &answer["retry"]),
+        (&response["catalogueVersion"], &response["retry"]),
         (&json!(version), &json!("retry"))
     );
 
@@ -178,30 +178,30 @@ async fn bad_requests_name_the_field() {
         ("orders", json!({"owner": "a", "specs": {}}), "body"),
         ("orders", json!([]), "body"),
     ] {
-        let (status, answer) = put(&api, name, body).await;
+        let (status, response) = put(&api, name, body).await;
         assert_eq!(
-            (status, &answer["code"], &answer["field"]),
+            (status, &response["code"], &response["field"]),
             (422, &json!("Invalid"), &json!(field)),
-            "{answer}"
+            "{response}"
         );
-        assert_eq!(answer["retry"], "do-not-retry");
+        assert_eq!(response["retry"], "do-not-retry");
     }
     let (_, created) = put(&api, "orders", json!({"owner": "a"})).await;
-    let (status, answer) = put(&api, "orders", json!({"owner": "a", "spec": {"shards": 2}})).await;
+    let (status, response) = put(&api, "orders", json!({"owner": "a", "spec": {"shards": 2}})).await;
     assert_eq!(
-        (status, &answer["code"], &answer["field"]),
+        (status, &response["code"], &response["field"]),
         (409, &json!("Immutable"), &json!("spec.shards"))
     );
-    let (status, answer) = api
+    let (status, response) = api
         .call_raw(Method::PUT, "/api/v1/streams/x", b"{".to_vec())
         .await;
-    assert_eq!((status, &answer["code"]), (422, &json!("Invalid")));
+    assert_eq!((status, &response["code"]), (422, &json!("Invalid")));
     let (status, _) = api
         .call_raw(Method::PUT, "/api/v1/streams/x", vec![b' '; 100_000])
         .await;
     assert_eq!(status, 422);
-    let (status, answer) = api.call(Method::DELETE, "/api/v1/streams/orders", None).await;
-    assert_eq!((status, &answer["field"]), (422, &json!("query")));
+    let (status, response) = api.call(Method::DELETE, "/api/v1/streams/orders", None).await;
+    assert_eq!((status, &response["field"]), (422, &json!("query")));
     let (status, _) = api.call(Method::POST, "/api/v1/broker", None).await;
     assert_eq!(status, 405);
     let (_, now) = api.call(Method::GET, "/api/v1/streams/orders", None).await;
@@ -216,9 +216,9 @@ async fn bad_requests_name_the_field() {
 async fn a_body_may_be_a_file_saved_on_windows() {
     let (broker, api) = broker_and_api().await;
     let body = "\u{feff}{\r\n\r\n\"owner\": \"a\"\r\n}\r\n\r\n";
-    let (status, answer) = api
+    let (status, response) = api
         .call_raw(Method::PUT, "/api/v1/streams/orders", body.into())
         .await;
-    assert_eq!(status, 201, "{answer}");
+    assert_eq!(status, 201, "{response}");
     broker.shutdown().await;
 }

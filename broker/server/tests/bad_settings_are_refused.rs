@@ -1,4 +1,4 @@
-//! A broker that is given what it cannot use says which setting it is and ends with a failure.
+//! A broker with an unusable setting names that setting and exits with a failure.
 
 use std::{ffi::OsStr, net::UdpSocket, path::Path};
 
@@ -9,7 +9,7 @@ fn with(arguments: &[&str]) -> Command {
     command(&arguments.iter().map(OsStr::new).collect::<Vec<_>>())
 }
 
-/// Arguments that would do, on a directory of the test's.
+/// Valid arguments for a broker on this data directory.
 fn usable(data_dir: &Path) -> Vec<&str> {
     let any = "127.0.0.1:0";
     let directory = data_dir.to_str().unwrap();
@@ -26,9 +26,9 @@ fn usable(data_dir: &Path) -> Vec<&str> {
 }
 
 async fn refused(command: Command, names: &str) {
-    let (status, said) = run_to_end(command).await;
+    let (status, printed) = run_to_end(command).await;
     assert!(!status.success(), "{names} was taken");
-    assert!(said.contains(names), "{names} is not named in: {said}");
+    assert!(printed.contains(names), "{names} is not named in: {printed}");
 }
 
 #[tokio::test]
@@ -105,7 +105,7 @@ async fn a_data_directory_that_is_locked_or_of_another_cluster_or_no_directory()
     refused(with(&usable(&file)), "data directory").await;
 }
 
-/// The tests may run as root, whom no permission stops: the kernel's own read-only directory does.
+/// File permissions do not stop root, who may run the tests. So this uses `/proc`, where nobody can create a directory.
 #[tokio::test]
 async fn a_data_directory_that_is_not_writable() {
     refused(with(&usable(Path::new("/proc/felix-data"))), "make it writable").await;

@@ -1,5 +1,5 @@
-//! What clients may hold of the broker's memory is bounded, and nobody gets more by not reading or not sending: the share
-//! of the rings with what slow subscriptions pin, batches under way, what waits unread in a client.
+//! Clients cannot make the broker exceed its memory budget by not reading or not sending. This covers the rings with the batches that
+//! slow subscriptions pin, the batches in flight, and what waits unread in a client.
 
 #![allow(
     clippy::unwrap_used,
@@ -11,10 +11,10 @@
 use std::time::Duration;
 
 use crate::support::{
-    PATIENCE, STREAM, broker_of, broker_with, client_of, metric, next, next_number, number_of, numbered,
+    STREAM, TIMEOUT, broker_of, broker_with, client_of, metric, next, next_number, number_of, numbered,
     publish, until_metric,
     wire::{
-        self, answers, batch, encoded, greeted, greeted_by, narrow, publisher, publisher_of, read_frame,
+        self, batch, encoded, greeted, greeted_by, narrow, publisher, publisher_of, read_frame, responses,
         subscribe,
     },
     within,
@@ -29,7 +29,7 @@ use felix_wire::{Frame, FrameHead, FrameKind, Start};
 use quinn::{Connection, RecvStream, SendStream};
 
 const RECORD: usize = 32 << 10;
-/// A record that fills most of what one batch may have under [`small`], and so many of them fill the rings' share.
+/// A record that nearly fills the largest batch under [`small`]. [`STALLED`] of them exceed the rings' share.
 const LARGE: usize = 900 << 10;
 const STALLED: u64 = 20;
 const RINGS: &str = "felix_memory_used_bytes{share=\"rings\"}";
@@ -37,7 +37,7 @@ const RINGS_BUDGET: &str = "felix_memory_budget_bytes{share=\"rings\"}";
 const IN_FLIGHT: &str = "felix_memory_used_bytes{share=\"in_flight\"}";
 const IN_FLIGHT_BUDGET: &str = "felix_memory_budget_bytes{share=\"in_flight\"}";
 
-/// Of the 18 bytes that an acks frame has at least.
+/// An `Acks` frame has at least 18 bytes.
 const LESS_THAN_AN_ACK: u32 = 16;
 
 /// The smallest budget: rings of 12 MiB, 2 MiB in flight.
@@ -46,10 +46,10 @@ fn small(settings: &mut Settings) {
     settings.block_timeout_ms = Millis(Duration::from_millis(200));
 }
 
-/// Ends nobody while a test runs.
-fn patient(settings: &mut Settings) {
+/// The smallest budget, with a block timeout so long that no client is ended during a test.
+fn long_timeout(settings: &mut Settings) {
     small(settings);
-    settings.block_timeout_ms = Millis(2 * PATIENCE);
+    settings.block_timeout_ms = Millis(2 * TIMEOUT);
 }
 
 fn large_window(spec: &mut StreamSpec) {
@@ -67,19 +67,19 @@ fn value(broker: &EmbeddedBroker, series: &str) -> u64 {
     metric(&broker.metrics_text(), series).unwrap()
 }
 
-async fn sparing_client(broker: &EmbeddedBroker, unread_bytes: u64) -> Client {
+async fn client_with_buffer(broker: &EmbeddedBroker, unread_bytes: u64) -> Client {
     let builder = Client::builder(&broker.addr().to_string()).ca_pem(broker.ca_pem());
     let builder = builder.server_name("localhost").unread_bytes(unread_bytes);
     within(builder.connect()).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn subscriptions_that_are_not_read_leave_room_for_the_others_and_hold_what_they_were_promised() {
+async fn subscriptions_that_are_not_read_do_not_starve_others_and_receive_only_their_credit() {
     const UNREAD: u64 = 20;
     const RECORDS: u64 = 512;
     const PROMISED: u64 = 2 << 20;
     let broker = broker_with(large_window).await;
-    let client = sparing_client(&broker, PROMISED).await;
+    let client = client_with_buffer(&broker, PROMISED).await;
     let mut unread = Vec::new();
     for _ in 0..UNREAD {
         unread.push(within(client.subscribe(STREAM).open()).await.unwrap());
@@ -96,7 +96,7 @@ async fn subscriptions_that_are_not_read_leave_room_for_the_others_and_hold_what
     let frame = 300 << 10;
     let read = RECORDS * (RECORD as u64 + 1000);
     let handed_out = value(&broker, "felix_subscribe_bytes_total");
-    // Each may have the least of 64 KiB beside the budget, and a frame more.
+    // Each subscription may get the minimum credit of 64 KiB beyond the client's budget, and one more frame.
     assert!(
         handed_out <= read + PROMISED + UNREAD * ((64 << 10) + frame),
         "{handed_out}"
@@ -107,13 +107,13 @@ async fn subscriptions_that_are_not_read_leave_room_for_the_others_and_hold_what
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn windows_of_many_streams_give_way_within_the_share_and_every_loss_is_told() {
+async fn windows_of_many_streams_shrink_to_fit_the_share_and_every_loss_is_reported() {
     const STREAMS: u64 = 6;
     const RECORDS: u64 = 256;
     let broker = broker_of(small, large_window).await;
     let mut spec = StreamSpec::default();
     large_window(&mut spec);
-    let client = sparing_client(&broker, 0).await;
+    let client = client_with_buffer(&broker, 0).await;
     let other = client_of(&broker).await;
     let mut slow = Vec::new();
     for number in 0..STREAMS {
@@ -141,7 +141,7 @@ async fn windows_of_many_streams_give_way_within_the_share_and_every_loss_is_tol
             within(sent).await.unwrap();
         }
         let (used, budget) = (value(&broker, RINGS), value(&broker, RINGS_BUDGET));
-        // One batch may come before the others have given way.
+        // One batch may be stored before older ones are evicted.
         assert!(used <= budget + RECORD as u64 + 1000, "{used} of {budget}");
     }
     for (name, policy, mut subscription) in slow {
@@ -172,10 +172,10 @@ async fn windows_of_many_streams_give_way_within_the_share_and_every_loss_is_tol
 }
 
 /// Fills the rings' share with what subscriptions of policy `block` have not read.
-async fn full_of_what_may_not_be_lost(broker: &EmbeddedBroker) -> Vec<felix_client::Subscription> {
+async fn fill_rings_with_blocked_records(broker: &EmbeddedBroker) -> Vec<felix_client::Subscription> {
     let mut spec = StreamSpec::default();
     large_window(&mut spec);
-    let client = sparing_client(broker, 0).await;
+    let client = client_with_buffer(broker, 0).await;
     let other = client_of(broker).await;
     let mut held = Vec::new();
     for number in 0..3 {
@@ -200,13 +200,13 @@ async fn full_of_what_may_not_be_lost(broker: &EmbeddedBroker) -> Vec<felix_clie
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn publishers_are_paced_while_memory_is_used_up_and_who_holds_it_is_ended() {
+async fn publishers_are_paced_while_memory_is_used_up_and_a_subscription_that_holds_it_is_ended() {
     let broker = broker_of(small, |_| {}).await;
     let good = client_of(&broker).await;
-    let held = full_of_what_may_not_be_lost(&broker).await;
-    // It waits until the subscriptions that hold all are ended for not reading.
+    let held = fill_rings_with_blocked_records(&broker).await;
+    // This publisher waits until subscriptions that hold the memory are ended for not reading.
     publish(&good, 0..10, 100).await;
-    // Those that were not needed for that go on.
+    // Only as many are ended as needed, so the test waits for the first.
     let mut ended = tokio::task::JoinSet::new();
     for mut subscription in held {
         ended.spawn(async move {
@@ -225,11 +225,11 @@ async fn publishers_are_paced_while_memory_is_used_up_and_who_holds_it_is_ended(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn publishers_that_come_and_go_let_their_connection_have_as_much_unread_as_before() {
-    let broker = broker_of(patient, |_| {}).await;
-    let _held = full_of_what_may_not_be_lost(&broker).await;
+async fn closed_publishers_do_not_enlarge_the_receive_window_of_their_connection() {
+    let broker = broker_of(long_timeout, |_| {}).await;
+    let _held = fill_rings_with_blocked_records(&broker).await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
-    // The last one sends something that is read over, which makes up for the windows that the others had.
+    // The last publisher sends a frame that the broker skips. That uses up the flow-control credit that the others had.
     let body = vec![0; 4 << 20].into();
     let read_over = encoded(&Frame::Optional { kind: 1, body });
     for sent in std::iter::repeat_n(&[][..], 100).chain([&read_over[..]]) {
@@ -247,7 +247,7 @@ async fn publishers_that_come_and_go_let_their_connection_have_as_much_unread_as
     for (producer, (send, _recv)) in (0..).zip(&mut publishers) {
         let batch = batch(producer, 0, &[0; LARGE]);
         let mut rest = &batch[..];
-        // QUIC takes at once what the broker allows.
+        // A write returns at once for as many bytes as the broker's flow control allows.
         while !rest.is_empty()
             && let Ok(taken) = tokio::time::timeout(Duration::from_millis(100), send.write(rest)).await
         {
@@ -261,48 +261,52 @@ async fn publishers_that_come_and_go_let_their_connection_have_as_much_unread_as
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_publisher_that_waits_for_memory_is_told_that_its_stream_is_deleted() {
-    let broker = broker_of(patient, |_| {}).await;
-    let _held = full_of_what_may_not_be_lost(&broker).await;
+async fn a_publisher_that_waits_for_memory_learns_that_its_stream_is_deleted() {
+    let broker = broker_of(long_timeout, |_| {}).await;
+    let _held = fill_rings_with_blocked_records(&broker).await;
     let (_endpoint, connection, _control, _answers) =
         greeted_by(&broker, wire::config(broker.ca_pem())).await;
     let (mut send, mut recv) = publisher(&connection).await;
     within(send.write_all(&batch(7, 0, b"late"))).await.unwrap();
     within(broker.delete_stream(STREAM)).await.unwrap();
-    assert_eq!(answers(&mut recv, 1).await, [Err(ErrorCode::StreamEnded)]);
+    assert_eq!(responses(&mut recv, 1).await, [Err(ErrorCode::StreamEnded)]);
     assert!(value(&broker, RINGS) > value(&broker, RINGS_BUDGET));
     broker.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_that_sheds_refuses_while_memory_is_used_up_and_keeps_the_order() {
-    let patient = |settings: &mut Settings| {
+    let long_timeout = |settings: &mut Settings| {
         small(settings);
         settings.block_timeout_ms = Millis(Duration::from_secs(30));
     };
-    let broker = broker_of(patient, |spec| spec.overload = OverloadPolicy::Shed).await;
+    let broker = broker_of(long_timeout, |spec| spec.overload = OverloadPolicy::Shed).await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
     let (mut send, mut recv) = publisher(&connection).await;
     within(send.write_all(&batch(7, 0, b"first"))).await.unwrap();
-    assert_eq!(answers(&mut recv, 1).await, [Ok(0)]);
+    assert_eq!(responses(&mut recv, 1).await, [Ok(0)]);
     let (mut newcomer, mut newcomer_recv) = publisher_of(&connection, 8).await;
-    let held = full_of_what_may_not_be_lost(&broker).await;
+    let held = fill_rings_with_blocked_records(&broker).await;
     within(newcomer.write_all(&batch(8, 0, b"its first")))
         .await
         .unwrap();
-    assert_eq!(answers(&mut newcomer_recv, 1).await, [Err(ErrorCode::Overloaded)]);
+    assert_eq!(
+        responses(&mut newcomer_recv, 1).await,
+        [Err(ErrorCode::Overloaded)]
+    );
     for sequence in 1..3 {
         within(send.write_all(&batch(7, sequence, b"refused")))
             .await
             .unwrap();
     }
-    assert_eq!(answers(&mut recv, 2).await, [Err(ErrorCode::Overloaded); 2]);
-    // What is stored already is not refused: its sequence would be used again, for a record that would be taken for this one.
+    assert_eq!(responses(&mut recv, 2).await, [Err(ErrorCode::Overloaded); 2]);
+    // A retry of a stored batch is not rejected. The client would reuse its sequence number for another record, which would count as a
+    // duplicate.
     within(send.write_all(&batch(7, 0, b"first"))).await.unwrap();
-    assert_eq!(answers(&mut recv, 1).await, [Ok(0)]);
+    assert_eq!(responses(&mut recv, 1).await, [Ok(0)]);
     let counted = "felix_publish_requests_total{result=\"Overloaded\"}";
     assert_eq!(value(&broker, counted), 3);
-    // Where the client's own publisher is used, its user is told by the kind of the error.
+    // The client library reports this as an error of the kind `Retry`.
     let good = client_of(&broker).await;
     let publisher = within(good.publisher(STREAM).open()).await.unwrap();
     let sent = within(publisher.send(Record::new("refused"))).await.unwrap();
@@ -318,17 +322,17 @@ async fn a_stream_that_sheds_refuses_while_memory_is_used_up_and_keeps_the_order
             .unwrap();
     }
     assert_eq!(
-        answers(&mut recv, 3).await,
+        responses(&mut recv, 3).await,
         [Err(ErrorCode::SequenceGap), Ok(1), Ok(2)]
     );
-    // Also where the refused one was the first that the shard could have known of its producer.
+    // That also holds if the rejected batch was the producer's first.
     for sequence in [1, 0, 1] {
         within(newcomer.write_all(&batch(8, sequence, b"again")))
             .await
             .unwrap();
     }
     assert_eq!(
-        answers(&mut newcomer_recv, 3).await,
+        responses(&mut newcomer_recv, 3).await,
         [Err(ErrorCode::SequenceGap), Ok(3), Ok(4)]
     );
     let sent = within(publisher.send(Record::new("last"))).await.unwrap();
@@ -338,20 +342,20 @@ async fn a_stream_that_sheds_refuses_while_memory_is_used_up_and_keeps_the_order
 
 /// The code of the first of these streams that the broker resets. Nothing is read.
 async fn first_reset(streams: Vec<(SendStream, RecvStream)>) -> u16 {
-    let mut told = tokio::task::JoinSet::new();
+    let mut reported = tokio::task::JoinSet::new();
     for (send, mut recv) in streams {
-        told.spawn(async move {
+        reported.spawn(async move {
             let code = recv.received_reset().await;
             drop(send);
             code
         });
     }
-    let code = within(told.join_next()).await.unwrap().unwrap().unwrap();
+    let code = within(reported.join_next()).await.unwrap().unwrap().unwrap();
     code.unwrap().into_inner().try_into().unwrap()
 }
 
-/// Publishers that hold all memory for batches under way: each sends `before` and the beginning of a large batch in one flight.
-/// Their connections live as long as what comes second.
+/// Opens publishers that hold all memory for batches in flight. Each sends `before` and the start of a large batch in one write. Their
+/// connections stay open until the second return value is dropped.
 async fn batches_begun(
     broker: &EmbeddedBroker,
     config: quinn::ClientConfig,
@@ -365,14 +369,14 @@ async fn batches_begun(
     let flight = [before, &half.to_bytes(), &[0; 1000]].concat();
     let (mut hostile, mut quiet) = (Vec::new(), Vec::new());
     for _ in 0..2 {
-        let (endpoint, connection, control, answers) = greeted_by(broker, config.clone()).await;
-        // A second one of the same connection gets nothing: a connection has half at most.
+        let (endpoint, connection, control, responses) = greeted_by(broker, config.clone()).await;
+        // A connection may hold half of the share, so its second publisher gets nothing.
         for _ in 0..2 {
             let (mut send, recv) = publisher(&connection).await;
             within(send.write_all(&flight)).await.unwrap();
             hostile.push((send, recv));
         }
-        quiet.push((endpoint, control, answers));
+        quiet.push((endpoint, control, responses));
     }
     until_metric(broker, IN_FLIGHT, |used| used == budget).await;
     (hostile, quiet)
@@ -384,16 +388,16 @@ async fn batches_that_are_begun_and_not_sent_give_way_to_good_ones() {
     let good = client_of(&broker).await;
     let (hostile, _quiet) = batches_begun(&broker, wire::config(broker.ca_pem()), &[]).await;
     publish(&good, 0..10, 100).await;
-    // One that held memory was told so, by the floor and not by the time that any batch has.
-    let mut told = tokio::task::JoinSet::new();
+    // A publisher that held memory is ended by the minimum-throughput rule, not by the general timeout for a batch.
+    let mut reported = tokio::task::JoinSet::new();
     for (send, mut recv) in hostile {
-        told.spawn(async move {
+        reported.spawn(async move {
             let first = read_frame(&mut recv).await;
             drop(send);
             first
         });
     }
-    let Frame::Error(error) = within(told.join_next()).await.unwrap().unwrap() else {
+    let Frame::Error(error) = within(reported.join_next()).await.unwrap().unwrap() else {
         panic!("no error")
     };
     assert_eq!(error.code, ErrorCode::Overloaded);
@@ -405,15 +409,15 @@ async fn batches_that_are_begun_and_not_sent_give_way_to_good_ones() {
 async fn a_batch_that_stops_gives_way_to_others_of_its_connection() {
     let broker = broker_of(small, |_| {}).await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
-    let (mut begun, mut told) = publisher_of(&connection, 7).await;
+    let (mut begun, mut reported) = publisher_of(&connection, 7).await;
     within(begun.write_all(&batch(7, 0, &[0; LARGE])[..1000]))
         .await
         .unwrap();
     until_metric(&broker, IN_FLIGHT, |used| used > 0).await;
     let (mut send, mut recv) = publisher_of(&connection, 8).await;
     within(send.write_all(&batch(8, 0, &[0; LARGE]))).await.unwrap();
-    assert_eq!(answers(&mut recv, 1).await, [Ok(0)]);
-    let Frame::Error(error) = read_frame(&mut told).await else {
+    assert_eq!(responses(&mut recv, 1).await, [Ok(0)]);
+    let Frame::Error(error) = read_frame(&mut reported).await else {
         panic!("no error")
     };
     assert!(error.message.contains("too slowly"), "{}", error.message);
@@ -432,7 +436,7 @@ async fn batches_that_are_begun_behind_unread_acks_give_way_to_good_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unread_acks_alone_keep_no_memory_from_others_and_are_left_in_peace() {
+async fn unread_acks_alone_keep_no_memory_from_others_and_do_not_end_their_publisher() {
     let broker = broker_of(small, |_| {}).await;
     let good = client_of(&broker).await;
     let config = narrow(&broker, LESS_THAN_AN_ACK);
@@ -441,16 +445,16 @@ async fn unread_acks_alone_keep_no_memory_from_others_and_are_left_in_peace() {
     within(send.write_all(&batch(7, 0, b"small"))).await.unwrap();
     until_metric(&broker, "felix_publish_records_total", |stored| stored == 1).await;
     let (_hostile, _quiet) = batches_begun(&broker, wire::config(broker.ca_pem()), &[]).await;
-    // It waits for memory as long as unread acks are given.
+    // This publisher waits for memory until the timeout passes, which is also the timeout for unread acks.
     publish(&good, 0..1, 100).await;
-    assert_eq!(answers(&mut recv, 1).await, [Ok(0)]);
+    assert_eq!(responses(&mut recv, 1).await, [Ok(0)]);
     broker.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_publisher_that_does_not_read_its_acks_does_not_hold_up_the_end_of_the_broker() {
-    let patient = |settings: &mut Settings| settings.shutdown_drain_timeout_ms = Millis(2 * PATIENCE);
-    let broker = broker_of(patient, |_| {}).await;
+async fn a_publisher_that_does_not_read_its_acks_does_not_delay_shutdown() {
+    let long_timeout = |settings: &mut Settings| settings.shutdown_drain_timeout_ms = Millis(2 * TIMEOUT);
+    let broker = broker_of(long_timeout, |_| {}).await;
     let config = narrow(&broker, LESS_THAN_AN_ACK);
     let (_endpoint, connection, _control, _answers) = greeted_by(&broker, config).await;
     let (mut send, _recv) = publisher(&connection).await;
@@ -465,8 +469,8 @@ async fn a_publisher_that_is_not_read_does_not_stop_the_others_of_its_connection
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nor_does_it_where_many_connections_share_the_windows() {
-    let broker = broker_of(patient, large_window).await;
+async fn a_blocked_publisher_stops_no_other_when_many_connections_share_the_windows() {
+    let broker = broker_of(long_timeout, large_window).await;
     let mut others = Vec::new();
     for producer in 0..70 {
         let other = greeted(&broker).await;
@@ -483,11 +487,11 @@ async fn others_go_on_beside_one_that_is_not_read(broker: EmbeddedBroker) {
         spec.slow_subscriber.window_bytes = 1 << 20;
         broker.create_stream(name, spec).await.unwrap();
     }
-    let holding = sparing_client(&broker, 0).await;
+    let holding = client_with_buffer(&broker, 0).await;
     let held = within(holding.subscribe("blocked").policy(SlowPolicy::Block).open())
         .await
         .unwrap();
-    // The first client leaves no room, so that nothing at all is read of what the second one sends.
+    // The first client fills the window, so that the broker reads nothing of what the second one sends.
     let first = client_of(&broker).await;
     drop(send_all_that_is_taken(&first).await);
     within(first.close()).await;
@@ -507,7 +511,7 @@ async fn others_go_on_beside_one_that_is_not_read(broker: EmbeddedBroker) {
     broker.shutdown().await;
 }
 
-/// As much as a publisher's buffer takes: more than its stream's and its connection's windows.
+/// Fills a publisher's buffer, which is larger than the flow-control windows of its QUIC stream and its connection.
 async fn send_all_that_is_taken(client: &Client) -> Vec<felix_client::Ack> {
     let blocked = within(client.publisher("blocked").open()).await.unwrap();
     let mut waiting = Vec::new();
@@ -520,17 +524,20 @@ async fn send_all_that_is_taken(client: &Client) -> Vec<felix_client::Ack> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publisher_that_waits_does_not_cut_off_the_subscriptions_of_its_connection() {
-    // One publisher that waits has a place beside its connection's window, which is less than its stream's.
-    let broker = broker_of(patient, |spec| spec.slow_subscriber.allow_block = true).await;
+    // A blocked publisher gets an allowance beside its connection's window, which is smaller than its QUIC stream's window.
+    let broker = broker_of(long_timeout, |spec| spec.slow_subscriber.allow_block = true).await;
     let mut spec = StreamSpec::default();
     small_ring(&mut spec);
     spec.slow_subscriber.allow_block = true;
     broker.create_stream("blocked", spec).await.unwrap();
-    let holding = sparing_client(&broker, 0).await;
+    let holding = client_with_buffer(&broker, 0).await;
     let held = within(holding.subscribe("blocked").policy(SlowPolicy::Block).open())
         .await
         .unwrap();
-    let clients = [sparing_client(&broker, 0).await, sparing_client(&broker, 0).await];
+    let clients = [
+        client_with_buffer(&broker, 0).await,
+        client_with_buffer(&broker, 0).await,
+    ];
     let mut reading = Vec::new();
     let mut waiting = Vec::new();
     for client in &clients {
@@ -542,7 +549,7 @@ async fn a_publisher_that_waits_does_not_cut_off_the_subscriptions_of_its_connec
             tokio::task::yield_now().await;
         }
     }
-    // Much more than the subscriptions were promised: they have to ask for more.
+    // This is far more than the initial credit, so the subscriptions have to send further credit.
     let records = 200;
     let client = client_of(&broker).await;
     let publishing = tokio::spawn(async move { publish(&client, 0..records, RECORD).await });
@@ -560,11 +567,11 @@ async fn a_publisher_that_waits_does_not_cut_off_the_subscriptions_of_its_connec
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn subscriptions_without_room_of_their_own_do_not_stop_the_others_of_their_connection() {
+async fn subscriptions_stalled_by_flow_control_do_not_stop_the_others_of_their_connection() {
     let broker = broker_with(large_window).await;
     let config = narrow(&broker, RECORD as u32 / 2);
     let (_endpoint, connection, _control, _answers) = greeted_by(&broker, config).await;
-    // Without a limit but QUIC's, each of the first is sent a part of a record and never reads it.
+    // Only QUIC's flow control limits these subscriptions. All but the last receive part of a record and never read it.
     let mut subscriptions = Vec::new();
     for _ in 0..20 {
         let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
@@ -587,7 +594,7 @@ async fn subscriptions_without_room_of_their_own_do_not_stop_the_others_of_their
     broker.shutdown().await;
 }
 
-/// Subscriptions that QUIC has no room for, each begun before another large batch, which it holds until it is ended.
+/// Opens subscriptions that QUIC's flow control stalls. Each pins a different large batch until it is ended.
 async fn stalled_subscriptions(
     broker: &EmbeddedBroker,
     connection: &Connection,
@@ -608,8 +615,8 @@ async fn stalled_subscriptions(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_subscriptions_are_about_to_write_is_counted() {
-    let roomy = |settings: &mut Settings| settings.memory_budget = Some(Bytes(256 << 20));
-    let broker = broker_of(roomy, small_ring).await;
+    let large_budget = |settings: &mut Settings| settings.memory_budget = Some(Bytes(256 << 20));
+    let broker = broker_of(large_budget, small_ring).await;
     let config = narrow(&broker, 1000);
     let (_endpoint, connection, _control, _answers) = greeted_by(&broker, config).await;
     let stalled = stalled_subscriptions(&broker, &connection).await;
@@ -625,11 +632,11 @@ async fn what_subscriptions_are_about_to_write_is_counted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscriptions_that_are_about_to_write_copies_stay_near_the_share() {
     const SUBSCRIPTIONS: u64 = 200;
-    let patient = |settings: &mut Settings| {
+    let long_timeout = |settings: &mut Settings| {
         small(settings);
         settings.block_timeout_ms = Millis(Duration::from_secs(30));
     };
-    let broker = broker_of(patient, small_ring).await;
+    let broker = broker_of(long_timeout, small_ring).await;
     let config = narrow(&broker, 1000);
     let (_endpoint, connection, _control, _answers) = greeted_by(&broker, config).await;
     let (mut send, mut recv) = publisher(&connection).await;
@@ -638,7 +645,7 @@ async fn subscriptions_that_are_about_to_write_copies_stay_near_the_share() {
         within(send.write_all(&batch(7, sequence, &[0; 3000])))
             .await
             .unwrap();
-        answers(&mut recv, 1).await;
+        responses(&mut recv, 1).await;
     }
     let Frame::Subscribe(mut request) = subscribe(None, 0) else {
         panic!("another frame")
@@ -665,7 +672,7 @@ async fn subscriptions_that_hold_all_memory_in_unread_writes_are_ended_and_publi
     let broker = broker_of(small, small_ring).await;
     let config = narrow(&broker, 1000);
     let (_endpoint, connection, _control, _answers) = greeted_by(&broker, config).await;
-    // More than the share in all, so some have to go.
+    // Together they pin more than the share, so the broker has to end some.
     let stalled = stalled_subscriptions(&broker, &connection).await;
     assert_eq!(first_reset(stalled).await, ErrorCode::Overloaded.to_wire());
     broker.shutdown().await;
@@ -705,7 +712,7 @@ async fn a_blocking_subscription_that_takes_a_byte_now_and_then_is_ended_and_pub
             }
         }
     });
-    // One small batch after the other: what it takes of them in its twenty milliseconds is far below the floor.
+    // The batches are small, so one frame in 20 ms is far below the minimum throughput.
     let publisher = within(good.publisher(STREAM).open()).await.unwrap();
     let publishing = tokio::spawn(async move {
         for number in 0..400 {

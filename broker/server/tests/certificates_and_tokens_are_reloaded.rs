@@ -1,8 +1,8 @@
-//! A certificate or token that changes on disk is used without a restart, while connections go on; a broken one is not.
+//! The broker reloads a changed certificate or admin token without a restart, and connections stay open. It ignores broken files.
 
 use std::{fs, path::Path};
 
-use crate::support::{PATIENCE, STREAM, http::Api, metric, next_number, publish, within};
+use crate::support::{STREAM, TIMEOUT, http::Api, metric, next_number, publish, within};
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, StreamSpec, embedded};
 use felix_client::Client;
 use hyper::Method;
@@ -86,7 +86,7 @@ async fn new_handshakes_use_the_new_files_and_old_connections_go_on() {
         token: "the-second-token-of-all".into(),
     };
     let taken = async { while api.call(Method::GET, "/api/v1/broker", None).await.0 != 200 {} };
-    tokio::time::timeout(PATIENCE, taken).await.unwrap();
+    tokio::time::timeout(TIMEOUT, taken).await.unwrap();
     let old = Api {
         token: "the-first-token-of-all".into(),
         ..api

@@ -1,4 +1,4 @@
-//! Streams of one connection that have much to send each get about as much of it.
+//! Busy QUIC streams of one connection get about equal shares of its throughput.
 
 use std::sync::{
     Arc,
@@ -21,8 +21,8 @@ const RECORDS: u64 = 160;
 const BYTES: usize = RECORDS as usize * RECORD;
 const STREAMS: usize = 5;
 /// More than all that a subscription is sent.
-const ROOM: u32 = 16 << 20;
-/// Connections that share the smallest budget with the one that is looked at.
+const LARGE_WINDOW: u32 = 16 << 20;
+/// Connections that share the smallest budget with the one under test.
 const OTHERS: usize = 15;
 
 /// With the smallest budget.
@@ -57,7 +57,8 @@ async fn when_the_first_is_done(credit: u64) -> [usize; STREAMS] {
         others.push((subscribed(&other.1, 1).await, other));
     }
     publish(&client_of(&broker).await, 0..RECORDS, RECORD).await;
-    let (_endpoint, connection, _control, _answers) = greeted_by(&broker, narrow(&broker, ROOM)).await;
+    let (_endpoint, connection, _control, _answers) =
+        greeted_by(&broker, narrow(&broker, LARGE_WINDOW)).await;
     let read = Arc::new([const { AtomicUsize::new(0) }; STREAMS]);
     let mut reading = JoinSet::new();
     for number in 0..STREAMS {
@@ -78,19 +79,19 @@ async fn when_the_first_is_done(credit: u64) -> [usize; STREAMS] {
 }
 
 #[tokio::test]
-async fn subscriptions_that_promise_room_advance_together() {
-    let read = when_the_first_is_done(ROOM.into()).await;
+async fn subscriptions_with_credit_advance_together() {
+    let read = when_the_first_is_done(LARGE_WINDOW.into()).await;
     assert!(read.iter().all(|bytes| *bytes > BYTES / 2), "{read:?}");
 }
 
 #[tokio::test]
-async fn none_of_those_without_credit_is_forgotten() {
+async fn no_subscription_without_credit_starves() {
     let read = when_the_first_is_done(0).await;
     assert!(read.iter().all(|bytes| *bytes > BYTES / 10), "{read:?}");
 }
 
 #[tokio::test]
-async fn no_publisher_is_forgotten() {
+async fn no_publisher_starves() {
     let broker = small_broker().await;
     let mut others = Vec::new();
     for producer in 0..OTHERS {

@@ -1,4 +1,4 @@
-//! A connection lands on the lane that it asks for and stays there; limits and the end hold over all lanes together.
+//! A connection is served by the lane that it requests, and stays there. Limits and shutdown apply to all lanes together.
 
 use std::net::UdpSocket;
 
@@ -33,7 +33,7 @@ async fn a_connection_lands_where_it_asks_and_stays_when_its_address_changes() {
         client.endpoint.rebind(socket).unwrap();
         let (mut send, mut recv) = within(client.connection.open_bi()).await.unwrap();
         within(send.write_all(&[0xff; 64])).await.unwrap();
-        // The broker answers what makes no sense, so it has received it.
+        // The broker responds to the garbage, which proves that it received it.
         assert!(!within(recv.read_to_end(1000)).await.unwrap().is_empty());
     }
     assert_eq!(
@@ -107,7 +107,7 @@ async fn all_lanes_close_their_connections_when_the_broker_stops() {
     assert!(process.terminate().await.success());
     for client in clients {
         let ConnectionError::ApplicationClosed(close) = within(client.connection.closed()).await else {
-            panic!("not told that the broker stops")
+            panic!("the broker did not announce its shutdown")
         };
         assert_eq!(
             u64::from(close.error_code),

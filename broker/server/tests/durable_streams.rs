@@ -31,11 +31,11 @@ async fn broker() -> (TempDir, Process) {
 async fn put(broker: &Process, name: &str, retention: Value) {
     let spec = json!({"class": "durable", "ringBytes": 65536, "retention": retention});
     let body = Some(json!({"owner": "test", "spec": spec}));
-    let (status, answer) = broker
+    let (status, response) = broker
         .api()
         .call(Method::PUT, &format!("/api/v1/streams/{name}"), body)
         .await;
-    assert!(status < 300, "{answer}");
+    assert!(status < 300, "{response}");
 }
 
 async fn get(broker: &Process, path: &str) -> Value {
@@ -189,7 +189,7 @@ async fn a_shorter_retention_removes_old_records_and_readers_get_one_gap() {
 }
 
 #[tokio::test]
-async fn damage_is_named_by_the_check_and_told_to_readers_also_in_the_last_batch() {
+async fn damage_is_named_by_the_check_and_reported_to_readers_also_in_the_last_batch() {
     let (directory, broker) = broker().await;
     let client = broker.client().await;
     for number in 0..5 {
@@ -198,7 +198,7 @@ async fn damage_is_named_by_the_check_and_told_to_readers_also_in_the_last_batch
     let segment = folder(&directory, &broker, STREAM)
         .await
         .join("00000000000000000000.log");
-    assert!(matches!(check(directory.path()).await, (2, said) if said.contains("stop it first")));
+    assert!(matches!(check(directory.path()).await, (2, printed) if printed.contains("stop it first")));
     assert!(broker.terminate().await.success());
     assert_eq!(check(directory.path()).await.0, 0);
     let mut bytes = fs::read(&segment).unwrap();
@@ -207,10 +207,12 @@ async fn damage_is_named_by_the_check_and_told_to_readers_also_in_the_last_batch
     bytes[batch + 5] ^= 1;
     bytes[5 * batch - 1] ^= 1;
     fs::write(&segment, bytes).unwrap();
-    let (code, said) = check(directory.path()).await;
+    let (code, printed) = check(directory.path()).await;
     assert!(
-        code == 1 && said.contains("offsets 1 to 1 are lost") && said.contains("offsets 4 to 4 are lost"),
-        "{said}"
+        code == 1
+            && printed.contains("offsets 1 to 1 are lost")
+            && printed.contains("offsets 4 to 4 are lost"),
+        "{printed}"
     );
 
     let broker = process::start(directory.path(), None).await;
@@ -245,7 +247,7 @@ async fn a_lost_folder_stops_its_shard_alone_and_is_not_taken_for_an_empty_log()
     );
     assert!(
         get(&broker, "lost/subscriptions").await["code"].is_string(),
-        "its names seem to be none"
+        "it lists no named subscriptions in place of an error"
     );
     publish(&broker.client().await, 0..1, 8).await;
 }
@@ -278,7 +280,7 @@ async fn only_the_folders_of_deleted_streams_are_removed_also_after_a_kill() {
 }
 
 #[tokio::test]
-async fn a_publisher_that_is_ahead_of_a_restored_backup_hears_it_once_and_goes_on() {
+async fn a_publisher_that_is_ahead_of_a_restored_backup_gets_one_error_and_continues() {
     let (directory, broker) = broker().await;
     let (backup, addresses) = (tempfile::tempdir().unwrap(), broker.addresses());
     let client = broker.client().await;
@@ -302,7 +304,7 @@ async fn a_publisher_that_is_ahead_of_a_restored_backup_hears_it_once_and_goes_o
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn the_broker_raises_its_limit_of_open_files_and_outlasts_a_lack_of_them() {
+async fn the_broker_raises_its_limit_of_open_files_and_survives_their_exhaustion() {
     use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
     let directory = tempfile::tempdir().unwrap();
     let mut command = process::command_of("/bin/sh".as_ref());

@@ -1,7 +1,7 @@
-//! Clients that break the protocol are refused by code, cost what is bounded, and do not disturb the good ones.
+//! Clients that violate the protocol get an error code, use bounded resources, and do not disturb good clients.
 
 use crate::support::{
-    PATIENCE, STREAM, broker_of, broker_with, client_of, metric, next_number, publish,
+    STREAM, TIMEOUT, broker_of, broker_with, client_of, metric, next_number, publish,
     wire::{
         batch, connect, encoded, greeted, greeted_by, hello, narrow, open_publish, read_frame, subscribe,
     },
@@ -133,23 +133,23 @@ async fn bad_batches_are_refused_one_by_one_and_good_ones_between_them_are_store
         (batch(7, 0, b"first"), Ok(0)),
         (batch(7, 1, b"second"), Ok(1)),
     ];
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for (bytes, _) in &frames {
         within(send.write_all(&encoded(&optional))).await.unwrap();
         within(send.write_all(bytes)).await.unwrap();
     }
-    while answers.len() < frames.len() {
+    while responses.len() < frames.len() {
         let Frame::Acks(acks) = read_frame(&mut recv).await else {
             panic!("no acks")
         };
-        answers.extend(acks.into_entries());
+        responses.extend(acks.into_entries());
     }
-    for (answer, (_, expected)) in answers.iter().zip(&frames) {
-        let answer = answer
+    for (response, (_, expected)) in responses.iter().zip(&frames) {
+        let response = response
             .as_ref()
             .map(|ack| ack.base_offset.0)
             .map_err(|refusal| refusal.code);
-        assert_eq!(answer, *expected);
+        assert_eq!(response, *expected);
     }
     let text = broker.metrics_text();
     assert_eq!(
@@ -230,7 +230,7 @@ async fn an_unknown_shard_and_a_start_beyond_the_end_are_refused_on_their_stream
         .await
         .unwrap();
     assert!(matches!(read_frame(&mut recv).await, Frame::Subscribed(_)));
-    // A frame that is never complete would be held for as long as the subscription.
+    // The broker would otherwise buffer an incomplete frame for as long as the subscription lasts.
     let long = FrameHead {
         kind: FrameKind::Credit,
         length: 5000,
@@ -276,7 +276,7 @@ async fn credit_bounds_what_is_sent_and_more_credit_resumes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_with_the_wrong_ca_is_told_so_at_once() {
+async fn a_client_with_the_wrong_ca_fails_at_once() {
     let broker = broker_with(|_| {}).await;
     let other = rcgen::generate_simple_self_signed(vec!["localhost".into()]).unwrap();
     let builder = Client::builder(&broker.addr().to_string()).ca_pem(other.cert.pem());
@@ -288,9 +288,9 @@ async fn a_client_with_the_wrong_ca_is_told_so_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_has_no_room_for_an_answer_does_not_hold_up_the_end_of_the_broker() {
+async fn a_client_without_a_window_for_responses_does_not_delay_shutdown() {
     let broker = broker_of(
-        |settings| settings.shutdown_drain_timeout_ms = Millis(2 * PATIENCE),
+        |settings| settings.shutdown_drain_timeout_ms = Millis(2 * TIMEOUT),
         |_| {},
     )
     .await;
@@ -303,7 +303,7 @@ async fn who_has_no_room_for_an_answer_does_not_hold_up_the_end_of_the_broker() 
     for first in [open_publish(7), Frame::OpenPublish(refused), subscribe(None, 0)] {
         let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
         within(send.write_all(&encoded(&first))).await.unwrap();
-        // It is being answered.
+        // The broker has started its response.
         within(recv.read_exact(&mut [0])).await.unwrap();
         streams.push((send, recv));
     }

@@ -1,5 +1,5 @@
-//! Each limit at its edge: what fits is taken, what is one more is refused by its code and counted, and there is room again
-//! when something leaves.
+//! Tests each limit at its edge: the last item that fits is accepted, the next is rejected with its code and counted, and capacity
+//! returns when an item leaves.
 
 use std::{
     future::{Future, poll_fn},
@@ -12,8 +12,8 @@ use std::{
 use crate::support::{
     STREAM, broker_of, broker_with, broker_with_lanes, by_lane, client_of, metric, publish, until_metric,
     wire::{
-        self, Target, answers, batch, batch_with_headers, encoded, greeted, publisher, publisher_again,
-        publisher_of, read_frame, subscribe,
+        self, Target, batch, batch_with_headers, encoded, greeted, publisher, publisher_again, publisher_of,
+        read_frame, responses, subscribe,
     },
     within,
 };
@@ -34,7 +34,7 @@ fn small(settings: &mut Settings) {
 
 const OWN_STREAMS: usize = 2;
 const SHARED_STREAMS: usize = 320;
-/// Of these, what a connection pays that may have 512 streams open instead of 64, and what for 1024.
+/// How many of the shared permits a connection uses up when its limit of QUIC streams rises from 64 to 512, and to 1024.
 const FOR_512: usize = 1 + 2 + 4;
 const FOR_1024: usize = FOR_512 + 7;
 
@@ -63,10 +63,10 @@ async fn connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_ended_without_a_word_gives_its_place_to_a_newcomer() {
+async fn a_client_that_vanished_gives_its_permit_to_a_new_one() {
     let broker = broker_of(|settings| settings.max_connections = 2, |_| {}).await;
     let quiet = greeted(&broker).await;
-    // With its runtime goes all that could say goodbye.
+    // Dropping its runtime keeps this client from sending a close.
     let gone = tokio::task::block_in_place(|| {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let client = runtime.block_on(greeted(&broker));
@@ -88,10 +88,13 @@ async fn a_client_that_ended_without_a_word_gives_its_place_to_a_newcomer() {
         }
     })
     .await;
-    // QUIC by itself would have freed the place too, but much later, and uncounted.
+    // QUIC's idle timeout would have freed the permit too, but much later and without this count.
     let lost = metric(&broker.metrics_text(), "felix_connections_lost_total");
     assert_eq!(lost, Some(1));
-    assert!(quiet.1.close_reason().is_none(), "who answers stays");
+    assert!(
+        quiet.1.close_reason().is_none(),
+        "a client that responds keeps its connection"
+    );
     drop((gone, newcomer));
     broker.shutdown().await;
 }
@@ -121,11 +124,11 @@ async fn open_streams() {
     };
     assert_eq!(code.into_inner(), u64::from(ErrorCode::Overloaded.to_wire()));
     assert_eq!(metric(&broker.metrics_text(), &refusals("streams")), Some(1));
-    // Who comes when one connection has taken all can still publish and subscribe.
+    // A new client can still publish and subscribe after one connection has taken all shared permits.
     let newcomer = client_of(&broker).await;
     let _reading = within(newcomer.subscribe(STREAM).open()).await.unwrap();
     publish(&newcomer, 0..1, 100).await;
-    // The control stream is not among them, and there is room again when one ends.
+    // The control stream needs no permit. A permit is free again when a QUIC stream ends.
     let held = metric(&broker.metrics_text(), used).unwrap();
     streams.pop();
     until_metric(&broker, used, |now| now < held).await;
@@ -139,7 +142,7 @@ async fn open_streams() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_quic_keeps_for_streams_that_were_open() {
-    const PLACE: u64 = 8 << 10;
+    const PERMIT_BYTES: u64 = 8 << 10;
     let broker = broker_of(small, |_| {}).await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
     let used = "felix_memory_used_bytes{share=\"connections\"}";
@@ -149,14 +152,14 @@ async fn what_quic_keeps_for_streams_that_were_open() {
         streams.push(publisher_of(&connection, producer).await);
     }
     drop(streams);
-    until_metric(&broker, used, |now| now == before + FOR_512 as u64 * PLACE).await;
+    until_metric(&broker, used, |now| now == before + FOR_512 as u64 * PERMIT_BYTES).await;
     connection.close(0u32.into(), b"");
     until_metric(&broker, used, |now| now == 0).await;
     broker.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_last_places_are_for_clients_that_receive_at_their_address() {
+async fn the_last_permits_need_a_validated_address() {
     let broker = broker_of(|settings| settings.max_connections = 2, |_| {}).await;
     let (hole, pending) = half_open(&broker, 2).await;
     assert_eq!(metric(&broker.metrics_text(), "felix_connections"), Some(0));
@@ -184,11 +187,11 @@ async fn publishers_and_subscriptions_of_a_connection() {
             open.push(publisher_of(&connection, number).await);
         }
     }
-    // Twice as many were allowed whenever half were in use: had they been once more, it would have arrived long ago.
+    // The broker doubles the limit whenever half of it is in use. Another doubling would have arrived long ago.
     let mut further = pin!(connection.open_bi());
     let waits = poll_fn(|context| Poll::Ready(further.as_mut().poll(context).is_pending())).await;
     assert!(waits, "there are as many as there may be");
-    // QUIC tells a client of new places once an eighth of them are free.
+    // QUIC raises a client's stream limit once an eighth of its streams have closed.
     open.truncate(open.len() - STREAMS as usize / 7);
     let (mut send, mut recv) = within(further).await.unwrap();
     within(send.write_all(&encoded(&wire::open_publish(STREAMS))))
@@ -233,25 +236,25 @@ async fn producers() {
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
     let (mut staying, mut staying_recv) = publisher_of(&connection, 0).await;
     within(staying.write_all(&batch(0, 0, b"first"))).await.unwrap();
-    assert_eq!(answers(&mut staying_recv, 1).await, [Ok(0)]);
+    assert_eq!(responses(&mut staying_recv, 1).await, [Ok(0)]);
     let come_and_go = async |producer: u64| {
         let (mut send, mut recv) = publisher_of(&connection, producer.into()).await;
         within(send.write_all(&batch(producer.into(), 0, b"first")))
             .await
             .unwrap();
-        assert!(matches!(answers(&mut recv, 1).await[..], [Ok(_)]));
+        assert!(matches!(responses(&mut recv, 1).await[..], [Ok(_)]));
         send.finish().unwrap();
         assert!(within(recv.read_to_end(0)).await.unwrap().is_empty());
     };
-    // One more than the shard remembers of those that have gone. Only the order of the first two matters.
+    // This is one more closed producer than the shard remembers. Only the order of the first two matters.
     come_and_go(1).await;
     come_and_go(2).await;
     stream::iter(3..=PRODUCERS + 1)
         .for_each_concurrent(16, &come_and_go)
         .await;
     within(staying.write_all(&batch(0, 1, b"second"))).await.unwrap();
-    assert_eq!(answers(&mut staying_recv, 1).await, [Ok(PRODUCERS + 2)]);
-    for (producer, answer) in [
+    assert_eq!(responses(&mut staying_recv, 1).await, [Ok(PRODUCERS + 2)]);
+    for (producer, response) in [
         (1, Err(ErrorCode::UnknownProducer)),
         (2, Ok(PRODUCERS + 3)),
         (PRODUCERS + 1, Ok(PRODUCERS + 4)),
@@ -260,7 +263,7 @@ async fn producers() {
         within(send.write_all(&batch(producer.into(), 1, b"second")))
             .await
             .unwrap();
-        assert_eq!(answers(&mut recv, 1).await, [answer]);
+        assert_eq!(responses(&mut recv, 1).await, [response]);
     }
     broker.shutdown().await;
 }
@@ -272,7 +275,7 @@ async fn headers_and_their_names() {
     let (mut send, mut recv) = publisher(&connection).await;
     let longest = "n".repeat(MAX_HEADER_NAME_BYTES);
     let too_long = "n".repeat(MAX_HEADER_NAME_BYTES + 1);
-    for (sequence, names, answer) in [
+    for (sequence, names, response) in [
         (
             0,
             &["h"; MAX_RECORD_HEADERS + 1][..],
@@ -284,7 +287,7 @@ async fn headers_and_their_names() {
     ] {
         let batch = batch_with_headers(7, sequence, names);
         within(send.write_all(&batch)).await.unwrap();
-        assert_eq!(answers(&mut recv, 1).await, [answer], "{} names", names.len());
+        assert_eq!(responses(&mut recv, 1).await, [response], "{} names", names.len());
     }
     // Our own client does not even send them.
     let client = client_of(&broker).await;
@@ -337,7 +340,8 @@ async fn handshakes_under_way_are_counted_over_all_lanes() {
     );
     let each = bytes.unwrap() / (8 * EIGHTH);
     let (hole, pending) = half_open(&broker, 64).await;
-    // Each lane by itself would have let an eighth begin. One may look while others let one in.
+    // With a limit for each lane, each would have admitted an eighth. Lanes check the shared limit concurrently, so each may exceed it by
+    // one.
     let text = broker.metrics_text();
     let used = metric(&text, "felix_memory_used_bytes{share=\"handshakes\"}").unwrap();
     assert!(
@@ -357,7 +361,7 @@ async fn handshakes_under_way_are_counted_over_all_lanes() {
 async fn handshakes_under_way() {
     let broker = broker_of(small, |_| {}).await;
     let (hole, pending) = half_open(&broker, 64).await;
-    // Above an eighth of them, clients have to show first that they receive at their address: a good one can.
+    // Above an eighth of the limit, clients must validate their address with a QUIC Retry. A good client can.
     assert!(metric(&broker.metrics_text(), &refusals("retry")).unwrap() > 0);
     let good = client_of(&broker).await;
     publish(&good, 0..1, 100).await;
@@ -365,7 +369,7 @@ async fn handshakes_under_way() {
     broker.shutdown().await;
 }
 
-/// Handshakes whose answers are lost on the way.
+/// Starts handshakes whose responses are dropped.
 async fn half_open(broker: &EmbeddedBroker, count: usize) -> (UdpSocket, Vec<quinn::Connecting>) {
     let hole = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let endpoint = Endpoint::client(([127, 0, 0, 1], 0).into()).unwrap();
@@ -388,16 +392,16 @@ async fn record_size() {
     let (mut send, mut recv) = publisher(&connection).await;
     within(send.write_all(&batch(7, 0, &[1; 1001]))).await.unwrap();
     within(send.write_all(&batch(7, 0, &[1; 1000]))).await.unwrap();
-    let mut answers = Vec::new();
-    while answers.len() < 2 {
+    let mut responses = Vec::new();
+    while responses.len() < 2 {
         let Frame::Acks(acks) = read_frame(&mut recv).await else {
             panic!("no acks")
         };
-        answers.extend(acks.into_entries());
+        responses.extend(acks.into_entries());
     }
-    let refusal = answers[0].unwrap_err();
+    let refusal = responses[0].unwrap_err();
     assert_eq!((refusal.code, refusal.detail), (ErrorCode::RecordTooLarge, 1000));
-    assert_eq!(answers[1].unwrap().base_offset.0, 0);
+    assert_eq!(responses[1].unwrap().base_offset.0, 0);
     broker.shutdown().await;
 }
 
@@ -425,19 +429,19 @@ async fn batch_size() {
         .await
         .unwrap();
     within(send.write_all(&fits)).await.unwrap();
-    let mut answers = Vec::new();
-    while answers.len() < 2 {
+    let mut responses = Vec::new();
+    while responses.len() < 2 {
         let Frame::Acks(acks) = read_frame(&mut recv).await else {
             panic!("no acks")
         };
-        answers.extend(acks.into_entries());
+        responses.extend(acks.into_entries());
     }
-    let refusal = answers[0].unwrap_err();
+    let refusal = responses[0].unwrap_err();
     assert_eq!(
         (refusal.code, refusal.detail),
         (ErrorCode::BatchTooLarge, largest as u64)
     );
-    assert_eq!(answers[1].unwrap().base_offset.0, 0);
+    assert_eq!(responses[1].unwrap().base_offset.0, 0);
     broker.shutdown().await;
 }
 
@@ -483,13 +487,13 @@ async fn idle_time() {
     let endpoint = Endpoint::client(([127, 0, 0, 1], 0).into()).unwrap();
     let mut config = wire::config(&Target::ca_pem(&broker));
     let mut transport = TransportConfig::default();
-    // The shorter of both sides' counts, and the broker's own is too long for a test.
+    // The shorter idle timeout of both sides applies, and the broker's is too long for a test.
     transport.max_idle_timeout(Some(Duration::from_millis(500).try_into().unwrap()));
     config.transport_config(Arc::new(transport));
     let connecting = endpoint.connect_with(config, broker.addr(), "localhost").unwrap();
     let connection = within(connecting).await.unwrap();
     until_metric(&broker, "felix_connections", |present| present == 1).await;
-    // It says nothing, not even that it leaves.
+    // The client sends nothing, not even a close.
     let ended = within(connection.closed()).await;
     assert!(matches!(ended, ConnectionError::TimedOut), "{ended}");
     until_metric(&broker, "felix_connections", |present| present == 0).await;

@@ -1,4 +1,4 @@
-//! A broker whose log cannot be written starts, serves, takes new certificates and stops in order.
+//! A broker whose standard error cannot be written still starts, serves, reloads certificates and shuts down gracefully.
 
 use std::{
     fs::{self, File},
@@ -9,13 +9,13 @@ use std::{
 
 use crate::support::{
     metric,
-    process::{Process, command, start, start_unheard},
+    process::{Process, command, start, start_with_unread_log},
     within,
 };
 use rcgen::{CertificateParams, KeyPair};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 
-/// A device without room.
+/// A device on which every write fails with `ENOSPC`.
 fn full_device() -> Stdio {
     File::create("/dev/full").unwrap().into()
 }
@@ -27,7 +27,7 @@ fn broken_pipe() -> Stdio {
     writer.into()
 }
 
-/// A pipe without room, whose reader is there but reads nothing.
+/// A full pipe whose reader is open but reads nothing.
 fn stuck_pipe() -> (PipeReader, Stdio) {
     let (reader, mut writer) = std::io::pipe().unwrap();
     let flags = fcntl_getfl(&writer).unwrap();
@@ -59,13 +59,13 @@ async fn renew(broker: &Process, directory: &Path, last_year: i32) {
 
 async fn works_with(log: Stdio) {
     let directory = tempfile::tempdir().unwrap();
-    // Where it listens is said in the log alone.
+    // A broker reports its ports only in its log, so a first one with a readable log finds free ports.
     let former = start(directory.path(), None).await;
     let addresses = former.addresses();
     assert!(former.terminate().await.success());
-    let broker = start_unheard(directory.path(), addresses, log).await;
+    let broker = start_with_unread_log(directory.path(), addresses, log).await;
     drop(broker.client().await);
-    // Each time there is something to say, so the second would not come if the first had ended the task.
+    // Each reload logs a line. The second reload would not happen if the first line had ended the task.
     renew(&broker, directory.path(), 2100).await;
     renew(&broker, directory.path(), 2200).await;
     assert_eq!(broker.terminate().await.code(), Some(0));
@@ -88,7 +88,7 @@ async fn into_a_pipe_whose_reader_has_stopped() {
 }
 
 #[tokio::test]
-async fn an_error_that_nobody_reads_ends_it_as_one_that_is_read() {
+async fn a_fatal_error_exits_with_1_even_if_it_cannot_be_printed() {
     for log in [full_device(), broken_pipe()] {
         let mut refused = command(&["--data-dir".as_ref(), "/proc/felix-data".as_ref()]);
         let status = within(refused.stderr(log).status()).await.unwrap();

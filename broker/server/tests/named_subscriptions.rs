@@ -1,4 +1,4 @@
-//! Named subscriptions of a whole broker: going on, taking over, restarts, retention, the admin API, and what is refused.
+//! Named subscriptions on a whole broker: resuming at the committed offset, takeover, restarts, retention, the admin API, and rejections.
 
 use std::{fmt::Debug, fs, time::Duration};
 
@@ -23,11 +23,11 @@ async fn call(broker: &Process, method: Method, path: &str) -> (u16, Value) {
 async fn create(broker: &Process, shards: u32) {
     let spec = json!({ "class": "durable", "shards": shards, "retention": { "bytes": 1 << 20 } });
     let body = Some(json!({ "owner": "test", "spec": spec }));
-    let (status, answer) = broker
+    let (status, response) = broker
         .api()
         .call(Method::PUT, &format!("/api/v1/streams/{STREAM}"), body)
         .await;
-    assert_eq!(status, 201, "{answer}");
+    assert_eq!(status, 201, "{response}");
 }
 
 async fn start(shards: u32) -> (TempDir, Process, Client) {
@@ -48,7 +48,7 @@ async fn crash(dir: &TempDir, broker: Process) -> Process {
     process::start_at(dir.path(), addresses).await
 }
 
-/// Waits until a number in an answer of the admin API is as wanted.
+/// Waits until a number in a response of the admin API is as wanted.
 async fn until(broker: &Process, path: &str, pointer: &str, wanted: impl Fn(u64) -> bool) {
     within(async {
         while !call(broker, Method::GET, path)
@@ -79,14 +79,14 @@ async fn refusal<T: Debug>(refused: impl Future<Output = Result<T, SubscribeErro
 }
 
 #[tokio::test]
-async fn a_name_goes_on_behind_its_commit_after_a_stop_and_after_a_crash() {
+async fn a_named_subscription_resumes_at_its_committed_offset_after_a_stop_and_after_a_crash() {
     let (dir, broker, client) = start(1).await;
     let mut first = billing(&client).await;
     publish(&client, 0..10, 8).await;
     assert_eq!(next_number(&mut first).await, 0);
     first.commit().await.unwrap();
     assert_eq!(next_number(&mut first).await, 1);
-    // The claim, the records and the position.
+    // One offset for the claim, ten for the records, and one for the offset commit.
     until(&broker, "/shards", "/shards/0/nextOffset", |next| next == 12).await;
     let broker = crash(&dir, broker).await;
 
@@ -152,7 +152,7 @@ async fn the_newest_subscription_wins_also_across_crashes() {
 }
 
 #[tokio::test]
-async fn a_name_ends_when_it_or_its_stream_is_deleted() {
+async fn a_named_subscription_ends_when_it_or_its_stream_is_deleted() {
     let (dir, broker, client) = start(2).await;
     let mut first = billing(&client).await;
     publish(&client, 0..1, 8).await;
@@ -179,7 +179,7 @@ async fn a_name_ends_when_it_or_its_stream_is_deleted() {
 }
 
 #[tokio::test]
-async fn a_name_outlives_retention_and_is_told_what_it_missed() {
+async fn a_named_subscription_outlives_retention_and_gets_a_gap() {
     let (dir, broker, client) = start(1).await;
     drop(billing(&client).await);
     publish(&client, 0..64, 64 << 10).await;
@@ -188,20 +188,20 @@ async fn a_name_outlives_retention_and_is_told_what_it_missed() {
     let broker = crash(&dir, broker).await;
     until(&broker, "/shards", "/shards/0/firstOffset", |first| first > 1).await;
     let Delivery::Gap(gap) = next(&mut billing(&client).await).await else {
-        panic!("no gap is told")
+        panic!("no gap is reported")
     };
     assert_eq!((gap.from, gap.reason), (1, GapReason::NotKept));
 }
 
 #[tokio::test]
-async fn a_memory_stream_has_no_names() {
+async fn a_memory_stream_has_no_named_subscriptions() {
     let broker = broker_with(|_| {}).await;
     let named = client_of(&broker).await.subscribe(STREAM).name("billing");
     assert_eq!(refusal(named.open()).await, ErrorCode::NameNotAllowed);
 }
 
 #[tokio::test]
-async fn names_and_their_series_are_bounded() {
+async fn named_subscriptions_and_their_series_are_bounded() {
     let broker = broker_with(|spec| spec.class = StreamClass::Durable).await;
     let spec = StreamSpec {
         class: StreamClass::Durable,
@@ -229,7 +229,7 @@ async fn names_and_their_series_are_bounded() {
 }
 
 #[tokio::test]
-async fn a_name_whose_only_entry_is_damaged_skips_nothing() {
+async fn a_named_subscription_whose_only_entry_is_damaged_skips_nothing() {
     let (dir, broker, client) = start(1).await;
     drop(billing(&client).await);
     // The later batch shows that the earlier ones were synced.

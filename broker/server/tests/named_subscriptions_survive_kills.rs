@@ -16,10 +16,10 @@ use tokio_util::sync::CancellationToken;
 
 const KILLS: usize = 10;
 const SHARDS: usize = 3;
-/// Where this variable names a broker, the test's program is the consumer.
+/// If this variable holds a broker's address, the test program acts as the consumer.
 const ADDRESS: &str = "FELIX_TEST_ADDRESS";
 
-/// Prints what it handles. It starts at the latest record, so a name that the broker forgets would skip some.
+/// Prints what it handles. It starts at the latest record, so it would skip some if the broker lost its committed offsets.
 async fn consume(address: &str) {
     let builder = Client::builder(address)
         .ca_file("tls/ca.crt")
@@ -111,7 +111,7 @@ async fn publish(publisher: Publisher, stop: CancellationToken) -> Numbers {
     stored
 }
 
-/// Each process has handled an unbroken run of a shard's records, which begins no later than where the ones before had come.
+/// Checks that each process has handled consecutive records of each shard, and has skipped none after the earlier processes.
 fn check(stored: &Numbers, runs: &[Numbers]) {
     for (shard, stored) in stored.iter().enumerate() {
         let mut reached = 0;

@@ -1,5 +1,4 @@
-//! A loopback address may be that of a tunnel or a proxy whose path carries less than the loopback interface: the broker is
-//! reached and delivers all the same.
+//! A loopback address may belong to a tunnel or proxy with a smaller MTU than the loopback interface. The broker still delivers.
 
 use crate::support::{
     broker_with, client_of, publish,
@@ -13,7 +12,7 @@ use felix_wire::Frame;
 const RECORD_BYTES: usize = 200_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_loopback_peer_whose_path_carries_as_little_as_any() {
+async fn a_loopback_client_behind_a_small_mtu_gets_its_records() {
     let broker = broker_with(|_| {}).await;
     // What interfaces with an MTU of 1,500 and of 1,280 leave for UDP, and the least that QUIC asks of a path.
     for largest in [1452, 1232, 1200] {

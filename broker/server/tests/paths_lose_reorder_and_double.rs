@@ -1,10 +1,10 @@
-//! Between clients and broker lies a path that loses datagrams, lets others overtake them, or doubles them: what is published is
-//! delivered once, in order and unchanged all the same, and every publish is acknowledged.
+//! A proxy between clients and broker drops, reorders or duplicates datagrams. Each record is still acknowledged, and delivered once, in
+//! order and unchanged.
 
 use std::time::Duration;
 
 use crate::support::{
-    PATIENCE, STREAM, broker_with_lanes, client_through, next, numbered, until_metric,
+    STREAM, TIMEOUT, broker_with_lanes, client_through, next, numbered, until_metric,
     wire::{encoded, greeted, read_frame, subscribe},
     within,
 };
@@ -20,14 +20,14 @@ const RATES: [f64; 3] = [0.1, 1.0, 5.0];
 const RECORD_BYTES: usize = 1000;
 /// Records that are published at once.
 const ROUND: u64 = 1000;
-/// Faults that a path must have had before it is believed.
+/// Minimum number of faults on each path before a test may pass.
 const FAULTS: u64 = 5;
 
-/// A value whose bytes all hang on its number.
+/// A value whose bytes all depend on its number.
 fn value(number: u64) -> Vec<u8> {
     let mut value = numbered(number, RECORD_BYTES);
-    for (place, byte) in value[8..].iter_mut().enumerate() {
-        *byte = number.wrapping_mul(31).wrapping_add(place as u64) as u8;
+    for (index, byte) in value[8..].iter_mut().enumerate() {
+        *byte = number.wrapping_mul(31).wrapping_add(index as u64) as u8;
     }
     value
 }
@@ -109,7 +109,7 @@ async fn all_of_it_at_once() {
 /// How many records were stored, by the end of a subscription that has got all of them.
 async fn stored(mut recv: RecvStream) -> u64 {
     let mut stored = 0;
-    // What follows is the broker's farewell.
+    // The last frame announces the broker's shutdown.
     while let Frame::Deliver(delivered) = read_frame(&mut recv).await {
         stored = delivered.to.0;
     }
@@ -119,7 +119,7 @@ async fn stored(mut recv: RecvStream) -> u64 {
 /// How many records of a client were acknowledged, and how many were stored, when a broker has stopped in the middle.
 async fn acknowledged_and_stored(seed: u64) -> (u64, u64) {
     let broker = broker_with_lanes(1, |settings| {
-        settings.shutdown_drain_timeout_ms = Millis(PATIENCE);
+        settings.shutdown_drain_timeout_ms = Millis(TIMEOUT);
     })
     .await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;

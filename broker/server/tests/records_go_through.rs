@@ -2,7 +2,7 @@
 
 use crate::support::{
     STREAM, broker_with, client_of, metric, next, next_number, publish, until_metric,
-    wire::{answers, batch, greeted, publisher},
+    wire::{batch, greeted, publisher, responses},
     within,
 };
 use felix_client::{Delivery, ErrorCode, GapReason, MetadataError, PublishError, Reached, Record, Start};
@@ -36,7 +36,7 @@ async fn records_keep_order_bytes_key_and_headers() {
         panic!("a gap")
     };
     assert!(received.value.is_empty() && !received.deletes);
-    // One without a value is another: it deletes its key.
+    // A record without a value is different: it is a tombstone for its key.
     let deletion = Record::deletion("table-4").header("waiter", "7");
     within(within(publisher.send(deletion)).await.unwrap())
         .await
@@ -120,7 +120,7 @@ async fn a_subscription_from_what_is_no_longer_kept_gets_a_gap_and_then_the_reco
         .await
         .unwrap();
     let Delivery::Gap(gap) = next(&mut subscription).await else {
-        panic!("the loss is not told")
+        panic!("the loss is not reported")
     };
     assert_eq!((gap.reason, gap.from), (GapReason::NotKept, 5));
     for expected in gap.to.unwrap()..100 {
@@ -165,7 +165,7 @@ async fn what_is_sent_again_is_counted_once() {
     let (mut send, mut recv) = publisher(&connection).await;
     for _ in 0..2 {
         within(send.write_all(&batch(7, 0, b"value"))).await.unwrap();
-        assert_eq!(answers(&mut recv, 1).await, [Ok(0)]);
+        assert_eq!(responses(&mut recv, 1).await, [Ok(0)]);
     }
     let text = broker.metrics_text();
     assert_eq!(metric(&text, "felix_publish_records_total"), Some(1));
@@ -185,7 +185,7 @@ async fn a_deleted_stream_ends_its_subscriptions_and_publishers() {
         .unwrap();
     next(&mut subscription).await;
     broker.delete_stream(STREAM).await.unwrap();
-    // Without being asked for anything.
+    // The broker ends them although the client sends nothing more.
     for ended in ["felix_subscriptions", "felix_publishers"] {
         until_metric(&broker, ended, |open| open == 0).await;
     }

@@ -1,4 +1,4 @@
-//! A broker that is killed or told to stop comes back as itself, and its clients find out at once.
+//! A broker that is killed or terminated restarts with the same identity, and its clients notice at once.
 
 use std::{fs, net::SocketAddr, path::Path};
 
@@ -26,18 +26,18 @@ fn api(process: &Process, directory: &Path) -> Api {
 }
 
 async fn create_stream(api: &Api) {
-    let (status, answer) = api
+    let (status, response) = api
         .call(
             Method::PUT,
             &format!("/api/v1/streams/{STREAM}"),
             Some(json!({"owner": "test"})),
         )
         .await;
-    assert_eq!(status, 201, "{answer}");
+    assert_eq!(status, 201, "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_kill_streams_are_there_and_a_subscription_sees_a_new_life() {
+async fn after_a_kill_streams_are_there_and_a_subscription_sees_a_new_incarnation() {
     let directory = tempfile::tempdir().unwrap();
     let first = start(directory.path(), None).await;
     let first_api = api(&first, directory.path());
@@ -58,7 +58,7 @@ async fn after_a_kill_streams_are_there_and_a_subscription_sees_a_new_life() {
     assert_eq!(again["clusterId"], identity["clusterId"]);
     assert_eq!(again["brokerId"], identity["brokerId"]);
     let Delivery::Gap(gap) = next(&mut subscription).await else {
-        panic!("the new life is not told")
+        panic!("the new incarnation is not reported")
     };
     assert_eq!(
         (gap.reason, gap.from, gap.to),
@@ -73,7 +73,7 @@ async fn after_a_kill_streams_are_there_and_a_subscription_sees_a_new_life() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_kill_clients_of_every_lane_are_told_at_once() {
+async fn after_a_kill_clients_of_every_lane_are_reset_at_once() {
     const LANES: u8 = 4;
     let directory = tempfile::tempdir().unwrap();
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -86,27 +86,27 @@ async fn after_a_kill_clients_of_every_lane_are_told_at_once() {
             .unwrap();
         client.greet().await;
         raw.push(client);
-        // One after the other these ask for one lane each.
+        // Consecutive clients of one process request consecutive lanes.
         let client = first.client().await;
         subscriptions.push(within(client.subscribe(STREAM).open()).await.unwrap());
     }
     let addresses = first.addresses();
     first.kill().await;
 
-    // A process with other lanes knows the connections as well.
+    // A process with another number of lanes can reset the connections too.
     let second = start_with(directory.path(), addresses, &["--lanes", "3"]).await;
     for client in raw {
-        // Whatever it sends is answered; a packet that was still to be sent may have been already.
+        // Any packet triggers a stateless reset. A pending packet may have triggered one already.
         if let Ok((mut send, _recv)) = client.connection.open_bi().await {
             send.write_all(&[0; 1000]).await.ok();
         }
-        // A stateless reset, not a silence that has lasted too long.
+        // The connection must end by a stateless reset, not by the idle timeout.
         let error = within(client.connection.closed()).await;
         assert!(matches!(error, ConnectionError::Reset), "{error}");
     }
     for subscription in &mut subscriptions {
         let Delivery::Gap(gap) = next(subscription).await else {
-            panic!("the new life is not told")
+            panic!("the new incarnation is not reported")
         };
         assert_eq!(gap.reason, GapReason::FormerIncarnation);
     }
@@ -118,15 +118,15 @@ async fn after_a_kill_clients_of_every_lane_are_told_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_kill_clients_that_say_nothing_are_told_on_every_lane() {
+async fn after_a_kill_idle_clients_are_reset_on_every_lane() {
     let directory = tempfile::tempdir().unwrap();
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let first = start_with(directory.path(), [any; 3], &["--lanes", "2"]).await;
     create_stream(&api(&first, directory.path())).await;
     let mut silent = Vec::new();
-    for wish in 0..4 {
-        // These never ping, so nothing but an unasked reset ends them; a silence that has lasted too long is another error.
-        let client = RawClient::connect(first.quic, &first.ca_pem(), wish)
+    for lane in 0..4 {
+        // These clients never ping, so only an unsolicited stateless reset ends them. The idle timeout would give another error.
+        let client = RawClient::connect(first.quic, &first.ca_pem(), lane)
             .await
             .unwrap();
         client.greet().await;
@@ -134,7 +134,7 @@ async fn after_a_kill_clients_that_say_nothing_are_told_on_every_lane() {
     }
     let client = first.client().await;
     let mut subscription = within(client.subscribe(STREAM).open()).await.unwrap();
-    first.until_it_remembers(5).await;
+    first.until_reset_table_has(5).await;
     let addresses = first.addresses();
     first.kill().await;
 
@@ -144,13 +144,13 @@ async fn after_a_kill_clients_that_say_nothing_are_told_on_every_lane() {
         assert!(matches!(error, ConnectionError::Reset), "{error}");
     }
     let Delivery::Gap(gap) = next(&mut subscription).await else {
-        panic!("the new life is not told")
+        panic!("the new incarnation is not reported")
     };
     assert_eq!(gap.reason, GapReason::FormerIncarnation);
     publish(&second.client().await, 0..1, 100).await;
     assert_eq!(next_number(&mut subscription).await, 0);
-    // It remembers its own clients from then on, and nobody once it has stopped in order.
-    second.until_it_remembers(1).await;
+    // The new process records its own clients in the table, and empties it at a graceful shutdown.
+    second.until_reset_table_has(1).await;
     let peers = second.peers_file();
     assert!(second.terminate().await.success());
     assert_eq!(fs::metadata(peers).unwrap().len(), 0);
@@ -165,7 +165,7 @@ async fn a_file_of_peers_that_is_damaged_or_cannot_be_written_stops_nobody() {
     let process = start(directory.path(), None).await;
     create_stream(&api(&process, directory.path())).await;
     publish(&process.client().await, 0..1, 100).await;
-    process.until_it_remembers(1).await;
+    process.until_reset_table_has(1).await;
     process.kill().await;
     fs::remove_file(&path).unwrap();
     fs::create_dir(&path).unwrap();

@@ -1,10 +1,10 @@
-//! A subscription that does not read loses what its policy says, is told so, and the counter says the same; or, where the
-//! stream permits it, makes publishers wait, until it is ended and told that.
+//! A subscription that does not read loses what its policy says, gets a gap for it, and the metric counts the same records. With the
+//! policy `block` it makes publishers wait, until the broker ends it with an error.
 
 use std::time::Duration;
 
 use crate::support::{
-    PATIENCE, STREAM, broker_of, broker_with, client_of, metric, next_number, numbered, publish, read_until,
+    STREAM, TIMEOUT, broker_of, broker_with, client_of, metric, next_number, numbered, publish, read_until,
     wire::{encoded, greeted, greeted_by, narrow, read_frame, subscribe},
     within,
 };
@@ -52,7 +52,7 @@ async fn loses_and_counts(policy: SlowPolicy, reason: GapReason) {
     publish(&client, 0..RECORDS, RECORD).await;
     let open = metric(&broker.metrics_text(), &series).unwrap();
     assert!(open > 0, "the counter grows while nobody reads");
-    // Under `drop_new` the tail itself is lost, and told without a later record.
+    // Under `drop_new` the tail itself is lost, and the gap is reported without a later record.
     let mut seen = 0;
     let mut lost = 0;
     while seen + lost < RECORDS {
@@ -82,12 +82,12 @@ async fn loses_and_counts(policy: SlowPolicy, reason: GapReason) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn drop_new_keeps_the_oldest_and_tells_the_rest() {
+async fn drop_new_keeps_the_oldest_and_reports_a_gap() {
     loses_and_counts(SlowPolicy::DropNew, GapReason::DropNew).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn drop_old_keeps_the_newest_and_tells_the_rest() {
+async fn drop_old_keeps_the_newest_and_reports_a_gap() {
     loses_and_counts(SlowPolicy::DropOld, GapReason::DropOld).await;
 }
 
@@ -158,7 +158,7 @@ async fn block_is_refused_where_the_stream_does_not_permit_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscription_that_is_ended_in_the_middle_of_a_frame_is_told_by_a_reset() {
+async fn a_subscription_that_is_ended_in_the_middle_of_a_frame_gets_a_stream_reset() {
     let broker = broker_of(
         |settings| settings.block_timeout_ms = Millis(Duration::from_millis(200)),
         small_ring,
@@ -167,12 +167,12 @@ async fn a_subscription_that_is_ended_in_the_middle_of_a_frame_is_told_by_a_rese
     let config = narrow(&broker, WINDOW as u32);
     let (_endpoint, connection, _control, _answers) = greeted_by(&broker, config).await;
     let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
-    // Without a limit but QUIC's, which has room for half of a record.
+    // Only QUIC's flow control limits the subscription, and its window holds half of a record.
     within(send.write_all(&encoded(&subscribe(Some(SlowPolicy::Block), 0))))
         .await
         .unwrap();
     assert!(matches!(read_frame(&mut recv).await, Frame::Subscribed(_)));
-    // One is being written, one is in the window. It is ended, or the third would wait for ever.
+    // One record is being written and one is in the window. The third would wait forever unless the subscription is ended.
     publish(&client_of(&broker).await, 0..3, 2 * WINDOW as usize).await;
     match within(recv.read_to_end(usize::MAX)).await {
         Err(ReadToEndError::Read(ReadError::Reset(code))) => {
@@ -195,7 +195,7 @@ async fn a_subscription_that_does_not_read_its_first_frame_is_ended_too() {
     within(send.write_all(&encoded(&subscribe(Some(SlowPolicy::Block), 0))))
         .await
         .unwrap();
-    // It has begun: it has its place in the shard.
+    // The first byte shows that the subscription is attached to the shard.
     within(recv.read_exact(&mut [0])).await.unwrap();
     publish(&client_of(&broker).await, 0..3, 2 * WINDOW as usize).await;
     broker.shutdown().await;
@@ -204,7 +204,7 @@ async fn a_subscription_that_does_not_read_its_first_frame_is_ended_too() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_that_stops_delivers_what_waits_for_credit() {
     let broker = broker_of(
-        |settings| settings.shutdown_drain_timeout_ms = Millis(PATIENCE),
+        |settings| settings.shutdown_drain_timeout_ms = Millis(TIMEOUT),
         |_| {},
     )
     .await;
@@ -226,17 +226,17 @@ async fn a_broker_that_stops_delivers_what_waits_for_credit() {
     assert!(matches!(read_frame(&mut recv).await, Frame::Deliver(_)));
     let (_send, mut caught_up) = subscribed(0).await;
     let stopping = tokio::spawn(broker.shutdown());
-    // Who has all is ended as soon as the broker looks who has not.
-    assert!(is_farewell(&read_frame(&mut caught_up).await));
+    // At shutdown, a subscription that has caught up is ended at once.
+    assert!(is_shutdown_notice(&read_frame(&mut caught_up).await));
     let credit = Frame::Credit(Credit { limit: 1 << 20 });
     within(send.write_all(&encoded(&credit))).await.unwrap();
     assert!(matches!(read_frame(&mut recv).await, Frame::Deliver(_)));
-    assert!(is_farewell(&read_frame(&mut recv).await));
+    assert!(is_shutdown_notice(&read_frame(&mut recv).await));
     within(stopping).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_a_stream_is_told_without_credit() {
+async fn the_end_of_a_stream_is_reported_without_credit() {
     let broker = broker_with(small_ring).await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
     let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
@@ -255,12 +255,12 @@ async fn the_end_of_a_stream_is_told_without_credit() {
     broker.shutdown().await;
 }
 
-fn is_farewell(frame: &Frame) -> bool {
+fn is_shutdown_notice(frame: &Frame) -> bool {
     matches!(frame, Frame::Error(error) if error.code == ErrorCode::ShuttingDown)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_is_told_that_a_subscription_was_ended_in_the_middle_of_a_frame() {
+async fn the_client_reports_that_a_subscription_was_ended_in_the_middle_of_a_frame() {
     /// More than the window of a client's QUIC stream.
     const LARGE: usize = 11 << 20;
     let broker = broker_of(

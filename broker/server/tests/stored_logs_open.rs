@@ -1,11 +1,11 @@
-//! Every version opens the log in `tests/released/log-1`, whole. It has two segments with five records of producer 7, a name that
-//! has committed the first record, and a state file. The last record is only in the journal, as after a power loss.
+//! Every version opens the log in `tests/released/log-1` without loss. It has two segments with five records of producer 7, a named
+//! subscription that has committed the first record, and a state file. The last record is only in the journal, as after a power loss.
 
 use std::{fs, path::Path, process::Command};
 
 use crate::support::{
     STREAM, next_number, numbered, process,
-    wire::{answers, batch, greeted, publisher_again},
+    wire::{batch, greeted, publisher_again, responses},
     within,
 };
 use felix_client::Start;
@@ -36,7 +36,7 @@ async fn has_records_producer_and_name(directory: &Path) {
             .await
             .unwrap();
     }
-    assert_eq!(answers(&mut recv, 3).await, [Ok(1), Ok(6), Ok(7)]);
+    assert_eq!(responses(&mut recv, 3).await, [Ok(1), Ok(6), Ok(7)]);
     let client = broker.client().await;
     let all = client.subscribe(STREAM).start(Start::Earliest);
     for (subscription, first) in [(all, 0), (client.subscribe(STREAM).name("billing"), 1)] {
@@ -49,9 +49,9 @@ async fn has_records_producer_and_name(directory: &Path) {
 
 #[tokio::test]
 async fn the_first_format_opens() {
-    let (directory, mut said) = (copy(), Vec::new());
-    assert!(felix_broker::check(directory.path(), &mut said).unwrap());
-    assert!(!String::from_utf8(said).unwrap().contains("state file"));
+    let (directory, mut printed) = (copy(), Vec::new());
+    assert!(felix_broker::check(directory.path(), &mut printed).unwrap());
+    assert!(!String::from_utf8(printed).unwrap().contains("state file"));
     has_records_producer_and_name(directory.path()).await;
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::support::{
     STREAM, client_of, metric, next_number, publish, until_metric,
-    wire::{answers, batch, greeted, publisher, publisher_of, read_frame},
+    wire::{batch, greeted, publisher, publisher_of, read_frame, responses},
     within,
 };
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, LateLog, StreamSpec, embedded, settings::Bytes};
@@ -32,8 +32,8 @@ async fn held(change: impl FnOnce(&mut StreamSpec)) -> (EmbeddedBroker, LateLog)
 }
 
 async fn nothing_is_said(recv: &mut RecvStream) {
-    let said = timeout(TOO_EARLY, recv.read_chunk(1, true)).await;
-    assert!(said.is_err(), "{said:?}");
+    let printed = timeout(TOO_EARLY, recv.read_chunk(1, true)).await;
+    assert!(printed.is_err(), "{printed:?}");
 }
 
 async fn refused_with(recv: &mut RecvStream, code: ErrorCode) {
@@ -71,7 +71,7 @@ async fn refusals_wait_for_the_acks_before_them() {
     assert_eq!(metric(&broker.metrics_text(), STORED).unwrap_or_default(), 0);
     log.go_on();
     assert_eq!(
-        answers(&mut recv, 8).await,
+        responses(&mut recv, 8).await,
         [
             Ok(0),
             Err(ErrorCode::InvalidBatch),
@@ -102,7 +102,7 @@ async fn a_client_that_has_finished_is_answered_first() {
     send.finish().unwrap();
     nothing_is_said(&mut recv).await;
     log.go_on();
-    assert_eq!(answers(&mut recv, 2).await, [Ok(0), Ok(1)]);
+    assert_eq!(responses(&mut recv, 2).await, [Ok(0), Ok(1)]);
     assert!(within(recv.read_to_end(0)).await.unwrap().is_empty());
     broker.shutdown().await;
 }
@@ -118,7 +118,7 @@ async fn a_stream_that_is_deleted_ends_when_all_is_answered() {
     within(broker.delete_stream(STREAM)).await.unwrap();
     nothing_is_said(&mut recv).await;
     log.go_on();
-    assert_eq!(answers(&mut recv, 1).await, [Ok(0)]);
+    assert_eq!(responses(&mut recv, 1).await, [Ok(0)]);
     refused_with(&mut recv, ErrorCode::StreamEnded).await;
     broker.shutdown().await;
 }
@@ -137,7 +137,7 @@ async fn a_broker_that_stops_answers_first_and_delivers_what_it_has_acknowledged
     let stopping = tokio::spawn(broker.shutdown());
     assert!(matches!(read_frame(&mut control).await, Frame::GoAway(_)));
     log.go_on();
-    assert_eq!(answers(&mut recv, 1).await, [Ok(0)]);
+    assert_eq!(responses(&mut recv, 1).await, [Ok(0)]);
     refused_with(&mut recv, ErrorCode::ShuttingDown).await;
     assert_eq!(next_number(&mut subscription).await, 7);
     within(stopping).await.unwrap();
@@ -150,7 +150,7 @@ async fn what_a_failed_log_had_not_secured_is_unknown_and_nothing_more_is_taken(
     let (mut send, mut recv) = publisher(&connection).await;
     log.go_on();
     within(send.write_all(&batch(7, 0, b"safe"))).await.unwrap();
-    assert_eq!(answers(&mut recv, 1).await, [Ok(0)]);
+    assert_eq!(responses(&mut recv, 1).await, [Ok(0)]);
     log.hold();
     for sequence in 1..3 {
         within(send.write_all(&batch(7, sequence, b"not safe")))
@@ -159,9 +159,9 @@ async fn what_a_failed_log_had_not_secured_is_unknown_and_nothing_more_is_taken(
     }
     nothing_is_said(&mut recv).await;
     log.fail();
-    assert_eq!(answers(&mut recv, 2).await, [Err(ErrorCode::LogFailed); 2]);
+    assert_eq!(responses(&mut recv, 2).await, [Err(ErrorCode::LogFailed); 2]);
     within(send.write_all(&batch(7, 1, b"again"))).await.unwrap();
-    assert_eq!(answers(&mut recv, 1).await, [Err(ErrorCode::LogFailed)]);
+    assert_eq!(responses(&mut recv, 1).await, [Err(ErrorCode::LogFailed)]);
     let text = broker.metrics_text();
     assert_eq!(metric(&text, STORED), Some(1));
     let failed = "felix_publish_requests_total{result=\"LogFailed\"}";
@@ -202,7 +202,7 @@ async fn publishers_that_wait_for_memory_go_on_when_the_log_has_caught_up() {
     within(send.write_all(&batch(7, 0, b"waits"))).await.unwrap();
     nothing_is_said(&mut recv).await;
     log.go_on();
-    assert_eq!(answers(&mut recv, 1).await, [Ok(0)]);
+    assert_eq!(responses(&mut recv, 1).await, [Ok(0)]);
     for filled in filling {
         within(filled).await.unwrap();
     }

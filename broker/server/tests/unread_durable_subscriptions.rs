@@ -1,9 +1,9 @@
-//! Subscriptions of a durable stream's past that nobody reads stay within the memory budget, and other clients go on.
+//! Subscriptions that start in the past of a durable stream and are never read stay within the memory budget, and block no other client.
 
 use std::time::Duration;
 
 use crate::support::{
-    PATIENCE, STREAM, broker_of, client_of, metric, next_number, publish, until_metric,
+    STREAM, TIMEOUT, broker_of, client_of, metric, next_number, publish, until_metric,
     wire::{encoded, greeted_by, narrow, read_frame, subscribe},
     within,
 };
@@ -39,7 +39,7 @@ fn rings(broker: &EmbeddedBroker, what: &str) -> u64 {
     metric(&broker.metrics_text(), &series).unwrap()
 }
 
-/// Subscriptions that QUIC has no room for, so that the broker holds what it has read for them.
+/// Opens subscriptions that QUIC's flow control stalls, so that the broker holds what it has read from disk for them.
 async fn stalled(broker: &EmbeddedBroker) -> impl Sized + use<> {
     let greeted = greeted_by(broker, narrow(broker, 1000)).await;
     let Frame::Subscribe(mut request) = subscribe(None, 0) else {
@@ -60,7 +60,7 @@ async fn stalled(broker: &EmbeddedBroker) -> impl Sized + use<> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn they_leave_memory_to_a_publisher_and_a_live_reader_without_being_ended() {
-    let broker = broker(2 * PATIENCE).await;
+    let broker = broker(2 * TIMEOUT).await;
     let stalled = stalled(&broker).await;
     let client = client_of(&broker).await;
     // A search for a time does not wait behind their reads either.

@@ -1,4 +1,4 @@
-//! The publishers and readers of a load, which write down all that they are told.
+//! The publishers and readers of a load, which record every ack and delivery.
 
 use std::{
     collections::VecDeque,
@@ -20,8 +20,8 @@ use crate::{
     times::{Progress, Times},
 };
 
-/// A client leaves out its turns while so many of its records wait in one shard.
-const MOST_UNANSWERED: usize = 256;
+/// Maximum number of a client's unacknowledged records in one shard. At this limit it skips ticks.
+const MAX_UNACKED: usize = 256;
 
 /// What each client sends to each shard. It does not wait for acks.
 #[derive(Clone, Copy, Debug)]
@@ -46,10 +46,10 @@ pub(crate) struct Shard {
     key: [u8; 4],
     pace: Pace,
     stops: AtomicBool,
-    notes: Mutex<Notes>,
+    state: Mutex<ShardState>,
 }
 
-pub(crate) struct Notes {
+pub(crate) struct ShardState {
     pub(crate) history: History,
     /// One for each client.
     pub(crate) progress: Vec<Progress>,
@@ -60,7 +60,7 @@ pub(crate) struct Notes {
     changes_taken: usize,
 }
 
-impl Notes {
+impl ShardState {
     /// For each change of the leader since the last call, the longest pause that a client has had.
     pub(crate) fn take_leader_changes(&mut self) -> Vec<Duration> {
         let longest = |offset| {
@@ -83,7 +83,7 @@ impl Notes {
 impl Shard {
     /// Each client has a reader, and one more reads all again at the end.
     pub(crate) fn new(name: ShardName, key: [u8; 4], pace: Pace, clients: usize) -> Self {
-        let notes = Notes {
+        let state = ShardState {
             history: History::new(clients, clients + 1),
             progress: vec![Progress::new(Instant::now()); clients],
             latencies: Times::default(),
@@ -95,12 +95,12 @@ impl Shard {
             key,
             pace,
             stops: AtomicBool::new(false),
-            notes: Mutex::new(notes),
+            state: Mutex::new(state),
         }
     }
 
-    pub(crate) fn notes(&self) -> MutexGuard<'_, Notes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn state(&self) -> MutexGuard<'_, ShardState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn stop_sending(&self) {
@@ -113,9 +113,9 @@ impl Shard {
         publisher: Publisher,
         first: Instant,
     ) -> Result<()> {
-        let mut turns = interval_at(first.into(), self.pace.interval);
-        turns.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let mut unanswered = VecDeque::new();
+        let mut ticks = interval_at(first.into(), self.pace.interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut unacked = VecDeque::new();
         let mut id = Id {
             client: client.try_into()?,
             number: 0,
@@ -123,22 +123,22 @@ impl Shard {
         let failed = || format!("a record of client {client} for {:?} has failed", self.name);
         loop {
             let stops = self.stops.load(Ordering::Relaxed);
-            if stops && unanswered.is_empty() {
-                self.notes().publishers -= 1;
+            if stops && unacked.is_empty() {
+                self.state().publishers -= 1;
                 return Ok(());
             }
-            let may_send = !stops && unanswered.len() < MOST_UNANSWERED;
+            let may_send = !stops && unacked.len() < MAX_UNACKED;
             tokio::select! {
                 biased;
-                (sent, answer) = next_answer(&mut unanswered) => {
-                    let (mut notes, now) = (self.notes(), Instant::now());
-                    notes.history.ack(client, answer.with_context(failed)?.offset);
-                    notes.progress[client].ack(sent, now);
-                    notes.latencies.extend([now - sent]);
+                (sent, result) = next_ack(&mut unacked) => {
+                    let (mut state, now) = (self.state(), Instant::now());
+                    state.history.ack(client, result.with_context(failed)?.offset);
+                    state.progress[client].ack(sent, now);
+                    state.latencies.extend([now - sent]);
                 }
-                _ = turns.tick(), if may_send => {
+                _ = ticks.tick(), if may_send => {
                     let record = Record::new(id.value(&self.name, self.pace.bytes)).key(&self.key);
-                    unanswered.push_back((Instant::now(), publisher.send(record).await.with_context(failed)?));
+                    unacked.push_back((Instant::now(), publisher.send(record).await.with_context(failed)?));
                     id.number += 1;
                 }
             }
@@ -146,13 +146,13 @@ impl Shard {
     }
 }
 
-async fn next_answer(unanswered: &mut VecDeque<(Instant, Ack)>) -> (Instant, Result<Receipt, PublishError>) {
-    let Some((sent, ack)) = unanswered.front_mut() else {
+async fn next_ack(unacked: &mut VecDeque<(Instant, Ack)>) -> (Instant, Result<Receipt, PublishError>) {
+    let Some((sent, ack)) = unacked.front_mut() else {
         return pending().await;
     };
-    let answer = (*sent, ack.await);
-    unanswered.pop_front();
-    answer
+    let result = (*sent, ack.await);
+    unacked.pop_front();
+    result
 }
 
 /// Reads the shards of one stream from the start, until something is wrong.
@@ -183,7 +183,7 @@ pub(crate) async fn read(reader: usize, client: Client, shards: Vec<Arc<Shard>>)
             )
         })?;
         shard
-            .notes()
+            .state()
             .history
             .read(reader, offset, id)
             .with_context(|| format!("reader {reader} of {:?}", shard.name))?;

@@ -1,8 +1,9 @@
-//! All that clients were told about one shard, and whether it can all be true. It has no clock and no IO.
+//! The history of one shard: all acks and deliveries that clients received, and the check that they are consistent. It has no clock and
+//! no IO.
 
 use crate::record::Id;
 
-/// A broken promise.
+/// A violated guarantee.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Fault {
     #[error("{id} was acknowledged at offset {offset} and is not there")]
@@ -25,7 +26,7 @@ pub(crate) enum Fault {
 pub(crate) struct History {
     /// For each client, the offsets that its records were acknowledged with.
     acked: Vec<Vec<u64>>,
-    /// For each offset, what the first reader saw there. The brokers' own batches take offsets too, and are not delivered.
+    /// For each offset, what the first reader saw there. Control batches take offsets too, and are not delivered.
     seen: Vec<Option<Id>>,
     /// For each client, how many of its records are in `seen`.
     seen_of: Vec<u32>,
@@ -43,12 +44,12 @@ impl History {
         }
     }
 
-    /// Notes the ack for the next record of a client.
+    /// Records the ack for the next record of a client.
     pub(crate) fn ack(&mut self, client: usize, offset: u64) {
         self.acked[client].push(offset);
     }
 
-    /// Notes a delivery. What it contradicts is told at once, so that the cause is near in the brokers' logs.
+    /// Records a delivery. A contradiction is reported at once, so that its cause is easy to find in the brokers' logs.
     pub(crate) fn read(&mut self, reader: usize, offset: u64, id: Id) -> Result<(), Fault> {
         let expected = self.readers[reader];
         let mut passed = self.seen.iter().take(offset as usize).skip(expected as usize);
@@ -84,7 +85,7 @@ impl History {
             .map_or(0, |offset| offset + 1)
     }
 
-    /// The offsets of the brokers' own batches. Each new leader writes one.
+    /// The offsets of control batches. Each new leader writes one.
     pub(crate) fn control_offsets(&self) -> impl Iterator<Item = u64> {
         (0..)
             .zip(&self.seen)

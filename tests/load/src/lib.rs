@@ -1,5 +1,5 @@
 //! A steady load on durable or quorum streams for tests that break brokers. It measures how long shards give no acks, and checks
-//! all that its clients were told against what the streams hold at the end.
+//! all acks and deliveries against what the streams hold at the end.
 
 mod clients;
 mod history;

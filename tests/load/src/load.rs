@@ -13,15 +13,15 @@ use felix_client::Client;
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::{
-    clients::{Notes, Pace, Shard, read},
+    clients::{Pace, Shard, ShardState, read},
     record::key_of,
     times::Times,
 };
 
-/// The longest wait for what is expected to happen.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// The time between two looks at what is waited for. No measured time depends on it.
-const LOOK: Duration = Duration::from_millis(20);
+/// Timeout for anything that is expected to happen.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Interval at which a wait polls its condition. No measured time depends on it.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Each client publishes to each shard and reads each shard, until this is finished or dropped.
 ///
@@ -49,7 +49,7 @@ impl Load {
             first_fault: Arc::default(),
         };
         let began = Instant::now();
-        for (place, &stream) in (0..).zip(streams) {
+        for (index, &stream) in (0..).zip(streams) {
             let count = clients[0].metadata(stream).await?.shards;
             let shard = |number| {
                 Shard::new(
@@ -60,8 +60,8 @@ impl Load {
                 )
             };
             let shards: Vec<_> = (0..count).map(shard).map(Arc::new).collect();
-            // The streams take turns, so that the load is even.
-            let first = began + pace.interval * place / u32::try_from(streams.len())?;
+            // The streams are staggered, so that the load is even.
+            let first = began + pace.interval * index / u32::try_from(streams.len())?;
             for (number, client) in clients.iter().enumerate() {
                 let publisher = client.publisher(stream).open().await?;
                 load.spawn(read(number, client.clone(), shards.clone()));
@@ -81,8 +81,8 @@ impl Load {
     /// Waits until each shard has given each client an ack for a record that was sent after this call.
     pub async fn until_acks(&self) -> Result<()> {
         let now = Instant::now();
-        self.until("acks", |_, notes| {
-            notes.progress.iter().all(|client| client.sent > now)
+        self.until("acks", |_, state| {
+            state.progress.iter().all(|client| client.sent > now)
         })
         .await
     }
@@ -96,7 +96,7 @@ impl Load {
     pub fn count_pauses_from_now(&self) {
         let now = Instant::now();
         for shard in self.shards() {
-            for client in &mut shard.notes().progress {
+            for client in &mut shard.state().progress {
                 client.count_from(now);
             }
         }
@@ -109,7 +109,7 @@ impl Load {
         let now = Instant::now();
         let longest = |shard: &Shard| {
             shard
-                .notes()
+                .state()
                 .progress
                 .iter_mut()
                 .map(|client| client.take_pause(now))
@@ -120,14 +120,14 @@ impl Load {
             .collect()
     }
 
-    /// The time between two acks at each change of a quorum shard's leader since the last call. A change of its copies counts too.
+    /// The time between two acks at each change of a quorum shard's leader since the last call. A change of its replicas counts too.
     pub async fn take_leader_changes(&self) -> Result<Times> {
         self.until_acks().await?;
         self.until_read().await?;
         let mut all = Times::default();
         all.extend(
             self.shards()
-                .flat_map(|shard| shard.notes().take_leader_changes()),
+                .flat_map(|shard| shard.state().take_leader_changes()),
         );
         Ok(all)
     }
@@ -136,7 +136,7 @@ impl Load {
     pub fn take_latencies(&self) -> Times {
         let mut all = Times::default();
         for shard in self.shards() {
-            all.append(mem::take(&mut shard.notes().latencies));
+            all.append(mem::take(&mut shard.state().latencies));
         }
         all
     }
@@ -146,7 +146,7 @@ impl Load {
         // What a retry has stored a second time then lies before the last ack, where it is read.
         self.until_acks().await?;
         self.shards().for_each(Shard::stop_sending);
-        self.until("the last acks", |_, notes| notes.publishers == 0)
+        self.until("the last acks", |_, state| state.publishers == 0)
             .await?;
         let last_reader = self.clients.len();
         for shards in self.streams.clone() {
@@ -156,7 +156,7 @@ impl Load {
         self.shards()
             .map(|shard| {
                 shard
-                    .notes()
+                    .state()
                     .history
                     .check(last_reader)
                     .with_context(|| format!("in {:?}", shard.name))
@@ -180,21 +180,21 @@ impl Load {
     async fn until_read_by(&self, readers: Range<usize>) -> Result<()> {
         let ends: Vec<_> = self
             .shards()
-            .map(|shard| shard.notes().history.acked_end())
+            .map(|shard| shard.state().history.acked_end())
             .collect();
-        self.until("the delivery of acknowledged records", |place, notes| {
+        self.until("the delivery of acknowledged records", |index, state| {
             readers
                 .clone()
-                .all(|reader| notes.history.position(reader) >= ends[place])
+                .all(|reader| state.history.position(reader) >= ends[index])
         })
         .await
     }
 
-    async fn until(&self, what: &str, holds: impl Fn(usize, &Notes) -> bool) -> Result<()> {
+    async fn until(&self, what: &str, holds: impl Fn(usize, &ShardState) -> bool) -> Result<()> {
         let began = Instant::now();
         let mut late: Vec<_> = self.shards().enumerate().collect();
         loop {
-            late.retain(|(place, shard)| !holds(*place, &shard.notes()));
+            late.retain(|(index, shard)| !holds(*index, &shard.state()));
             if let Some(fault) = self.first_fault.get() {
                 bail!("{fault:#}");
             }
@@ -202,12 +202,12 @@ impl Load {
                 return Ok(());
             };
             ensure!(
-                began.elapsed() < PATIENCE,
-                "{} shards, such as {:?}, have waited {PATIENCE:?} for {what}",
+                began.elapsed() < TIMEOUT,
+                "{} shards, such as {:?}, have waited {TIMEOUT:?} for {what}",
                 late.len(),
                 first.name
             );
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

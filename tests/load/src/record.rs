@@ -64,11 +64,11 @@ mod tests {
         let value = id.value(&shard, 30);
         assert_eq!(Id::of(&value, &shard, 30), Some(id));
         assert_eq!(Id::of(&value, &("orders".to_owned(), 4), 30), None);
-        for place in 0..30 {
+        for index in 0..30 {
             let mut changed = value.clone();
-            changed[place] ^= 1;
+            changed[index] ^= 1;
             assert_eq!(Id::of(&changed, &shard, 30), None);
-            assert_eq!(Id::of(&value[..place], &shard, 30), None);
+            assert_eq!(Id::of(&value[..index], &shard, 30), None);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// So many acks before and after a change of the leader belong to it: the old leader finishes some, and the client may change its
+/// Number of acks before and after a leader change that count as part of it: the old leader finishes some, and the client may change its
 /// route to the new one.
 const NEIGHBOURS: usize = 5;
 
@@ -14,7 +14,7 @@ const NEIGHBOURS: usize = 5;
 pub struct Times(Vec<Duration>);
 
 impl Times {
-    /// The shortest time that so many percent of all do not exceed, or zero if there are none.
+    /// The given percentile, or zero if there are no times.
     pub fn percentile(&self, percent: usize) -> Duration {
         match (self.0.len() * percent.min(100)).div_ceil(100) {
             0 => Duration::ZERO,

@@ -1,4 +1,4 @@
-//! The routes for the authentication and for the list of clients.
+//! The admin API's routes that configure authentication and list clients.
 
 use serde_json::{Value, json};
 
@@ -106,7 +106,7 @@ async fn the_slowest_hundred_clients_are_listed() {
     let (_send, mut recv) = slow.open(wire::subscribe(None, 1)).await.unwrap();
     let client = client_as(&broker, CHECKOUT).await;
     publish(&client, 0..1, 8).await;
-    answer(&mut recv).await.unwrap();
+    response(&mut recv).await.unwrap();
     publish(&client, 1..8, 8).await;
     let list = get(&broker, "clients").await;
     assert_eq!(

@@ -52,9 +52,9 @@ async fn the_log_says_who_was_accepted_and_accounts_for_every_refusal() {
         [&line["who"], &line["stream"], &line["action"]],
         [CHECKOUT, "orders", "metadata"]
     );
-    let mut told = 1;
-    while told < 100 {
-        told += next_line(&mut broker).await["refusals"].as_u64().unwrap_or(1);
+    let mut reported = 1;
+    while reported < 100 {
+        reported += next_line(&mut broker).await["refusals"].as_u64().unwrap_or(1);
     }
-    assert_eq!(told, 100);
+    assert_eq!(reported, 100);
 }

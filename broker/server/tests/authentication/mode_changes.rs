@@ -1,4 +1,4 @@
-//! From `none` to `audit` to `token` and back, while records flow.
+//! The authentication mode changes from `none` to `audit` to `token` and back, while records flow.
 
 use std::cell::Cell;
 
@@ -10,7 +10,7 @@ use serde_json::json;
 use super::setup::*;
 use crate::support::{STREAM, next_number, numbered, wire, within};
 
-/// Records that go through with each type.
+/// Records that are published in each mode.
 const RECORDS: u64 = 2000;
 
 async fn set_type(broker: &EmbeddedBroker, mode: &str) {
@@ -23,10 +23,10 @@ async fn set_type(broker: &EmbeddedBroker, mode: &str) {
 async fn no_record_is_lost_and_no_client_with_token_and_right_is_cut_off() {
     let broker = start(|_| {}).await;
     put_stream(&broker, json!({})).await;
-    // The library would hide an interruption. This one would not, and it has its token only from a renewal.
-    let mut witness = hello(&broker, "").await.unwrap();
-    witness.renew(token(CHECKOUT)).await.unwrap();
-    let (mut send, mut recv) = witness.open(wire::open_publish(7)).await.unwrap();
+    // The client library would hide an interruption by reconnecting. This raw client would not. It gets its token only by a renewal.
+    let mut observer = hello(&broker, "").await.unwrap();
+    observer.renew(token(CHECKOUT)).await.unwrap();
+    let (mut send, mut recv) = observer.open(wire::open_publish(7)).await.unwrap();
     let client = client_as(&broker, CHECKOUT).await;
     let mut subscription = within(client.subscribe(STREAM).open()).await.unwrap();
     let publisher = within(client.publisher(STREAM).open()).await.unwrap();
@@ -51,11 +51,11 @@ async fn no_record_is_lost_and_no_client_with_token_and_right_is_cut_off() {
     };
     let changes = async {
         for mode in ["audit", "token", "audit", "none", "token", "none"] {
-            let stranger = hello(&broker, "").await;
+            let anonymous = hello(&broker, "").await;
             set_type(&broker, mode).await;
             if mode == "token" {
-                // This shows that the living connections were reviewed.
-                within(stranger.unwrap().connection.closed()).await;
+                // This shows that the broker has checked its open connections again.
+                within(anonymous.unwrap().connection.closed()).await;
             }
             let goal = received.get() + RECORDS;
             until(async || received.get() >= goal).await;
@@ -64,7 +64,7 @@ async fn no_record_is_lost_and_no_client_with_token_and_right_is_cut_off() {
     };
     tokio::join!(load, changes);
     send.write_all(&wire::batch(7, 0, b"last")).await.unwrap();
-    assert_eq!(wire::answers(&mut recv, 1).await, [Ok(received.get())]);
+    assert_eq!(wire::responses(&mut recv, 1).await, [Ok(received.get())]);
     assert_eq!(counted(&broker, "accepted"), 2, "somebody has connected again");
     println!(
         "{} records in order through 6 changes of type, no reconnect",
@@ -85,8 +85,8 @@ async fn audit_serves_and_lists_those_whom_token_cuts_off() {
         set_type(&broker, mode).await;
         until(async || counted(&broker, "missing") == sequence).await;
         send.write_all(&wire::batch(7, sequence, b"old")).await.unwrap();
-        assert_eq!(wire::answers(&mut recv, 1).await, [Ok(sequence)]);
-        answer(&mut subscription.1).await.unwrap();
+        assert_eq!(wire::responses(&mut recv, 1).await, [Ok(sequence)]);
+        response(&mut subscription.1).await.unwrap();
     }
     let newcomer = wire::greeted(&broker).await;
     let _publisher = wire::publisher_of(&newcomer.1, 8).await;
@@ -107,7 +107,7 @@ async fn audit_serves_and_lists_those_whom_token_cuts_off() {
     );
     assert_eq!(closed(&old).await.0, ErrorCode::Unauthenticated);
     assert_eq!(
-        code(answer(&mut subscription.1).await),
+        code(response(&mut subscription.1).await),
         Some(ErrorCode::Forbidden)
     );
 }

@@ -1,4 +1,4 @@
-//! A small identity provider on loopback, which misbehaves when it is told to. Its issuer ends in a slash.
+//! A small OIDC identity provider on loopback, which tests can make misbehave. Its issuer URL ends in a slash.
 
 use std::{
     io,
@@ -85,7 +85,7 @@ impl Provider {
         provider
     }
 
-    /// Answers a request, and says whether the answer was a good discovery document.
+    /// Responds to one request, and returns whether the response was a good discovery document.
     async fn serve(&self, acceptor: &TlsAcceptor, stream: TcpStream) -> io::Result<bool> {
         let State { behaviour, key, .. } = self.state();
         if behaviour == Behaviour::Away {
@@ -120,8 +120,9 @@ impl Provider {
         } else {
             "200 OK"
         };
-        let answer = format!("HTTP/1.1 {status}\r\nlocation: {keys_url}\r\nconnection: close\r\n\r\n{body}");
-        stream.write_all(answer.as_bytes()).await?;
+        let response =
+            format!("HTTP/1.1 {status}\r\nlocation: {keys_url}\r\nconnection: close\r\n\r\n{body}");
+        stream.write_all(response.as_bytes()).await?;
         if behaviour == Behaviour::Endless {
             loop {
                 stream.write_all(&[b' '; 4096]).await?;

@@ -29,7 +29,7 @@ fn age(broker: &EmbeddedBroker) -> u64 {
     .unwrap()
 }
 
-/// Moves the clock to a time at which a fetch is due, and waits for the provider's last answer.
+/// Moves the clock to a time at which a fetch is due, and waits for the provider's last response.
 async fn fetch_at(time: u64, broker: &EmbeddedBroker, provider: &Provider) {
     let before = provider.state().fetches_ended;
     broker.set_time(time);
@@ -62,7 +62,7 @@ async fn rules_name_users_and_groups_until_their_issuer_is_removed() {
 }
 
 #[tokio::test]
-async fn a_user_whose_groups_are_not_in_the_token_is_told_so() {
+async fn a_user_whose_groups_are_not_in_the_token_gets_that_as_the_reason() {
     let broker = closed_broker(json!({})).await;
     let provider = trusted_by(&broker).await;
     set_rules(

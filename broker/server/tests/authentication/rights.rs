@@ -1,4 +1,4 @@
-//! Rules at the door, and what becomes of open publishers and subscriptions when their right goes.
+//! Access rules are checked when a publisher or subscription opens, and end it when its right is revoked.
 
 use felix_wire::{
     Commit, ErrorCode, Frame, Generation, Incarnation, SlowPolicy, StreamName, SubscriptionName,
@@ -29,11 +29,11 @@ async fn try_all(peer: &mut Peer) -> [Option<Refusal>; 4] {
     refusals.map(|refusal| refusal.filter(|(code, _)| *code == ErrorCode::Forbidden))
 }
 
-/// How many batches are acknowledged before a publisher is told that it is forbidden.
+/// How many batches are acknowledged before a publisher receives `Forbidden`.
 async fn acks_until_forbidden(recv: &mut RecvStream) -> u64 {
     let mut stored = 0;
     loop {
-        let next = answer(recv).await;
+        let next = response(recv).await;
         let Ok(Frame::Acks(acks)) = next else {
             assert_eq!(code(next), FORBIDDEN);
             return stored;
@@ -43,7 +43,7 @@ async fn acks_until_forbidden(recv: &mut RecvStream) -> u64 {
 }
 
 #[tokio::test]
-async fn each_request_needs_its_right_and_a_refusal_does_not_tell_whether_the_stream_exists() {
+async fn each_request_needs_its_right_and_a_refusal_does_not_reveal_whether_the_stream_exists() {
     let broker = closed_broker(json!({"class": "durable"})).await;
     set_rules(
         &broker,
@@ -93,15 +93,15 @@ async fn what_is_open_ends_with_its_rule_or_with_a_token_of_somebody_else() {
     let mut publisher = peer.open(wire::open_publish(7)).await.unwrap();
     let mut subscription = peer.open(wire::subscribe(None, 0)).await.unwrap();
     set_rules(&broker, &[rule(CHECKOUT, &["publish"])]).await;
-    assert_eq!(code(answer(&mut subscription.1).await), FORBIDDEN);
+    assert_eq!(code(response(&mut subscription.1).await), FORBIDDEN);
     publisher
         .0
         .write_all(&wire::batch(7, 0, b"still allowed"))
         .await
         .unwrap();
-    assert_eq!(wire::answers(&mut publisher.1, 1).await, [Ok(0)]);
+    assert_eq!(wire::responses(&mut publisher.1, 1).await, [Ok(0)]);
     peer.renew(token("shop/other")).await.unwrap();
-    assert_eq!(code(answer(&mut publisher.1).await), FORBIDDEN);
+    assert_eq!(code(response(&mut publisher.1).await), FORBIDDEN);
 }
 
 #[tokio::test]

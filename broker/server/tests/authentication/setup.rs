@@ -14,9 +14,9 @@ use hyper::Method;
 use quinn::{Connection, ConnectionError, Endpoint, RecvStream, SendStream};
 use serde_json::{Value, json};
 
-use crate::support::{PATIENCE, STREAM, http::Api, metric, wire, within};
+use crate::support::{STREAM, TIMEOUT, http::Api, metric, wire, within};
 
-/// Where the broker's clock stands at first.
+/// The initial time of the broker's clock, in seconds since 1970.
 pub(crate) const NOW: u64 = 1_800_000_000;
 pub(crate) const HOUR: u64 = 3600;
 pub(crate) const KEY: TestKey = TestKey("first");
@@ -116,7 +116,7 @@ pub(crate) fn counted(broker: &EmbeddedBroker, result: &str) -> u64 {
     .unwrap()
 }
 
-/// Asks until the answer is yes.
+/// Polls until the condition holds.
 pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     within(async {
         while !holds().await {
@@ -131,7 +131,7 @@ pub(crate) async fn client_as(broker: &EmbeddedBroker, account: &str) -> Client 
     let builder = Client::builder(&broker.addr().to_string())
         .ca_pem(broker.ca_pem())
         .server_name("localhost")
-        .connect_timeout(PATIENCE);
+        .connect_timeout(TIMEOUT);
     builder
         .token_from(move || ready(Ok::<_, String>(token.clone())))
         .connect()
@@ -142,7 +142,7 @@ pub(crate) async fn client_as(broker: &EmbeddedBroker, account: &str) -> Client 
 /// Code and message of a refusal.
 pub(crate) type Refusal = (ErrorCode, String);
 
-/// A connection that was welcomed, and that never connects again by itself.
+/// A raw client connection that the broker has accepted. It never reconnects.
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) connection: Connection,
@@ -163,7 +163,7 @@ pub(crate) async fn hello(broker: &impl wire::Target, token: impl AsRef<[u8]>) -
         token: Bytes::copy_from_slice(token.as_ref()),
     });
     within(send.write_all(&wire::encoded(&hello))).await.unwrap();
-    let Some(answer) = wire::try_read_frame(&mut recv).await else {
+    let Some(response) = wire::try_read_frame(&mut recv).await else {
         // On a busy machine our last packets come when the broker has forgotten the connection. It answers them with a reset, and
         // quinn keeps only the later reason.
         if connection.close_reason() == Some(ConnectionError::Reset)
@@ -173,7 +173,7 @@ pub(crate) async fn hello(broker: &impl wire::Target, token: impl AsRef<[u8]>) -
         }
         return Err(closed(&connection).await);
     };
-    assert!(matches!(answer, Frame::Welcome(welcome) if welcome.features == features));
+    assert!(matches!(response, Frame::Welcome(welcome) if welcome.features == features));
     Ok(Peer {
         connection,
         control: (send, recv),
@@ -192,7 +192,7 @@ pub(crate) async fn closed(connection: &Connection) -> Refusal {
 }
 
 /// The next frame, unless it is an error.
-pub(crate) async fn answer(recv: &mut RecvStream) -> Result<Frame, Refusal> {
+pub(crate) async fn response(recv: &mut RecvStream) -> Result<Frame, Refusal> {
     let frame = wire::read_frame(recv).await;
     if let Frame::Error(error) = frame {
         Err((error.code, error.message))
@@ -211,7 +211,7 @@ impl Peer {
         within(self.control.0.write_all(&wire::encoded(&request)))
             .await
             .unwrap();
-        answer(&mut self.control.1).await
+        response(&mut self.control.1).await
     }
 
     pub(crate) async fn metadata(&mut self) -> Result<Frame, Refusal> {
@@ -227,6 +227,6 @@ impl Peer {
     pub(crate) async fn open(&self, first: Frame) -> Result<(SendStream, RecvStream), Refusal> {
         let (mut send, mut recv) = within(self.connection.open_bi()).await.unwrap();
         within(send.write_all(&wire::encoded(&first))).await.unwrap();
-        answer(&mut recv).await.map(|_| (send, recv))
+        response(&mut recv).await.map(|_| (send, recv))
     }
 }

@@ -1,4 +1,4 @@
-//! Good and bad tokens in a hello, their renewal, and their end by time or with their key.
+//! Good and bad tokens in `Hello`, their renewal, and their end by expiry or by the removal of their key.
 
 use felix_access::testing::{TestKey, base64url, unsigned};
 use felix_wire::ErrorCode::{TokenNotYetValid, Unauthenticated};
@@ -68,7 +68,7 @@ fn cases(provider: &Provider) -> Vec<(&'static str, &'static str, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn each_token_is_told_what_is_wrong_with_it() {
+async fn each_bad_token_is_rejected_with_its_reason() {
     let (broker, provider) = (start(|_| {}).await, Provider::start().await);
     set_document(&broker, provider.document()).await;
     provider.until_accepted(&broker, Provider::KEY).await;
@@ -145,7 +145,7 @@ async fn a_key_that_is_no_longer_named_counts_for_ten_minutes_also_over_a_restar
 
     let broker = begin().await;
     broker.set_time(NOW + 599);
-    // Another change does not begin the ten minutes anew.
+    // Another change does not restart the ten minutes.
     set_document(&broker, with(next, "access", [rule("shop/*", BOTH)])).await;
     let old = hello(&broker, token(CHECKOUT)).await.unwrap();
     broker.set_time(NOW + 600);

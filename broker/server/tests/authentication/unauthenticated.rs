@@ -1,4 +1,4 @@
-//! Connections that never show a token take a quarter of the places, and do not keep a good client out.
+//! Connections that never send a token get at most a quarter of `max_connections`, and do not lock a good client out.
 
 use quinn::Endpoint;
 use serde_json::json;
@@ -7,16 +7,16 @@ use tokio::task::JoinSet;
 use super::setup::*;
 use crate::support::{metric, publish, wire};
 
-const PLACES: u32 = 32;
+const MAX_CONNECTIONS: u32 = 32;
 
 #[tokio::test]
-async fn strangers_who_connect_without_pause_do_not_keep_a_good_client_out() {
-    let broker = start(|config| config.settings.max_connections = PLACES).await;
+async fn anonymous_clients_that_connect_without_pause_do_not_keep_a_good_client_out() {
+    let broker = start(|config| config.settings.max_connections = MAX_CONNECTIONS).await;
     set_document(&broker, document("token")).await;
     put_stream(&broker, json!({"access": [rule(CHECKOUT, BOTH)]})).await;
-    let mut strangers = JoinSet::new();
-    // They could fill all places. Some share the address of the good clients, and some say hello without a token.
-    for number in 0..2 * PLACES {
+    let mut anonymous_clients = JoinSet::new();
+    // These clients could use up `max_connections`. Some share the address of the good clients, and some send `Hello` without a token.
+    for number in 0..2 * MAX_CONNECTIONS {
         let (config, address) = (wire::config(broker.ca_pem()), broker.addr());
         let own = if number < 4 {
             [127, 0, 0, 1]
@@ -24,7 +24,7 @@ async fn strangers_who_connect_without_pause_do_not_keep_a_good_client_out() {
             [127, 0, 0, 2]
         };
         let endpoint = Endpoint::client((own, 0).into()).unwrap();
-        strangers.spawn(async move {
+        anonymous_clients.spawn(async move {
             loop {
                 let Ok(connection) = endpoint
                     .connect_with(config.clone(), address, "localhost")
@@ -54,22 +54,26 @@ async fn strangers_who_connect_without_pause_do_not_keep_a_good_client_out() {
         publish(&client_as(&broker, CHECKOUT).await, number..number + 1, 8).await;
     }
     println!(
-        "3 good clients published while {} strangers were displaced",
+        "3 good clients published while {} unauthenticated connections were evicted",
         displaced()
     );
 }
 
 #[tokio::test]
-async fn silent_strangers_keep_a_quarter_and_accepted_clients_can_have_all_places() {
-    let broker = start(|config| config.settings.max_connections = PLACES).await;
+async fn silent_connections_keep_a_quarter_and_authenticated_clients_can_use_all_permits() {
+    let broker = start(|config| config.settings.max_connections = MAX_CONNECTIONS).await;
     set_document(&broker, document("token")).await;
     let (mut silent, mut good) = (Vec::new(), Vec::new());
-    for _ in 0..PLACES {
+    for _ in 0..MAX_CONNECTIONS {
         silent.push(wire::connect(&broker).await);
     }
     let connections = || metric(&broker.metrics_text(), "felix_connections").unwrap();
-    assert!(connections() <= u64::from(PLACES / 4), "{}", connections());
-    for _ in 0..PLACES {
+    assert!(
+        connections() <= u64::from(MAX_CONNECTIONS / 4),
+        "{}",
+        connections()
+    );
+    for _ in 0..MAX_CONNECTIONS {
         good.push(hello(&broker, token(CHECKOUT)).await.unwrap());
     }
 }

@@ -11,22 +11,22 @@ use super::{broker, check, expect, subscribe};
 use crate::support::{next, process, publish};
 
 #[derive(Clone, Copy, Debug)]
-enum Harm {
+enum Damage {
     Zeros,
     Cut,
     Missing,
 }
 
-const ANY: &[Harm] = &[Harm::Zeros, Harm::Cut, Harm::Missing];
-const DAMAGED: &[Harm] = &[Harm::Zeros, Harm::Cut];
-const MISSING: &[Harm] = &[Harm::Missing];
+const ANY: &[Damage] = &[Damage::Zeros, Damage::Cut, Damage::Missing];
+const DAMAGED: &[Damage] = &[Damage::Zeros, Damage::Cut];
+const MISSING: &[Damage] = &[Damage::Missing];
 
 #[derive(Clone, Copy)]
 enum Outcome {
-    /// The file holds nothing that has to last.
+    /// The file holds nothing that must survive a restart.
     Unnoticed,
     Repaired,
-    /// With these words of the remedy.
+    /// The start fails, and the error contains this remedy.
     Refused(&'static str),
 }
 
@@ -38,19 +38,19 @@ fn copy(original: &Path) -> TempDir {
     directory
 }
 
-fn apply(harm: Harm, path: &Path) {
+fn apply(damage: Damage, path: &Path) {
     let mut bytes = fs::read(path).unwrap();
-    match harm {
-        Harm::Zeros => bytes.iter_mut().take(4096).for_each(|byte| *byte = 0),
-        Harm::Cut => bytes.truncate(bytes.len() / 2),
-        Harm::Missing => return fs::remove_file(path).unwrap(),
+    match damage {
+        Damage::Zeros => bytes.iter_mut().take(4096).for_each(|byte| *byte = 0),
+        Damage::Cut => bytes.truncate(bytes.len() / 2),
+        Damage::Missing => return fs::remove_file(path).unwrap(),
     }
     fs::write(path, bytes).unwrap();
 }
 
 async fn assert_named(directory: &Path, file: &str) {
-    let (code, said) = check(directory).await;
-    assert!(code == 1 && said.contains(file), "{file}: {code}, {said}");
+    let (code, printed) = check(directory).await;
+    assert!(code == 1 && printed.contains(file), "{file}: {code}, {printed}");
 }
 
 async fn assert_refused(directory: &Path, file: &str, remedy: &str) {
@@ -58,10 +58,10 @@ async fn assert_refused(directory: &Path, file: &str, remedy: &str) {
     for port in ["--quic-bind", "--metrics-bind", "--admin-bind"] {
         command.args([port, "127.0.0.1:0"]);
     }
-    let (status, said) = process::run_to_end(command).await;
+    let (status, printed) = process::run_to_end(command).await;
     assert!(
-        !status.success() && said.contains(file) && said.contains(remedy),
-        "{file}: {said}"
+        !status.success() && printed.contains(file) && printed.contains(remedy),
+        "{file}: {printed}"
     );
 }
 
@@ -80,23 +80,23 @@ async fn stopped_broker() -> TempDir {
 async fn a_single_broker_repairs_each_file_or_names_the_remedy() {
     use Outcome::{Refused, Repaired, Unnoticed};
     let original = stopped_broker().await;
-    for (file, harms, outcome) in [
+    for (file, damages, outcome) in [
         ("catalogue.json", ANY, Refused("restore it from a copy")),
         ("identity.json", DAMAGED, Refused("a start without that file")),
         ("identity.json", MISSING, Repaired),
         ("keys/reset.key", ANY, Repaired),
-        ("keys/token.key", &[Harm::Zeros], Repaired),
-        ("admin/token", &[Harm::Zeros], Refused("remove it")),
+        ("keys/token.key", &[Damage::Zeros], Repaired),
+        ("admin/token", &[Damage::Zeros], Refused("remove it")),
         ("tls/ca.key", ANY, Refused("remove its folder")),
         ("tls/ca.crt", DAMAGED, Refused("remove its folder")),
         ("peers", ANY, Unnoticed),
-        ("reserve", &[Harm::Cut, Harm::Missing], Unnoticed),
+        ("reserve", &[Damage::Cut, Damage::Missing], Unnoticed),
     ] {
-        for harm in harms {
-            println!("{harm:?} {file}");
+        for damage in damages {
+            println!("{damage:?} {file}");
             let copy = copy(original.path());
             let directory = copy.path();
-            apply(*harm, &directory.join(file));
+            apply(*damage, &directory.join(file));
             match outcome {
                 Unnoticed => assert_eq!(check(directory).await.0, 0),
                 Repaired | Refused(_) => assert_named(directory, file).await,
@@ -137,13 +137,13 @@ async fn the_check_names_each_file_of_a_member() {
         "cluster/marks",
         "cluster/prepared",
     ] {
-        for harm in ANY {
+        for damage in ANY {
             // Half of that number is a number too, and a lower version does no harm.
-            if file == "cluster/prepared" && matches!(harm, Harm::Cut) {
+            if file == "cluster/prepared" && matches!(damage, Damage::Cut) {
                 continue;
             }
             let copy = copy(&sample);
-            apply(*harm, &copy.path().join(file));
+            apply(*damage, &copy.path().join(file));
             assert_named(copy.path(), file).await;
             if file == "identity.json" {
                 assert_refused(copy.path(), file, "brokerId").await;
@@ -157,7 +157,7 @@ async fn a_journal_that_is_lost_after_a_kill_leaves_a_gap_and_no_offset_is_used_
     let (directory, broker) = broker().await;
     publish(&broker.client().await, 0..3, 8).await;
     broker.kill().await;
-    apply(Harm::Missing, &directory.path().join("logs/journal-0"));
+    apply(Damage::Missing, &directory.path().join("logs/journal-0"));
     assert_named(directory.path(), "logs/journal-0 is missing").await;
     let broker = process::start(directory.path(), None).await;
     let client = broker.client().await;

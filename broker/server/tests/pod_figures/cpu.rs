@@ -21,7 +21,7 @@ use crate::{
 const MANY: usize = 10_000;
 /// Connections. Those of neighbouring streams are the same, so one or two are busy at a time, whatever the number of streams.
 const CLIENTS: usize = 8;
-/// Records of a batch, and the bytes of each: a row of the yardstick's table.
+/// Records of a batch, and the bytes of each: a row of the latency benchmark's table.
 const RECORDS: usize = 64;
 const BYTES: usize = 256;
 /// Batches of a round. The first round fills the rings: memory that the broker has for the first time costs more.
@@ -49,7 +49,7 @@ pub(crate) async fn figures() {
     }
 }
 
-/// Microseconds.
+/// The broker's processor time for one delivered record, in microseconds.
 async fn of_a_record(streams: usize, pace: Pace) -> f64 {
     // Nobody loses anything; all rings together hold as much as is published before.
     let ring = (64 << 10) * (MANY / streams).clamp(1, 64);

@@ -12,11 +12,11 @@ use crate::{
 
 const STREAMS: usize = 10_000;
 const CONNECTIONS: usize = 1000;
-/// What connections do at their beginning is over after so long.
+/// Time after which new connections have become idle.
 const SETTLING: Duration = Duration::from_secs(15);
 /// Several pings of each connection.
 const IDLE: Duration = Duration::from_secs(40);
-/// A kibibyte in bytes, and a core's hundredth.
+/// Factors for the units of the table.
 const KIB: f64 = 1024.0;
 const PERCENT: f64 = 100.0;
 

@@ -1,6 +1,6 @@
-//! What a small pod takes and gives, as a table: run by hand with dev/pod-figures on a machine that does nothing else. The table
-//! says whether each bound holds, and nothing fails, because a busy machine would break them; that memory and records are
-//! right, the tests say.
+//! Prints a table of the resource use and throughput of a small pod. Run it by hand with `dev/pod-figures` on an idle machine. The table
+//! says whether each bound holds, but nothing fails, because a busy machine would break the bounds. The tests in `small_pod` check memory
+//! and records.
 
 #![allow(
     clippy::unwrap_used,
@@ -89,7 +89,7 @@ async fn main() {
     }
 }
 
-/// Measures so many pairs, without and with what is asked about, in random order, and gives the ratios of with to without.
+/// Measures `count` pairs, each without and with the condition under test in random order. Returns the ratios of with to without.
 async fn pairs<F: Future<Output = f64>>(count: usize, measure: impl Fn(bool) -> F) -> Vec<f64> {
     let mut ratios = Vec::new();
     for _ in 0..count {

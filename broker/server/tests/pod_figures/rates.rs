@@ -67,7 +67,7 @@ pub(crate) async fn fan_out(good: usize, unread: usize) -> f64 {
         subscriptions.push(open(&client, STREAM, SlowPolicy::Block).await);
     }
     let publisher = pod.client(1 << 20).await;
-    // What the others are promised is used up first.
+    // The first records use up the credit of the unread subscriptions.
     let (_, subscriptions) = tokio::join!(
         publish(&publisher, 0..RECORDS, 4 << 10),
         read_all(subscriptions, 0..RECORDS)

@@ -1,4 +1,4 @@
-//! How soon clients that say nothing have their subscriptions again after a broker was killed.
+//! How soon idle clients are subscribed again after their broker was killed.
 
 use std::time::Instant;
 
@@ -32,24 +32,24 @@ pub(crate) async fn figures() {
     );
 }
 
-/// Seconds. They begin before the port is open, so that is counted as well.
+/// Seconds from the start of the new process, which includes the time until its port is open.
 async fn after_a_kill() -> f64 {
     let directory = tempfile::tempdir().unwrap();
     let first = start(directory.path(), None).await;
     let path = format!("/api/v1/streams/{STREAM}");
     let api = first.api();
-    let (status, answer) = api
+    let (status, response) = api
         .call(Method::PUT, &path, Some(json!({ "owner": "test" })))
         .await;
-    assert_eq!(status, 201, "{answer}");
+    assert_eq!(status, 201, "{response}");
     let mut readers = JoinSet::new();
     for _ in 0..CLIENTS {
         let subscription = within(first.client().await.subscribe(STREAM).open())
             .await
             .unwrap();
-        readers.spawn(new_life(subscription));
+        readers.spawn(until_new_incarnation(subscription));
     }
-    first.until_it_remembers(CLIENTS).await;
+    first.until_reset_table_has(CLIENTS).await;
     let addresses = first.addresses();
     first.kill().await;
     let begun = Instant::now();
@@ -60,8 +60,8 @@ async fn after_a_kill() -> f64 {
     seconds
 }
 
-/// Waits until a subscription is open at the new process, which it says by a gap.
-async fn new_life(mut subscription: Subscription) {
+/// Waits until a subscription is open at the new process, which a gap shows.
+async fn until_new_incarnation(mut subscription: Subscription) {
     let next = within(subscription.next()).await.unwrap().unwrap();
     assert!(matches!(next, Delivery::Gap(gap) if gap.reason == GapReason::FormerIncarnation));
 }

@@ -5,7 +5,7 @@
 pub(crate) enum Bound {
     AtLeast(f64),
     Below(f64),
-    /// Only to be known.
+    /// The figure is only reported.
     None,
 }
 

@@ -25,8 +25,8 @@ pub(crate) async fn delete(broker: &Process, name: &str) {
 pub(crate) async fn shards_after(broker: &Process, name: &str, state: &str) -> Vec<Value> {
     within(async {
         loop {
-            let answer = call(broker, Method::GET, &format!("{name}/shards"), None).await;
-            let shards = answer["shards"].as_array().unwrap();
+            let response = call(broker, Method::GET, &format!("{name}/shards"), None).await;
+            let shards = response["shards"].as_array().unwrap();
             if shards.iter().all(|shard| shard["state"] != state) {
                 return shards.clone();
             }
@@ -36,10 +36,10 @@ pub(crate) async fn shards_after(broker: &Process, name: &str, state: &str) -> V
 }
 
 async fn call(broker: &Process, method: Method, path: &str, body: Option<Value>) -> Value {
-    let (status, answer) = broker
+    let (status, response) = broker
         .api()
         .call(method, &format!("/api/v1/streams/{path}"), body)
         .await;
-    assert!(status < 300, "{path}: {status} {answer}");
-    answer
+    assert!(status < 300, "{path}: {status} {response}");
+    response
 }

@@ -33,7 +33,7 @@ struct Id {
 }
 
 impl Id {
-    /// Half of the shards only use the journal. The others also have commits that are too large for it.
+    /// Half of the shards only use the journal. The others also have group commits that are too large for it.
     fn value(self) -> Vec<u8> {
         let is_large = self.producer < SHARDS / 2 && self.sequence.is_multiple_of(2);
         let bytes = if is_large {
@@ -45,22 +45,22 @@ impl Id {
     }
 }
 
-/// All that clients have been told.
+/// All acks and deliveries that clients have received.
 #[derive(Default)]
-struct Told {
+struct Observed {
     records: [BTreeMap<u64, Id>; SHARDS],
     offsets: BTreeMap<Id, u64>,
     acknowledged: [u64; PRODUCERS],
 }
 
-impl Told {
+impl Observed {
     fn end(&self, shard: usize) -> u64 {
         self.records[shard]
             .last_key_value()
             .map_or(0, |(offset, _)| offset + 1)
     }
 
-    fn note(&mut self, id: Id, offset: u64) {
+    fn record(&mut self, id: Id, offset: u64) {
         assert_eq!(
             *self.offsets.entry(id).or_insert(offset),
             offset,
@@ -86,19 +86,19 @@ impl Told {
             record.value == id.value(),
             "{id:?} has other bytes than were sent"
         );
-        self.note(id, record.offset);
+        self.record(id, record.offset);
     }
 
-    /// Checks that a new process has all that was told, and says where its shards end.
+    /// Checks that a new process has every record that clients have observed, and returns where its shards end.
     async fn check_ends(&self, broker: &Process, round: u64) -> [u64; SHARDS] {
         let shards = admin::shards_after(broker, STREAM, "opening").await;
         std::array::from_fn(|shard| {
-            let told = self.end(shard);
+            let reported = self.end(shard);
             let (shard, end) = (&shards[shard], shards[shard]["nextOffset"].as_u64().unwrap());
-            let is_whole = shard["state"] == "open" && shard["damaged"] == json!([]) && end >= told;
+            let is_intact = shard["state"] == "open" && shard["damaged"] == json!([]) && end >= reported;
             assert!(
-                is_whole,
-                "clients know {told} records, but {round} crashes have left {shard}"
+                is_intact,
+                "clients know {reported} records, but {round} crashes have left {shard}"
             );
             end
         })
@@ -122,7 +122,7 @@ struct Counts {
 }
 
 #[tokio::test]
-async fn nothing_that_clients_were_told_is_taken_back() {
+async fn nothing_that_clients_observed_is_taken_back() {
     let rounds = env::var("ROUNDS").map_or(20, |text| text.parse().expect("ROUNDS is a number"));
     let (began, mut counts) = (Instant::now(), Counts::default());
     for first in (0..rounds).step_by(ROUNDS_PER_IMAGE as usize) {
@@ -132,12 +132,12 @@ async fn nothing_that_clients_were_told_is_taken_back() {
 }
 
 async fn crash_on_new_image(rounds: u64, counts: &mut Counts) {
-    let (image, mut told) = (Image::new(128 << 20), Told::default());
+    let (image, mut reported) = (Image::new(128 << 20), Observed::default());
     let mut broker = process::start(&image.data_dir(), None).await;
     admin::put(&broker, STREAM, json!({"shards": SHARDS})).await;
     let (mut position, mut read): (Option<Position>, u64) = (None, 0);
     for round in 0..rounds {
-        let ends = told.check_ends(&broker, round).await;
+        let ends = reported.check_ends(&broker, round).await;
         // The subscriber reads the records of the last round again, now from the disk, and then stays for the live ones.
         let client = broker.client().await;
         let builder = match position {
@@ -146,61 +146,61 @@ async fn crash_on_new_image(rounds: u64, counts: &mut Counts) {
         };
         let mut subscription = within(builder.open()).await.unwrap();
         let stored: u64 = ends.iter().sum();
-        told.read(&mut subscription, stored - read).await;
+        reported.read(&mut subscription, stored - read).await;
         (position, read) = (Some(subscription.position()), stored);
 
         let power_loss = round.is_multiple_of(2).then_some(&image);
-        crash_under_load(broker, subscription, power_loss, &mut told, counts).await;
+        crash_under_load(broker, subscription, power_loss, &mut reported, counts).await;
         broker = process::start(&image.data_dir(), None).await;
     }
-    let stored = told.check_ends(&broker, rounds).await.iter().sum();
+    let stored = reported.check_ends(&broker, rounds).await.iter().sum();
     let client = broker.client().await;
     let mut all = within(client.subscribe(STREAM).start(Start::Earliest).open())
         .await
         .unwrap();
-    told.read(&mut all, stored).await;
+    reported.read(&mut all, stored).await;
     broker.kill().await;
     counts.segments += count_segments(&image);
 }
 
-/// After a power loss the broker runs on until it has refused each producer, and all that it says until then has to hold too.
+/// After a power loss the broker keeps running until it has rejected each producer. All its acks until then must hold too.
 async fn crash_under_load(
     broker: Process,
     mut subscription: Subscription,
     power_loss: Option<&Image>,
-    told: &mut Told,
+    reported: &mut Observed,
     counts: &mut Counts,
 ) {
-    let ends: [u64; SHARDS] = std::array::from_fn(|shard| told.end(shard));
+    let ends: [u64; SHARDS] = std::array::from_fn(|shard| reported.end(shard));
     let (_endpoint, connection, _send, _recv) = wire::greeted(&broker).await;
-    let (tell, mut answers) = mpsc::channel(PRODUCERS);
+    let (sender, mut responses) = mpsc::channel(PRODUCERS);
     let mut producers = JoinSet::new();
-    for (producer, sequence) in told.acknowledged.into_iter().enumerate() {
+    for (producer, sequence) in reported.acknowledged.into_iter().enumerate() {
         producers.spawn(produce(
             connection.clone(),
             Id { producer, sequence },
-            tell.clone(),
+            sender.clone(),
         ));
     }
-    drop(tell);
+    drop(sender);
     let crash_at = counts.acks + rand::random_range(20..200);
-    // A broker that never syncs never hears of the power loss.
+    // A broker that never syncs never notices the power loss.
     while counts.acks < crash_at + 1000 {
-        let answer = tokio::select! {
-            answer = answers.recv() => answer,
+        let response = tokio::select! {
+            response = responses.recv() => response,
             Ok(Some(delivery)) = subscription.next() => {
-                told.delivered(delivery);
+                reported.delivered(delivery);
                 counts.live_deliveries += 1;
                 continue;
             }
         };
-        let Some((id, answer)) = answer else { break };
-        if answer == Err(ErrorCode::LogFailed) && counts.acks >= crash_at {
+        let Some((id, response)) = response else { break };
+        if response == Err(ErrorCode::LogFailed) && counts.acks >= crash_at {
             continue;
         }
-        let offset = answer.unwrap();
-        told.note(id, offset);
-        told.acknowledged[id.producer] += 1;
+        let offset = response.unwrap();
+        reported.record(id, offset);
+        reported.acknowledged[id.producer] += 1;
         counts.acks += 1;
         counts.retries_of_stored_batches += u64::from(offset < ends[id.producer % SHARDS]);
         if counts.acks == crash_at {
@@ -220,29 +220,29 @@ async fn crash_under_load(
     }
 }
 
-/// Publishes from `first` on until it is refused, and tells of each answer.
-/// What the former process did not answer is thus sent again.
-async fn produce(connection: Connection, first: Id, answers: mpsc::Sender<(Id, Result<u64, ErrorCode>)>) {
+/// Publishes from `first` on until a batch is rejected, and reports each response. This also retries the batches that the former process
+/// did not acknowledge.
+async fn produce(connection: Connection, first: Id, responses: mpsc::Sender<(Id, Result<u64, ErrorCode>)>) {
     let producer = first.producer as u128 + 1;
     let mut frame = wire::open_publish(producer);
     if let Frame::OpenPublish(open) = &mut frame {
         (open.shard, open.sent_before) = (ShardId((first.producer % SHARDS) as u32), first.sequence > 0);
     }
     let (mut send, mut recv) = wire::opened_by(&connection, frame).await;
-    let (mut unsent, mut unanswered) = (first, first);
+    let (mut unsent, mut unacked) = (first, first);
     loop {
-        while unsent.sequence < unanswered.sequence + IN_FLIGHT {
+        while unsent.sequence < unacked.sequence + IN_FLIGHT {
             within(send.write_all(&wire::batch(producer, unsent.sequence, &unsent.value())))
                 .await
                 .unwrap();
             unsent.sequence += 1;
         }
-        for answer in wire::answers(&mut recv, 1).await {
-            answers.send((unanswered, answer)).await.unwrap();
-            if answer.is_err() {
+        for response in wire::responses(&mut recv, 1).await {
+            responses.send((unacked, response)).await.unwrap();
+            if response.is_err() {
                 return;
             }
-            unanswered.sequence += 1;
+            unacked.sequence += 1;
         }
     }
 }

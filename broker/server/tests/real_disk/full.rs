@@ -36,7 +36,7 @@ async fn broker() -> (Image, Process) {
     (image, broker)
 }
 
-/// Publishes small and large records that hold their offsets, until the disk is full. Says where the stream ends then.
+/// Publishes small and large records that hold their offsets, until the disk is full. Returns the stream's end offset.
 async fn publish(broker: &Process, name: &str, offsets: std::ops::Range<u64>) -> u64 {
     // The client library would keep the refusal to itself, and try again.
     let (_endpoint, connection, _send, _recv) = wire::greeted(broker).await;
@@ -50,9 +50,9 @@ async fn publish(broker: &Process, name: &str, offsets: std::ops::Range<u64>) ->
         let bytes = if offset.is_multiple_of(2) { 200_000 } else { 5000 };
         let batch = wire::batch(producer, offset - offsets.start, &numbered(offset, bytes));
         within(send.write_all(&batch)).await.unwrap();
-        match wire::answers(&mut recv, 1).await[0] {
+        match wire::responses(&mut recv, 1).await[0] {
             Err(ErrorCode::StorageFull) => return offset,
-            answer => assert_eq!(answer, Ok(offset)),
+            response => assert_eq!(response, Ok(offset)),
         }
     }
     offsets.end
@@ -138,12 +138,12 @@ async fn restart_delete_and_shorten(fill: fn(&Image)) {
 }
 
 #[tokio::test]
-async fn a_broker_restarts_and_makes_room_on_a_disk_that_records_have_filled() {
+async fn a_broker_restarts_and_frees_space_on_a_disk_that_records_have_filled() {
     restart_delete_and_shorten(|_| {}).await;
 }
 
 #[tokio::test]
-async fn a_broker_restarts_and_makes_room_on_a_disk_that_a_foreign_file_keeps_full() {
+async fn a_broker_restarts_and_frees_space_on_a_disk_that_a_foreign_file_keeps_full() {
     restart_delete_and_shorten(fill_with_foreign_file).await;
 }
 

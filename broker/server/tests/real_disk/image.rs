@@ -65,7 +65,7 @@ impl Image {
             .success()
         {
             assert!(
-                began.elapsed() < crate::support::PATIENCE,
+                began.elapsed() < crate::support::TIMEOUT,
                 "the disk cannot be unmounted"
             );
         }

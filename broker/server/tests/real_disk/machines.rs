@@ -24,9 +24,9 @@ pub(crate) enum Fault {
     /// Clients still reach the broker.
     CutFromPeers,
     CutFromOnePeer,
-    HearsNoPeer,
-    NoPeerHearsIt,
-    OnePeerDoesNotHearIt,
+    ReceivesFromNoPeer,
+    ReachesNoPeer,
+    DoesNotReachOnePeer,
 }
 
 pub(crate) struct Machines {
@@ -55,9 +55,13 @@ impl Machines {
     pub(crate) async fn hit(&mut self, faults: &[(u8, Fault)]) {
         for &(broker, fault) in faults {
             let [own, next, last] = [0, 1, 2].map(|step| self.site.address((broker + step) % 3, 0).ip());
-            let cut = |unheard: &[IpAddr], unreached: &[IpAddr]| {
-                unheard.iter().for_each(|other| self.network.cut(*other, own));
-                unreached.iter().for_each(|other| self.network.cut(own, *other));
+            let cut = |blocked_senders: &[IpAddr], blocked_receivers: &[IpAddr]| {
+                blocked_senders
+                    .iter()
+                    .for_each(|other| self.network.cut(*other, own));
+                blocked_receivers
+                    .iter()
+                    .for_each(|other| self.network.cut(own, *other));
             };
             match fault {
                 Fault::Kill => self.site.signal(broker, Signal::KILL),
@@ -66,12 +70,12 @@ impl Machines {
                 Fault::CutFromAll => cut(&[next, last, CLIENTS], &[next, last, CLIENTS]),
                 Fault::CutFromPeers => cut(&[next, last], &[next, last]),
                 Fault::CutFromOnePeer => cut(&[next], &[next]),
-                Fault::HearsNoPeer => cut(&[next, last], &[]),
-                Fault::NoPeerHearsIt => cut(&[], &[next, last]),
-                Fault::OnePeerDoesNotHearIt => cut(&[], &[next]),
+                Fault::ReceivesFromNoPeer => cut(&[next, last], &[]),
+                Fault::ReachesNoPeer => cut(&[], &[next, last]),
+                Fault::DoesNotReachOnePeer => cut(&[], &[next]),
             }
         }
-        // A broker may outlive its disk for a moment, so that an answer that does not wait for its sync gets out.
+        // A broker may outlive its disk for a moment, so that a response that does not wait for its sync gets out.
         if rand::random() {
             sleep(Duration::from_millis(50)).await;
         }
@@ -82,8 +86,8 @@ impl Machines {
         }
     }
 
-    pub(crate) async fn mend(&mut self, faults: &[(u8, Fault)]) {
-        self.network.mend();
+    pub(crate) async fn heal(&mut self, faults: &[(u8, Fault)]) {
+        self.network.heal();
         for &(broker, fault) in faults {
             if fault == Fault::PowerLoss {
                 self.disks[usize::from(broker)].mount_again();

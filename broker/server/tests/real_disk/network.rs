@@ -17,7 +17,7 @@ impl Network {
         network
     }
 
-    /// Drops the datagrams of one direction without telling their sender. The admin API uses TCP, and goes on.
+    /// Drops the datagrams of one direction without an ICMP error. The admin API uses TCP, and goes on.
     pub(crate) fn cut(&self, from: IpAddr, to: IpAddr) {
         self.run(
             "iptables",
@@ -25,7 +25,7 @@ impl Network {
         );
     }
 
-    pub(crate) fn mend(&self) {
+    pub(crate) fn heal(&self) {
         self.run("iptables", "-w -F INPUT");
     }
 

@@ -26,11 +26,11 @@ const DECK: [Fault; 12] = [
     Fault::CutFromAll,
     Fault::CutFromPeers,
     Fault::CutFromOnePeer,
-    Fault::HearsNoPeer,
-    Fault::NoPeerHearsIt,
-    Fault::OnePeerDoesNotHearIt,
+    Fault::ReceivesFromNoPeer,
+    Fault::ReachesNoPeer,
+    Fault::DoesNotReachOnePeer,
 ];
-/// A cluster is checked and replaced after so many rounds, before its disks are full.
+/// A cluster is checked and replaced after this number of rounds, before its disks are full.
 const ROUNDS_PER_CLUSTER: usize = 50;
 
 #[derive(Debug)]
@@ -39,8 +39,8 @@ struct Round {
     lasts: Duration,
     /// Whether records have to go through after that time, before the faults end. Otherwise they may end within an election.
     needs_acks: bool,
-    /// Otherwise the next faults come while copies still catch up.
-    settles: bool,
+    /// Whether the round waits until leaders are balanced. Otherwise the next faults come while replicas still catch up.
+    waits_for_balance: bool,
 }
 
 impl Round {
@@ -55,7 +55,7 @@ impl Round {
             needs_acks: faults.len() == 1 && random.random_bool(0.75),
             faults,
             lasts: Duration::from_millis(random.random_range(0..3000)),
-            settles: random.random_bool(0.5),
+            waits_for_balance: random.random_bool(0.5),
         }
     }
 
@@ -67,8 +67,8 @@ impl Round {
             load.until_acks().await.unwrap();
             load.until_read().await.unwrap();
         }
-        machines.mend(&self.faults).await;
-        if self.settles {
+        machines.heal(&self.faults).await;
+        if self.waits_for_balance {
             machines.site.until_balanced(STREAM).await;
         }
         load.until_acks().await.unwrap();
@@ -85,7 +85,7 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 #[tokio::test]
-async fn random_faults_take_back_nothing_that_clients_were_told() {
+async fn random_faults_take_back_nothing_that_clients_observed() {
     let seed = number("SEED").unwrap_or_else(rand::random);
     let count = number("QUORUM_ROUNDS").map_or(DECK.len(), |count| count as usize);
     println!("SEED={seed}");
@@ -101,13 +101,13 @@ async fn random_faults_take_back_nothing_that_clients_were_told() {
             .site
             .load(STREAM, json!({"class": "quorum", "shards": 9}))
             .await;
-        let mut was_whole = true;
+        let mut was_healthy = true;
         for round in rounds {
             played += 1;
             println!("round {played}: {round:?}");
             let pause = round.play(&mut machines, &load).await;
             println!("round {played}: {pause:.2?} without acks");
-            if mem::replace(&mut was_whole, round.settles) && round.needs_acks {
+            if mem::replace(&mut was_healthy, round.waits_for_balance) && round.needs_acks {
                 pauses.entry(round.faults[0].1).or_default().extend([pause]);
             }
         }
@@ -121,7 +121,7 @@ async fn random_faults_take_back_nothing_that_clients_were_told() {
 }
 
 #[tokio::test]
-async fn a_leader_whose_disk_is_full_hands_over_and_catches_up_later() {
+async fn a_leader_whose_disk_is_full_transfers_leadership_and_catches_up_later() {
     let mut machines = Machines::start(96 << 20).await;
     let (site, disk) = (&mut machines.site, &machines.disks[0]);
     site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))

@@ -24,7 +24,7 @@ async fn three_brokers_under_load() -> (Site, Load) {
     let load = site
         .load(STREAM, json!({"class": "quorum", "shards": shards}))
         .await;
-    site.settled_leaders(STREAM).await;
+    site.stable_leaders(STREAM).await;
     load.until_acks().await.unwrap();
     load.take_pauses();
     (site, load)
@@ -47,7 +47,7 @@ async fn changes_of_leader(site: &Site) -> u64 {
     changes
 }
 
-/// Keeps each processor busy with so many threads until the result is dropped.
+/// Keeps each processor busy with this number of threads until the result is dropped.
 fn fill_processors(threads: usize) -> Arc<()> {
     let goes_on = Arc::new(());
     for _ in 0..threads * thread::available_parallelism().unwrap().get() {
@@ -135,12 +135,12 @@ async fn shards_leave_a_disk(syncs: Syncs) {
 }
 
 #[tokio::test]
-async fn a_leader_whose_disk_hangs_hands_over() {
+async fn a_leader_whose_disk_hangs_transfers_leadership() {
     shards_leave_a_disk(Syncs::Hang).await;
 }
 
 #[tokio::test]
-async fn a_leader_whose_sync_fails_hands_over() {
+async fn a_leader_whose_sync_fails_transfers_leadership() {
     shards_leave_a_disk(Syncs::Fail).await;
 }
 
@@ -148,7 +148,7 @@ async fn a_leader_whose_sync_fails_hands_over() {
 async fn a_slow_or_dead_follower_delays_nobody() {
     let mut site = Site::new().with_faulty_disks().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "quorum"})).await;
-    let leader = site.settled_leaders(STREAM).await[0];
+    let leader = site.stable_leaders(STREAM).await[0];
     let pace = Pace {
         interval: Duration::from_millis(if is_long() { 2 } else { 20 }),
         bytes: 256,
@@ -162,7 +162,7 @@ async fn a_slow_or_dead_follower_delays_nobody() {
         run_for(&load, seconds).await;
         load.take_latencies()
     };
-    // The three cases take turns, so that a change of the machine's speed hits all alike.
+    // The three cases alternate, so that a change of the machine's speed hits all alike.
     let [mut healthy, mut slow, mut dead] = <[Times; 3]>::default();
     for round in 0..rounds {
         let follower = (leader + 1 + round % 2) % 3;
@@ -176,7 +176,7 @@ async fn a_slow_or_dead_follower_delays_nobody() {
         dead.append(measure().await);
         site.set_syncs(follower, Syncs::Normal);
         site.start(follower).await;
-        site.until_all_copies().await;
+        site.until_fully_replicated().await;
     }
     load.finish().await.unwrap();
     println!("acks with healthy followers: {healthy}");

@@ -1,4 +1,4 @@
-//! Wrong settings, and strangers at the peer port.
+//! A broker rejects wrong cluster settings, and connections to its peer port that are not from its cluster.
 
 use std::{
     fs,
@@ -12,22 +12,22 @@ use serde_json::json;
 use super::site::{CLIENT_PORT, PEER_NAME, PEER_PORT, Site, until};
 use crate::support::{STREAM, process, within};
 
-async fn with_a_founder() -> Site {
+async fn with_one_broker() -> Site {
     let mut site = Site::new();
     site.flags.remove("join");
     site.start(0).await;
-    site.until_whole().await;
+    site.until_healthy().await;
     site
 }
 
-type Shown = Option<(rcgen::Certificate, rcgen::KeyPair)>;
+type ClientCertificate = Option<(rcgen::Certificate, rcgen::KeyPair)>;
 
-async fn knock(site: &Site, shown: Shown) -> ConnectionError {
-    knock_at(site.address(0, PEER_PORT), site, shown).await
+async fn probe(site: &Site, shown: ClientCertificate) -> ConnectionError {
+    probe_at(site.address(0, PEER_PORT), site, shown).await
 }
 
 /// Sends garbage to a peer port, trusting the CA of `site`, and returns how the connection has ended.
-pub(crate) async fn knock_at(port: SocketAddr, site: &Site, shown: Shown) -> ConnectionError {
+pub(crate) async fn probe_at(port: SocketAddr, site: &Site, shown: ClientCertificate) -> ConnectionError {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(site.ca.der().clone()).unwrap();
     let builder = rustls::ClientConfig::builder_with_provider(felix_tls::provider())
@@ -56,7 +56,7 @@ pub(crate) async fn knock_at(port: SocketAddr, site: &Site, shown: Shown) -> Con
 
 #[tokio::test]
 async fn only_a_certificate_for_a_broker_of_this_cluster_is_let_in() {
-    let site = with_a_founder().await;
+    let site = with_one_broker().await;
     UdpSocket::bind(site.address(9, 0))
         .unwrap()
         .send_to(&[0xc3; 1200], site.address(0, PEER_PORT))
@@ -67,10 +67,10 @@ async fn only_a_certificate_for_a_broker_of_this_cluster_is_let_in() {
         Site::new().certificate(PEER_NAME),
     ];
     for shown in wrong.map(Some).into_iter().chain([None]) {
-        let ended = knock(&site, shown).await.to_string();
+        let ended = probe(&site, shown).await.to_string();
         assert!(ended.contains("certificate"), "{ended}");
     }
-    let ended = knock(&site, Some(site.certificate(PEER_NAME))).await.to_string();
+    let ended = probe(&site, Some(site.certificate(PEER_NAME))).await.to_string();
     assert!(!ended.contains("certificate"), "{ended}");
     until(
         async || site.metric(0, "felix_peers_refused_total").await,
@@ -81,8 +81,8 @@ async fn only_a_certificate_for_a_broker_of_this_cluster_is_let_in() {
 }
 
 #[tokio::test]
-async fn a_broker_says_why_it_cannot_join() {
-    let (mut site, other) = (with_a_founder().await, with_a_founder().await);
+async fn a_broker_reports_why_it_cannot_join() {
+    let (mut site, other) = (with_one_broker().await, with_one_broker().await);
     let _mute = UdpSocket::bind(site.address(9, PEER_PORT)).unwrap();
     for (address, words) in [
         (site.address(1, PEER_PORT), "the broker itself"),
@@ -117,7 +117,7 @@ async fn a_volume_of_another_cluster_with_the_same_id_is_not_let_in() {
     }
     site.flags.remove("join");
     site.start(3).await;
-    site.until_whole().await;
+    site.until_healthy().await;
     site.join(&[3]);
     site.start(1).await;
     let words = "two clusters that were founded with the same cluster_id; correct join, or move";
@@ -139,13 +139,13 @@ async fn ends_with(site: &Site, arguments: Vec<String>, words: &str) {
     let mut command = process::command(&[]);
     command.args(["quic", "metrics", "admin"].map(|port| format!("--{port}-bind=127.0.0.1:0")));
     command.args(arguments).arg("--data-dir").arg(site.volume(0));
-    let (status, said) = process::run_to_end(command).await;
-    assert!(!status.success() && said.contains(words), "{said}");
+    let (status, printed) = process::run_to_end(command).await;
+    assert!(!status.success() && printed.contains(words), "{printed}");
 }
 
 #[tokio::test]
 async fn bad_settings_and_files_end_the_start() {
-    let (mut site, other) = (with_a_founder().await, Site::new());
+    let (mut site, other) = (with_one_broker().await, Site::new());
     site.stop(0).await;
     for (flag, value, words) in [
         ("join", Some("localhost"), "host:port"),
@@ -172,7 +172,7 @@ async fn bad_settings_and_files_end_the_start() {
         fs::write(site.volume(0).join(name), "damaged").unwrap();
     }
     site.start(0).await;
-    site.until_whole().await;
+    site.until_healthy().await;
     site.stop(0).await;
     let stub = site.volume(0).join("catalogue.json");
     fs::write(

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::support::{STREAM, within};
 
-/// A subscription that is not read, by a load balancer that leads to its leader.
+/// An unread subscription whose client connects through a load balancer to the shard's leader.
 struct Lagging {
     site: Site,
     leader: u8,
@@ -21,7 +21,7 @@ struct Lagging {
     subscription: Subscription,
 }
 
-/// It buffers as little as it can, so that the broker holds what it lags behind.
+/// A client that buffers as little as it can, so that the lag stays in the broker.
 fn client_of(balancer: &Path, site: &Site) -> Builder {
     let builder = Client::builder(&balancer.address().to_string()).ca_pem(site.ca.pem());
     builder.server_name("localhost").unread_bytes(0)
@@ -34,7 +34,7 @@ impl Lagging {
         let site = site.with_three_brokers().await;
         site.put_stream(0, STREAM, json!({"slowSubscriber": {"windowBytes": 4 << 20}}))
             .await;
-        let leader = site.owners(0, STREAM).await[0];
+        let leader = site.current_leaders(0, STREAM).await[0];
         let balancer = Path::before(site.address(leader, CLIENT_PORT), Faults::NONE, 1).unwrap();
         let client = within(client_of(&balancer, &site).connect()).await.unwrap();
         let subscription = within(client.subscribe(STREAM).open()).await.unwrap();
@@ -64,7 +64,7 @@ impl Lagging {
 #[tokio::test]
 async fn a_subscriber_that_lags_gets_all_records_although_its_flow_is_moved() {
     let mut lagging = Lagging::at(Site::new()).await;
-    // The second one is its successor at the leader's own address.
+    // The client opens a second subscription at the leader's own address, to replace the first.
     lagging
         .site
         .until_metric(lagging.leader, "felix_subscriptions", 2)

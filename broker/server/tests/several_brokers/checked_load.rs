@@ -1,4 +1,4 @@
-//! The load and the faulty disks that other tests rely on, tried on streams with one copy, where the outcome is known.
+//! The load and the faulty disks that other tests rely on, tried on unreplicated streams, where the outcome is known.
 
 use std::time::Duration;
 

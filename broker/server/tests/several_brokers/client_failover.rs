@@ -1,4 +1,4 @@
-//! Clients follow a quorum shard to its next leader. The former one is paused, so it neither answers nor says goodbye.
+//! Clients follow a quorum shard to its next leader. The former one is paused, so it neither responds nor closes its connections.
 
 use std::time::Instant;
 
@@ -16,7 +16,7 @@ use crate::support::{STREAM, wire, within};
 async fn with_stream(site: &Site, shards: u32) -> (u8, u8) {
     site.put_stream(0, STREAM, json!({"class": "quorum", "shards": shards}))
         .await;
-    let leader = site.settled_leaders(STREAM).await[0];
+    let leader = site.stable_leaders(STREAM).await[0];
     (leader, (leader + 1) % 3)
 }
 
@@ -29,18 +29,18 @@ async fn a_client_without_features_is_reset_and_its_openings_wait_for_the_electi
     within(send.write_all(&wire::batch(7, 0, b"value")))
         .await
         .unwrap();
-    let stored = wire::answers(&mut recv, 1).await;
+    let stored = wire::responses(&mut recv, 1).await;
     assert!(stored[0].is_ok());
 
     site.signal(leader, Signal::STOP);
     let paused = Instant::now();
-    let (mut again, mut answers) = wire::publisher_again(&connection, 7).await;
+    let (mut again, mut responses) = wire::publisher_again(&connection, 7).await;
     let reset = within(recv.received_reset()).await.unwrap();
     assert_eq!(reset, Some(ErrorCode::NotLeader.to_wire().into()));
     within(again.write_all(&wire::batch(7, 0, b"value")))
         .await
         .unwrap();
-    assert_eq!(wire::answers(&mut answers, 1).await, stored);
+    assert_eq!(wire::responses(&mut responses, 1).await, stored);
     println!(
         "without features: reset, opened and answered after {:?}",
         paused.elapsed()
@@ -48,11 +48,11 @@ async fn a_client_without_features_is_reset_and_its_openings_wait_for_the_electi
 }
 
 #[tokio::test]
-async fn a_broker_tells_who_leads_and_whom_it_hears() {
+async fn a_broker_reports_leaders_and_live_brokers() {
     let site = Site::new().with_three_brokers().await;
     let (leader, other) = with_stream(&site, 1).await;
     let (_endpoint, connection) = wire::connect(&site[other]).await;
-    let (mut send, mut news) = within(connection.open_bi()).await.unwrap();
+    let (mut send, mut updates) = within(connection.open_bi()).await.unwrap();
     let mut hello = wire::hello();
     if let Frame::Hello(hello) = &mut hello {
         hello.features = FEATURE_LEADERS;
@@ -62,24 +62,24 @@ async fn a_broker_tells_who_leads_and_whom_it_hears() {
         within(send.write_all(&wire::encoded(&frame))).await.unwrap();
     }
     let (mut living, mut term) = (0, 0);
-    let mut until_told = async |brokers: usize, above: u64| {
+    let mut until_reported = async |brokers: usize, above: u64| {
         while living != brokers || term <= above {
-            let frame = wire::read_frame(&mut news).await;
-            if let Frame::Brokers(told) = frame {
-                living = told.living.len();
-            } else if let Frame::Leaders(told) = frame {
-                term = told.shards[0].1.0;
+            let frame = wire::read_frame(&mut updates).await;
+            if let Frame::Brokers(reported) = frame {
+                living = reported.living.len();
+            } else if let Frame::Leaders(reported) = frame {
+                term = reported.shards[0].1.0;
             }
         }
         term
     };
-    let first = until_told(3, 0).await;
+    let first = until_reported(3, 0).await;
     site.signal(leader, Signal::STOP);
-    until_told(2, first).await;
+    until_reported(2, first).await;
     site.signal(3 - leader - other, Signal::STOP);
-    until_told(0, 0).await;
+    until_reported(0, 0).await;
 
-    // The links are made anew once they were given up.
+    // The links reconnect after they were given up.
     site.until_view(other, |view| {
         view["brokers"]
             .as_array()
@@ -92,8 +92,8 @@ async fn a_broker_tells_who_leads_and_whom_it_hears() {
     .await;
     (0..3).for_each(|broker| site.signal(broker, Signal::CONT));
     let resumed = Instant::now();
-    until_told(3, 0).await;
-    println!("all are heard again after {:?}", resumed.elapsed());
+    until_reported(3, 0).await;
+    println!("all are alive again after {:?}", resumed.elapsed());
 }
 
 /// Pauses `leader` under a client of the broker `first`, which then does all that a client can do.

@@ -1,4 +1,4 @@
-//! Clients lose nothing while they move to the owners of their shards, and commit there.
+//! Clients lose nothing while they switch from forwarding to direct connections with their shards' leaders, and commit offsets there.
 
 use felix_client::{Client, Delivery, SlowPolicy, Start, Subscription};
 use serde_json::json;
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::support::{STREAM, next, number_of, within};
 
-/// Lets a subscription that has read everything move, until a broker passes nothing on.
+/// Polls a subscription that has read everything, so that it can switch, until the broker forwards nothing.
 async fn until_moved(site: &Site, broker: u8, subscription: &mut Subscription) {
     tokio::select! {
         delivery = subscription.next() => panic!("{delivery:?}"),
@@ -26,7 +26,7 @@ async fn a_blocking_subscription_that_is_behind_the_ring_moves_without_a_gap() {
         json!({"ringBytes": 1 << 20, "slowSubscriber": {"allowBlock": true, "windowBytes": 1 << 20}}),
     )
     .await;
-    let near = (site.owners(0, STREAM).await[0] + 1) % 3;
+    let near = (site.current_leaders(0, STREAM).await[0] + 1) % 3;
     let client = site[near].client().await;
     let mut subscription = within(client.subscribe(STREAM).policy(SlowPolicy::Block).open())
         .await
@@ -60,12 +60,12 @@ async fn billing(client: &Client) -> Subscription {
 }
 
 #[tokio::test]
-async fn a_name_commits_at_each_owner_and_goes_on_while_one_is_away() {
+async fn a_named_subscription_commits_at_each_leader_and_continues_while_one_is_away() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "durable", "shards": 6}))
         .await;
-    let owners = site.owners(0, STREAM).await;
-    let (near, away) = ((owners[0] + 1) % 3, (owners[0] + 2) % 3);
+    let leaders = site.current_leaders(0, STREAM).await;
+    let (near, away) = ((leaders[0] + 1) % 3, (leaders[0] + 2) % 3);
     let client = site[near].client().await;
     let (publisher, mut first) = (publisher(&client, STREAM).await, billing(&client).await);
     receive_all(&mut first, send(&publisher, 0..100, 100).await).await;
@@ -74,7 +74,7 @@ async fn a_name_commits_at_each_owner_and_goes_on_while_one_is_away() {
     let stored = send(&publisher, 100..200, 100).await;
     let (waiting, served): (Stored, Stored) = stored
         .into_iter()
-        .partition(|(_, (shard, _))| owners[*shard as usize] == away);
+        .partition(|(_, (shard, _))| leaders[*shard as usize] == away);
 
     site.stop(away).await;
     let mut second = billing(&client).await;

@@ -24,14 +24,14 @@ fn log_folders(site: &Site, broker: u8) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Waits until the brokers have so many logs, and none moves.
+/// Waits until the brokers have these numbers of logs, and none moves.
 async fn until_logs(site: &Site, counts: [usize; 4]) {
     until(
         async || [0, 1, 2, 3].map(|broker| log_folders(site, broker).len()),
         |found| *found == counts,
     )
     .await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
 }
 
 /// `PUT` begins to drain a broker, and `DELETE` takes that back.
@@ -46,7 +46,7 @@ async fn drain(site: &Site, broker: u8, method: Method) {
 }
 
 #[tokio::test]
-async fn shards_go_to_a_new_broker_and_back_with_their_records_and_names() {
+async fn shards_go_to_a_new_broker_and_back_with_their_records_and_committed_offsets() {
     let mut site = Site::new().with_three_brokers().await;
     let spec = json!({"class": "durable", "shards": 12});
     let load = site.load(STREAM, spec.clone()).await;
@@ -64,7 +64,7 @@ async fn shards_go_to_a_new_broker_and_back_with_their_records_and_names() {
     load.take_pauses();
     site.start(3).await;
     until_logs(&site, [6; 4]).await;
-    let owners = site.owners(0, STREAM).await;
+    let leaders = site.current_leaders(0, STREAM).await;
     let mut reader = named(&client, "bills", "audit").await;
     receive_all(&mut reader, unread).await;
     drain(&site, 3, Method::PUT).await;
@@ -74,7 +74,7 @@ async fn shards_go_to_a_new_broker_and_back_with_their_records_and_names() {
     load.until_acks().await.unwrap();
     let [mut stayed, mut moved] = [Times::default(), Times::default()];
     for ((_, shard), pause) in load.take_pauses() {
-        let times = if owners[shard as usize] == 3 {
+        let times = if leaders[shard as usize] == 3 {
             &mut moved
         } else {
             &mut stayed
@@ -92,14 +92,14 @@ async fn a_publisher_that_opens_during_a_move_gets_its_acks() {
     let mut site = Site::new().with_faulty_disks().with_three_brokers().await;
     site.start(3).await;
     site.put_stream(0, STREAM, json!({"class": "durable"})).await;
-    let (source, client) = (site.owners(0, STREAM).await[0], site[0].client().await);
-    // So the seal lasts long enough for several publishers to open.
+    let (source, client) = (site.current_leaders(0, STREAM).await[0], site[0].client().await);
+    // Slow syncs keep the shard sealed long enough for several publishers to open.
     for target in (0..4).filter(|broker| *broker != source) {
         site.set_syncs(target, Syncs::Slow(Duration::from_millis(100)));
     }
     drain(&site, source, Method::PUT).await;
     let mut publishers = JoinSet::new();
-    while site.owners(0, STREAM).await[0] == source {
+    while site.current_leaders(0, STREAM).await[0] == source {
         let client = client.clone();
         publishers.spawn(async move { send(&publisher(&client, STREAM).await, 0..1, 8).await });
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -122,7 +122,7 @@ enum Fault {
     TargetHangs,
 }
 
-/// The target of the only move, once that has come so far.
+/// The target of the only move, once the move has reached `step`.
 fn target_at(site: &Site, source: u8, step: Step) -> Option<u8> {
     (0..4).filter(|broker| *broker != source).find(|broker| {
         let catalogue = fs::read(site.volume(*broker).join("cluster/group")).unwrap();
@@ -142,13 +142,13 @@ async fn either_broker_may_fail_at_any_step_of_a_move() {
     let mut site = Site::new().with_faulty_disks().with_three_brokers().await;
     site.start(3).await;
     let load = site.load(STREAM, json!({"class": "durable"})).await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
     let rounds = env::var("ROUNDS").map_or(2, |rounds| rounds.parse().unwrap());
     for round in 0..rounds {
         let step = [Step::Copied, Step::Sealed, Step::Begun][(round + round / 3) % 3];
         let fault = [Fault::SourceDies, Fault::TargetDies, Fault::TargetHangs][round % 3];
-        let source = site.owners(0, STREAM).await[0];
-        // So each step lasts long enough to be seen.
+        let source = site.current_leaders(0, STREAM).await[0];
+        // Slow syncs make each step last long enough to be observed.
         (0..4).for_each(|broker| site.set_syncs(broker, Syncs::Slow(Duration::from_millis(100))));
         drain(&site, source, Method::PUT).await;
         let target = until(async || target_at(&site, source, step), Option::is_some)
@@ -159,7 +159,7 @@ async fn either_broker_may_fail_at_any_step_of_a_move() {
             Fault::TargetDies => target,
             Fault::TargetHangs => {
                 site.set_syncs(target, Syncs::Hang);
-                // This outlasts the time for which a shard is held for its target.
+                // This exceeds the timeout for which a sealed shard waits for its target.
                 tokio::time::sleep(Duration::from_secs(12)).await;
                 target
             }
@@ -167,7 +167,7 @@ async fn either_broker_may_fail_at_any_step_of_a_move() {
         site.kill(victim).await;
         (0..4).for_each(|broker| site.set_syncs(broker, Syncs::Normal));
         site.start(victim).await;
-        site.until_all_copies().await;
+        site.until_fully_replicated().await;
         let holders =
             async || Vec::from_iter((0..4).filter(|broker| !log_folders(&site, *broker).is_empty()));
         until(holders, |holders| holders.len() == 1 && holders[0] != source).await;

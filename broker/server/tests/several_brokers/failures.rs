@@ -22,7 +22,7 @@ async fn a_restart_ends_only_the_memory_shards_of_its_broker() {
     site.put_stream(0, STREAM, json!({"class": "durable", "shards": 6}))
         .await;
     site.put_stream(0, "prices", json!({"shards": 6})).await;
-    let (client, owners) = (site[1].client().await, site.owners(1, "prices").await);
+    let (client, leaders) = (site[1].client().await, site.current_leaders(1, "prices").await);
     let (orders, mut read_orders) = (
         publisher(&client, STREAM).await,
         from_the_start(&client, STREAM).await,
@@ -33,7 +33,7 @@ async fn a_restart_ends_only_the_memory_shards_of_its_broker() {
         send(&publisher(&client, "prices").await, 0..100, 8).await,
     )
     .await;
-    // A shard can only tell a retry of a producer of which it has stored something.
+    // A shard recognises a retry only from a producer of which it has stored a batch.
     receive_all(&mut read_orders, send(&orders, 0..100, 8).await).await;
     let is_back = Cell::new(false);
     let restart = async {
@@ -44,7 +44,7 @@ async fn a_restart_ends_only_the_memory_shards_of_its_broker() {
         .await;
         site.kill(0).await;
         site.start(0).await;
-        site.until_whole().await;
+        site.until_healthy().await;
         is_back.set(true);
     };
     let load = async {
@@ -54,7 +54,7 @@ async fn a_restart_ends_only_the_memory_shards_of_its_broker() {
     };
     tokio::join!(load, restart);
     let later = send(&publisher(&client, "prices").await, 100..200, 8).await;
-    assert_eq!(receive(&mut read_prices, later).await, shards_of(&owners, 0));
+    assert_eq!(receive(&mut read_prices, later).await, shards_of(&leaders, 0));
 }
 
 #[tokio::test]
@@ -63,10 +63,10 @@ async fn durable_shards_wait_for_a_silent_broker_and_memory_shards_move() {
     site.put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
         .await;
     site.put_stream(0, "prices", json!({"shards": 3})).await;
-    let silent = site.owners(0, STREAM).await[0];
+    let silent = site.current_leaders(0, STREAM).await[0];
     let (near, moving) = (
         (silent + 1) % 3,
-        shards_of(&site.owners(0, "prices").await, silent),
+        shards_of(&site.current_leaders(0, "prices").await, silent),
     );
     let client = site[near].client().await;
     let stored = send(&publisher(&client, STREAM).await, 0..50, 8).await;
@@ -75,7 +75,7 @@ async fn durable_shards_wait_for_a_silent_broker_and_memory_shards_move() {
     let held = early.values().filter(|(shard, _)| *shard == moving[0]).count() as u64;
     receive_all(&mut prices, early).await;
     let (_endpoint, connection) = wire::connect(&site[near]).await;
-    let (mut requests, mut news) = within(connection.open_bi()).await.unwrap();
+    let (mut requests, mut updates) = within(connection.open_bi()).await.unwrap();
     let Frame::Hello(mut hello) = wire::hello() else {
         unreachable!()
     };
@@ -87,15 +87,15 @@ async fn durable_shards_wait_for_a_silent_broker_and_memory_shards_move() {
         }),
     ] {
         within(requests.write_all(&wire::encoded(&frame))).await.unwrap();
-        auth::answer(&mut news).await.unwrap();
+        auth::response(&mut updates).await.unwrap();
     }
 
     site.signal(silent, Signal::STOP);
-    let Frame::Routes(routes) = wire::read_frame(&mut news).await else {
+    let Frame::Routes(routes) = wire::read_frame(&mut updates).await else {
         panic!("no routes")
     };
     assert_eq!(routes.shards, [ShardId(moving[0])]);
-    assert!(!site.owners(near, "prices").await.contains(&silent));
+    assert!(!site.current_leaders(near, "prices").await.contains(&silent));
     assert_eq!(
         site.get(near, "streams/orders").await["stream"]["waitingShards"],
         json!([0])
@@ -118,13 +118,13 @@ async fn durable_shards_wait_for_a_silent_broker_and_memory_shards_move() {
     let later = send(&publisher(&site[near].client().await, "prices").await, 50..100, 8).await;
 
     wake_alone_and_publish(&site, silent, moving[0]).await;
-    site.until_whole().await;
+    site.until_healthy().await;
     let abandoned = until(
         async || site.metric(silent, "felix_abandoned_records_total").await,
         |records| *records > 0,
     )
     .await;
-    // It cannot know when it was replaced, so it may count all records of the life that has ended.
+    // It cannot know when it was replaced, so it may count all records of the former incarnation.
     assert!(abandoned <= held + 1, "{abandoned} records of {held} and one");
     assert_eq!(site.metric(near, "felix_abandoned_records_total").await, 0);
     assert_eq!(receive(&mut prices, later).await, moving);
@@ -132,7 +132,7 @@ async fn durable_shards_wait_for_a_silent_broker_and_memory_shards_move() {
     receive_all(&mut from_the_start(&client, STREAM).await, stored).await;
 }
 
-/// Wakes a broker while the others are paused, so that it takes one record for a shard of `prices` that has begun anew elsewhere.
+/// Resumes a broker while the others are paused. It then accepts one record for a shard of `prices` that has a new incarnation elsewhere.
 async fn wake_alone_and_publish(site: &Site, broker: u8, shard: u32) {
     let signal_others = |signal| [1, 2].map(|step| site.signal((broker + step) % 3, signal));
     signal_others(Signal::STOP);
@@ -142,12 +142,12 @@ async fn wake_alone_and_publish(site: &Site, broker: u8, shard: u32) {
     if let Frame::OpenPublish(open) = &mut first {
         (open.stream, open.shard) = (StreamName::new("prices").unwrap(), ShardId(shard));
     }
-    let (mut batches, mut answers) = wire::opened_by(&connection, first).await;
+    let (mut batches, mut responses) = wire::opened_by(&connection, first).await;
     within(batches.write_all(&wire::batch(7, 0, b"lost")))
         .await
         .unwrap();
-    wire::answers(&mut answers, 1).await[0].unwrap();
-    // What it took before it has noticed that it is alone counts too.
+    wire::responses(&mut responses, 1).await[0].unwrap();
+    // Records that it accepted before it noticed its isolation count too.
     site.until_view(broker, |view| view["leader"].is_null()).await;
     signal_others(Signal::CONT);
 }
@@ -156,7 +156,7 @@ async fn wake_alone_and_publish(site: &Site, broker: u8, shard: u32) {
 async fn without_a_majority_a_broker_serves_on_but_does_not_start() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "durable"})).await;
-    let last = site.owners(0, STREAM).await[0];
+    let last = site.current_leaders(0, STREAM).await[0];
     site.kill((last + 1) % 3).await;
     site.kill((last + 2) % 3).await;
     site.until_view(last, |view| view["leader"].is_null()).await;
@@ -168,16 +168,16 @@ async fn without_a_majority_a_broker_serves_on_but_does_not_start() {
             .1["code"],
         "NoMajority"
     );
-    let Frame::Subscribe(mut unknown_life) = wire::subscribe(None, 0) else {
+    let Frame::Subscribe(mut unknown_incarnation) = wire::subscribe(None, 0) else {
         unreachable!()
     };
-    unknown_life.incarnation = Incarnation(7);
+    unknown_incarnation.incarnation = Incarnation(7);
     let open = async |broker: &_| {
         auth::code(
             auth::hello(broker, "")
                 .await
                 .unwrap()
-                .open(Frame::Subscribe(unknown_life.clone()))
+                .open(Frame::Subscribe(unknown_incarnation.clone()))
                 .await,
         )
     };
@@ -190,7 +190,7 @@ async fn without_a_majority_a_broker_serves_on_but_does_not_start() {
     site.start(3).await;
     site.until_problem(3, "starting", "waits for a majority").await;
     site.start(4).await;
-    site.until_whole().await;
+    site.until_healthy().await;
     assert_eq!(open(&site[3]).await, None);
     receive_all(&mut from_the_start(&site[4].client().await, STREAM).await, stored).await;
 }

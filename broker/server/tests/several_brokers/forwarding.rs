@@ -1,4 +1,4 @@
-//! Any broker serves any shard, until the client goes to the owner.
+//! Any broker forwards clients to the leader of any shard, until they connect to that leader directly.
 
 use felix_client::Start;
 use felix_wire::{ErrorCode, Frame};
@@ -15,11 +15,11 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_client_with_one_address_uses_64_shards_and_soon_nothing_is_passed_on() {
+async fn a_client_with_one_address_uses_64_shards_and_soon_nothing_is_forwarded() {
     let site = Site::new().with_three_brokers().await;
     site.put_stream(1, STREAM, json!({"shards": 64})).await;
-    let owners = site.owners(2, STREAM).await;
-    let shards = [0, 1, 2].map(|broker| shards_of(&owners, broker).len());
+    let leaders = site.current_leaders(2, STREAM).await;
+    let shards = [0, 1, 2].map(|broker| shards_of(&leaders, broker).len());
     assert!(shards.iter().all(|count| (21..=22).contains(count)), "{shards:?}");
     let client = site[0].client().await;
     let (publisher, mut subscription) = (
@@ -40,16 +40,16 @@ async fn a_client_with_one_address_uses_64_shards_and_soon_nothing_is_passed_on(
     assert!(bytes > 0);
     assert_eq!(round().await, (records + 1000, 0, bytes));
     println!(
-        "shards on the brokers: {shards:?}; passed on: {bytes} bytes during the first {records} records, 0 during the next 1000"
+        "shards on the brokers: {shards:?}; forwarded: {bytes} bytes during the first {records} records, 0 during the next 1000"
     );
 }
 
 #[tokio::test]
-async fn names_and_large_records_work_through_one_broker() {
+async fn named_subscriptions_and_large_records_work_through_one_broker() {
     let site = Site::new().without_direct_routes().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "durable", "shards": 6}))
         .await;
-    let first = site.owners(0, STREAM).await[0];
+    let first = site.current_leaders(0, STREAM).await[0];
     let (near, far) = ((first + 1) % 3, (first + 2) % 3);
     let (client, other) = (site[near].client().await, site[far].client().await);
     let publisher = publisher(&client, STREAM).await;
@@ -114,7 +114,7 @@ async fn names_and_large_records_work_through_one_broker() {
 }
 
 #[tokio::test]
-async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
+async fn the_leader_validates_the_clients_own_token_and_each_new_one() {
     let site = Site::new().with_three_brokers().await;
     let expiry = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + auth::HOUR;
     let token = |account| KEY.sign(&auth::with(auth::claims(account), "exp", expiry));
@@ -127,8 +127,8 @@ async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
     .await;
     site.put_stream(1, STREAM, json!({"access": [rule("shop/*", BOTH)]}))
         .await;
-    let owner = site.owners(0, STREAM).await[0];
-    let near = (owner + 1) % 3;
+    let leader = site.current_leaders(0, STREAM).await[0];
+    let near = (leader + 1) % 3;
     assert_eq!(
         auth::code(auth::hello(&site[near], "").await),
         Some(ErrorCode::Unauthenticated)
@@ -139,7 +139,7 @@ async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
     within(send.write_all(&wire::batch(7, 0, b"value")))
         .await
         .unwrap();
-    assert_eq!(wire::answers(&mut recv, 1).await, [Ok(0)]);
+    assert_eq!(wire::responses(&mut recv, 1).await, [Ok(0)]);
     let clients = site.get(near, "clients").await;
     let at = |broker: u8| {
         clients["clients"]
@@ -150,17 +150,17 @@ async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
             .unwrap()
     };
     assert_eq!(
-        (&at(owner)["who"], &at(owner)["address"]),
+        (&at(leader)["who"], &at(leader)["address"]),
         (&Value::from(CHECKOUT), &at(near)["address"])
     );
 
     assert_eq!(client.renew(token("other/thing")).await, Ok(Frame::TokenRenewed));
     assert_eq!(
-        auth::code(auth::answer(&mut recv).await),
+        auth::code(auth::response(&mut recv).await),
         Some(ErrorCode::Forbidden)
     );
     assert_eq!(
-        site.metric(owner, "felix_forbidden_total{action=\"publish\"}")
+        site.metric(leader, "felix_forbidden_total{action=\"publish\"}")
             .await,
         1
     );
@@ -173,18 +173,18 @@ async fn the_owner_judges_the_clients_own_token_and_each_new_one() {
     let (_send, mut recv) = client.open(wire::subscribe(None, 0)).await.unwrap();
     site.put_stream(near, STREAM, json!({"access": []})).await;
     assert_eq!(
-        auth::code(auth::answer(&mut recv).await),
+        auth::code(auth::response(&mut recv).await),
         Some(ErrorCode::Forbidden)
     );
 
-    // What is only tolerated is counted by the owner alone.
+    // In audit mode, only the leader counts a violation.
     let audit = json!({"spec": auth::document("audit")});
     site.change(near, Method::PUT, "authentication", Some(audit))
         .await;
-    site.get(owner, "streams").await;
+    site.get(leader, "streams").await;
     let counts = async || {
         let series = "felix_forbidden_total{action=\"publish\"}";
-        (site.metric(near, series).await, site.metric(owner, series).await)
+        (site.metric(near, series).await, site.metric(leader, series).await)
     };
     let before = counts().await;
     client.open(wire::open_publish(9)).await.unwrap();

@@ -42,7 +42,7 @@ async fn one_broker_grows_to_three_under_load() {
         site.stop(0).await;
         site.start(0).await;
         assert_eq!(site.call(0, Method::POST, "cluster/found").await.0, 200);
-        site.until_whole().await;
+        site.until_healthy().await;
         let so_far = sent.get();
         until(async || sent.get(), |sent| *sent > so_far + 500).await;
         is_done.set(true);
@@ -59,7 +59,7 @@ async fn one_broker_grows_to_three_under_load() {
         [0]
     );
     site.put_stream(1, "later", json!({"shards": 2})).await;
-    assert!(!site.owners(0, "later").await.contains(&0));
+    assert!(!site.current_leaders(0, "later").await.contains(&0));
     assert_eq!(
         fs::read_to_string(site.volume(0).join("catalogue.json")).unwrap(),
         r#"{"format":4}"#
@@ -89,7 +89,7 @@ async fn ten_thousand_idle_shards_cost_little() {
         )
         .await;
     }
-    // Pulses cost five times as much without optimisation.
+    // Heartbeats cost five times as much without optimisation.
     let bound = if is_optimised() { 2.0 } else { 10.0 };
     check_idle_cost(site, "10000 idle memory shards", bound).await;
 }

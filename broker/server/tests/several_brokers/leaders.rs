@@ -1,4 +1,4 @@
-//! Quorum shards get other leaders, and their clients go on.
+//! Quorum shards change their leader by failover or leader transfer, and their clients continue.
 
 use felix_client::{Reached, Record};
 use felix_wire::{ErrorCode, Frame, Offset, Start};
@@ -13,7 +13,7 @@ use super::{
 use crate::support::{STREAM, next_number, numbered, wire, within};
 
 impl Site {
-    /// Waits until each of three brokers leads so many shards.
+    /// Waits until each of three brokers leads this number of shards.
     async fn until_each_leads(&self, shards: u64) {
         for broker in 0..3 {
             self.until_metric(broker, "felix_quorum_leaders", shards).await;
@@ -22,11 +22,11 @@ impl Site {
 }
 
 #[tokio::test]
-async fn producers_and_names_outlive_their_leader() {
+async fn producers_and_committed_offsets_outlive_their_leader() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
         .await;
-    let leader = site.settled_leaders(STREAM).await[0];
+    let leader = site.stable_leaders(STREAM).await[0];
     let other = (leader + 1) % 3;
     let client = site[other].client().await;
     let billing = async || {
@@ -41,7 +41,7 @@ async fn producers_and_names_outlive_their_leader() {
         within(send.write_all(&wire::batch(7, 0, &numbered(0, 8))))
             .await
             .unwrap();
-        wire::answers(&mut recv, 1).await[0].unwrap()
+        wire::responses(&mut recv, 1).await[0].unwrap()
     };
     let offset = first_try(wire::publisher(&connection).await).await;
     let mut stored = send(&orders, 1..50, 8).await;
@@ -60,7 +60,7 @@ async fn producers_and_names_outlive_their_leader() {
     stored.extend(later);
     receive_all(&mut from_the_start(&client, STREAM).await, stored).await;
 
-    // A hand-over takes the positions along.
+    // A leader transfer keeps the committed offsets.
     site.start(leader).await;
     site.until_each_leads(1).await;
     let ack = within(orders.send(Record::new(numbered(100, 8)))).await.unwrap();
@@ -80,7 +80,7 @@ async fn producers_and_names_outlive_their_leader() {
 }
 
 #[tokio::test]
-async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
+async fn a_broker_that_stops_transfers_leadership_and_gets_its_shards_back() {
     let mut site = Site::new().with_three_brokers().await;
     let load = site.load(STREAM, json!({"class": "quorum", "shards": 6})).await;
     let handovers = async |site: &Site| {
@@ -90,18 +90,18 @@ async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
         load.until_acks().await.unwrap();
         load.take_pauses().into_values().max().unwrap()
     };
-    let leaders = site.settled_leaders(STREAM).await;
+    let leaders = site.stable_leaders(STREAM).await;
     let (before, usual) = (handovers(&site).await, longest_pause().await);
     let (_endpoint, connection, _send, _recv) = wire::greeted(&site[2]).await;
     let mut first = wire::open_publish(7);
     if let Frame::OpenPublish(open) = &mut first {
         open.shard.0 = shards_of(&leaders, 2)[0];
     }
-    let (_batches, mut answers) = wire::opened_by(&connection, first).await;
-    let ((), last) = tokio::join!(site.stop(2), wire::read_frame(&mut answers));
+    let (_batches, mut responses) = wire::opened_by(&connection, first).await;
+    let ((), last) = tokio::join!(site.stop(2), wire::read_frame(&mut responses));
     assert!(
         matches!(&last, Frame::Error(error) if error.code == ErrorCode::NotLeader),
-        "it closes before it hands over: {last:?}"
+        "it closes before it transfers leadership: {last:?}"
     );
     let away = longest_pause().await;
     assert!(handovers(&site).await >= before + 2);
@@ -118,7 +118,7 @@ async fn a_broker_that_stops_hands_over_and_gets_its_shards_back() {
 async fn a_leader_without_followers_neither_acks_nor_delivers() {
     let site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "quorum"})).await;
-    let leader = site.settled_leaders(STREAM).await[0];
+    let leader = site.stable_leaders(STREAM).await[0];
     let client = site[leader].client().await;
     let (orders, mut all) = (
         publisher(&client, STREAM).await,
@@ -142,8 +142,8 @@ async fn a_leader_without_followers_neither_acks_nor_delivers() {
     signal_followers(Signal::STOP);
     let mut sending = std::pin::pin!(send(&orders, 0..10, 8));
     tokio::select! {
-        _ = &mut sending => panic!("one copy has acknowledged records"),
-        _ = all.next() => panic!("one copy has delivered a record"),
+        _ = &mut sending => panic!("one replica has acknowledged records"),
+        _ = all.next() => panic!("one replica has delivered a record"),
         // Another leader may have got that far, so the refusal must not be final.
         code = start_beyond_the_end() => assert_eq!(code, ErrorCode::NotLeader),
     }

@@ -1,4 +1,4 @@
-//! Durable shards go on after their only copy was lost.
+//! A durable shard whose volume was lost continues after an offset jump, and every subscriber gets a gap.
 
 use std::fs;
 
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::support::{STREAM, next, within};
 
-const SECOND_LIFE: u64 = 1_000_000_000_000_000;
+const OFFSET_JUMP: u64 = 1_000_000_000_000_000;
 
 async fn lose_volume(site: &mut Site, broker: u8) {
     let id = &site.get(broker, "cluster").await["brokerId"];
@@ -28,26 +28,26 @@ async fn lose_volume(site: &mut Site, broker: u8) {
 }
 
 #[tokio::test]
-async fn every_subscriber_is_told_of_a_lost_volume_and_skips_nothing_else() {
+async fn every_subscriber_gets_a_gap_for_a_lost_volume_and_skips_nothing_else() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "durable", "shards": 6}))
         .await;
-    let owners = site.owners(0, STREAM).await;
-    let (victim, lost) = (owners[0], shards_of(&owners, owners[0]));
+    let leaders = site.current_leaders(0, STREAM).await;
+    let (victim, lost) = (leaders[0], shards_of(&leaders, leaders[0]));
     assert_eq!(lost.len(), 2);
     let client = site[(victim + 1) % 3].client().await;
     let orders = publisher(&client, STREAM).await;
     let mut plain = from_the_start(&client, STREAM).await;
-    let (mut running, mut resting) = (
+    let (mut running, mut idle) = (
         named(&client, STREAM, "running").await,
         named(&client, STREAM, "resting").await,
     );
     let read = send(&orders, 0..100, 8).await;
-    for subscription in [&mut plain, &mut running, &mut resting] {
+    for subscription in [&mut plain, &mut running, &mut idle] {
         receive_all(subscription, read.clone()).await;
     }
-    within(resting.commit()).await.unwrap();
-    drop(resting);
+    within(idle.commit()).await.unwrap();
+    drop(idle);
     let position = plain.position();
     let mut unread = send(&orders, 100..200, 8).await;
     for subscription in [&mut plain, &mut running] {
@@ -65,7 +65,7 @@ async fn every_subscriber_is_told_of_a_lost_volume_and_skips_nothing_else() {
     assert!(
         later
             .values()
-            .all(|(shard, offset)| lost.contains(shard) == (*offset >= SECOND_LIFE))
+            .all(|(shard, offset)| lost.contains(shard) == (*offset >= OFFSET_JUMP))
     );
     within(running.commit()).await.unwrap();
     for subscription in [&mut plain, &mut running] {
@@ -90,22 +90,22 @@ async fn every_subscriber_is_told_of_a_lost_volume_and_skips_nothing_else() {
         "{names}"
     );
 
-    // A name that has committed the gap is not told again, and a new one is not told at all.
-    let untold = [
+    // A named subscription that has committed past the gap does not get it again, and a new one never gets it.
+    let without_gap = [
         named(&client, STREAM, "running").await,
         named(&client, STREAM, "new").await,
     ];
     let last: Stored = send(&orders, 300..400, 8).await;
-    for mut subscription in untold {
+    for mut subscription in without_gap {
         receive_all(&mut subscription, last.clone()).await;
     }
 }
 
 #[tokio::test]
-async fn names_are_told_although_no_shard_is_left_that_knows_them() {
+async fn named_subscriptions_get_the_gap_although_no_shard_is_left_that_knows_them() {
     let mut site = Site::new().without_direct_routes().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "durable"})).await;
-    let victim = site.owners(0, STREAM).await[0];
+    let victim = site.current_leaders(0, STREAM).await[0];
     let client = site[(victim + 1) % 3].client().await;
     let mut running = named(&client, STREAM, "running").await;
     drop(named(&client, STREAM, "resting").await);
@@ -118,35 +118,35 @@ async fn names_are_told_although_no_shard_is_left_that_knows_them() {
     let later = send(&publisher(&client, STREAM).await, 10..20, 8).await;
     for mut subscription in [running, named(&client, STREAM, "resting").await] {
         let Delivery::Gap(gap) = next(&mut subscription).await else {
-            panic!("the loss is not told")
+            panic!("the loss is not reported")
         };
         assert_eq!(
             (gap.to, gap.reason, gap.lost),
-            (Some(SECOND_LIFE), GapReason::Damaged, Lost::Unknown)
+            (Some(OFFSET_JUMP), GapReason::Damaged, Lost::Unknown)
         );
         receive_all(&mut subscription, later.clone()).await;
     }
 }
 
 #[tokio::test]
-async fn a_shard_that_was_away_when_a_name_began_skips_nothing() {
+async fn a_shard_that_was_away_when_a_named_subscription_began_skips_nothing() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
         .await;
-    let owners = site.owners(0, STREAM).await;
+    let leaders = site.current_leaders(0, STREAM).await;
     let stored = send(&publisher(&site[0].client().await, STREAM).await, 0..30, 8).await;
     let (missed, served): (Stored, Stored) = stored.into_iter().partition(|(_, (shard, _))| *shard == 1);
     assert!(!missed.is_empty());
-    site.stop(owners[1]).await;
-    let client = site[owners[0]].client().await;
+    site.stop(leaders[1]).await;
+    let client = site[leaders[0]].client().await;
     let opening = client.subscribe(STREAM).name("billing").start(Start::Earliest);
     let mut first = within(opening.open()).await.unwrap();
     receive_all(&mut first, served).await;
     within(first.commit()).await.unwrap();
     drop((first, client));
 
-    site.start(owners[1]).await;
-    site.until_whole().await;
-    let client = site[owners[0]].client().await;
+    site.start(leaders[1]).await;
+    site.until_healthy().await;
+    let client = site[leaders[0]].client().await;
     receive_all(&mut named(&client, STREAM, "billing").await, missed).await;
 }

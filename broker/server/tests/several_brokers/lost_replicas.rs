@@ -16,37 +16,37 @@ async fn a_restored_volume_is_refused_and_a_wiped_one_takes_its_place() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
         .await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
     let sender = publisher(&site[0].client().await, STREAM).await;
     let mut stored = send(&sender, 0..50, 8).await;
     let give_up = format!("{}?volumeLost=true", site.id(2).await);
-    site.until_answer(0, Method::DELETE, &give_up, "not known to be down")
+    site.until_response(0, Method::DELETE, &give_up, "not known to be down")
         .await;
     site.stop(2).await;
     copy_volume(&site.volume(2), &site.volume(3));
     site.start(2).await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
     stored.extend(send(&sender, 50..100, 8).await);
     site.kill(2).await;
     copy_volume(&site.volume(3), &site.volume(2));
     site.start(2).await;
     site.until_problem(2, "refused", "an older copy").await;
     stored.extend(send(&sender, 100..150, 8).await);
-    site.until_answer(0, Method::DELETE, &give_up, "start a new broker")
+    site.until_response(0, Method::DELETE, &give_up, "start a new broker")
         .await;
 
     site.stop(2).await;
     fs::remove_dir_all(site.volume(2)).unwrap();
     site.start(2).await;
-    site.until_answer(0, Method::DELETE, &give_up, "catalogueVersion")
+    site.until_response(0, Method::DELETE, &give_up, "catalogueVersion")
         .await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
     until(
         async || site.leaders(2, STREAM).await,
         |leaders| leaders.contains(&2),
     )
     .await;
-    site.until_whole().await;
+    site.until_healthy().await;
     site.kill(1).await;
     stored.extend(send(&sender, 150..200, 8).await);
     receive_all(&mut from_the_start(&site[2].client().await, STREAM).await, stored).await;
@@ -54,11 +54,11 @@ async fn a_restored_volume_is_refused_and_a_wiped_one_takes_its_place() {
 }
 
 #[tokio::test]
-async fn the_last_copy_serves_nothing_until_a_person_says_so() {
+async fn the_last_replica_serves_nothing_until_a_person_recovers_it() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 2}))
         .await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
     let mut stored = send(&publisher(&site[0].client().await, STREAM).await, 0..50, 8).await;
     let lost = [site.id(1).await, site.id(2).await];
     // These records need broker 0, so it has all.
@@ -70,8 +70,8 @@ async fn the_last_copy_serves_nothing_until_a_person_says_so() {
         site.start(number).await;
     }
     assert_eq!(site.call(0, Method::POST, "cluster/recover").await.0, 200);
-    site.until_whole().await;
-    site.until_answer(
+    site.until_healthy().await;
+    site.until_response(
         0,
         Method::DELETE,
         &format!("{}?volumeLost=true", lost[1]),
@@ -108,14 +108,14 @@ async fn the_last_copy_serves_nothing_until_a_person_says_so() {
     assert_eq!(recover(&lost[..1]).await["field"], "lostBrokers");
     until(
         async || recover(&lost).await,
-        |answer| answer["recoveredShards"].is_number(),
+        |response| response["recoveredShards"].is_number(),
     )
     .await;
     assert_eq!(recover(&lost).await["recoveredShards"], 0);
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
     let client = site[1].client().await;
     stored.extend(send(&publisher(&client, STREAM).await, 100..150, 8).await);
-    // Only the lost copies may have known this name.
+    // Only the lost replicas may have known this named subscription.
     for mut subscription in [
         from_the_start(&client, STREAM).await,
         named(&client, STREAM, "audit").await,

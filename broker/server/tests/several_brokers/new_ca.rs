@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use super::{
-    bad_peers::knock_at,
+    bad_peers::probe_at,
     site::{PEER_NAME, PEER_PORT, Site, until},
 };
 
@@ -32,14 +32,14 @@ fn replace_certificate(site: &Site, issuer: &Site) {
 /// Whether a broker shows a certificate from the CA of `trusted`, and accepts one from that of `issuer`.
 async fn shakes_hands(site: &Site, number: u8, trusted: &Site, issuer: &Site) -> bool {
     let shown = Some(issuer.certificate(PEER_NAME));
-    let ended = knock_at(site.address(number, PEER_PORT), trusted, shown).await;
+    let ended = probe_at(site.address(number, PEER_PORT), trusted, shown).await;
     !ended.to_string().contains("certificate")
 }
 
 #[tokio::test]
 async fn certificate_and_ca_are_replaced_without_a_loss() {
     let (site, new) = with_two_cas();
-    // Records are then passed on between brokers, over connections that end too.
+    // Records are then forwarded between brokers, over connections that end too.
     let site = site.without_direct_routes().with_three_brokers().await;
     let quorum = site.load("quorum", json!({"class": "quorum", "shards": 3})).await;
     let memory = site.load("memory", json!({"class": "memory", "shards": 3})).await;
@@ -63,7 +63,7 @@ async fn certificate_and_ca_are_replaced_without_a_loss() {
         until(cas, |count| *count == 1).await;
         assert!(!shakes_hands(&site, number, &new, &site).await);
     }
-    site.until_whole().await;
+    site.until_healthy().await;
     for load in [quorum, memory] {
         load.until_acks().await.unwrap();
         load.finish().await.unwrap();
@@ -86,7 +86,7 @@ async fn a_link_does_not_outlive_the_ca_that_it_was_made_under() {
     site.start(0).await;
     site.start(1).await;
     assert_eq!(site.call(0, hyper::Method::POST, "cluster/found").await.0, 200);
-    site.until_whole().await;
+    site.until_healthy().await;
 
     replace(&site, "peer-ca", &new.ca.pem());
     site.until_view(2, |view| view["leader"].is_null()).await;

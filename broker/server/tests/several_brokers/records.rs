@@ -65,11 +65,11 @@ pub(crate) async fn receive_all(subscription: &mut Subscription, expected: Store
     );
 }
 
-/// The shards that a broker owns.
-pub(crate) fn shards_of(owners: &[u8], broker: u8) -> Vec<u32> {
+/// The shards that a broker leads.
+pub(crate) fn shards_of(leaders: &[u8], broker: u8) -> Vec<u32> {
     (0..)
-        .zip(owners)
-        .filter(|(_, owner)| **owner == broker)
+        .zip(leaders)
+        .filter(|(_, leader)| **leader == broker)
         .map(|(shard, _)| shard)
         .collect()
 }

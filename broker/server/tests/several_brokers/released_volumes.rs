@@ -1,6 +1,7 @@
-//! The volumes that three brokers of a released version left after `kill -9` open whole, and the admin API says of them what it did.
+//! The volumes that three brokers of a released version left after `kill -9` open without loss, and the admin API responds as it did
+//! then.
 //!
-//! `volumes.json` lists the acknowledged records. The name `billing` has committed the first half, and the second half is only in the
+//! `volumes.json` lists the acknowledged records. The named subscription `billing` has committed the first half, and the second half is only in the
 //! journals.
 
 use std::{fs, path::Path};
@@ -48,7 +49,7 @@ async fn volumes_that_were_left_by_a_kill_open_whole() {
             assert!(felix_broker::check(&site.volume(broker), &mut Vec::new()).unwrap());
             site.start(broker).await;
         }
-        site.until_whole().await;
+        site.until_healthy().await;
         let client = site[1].client().await;
         for stream in ["orders", "payments"] {
             let mut records = list(&volumes.with_extension("json"));
@@ -88,7 +89,7 @@ async fn replay(site: &Site, exchange: &Value) {
     );
     let body = Some(exchange["body"].clone()).filter(|body| !body.is_null());
     let differences = async || {
-        let (status, answer) = site[0]
+        let (status, response) = site[0]
             .api()
             .call(method.parse().unwrap(), path, body.clone())
             .await;
@@ -98,7 +99,7 @@ async fn replay(site: &Site, exchange: &Value) {
             status,
             lost(
                 &exchange["answer"],
-                &answer,
+                &response,
                 &[VARYING_FIELDS, ALSO_VARYING].concat(),
             ),
         )

@@ -1,4 +1,4 @@
-//! Damaged batches of a quorum shard come back from its other copies.
+//! Damaged batches of a quorum shard are repaired from its other replicas.
 
 use std::{fs, os::unix::fs::FileExt, path::PathBuf};
 
@@ -62,17 +62,17 @@ async fn one_shard() -> (Site, [u8; 3]) {
         json!({"class": "quorum", "ringBytes": 256 << 10, "slowSubscriber": {"windowBytes": 64 << 10}}),
     )
     .await;
-    let leader = site.settled_leaders(STREAM).await[0];
+    let leader = site.stable_leaders(STREAM).await[0];
     (site, [0, 1, 2].map(|next| (leader + next) % 3))
 }
 
 #[tokio::test]
-async fn a_subscriber_is_told_a_gap_only_for_what_no_copy_has() {
+async fn a_subscriber_gets_a_gap_only_for_what_no_replica_has() {
     let (mut site, brokers @ [leader, _, last]) = one_shard().await;
     let mut stored = fill(&site, leader).await;
     site.until_metric(leader, LAG, 0).await;
-    for (record, copies) in [(1, 1), (3, 2), (5, 3), (6, 2)] {
-        for broker in &brokers[..copies] {
+    for (record, replicas) in [(1, 1), (3, 2), (5, 3), (6, 2)] {
+        for broker in &brokers[..replicas] {
             damage(&site, *broker, record).await;
         }
     }
@@ -80,7 +80,7 @@ async fn a_subscriber_is_told_a_gap_only_for_what_no_copy_has() {
     let mut reader = from_the_start(&site[leader].client().await, STREAM).await;
     let mut rest = stored.split_off(&3);
     receive_all(&mut reader, stored).await;
-    // The second copy learns of its damage when it is asked. By then the leader has all the answers that it can get.
+    // The second replica finds its damage when the leader requests the batch. By then the leader has all responses that it can get.
     site.until_metric(brokers[1], "felix_log_damaged_shards", 1).await;
     site.start(last).await;
     rest.remove(&5);
@@ -100,7 +100,7 @@ async fn a_leader_repairs_what_it_cannot_read_for_a_follower() {
     site.start(behind).await;
     site.until_metric(leader, REPAIRED, 1).await;
     site.until_metric(leader, LAG, 0).await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
     receive_all(
         &mut from_the_start(&site[leader].client().await, STREAM).await,
         stored,
@@ -109,13 +109,13 @@ async fn a_leader_repairs_what_it_cannot_read_for_a_follower() {
 }
 
 #[tokio::test]
-async fn a_copy_that_starts_with_damage_gets_its_records_back() {
+async fn a_replica_that_starts_with_damage_gets_its_records_back() {
     let (mut site, [leader, damaged, _]) = one_shard().await;
     fill(&site, leader).await;
     site.until_metric(leader, LAG, 0).await;
     site.stop(damaged).await;
     damage(&site, damaged, 2).await;
-    // So the start reads the whole log.
+    // Without its state file, the broker reads the whole log at the start.
     let segment = first_segment(&site, damaged);
     fs::remove_file(segment.with_file_name("state")).ok();
     site.start(damaged).await;
@@ -123,8 +123,8 @@ async fn a_copy_that_starts_with_damage_gets_its_records_back() {
     let good = first_records(first_segment(&site, leader)).unwrap();
     until(
         async || first_records(segment.clone()).as_ref() == Some(&good),
-        |is_whole| *is_whole,
+        |is_intact| *is_intact,
     )
     .await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
 }

@@ -1,4 +1,4 @@
-//! The copies of quorum shards: behind, lost, deleted and idle.
+//! Replicas of quorum shards that lag, lose their files, are deleted, or are idle.
 
 use std::{fs, path::PathBuf, time::Duration};
 
@@ -28,12 +28,12 @@ fn folders(site: &Site, broker: u8) -> Vec<PathBuf> {
 async fn one_shard(site: &Site, retention: serde_json::Value) -> [u8; 3] {
     site.put_stream(0, STREAM, json!({"class": "quorum", "retention": retention}))
         .await;
-    let leader = site.settled_leaders(STREAM).await[0];
+    let leader = site.stable_leaders(STREAM).await[0];
     [0, 1, 2].map(|step| (leader + step) % 3)
 }
 
 #[tokio::test]
-async fn a_founder_without_its_files_does_not_vote_acknowledged_records_away() {
+async fn an_initial_replica_without_its_files_does_not_vote_acknowledged_records_away() {
     let mut site = Site::new().with_three_brokers().await;
     let [leader, wiped, behind] = one_shard(&site, json!({})).await;
     site.stop(behind).await;
@@ -49,7 +49,7 @@ async fn a_founder_without_its_files_does_not_vote_acknowledged_records_away() {
     .await;
 
     site.start(leader).await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
     site.stop(leader).await;
     receive_all(
         &mut from_the_start(&site[wiped].client().await, STREAM).await,
@@ -74,11 +74,11 @@ async fn the_loss_of_all_logs_is_noticed_right_after_the_first_stream_was_made()
     fs::remove_dir_all(site.volume(2).join("logs")).unwrap();
     site.start(2).await;
     site.until_metric(2, "felix_quorum_copies", 1).await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
 }
 
 #[tokio::test]
-async fn a_copy_catches_up_at_its_rate_although_more_is_published() {
+async fn a_replica_catches_up_at_its_rate_although_more_is_published() {
     const RECORD: usize = 256 << 10;
     let mut site = Site::new();
     site.flags.insert("catch-up-bytes-per-second", "2MiB".to_owned());
@@ -99,14 +99,14 @@ async fn a_copy_catches_up_at_its_rate_although_more_is_published() {
         _ = until(async || site.metric(leader, "felix_replication_lag_records").await, |lag| *lag < 8) => {}
     }
     println!(
-        "a copy has made up 12 MiB at 2 MiB/s in {:.1?}, while 4 MiB/s were published",
+        "a replica has made up 12 MiB at 2 MiB/s in {:.1?}, while 4 MiB/s were published",
         begun.elapsed()
     );
     assert!(begun.elapsed() > Duration::from_secs(2));
 }
 
 #[tokio::test]
-async fn a_copy_goes_on_behind_what_retention_has_removed() {
+async fn a_replica_continues_after_what_retention_has_removed() {
     let mut site = Site::new().with_little_memory().with_three_brokers().await;
     let [leader, _, behind] = one_shard(&site, json!({"bytes": 1 << 20})).await;
     site.stop(behind).await;
@@ -128,9 +128,9 @@ async fn a_copy_goes_on_behind_what_retention_has_removed() {
     site.start(behind).await;
     site.until_metric(leader, "felix_replication_lag_records", 0)
         .await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
 
-    // Only the copy that was behind has the last record, so it has to lead.
+    // Only the replica that was behind has the last record, so it has to lead.
     let other = 3 - leader - behind;
     site.stop(other).await;
     let last = send(&orders, 24..25, 8).await;
@@ -163,9 +163,9 @@ async fn a_broker_whose_memory_is_held_by_clients_still_follows() {
     .await;
     site.put_stream(0, "ledger", json!({"class": "quorum", "shards": 3}))
         .await;
-    let leaders = site.settled_leaders("ledger").await;
+    let leaders = site.stable_leaders("ledger").await;
     let shards = send(&publisher(&site[0].client().await, "ledger").await, 0..30, 8).await;
-    let full = site.owners(0, STREAM).await[0];
+    let full = site.current_leaders(0, STREAM).await[0];
     let mut led = shards
         .iter()
         .map(|(number, (shard, _))| (*number, leaders[*shard as usize]));
@@ -209,6 +209,6 @@ async fn idle_quorum_shards_cost_little() {
         )
         .await;
     }
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
     check_idle_cost(&site, &format!("{shards} idle quorum shards"), bound).await;
 }

@@ -30,7 +30,7 @@ async fn start_all(site: &mut Site) -> Client {
     for number in 0..3 {
         site.start(number).await;
     }
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
     site[0].client().await
 }
 
@@ -48,7 +48,7 @@ async fn the_same_backup_is_restored_twice_and_no_offset_is_used_again() {
     for class in CLASSES {
         site.put_stream(0, class, json!({"class": class, "shards": 3}))
             .await;
-        site.until_all_copies().await;
+        site.until_fully_replicated().await;
         drop(named(&client, class, "billing").await);
         kept.push(send(&publisher(&client, class).await, 0..30, 8).await);
     }
@@ -73,13 +73,13 @@ async fn the_same_backup_is_restored_twice_and_no_offset_is_used_again() {
             let numbers = 100 * (restore + 1)..100 * (restore + 1) + 60;
             let new = send(&publisher(&client, class).await, numbers, 8).await;
             assert!(
-                new.values().all(|place| used.insert((class, *place))),
+                new.values().all(|position| used.insert((class, *position))),
                 "{class}: {new:?}"
             );
             let all: Stored = kept
                 .iter()
                 .chain(&new)
-                .map(|(number, place)| (*number, *place))
+                .map(|(number, position)| (*number, *position))
                 .collect();
             if let Some(later_than_the_backup) = position.take() {
                 let resumed = within(client.subscribe(class).resume(later_than_the_backup).open()).await;
@@ -96,7 +96,7 @@ async fn the_same_backup_is_restored_twice_and_no_offset_is_used_again() {
         stop_all(&mut site).await;
     }
 
-    // The setting stays, and no offset leaps again. A leap is no damage.
+    // The setting stays the same, so the offsets do not jump again. An offset jump does not count as damage.
     let (is_marked, errors) = mark_restored(&site.volume(0), "2").await;
     assert!(!is_marked && errors.contains("a higher number"), "{errors}");
     assert!(felix_broker::check(&site.volume(0), &mut std::io::stdout()).unwrap());

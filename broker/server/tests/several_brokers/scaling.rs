@@ -16,23 +16,23 @@ impl Site {
             .to_owned()
     }
 
-    /// Repeats a call about a broker until the answer, which may be a refusal, has these words.
-    pub(crate) async fn until_answer(&self, asked: u8, method: Method, path: &str, words: &str) {
+    /// Repeats a request about a broker until the response, which may be an error, contains these words.
+    pub(crate) async fn until_response(&self, asked: u8, method: Method, path: &str, words: &str) {
         let path = format!("cluster/brokers/{path}");
         until(
             async || self.call(asked, method.clone(), &path).await.1.to_string(),
-            |answer| answer.contains(words),
+            |response| response.contains(words),
         )
         .await;
     }
 
     async fn drain(&self, number: u8, method: Method) {
         let path = format!("cluster/brokers/{}/drain", self.id(number).await);
-        let (status, answer) = self.change(number, method, &path, None).await;
-        assert_eq!(status, 200, "{answer}");
+        let (status, response) = self.change(number, method, &path, None).await;
+        assert_eq!(status, 200, "{response}");
     }
 
-    /// Waits until nothing moves, so many brokers have even parts, and the preferred ones lead.
+    /// Waits until no shard moves, this number of brokers have even shares, and the preferred leaders lead.
     async fn until_shared_by(&self, brokers: u64) {
         let has_its_part = |broker: &Value| {
             broker["copies"] == 3 * SHARDS / brokers
@@ -65,17 +65,17 @@ async fn three_brokers_become_five_and_three_under_load_and_the_volumes_join_aga
         site.load("payments", json!({"class": "durable", "shards": SHARDS}))
             .await,
     ];
-    site.until_answer(0, Method::PUT, &format!("{}/drain", site.id(2).await), "need 3")
+    site.until_response(0, Method::PUT, &format!("{}/drain", site.id(2).await), "need 3")
         .await;
-    site.until_answer(0, Method::PUT, "nobody/drain", "no broker has this id")
+    site.until_response(0, Method::PUT, "nobody/drain", "no broker has this id")
         .await;
     site.start(3).await;
     site.start(4).await;
-    site.until_whole().await;
+    site.until_healthy().await;
     site.until_shared_by(5).await;
     site.put_stream(0, "prices", json!({"shards": 5})).await;
 
-    // Broker 0 has founded the cluster, so it has to hand the catalogue over too.
+    // Broker 0 has bootstrapped the cluster, so it has to transfer the leadership of the catalogue too.
     site.drain(0, Method::PUT).await;
     site.until_view(1, |view| {
         view["brokers"][0]["copies"] != 3 && view["brokers"][0]["voter"] == false
@@ -89,14 +89,14 @@ async fn three_brokers_become_five_and_three_under_load_and_the_volumes_join_aga
         site.drain(number, Method::PUT).await;
         site.until_view(0, |view| view["brokers"][usize::from(number)]["empty"] == true)
             .await;
-        assert!(site.owners(0, "prices").await.contains(&number));
-        // One is told at once, and the other when it starts again.
+        assert!(site.current_leaders(0, "prices").await.contains(&number));
+        // Broker 4 learns of its removal at once, and broker 3 when it starts again.
         if number == 3 {
             site.stop(3).await;
         }
-        site.until_answer(0, Method::DELETE, &id, "catalogueVersion")
+        site.until_response(0, Method::DELETE, &id, "catalogueVersion")
             .await;
-        assert!(!site.owners(0, "prices").await.contains(&number));
+        assert!(!site.current_leaders(0, "prices").await.contains(&number));
     }
     site.until_problem(4, "removed", "joins as a new one").await;
     site.stop(4).await;
@@ -118,22 +118,22 @@ async fn only_one_of_three_brokers_may_be_away() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
         .await;
-    let until_answer = async |site: &Site, number, words: &str| {
+    let until_response = async |site: &Site, number, words: &str| {
         until(
             async || site.get(number, "cluster/may-stop").await.to_string(),
-            |answer| answer.contains(words),
+            |response| response.contains(words),
         )
         .await;
     };
-    until_answer(&site, 0, r#""mayStop":true"#).await;
+    until_response(&site, 0, r#""mayStop":true"#).await;
     site.stop(0).await;
     assert_eq!(site.get(1, "cluster/may-stop").await["mayStop"], false);
-    until_answer(&site, 1, "wait for b0").await;
+    until_response(&site, 1, "wait for b0").await;
     site.until_view(1, |view| {
         view["shardsShortOfCopies"] == 3 && view["shardsWithoutLeader"] == 0
     })
     .await;
     assert_eq!(site.metric(1, "felix_quorum_copies").await, 3);
     site.start(0).await;
-    until_answer(&site, 1, r#""mayStop":true"#).await;
+    until_response(&site, 1, r#""mayStop":true"#).await;
 }

@@ -1,4 +1,4 @@
-//! The brokers of one test, each with a loopback address and a data directory of its own.
+//! [`Site`] is a test cluster: broker processes, each with its own loopback address and data directory. Brokers are numbered from 0.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 pub(crate) use crate::support::syncs::Syncs;
 use crate::support::{
-    PATIENCE, metric,
+    TIMEOUT, metric,
     process::{self, Process},
     syncs,
 };
@@ -125,7 +125,7 @@ impl Site {
             self.start(number).await;
         }
         assert_eq!(self.call(0, Method::POST, "cluster/found").await.0, 200);
-        self.until_whole().await;
+        self.until_healthy().await;
         self
     }
 
@@ -247,7 +247,7 @@ impl Site {
             self.until_view(number, |view| view["level"].as_u64() >= Some(2))
                 .await;
         }
-        let (status, answer) = self
+        let (status, response) = self
             .change(
                 number,
                 Method::PUT,
@@ -255,11 +255,11 @@ impl Site {
                 Some(json!({"owner": "test", "spec": spec})),
             )
             .await;
-        assert!(status < 300, "{answer}");
+        assert!(status < 300, "{response}");
     }
 
-    /// The number of each shard's broker.
-    pub(crate) async fn owners(&self, number: u8, stream: &str) -> Vec<u8> {
+    /// The number of each shard's leader now. Panics if a shard has none.
+    pub(crate) async fn current_leaders(&self, number: u8, stream: &str) -> Vec<u8> {
         let view = self.get(number, &format!("streams/{stream}/shards")).await;
         view["shards"]
             .as_array()
@@ -288,11 +288,11 @@ impl Site {
         .unwrap()
     }
 
-    /// The same once all copies are there, and each broker knows that the preferred ones lead. Any other leader, which a slow start
-    /// can bring, would hand over in the middle of a test.
-    pub(crate) async fn settled_leaders(&self, stream: &str) -> Vec<u8> {
+    /// The same once all replicas are in sync, and each broker knows that the preferred leaders lead. After a slow start another replica
+    /// may lead, and would transfer leadership in the middle of a test.
+    pub(crate) async fn stable_leaders(&self, stream: &str) -> Vec<u8> {
         let path = format!("streams/{stream}/shards");
-        let is_settled =
+        let is_stable =
             |shard: &Value| shard["leader"].is_string() && shard["leader"] == shard["preferredLeader"];
         for number in self.brokers.keys() {
             until(
@@ -300,12 +300,12 @@ impl Site {
                 |view| {
                     view["shards"]
                         .as_array()
-                        .is_some_and(|shards| shards.iter().all(is_settled))
+                        .is_some_and(|shards| shards.iter().all(is_stable))
                 },
             )
             .await;
         }
-        self.until_all_copies().await;
+        self.until_fully_replicated().await;
         self.leaders(0, stream).await
     }
 
@@ -316,13 +316,13 @@ impl Site {
         Load::start(&clients, &[stream], Pace::default()).await.unwrap()
     }
 
-    /// Waits until all running brokers serve, and each quorum shard has a leader and all its copies. A copy may still lack the
+    /// Waits until all running brokers serve, and each quorum shard has a leader and all its replicas. A replica may still lack the
     /// records of the last two seconds.
-    pub(crate) async fn until_all_copies(&self) {
-        let lacks = ["shardsShortOfCopies", "shardsWithoutLeader", "shardsMoving"];
+    pub(crate) async fn until_fully_replicated(&self) {
+        let counts = ["shardsShortOfCopies", "shardsWithoutLeader", "shardsMoving"];
         for number in self.brokers.keys() {
             self.until_view(*number, |view| {
-                view["state"] == "serving" && lacks.iter().all(|lack| view[lack] == 0)
+                view["state"] == "serving" && counts.iter().all(|count| view[count] == 0)
             })
             .await;
         }
@@ -339,7 +339,7 @@ impl Site {
         for number in self.brokers.keys() {
             until(async || self.leaders(*number, stream).await, is_even).await;
         }
-        self.until_all_copies().await;
+        self.until_fully_replicated().await;
     }
 
     pub(crate) async fn metric(&self, number: u8, series: &str) -> u64 {
@@ -370,7 +370,7 @@ impl Site {
     }
 
     /// Waits until all running brokers serve, vote and reach each other.
-    pub(crate) async fn until_whole(&self) {
+    pub(crate) async fn until_healthy(&self) {
         let good = |view: &Value| {
             view["brokers"]
                 .as_array()
@@ -388,14 +388,14 @@ impl Site {
     }
 }
 
-/// Looks again and again until something holds, and returns what it saw then.
+/// Polls until a condition holds, and returns the last value.
 pub(crate) async fn until<T: std::fmt::Debug>(
-    mut look: impl AsyncFnMut() -> T,
+    mut poll: impl AsyncFnMut() -> T,
     holds: impl Fn(&T) -> bool,
 ) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        let seen = look().await;
+        let seen = poll().await;
         if holds(&seen) {
             return seen;
         }

@@ -1,6 +1,6 @@
-//! Every version opens the volumes in `tests/released/quorum-1`. Their shard has had several leaders and a copy that was replaced. It
-//! holds five records of producer 7, and a name that has committed the first. The brokers were killed with the last record in their
-//! journals.
+//! Every version opens the volumes in `tests/released/quorum-1`. Their shard has had several leaders and a replica that was replaced. It
+//! holds five records of producer 7, and a named subscription that has committed the first. The brokers were killed with the last record
+//! in their journals.
 
 use std::path::Path;
 
@@ -15,12 +15,12 @@ async fn the_first_format_opens() {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/quorum-1");
     let mut site = Site::new();
     for broker in 0..3 {
-        let mut said = Vec::new();
+        let mut printed = Vec::new();
         copy_volume(&sample.join(broker.to_string()), &site.volume(broker));
-        assert!(felix_broker::check(&site.volume(broker), &mut said).unwrap());
-        assert!(said.starts_with(b"orders, copy of shard 0"));
+        assert!(felix_broker::check(&site.volume(broker), &mut printed).unwrap());
+        assert!(printed.starts_with(b"orders, copy of shard 0"));
     }
-    // Broker 2 has the copy that is no founder. With two brokers, both copies have to be good.
+    // Broker 2 has the replica that was added later. With only two brokers running, both replicas have to be good.
     site.start(0).await;
     site.start(2).await;
     let leader = site.leaders(0, STREAM).await[0];
@@ -32,7 +32,7 @@ async fn the_first_format_opens() {
             .await
             .unwrap();
     }
-    assert!(wire::answers(&mut recv, 3).await.iter().all(Result::is_ok));
+    assert!(wire::responses(&mut recv, 3).await.iter().all(Result::is_ok));
     let client = site[0].client().await;
     let named = within(client.subscribe(STREAM).name("billing").open())
         .await
@@ -43,5 +43,5 @@ async fn the_first_format_opens() {
         }
     }
     site.start(1).await;
-    site.until_all_copies().await;
+    site.until_fully_replicated().await;
 }

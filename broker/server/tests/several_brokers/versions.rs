@@ -77,12 +77,12 @@ impl Busy {
     async fn replace(&mut self, broker: u8, program: &Path) {
         let client = self.site[(broker + 1) % 3].client().await;
         let mut prices = within(client.subscribe("prices").open()).await.unwrap();
-        let ending = shards_of(&self.site.owners(broker, "prices").await, broker);
+        let ending = shards_of(&self.site.current_leaders(broker, "prices").await, broker);
         until_may_stop(&self.site, broker).await;
         self.site.stop(broker).await;
         self.site.program = program.to_owned();
         self.site.start(broker).await;
-        self.site.until_whole().await;
+        self.site.until_healthy().await;
         let later = send(&publisher(&client, "prices").await, self.sent..self.sent + 50, 8).await;
         assert_eq!(receive(&mut prices, later).await, ending);
         self.check(broker).await;
@@ -115,7 +115,7 @@ impl Busy {
         for broker in 0..3 {
             self.site.start(broker).await;
         }
-        self.site.until_whole().await;
+        self.site.until_healthy().await;
         self.check(0).await;
     }
 
@@ -138,7 +138,7 @@ async fn receive_at_least(subscription: &mut Subscription, mut expected: Stored)
 async fn until_may_stop(site: &Site, broker: u8) {
     until(
         async || site.get(broker, "cluster/may-stop").await,
-        |answer| answer["mayStop"] == true,
+        |response| response["mayStop"] == true,
     )
     .await;
 }
@@ -211,7 +211,7 @@ async fn shards_move_from_released_brokers_to_a_new_one_and_back() {
     })
     .await;
     let drain = format!("{}/drain", site.id(3).await);
-    site.until_answer(0, Method::PUT, &drain, "catalogueVersion")
+    site.until_response(0, Method::PUT, &drain, "catalogueVersion")
         .await;
     site.until_view(0, |view| view["brokers"][3]["empty"] == true)
         .await;
@@ -244,7 +244,7 @@ async fn brokers_of_level_1_are_replaced_one_by_one_and_then_take_quorum_streams
     // Only the catalogue's leader raises the level. The third step has a new one meet an older broker.
     let steps = [(0, &current), (1, &current), (2, &older), (2, &current)];
     for (step, (broker, program)) in (1..).zip(steps) {
-        let ending = shards_of(&site.owners(broker, "prices").await, broker);
+        let ending = shards_of(&site.current_leaders(broker, "prices").await, broker);
         site.program.clone_from(program);
         replace(&mut site, broker).await;
         durable.until_acks().await.unwrap();
@@ -280,21 +280,24 @@ async fn replace(site: &mut Site, broker: u8) {
     })
     .await;
     site.start(broker).await;
-    site.until_whole().await;
+    site.until_healthy().await;
 }
 
 /// Asks a `new` broker, and broker 2, which is still an older one.
 async fn level_two_is_refused(site: &Site, new: u8) {
     let quorum = json!({"owner": "test", "spec": {"class": "quorum"}});
     for (asked, words) in [(new, "upgrade the older ones"), (2, "quorum")] {
-        let (status, answer) = site
+        let (status, response) = site
             .change(asked, Method::PUT, "streams/ledger", Some(quorum.clone()))
             .await;
-        println!("b{asked} answers {status} {answer}");
-        assert!(status >= 400 && answer.to_string().contains(words), "{answer}");
+        println!("b{asked} answers {status} {response}");
+        assert!(
+            status >= 400 && response.to_string().contains(words),
+            "{response}"
+        );
     }
     let drain = format!("{}/drain", site.id(new).await);
-    site.until_answer(new, Method::PUT, &drain, "upgrade the older ones")
+    site.until_response(new, Method::PUT, &drain, "upgrade the older ones")
         .await;
     assert_eq!(site.get(new, "cluster").await["level"], 1);
 }

@@ -20,7 +20,7 @@ async fn trust_volume(site: &Site, broker: u8) -> u16 {
 }
 
 #[tokio::test]
-async fn copies_of_a_volume_are_refused_and_the_true_one_serves_on() {
+async fn clones_of_a_volume_are_refused_and_the_original_serves_on() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
         .await;
@@ -33,7 +33,7 @@ async fn copies_of_a_volume_are_refused_and_the_true_one_serves_on() {
     site.start(3).await;
     site.until_problem(3, "refused", "copy").await;
     site.stop(3).await;
-    site.until_whole().await;
+    site.until_healthy().await;
 
     // Only records are added after this copy. The catalogue stays as it is.
     frozen_copy(&site, 3);
@@ -48,19 +48,19 @@ async fn copies_of_a_volume_are_refused_and_the_true_one_serves_on() {
     site.until_problem(3, "refused", "is an older copy").await;
     assert_eq!(trust_volume(&site, 3).await, 409);
     site.stop(3).await;
-    // The loss of its marks does not help an older copy in.
+    // An outdated clone is still rejected when it has lost its sync counters, the file `cluster/marks`.
     fs::write(site.volume(3).join(MARKS), "torn").unwrap();
     site.start(3).await;
     site.until_problem(3, "refused", "cluster/marks is missing or damaged")
         .await;
     site.stop(3).await;
     site.start(2).await;
-    site.until_whole().await;
+    site.until_healthy().await;
     receive_all(&mut from_the_start(&site[1].client().await, STREAM).await, stored).await;
 }
 
 #[tokio::test]
-async fn a_volume_without_its_marks_serves_again_when_a_person_trusts_it() {
+async fn a_volume_without_its_sync_counters_serves_again_when_a_person_trusts_it() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
         .await;
@@ -85,7 +85,7 @@ async fn a_volume_without_its_marks_serves_again_when_a_person_trusts_it() {
     site.stop(2).await;
     copy_volume(&site.volume(2), &site.volume(3));
     site.start(2).await;
-    site.until_whole().await;
+    site.until_healthy().await;
     receive_all(&mut from_the_start(&site[1].client().await, STREAM).await, stored).await;
 
     // The trust does not outlast that start.
@@ -94,8 +94,8 @@ async fn a_volume_without_its_marks_serves_again_when_a_person_trusts_it() {
     site.until_problem(3, "refused", "is an older copy").await;
 }
 
-/// Two stopped brokers and the records of their stream. Only the first one votes, and it has lost its marks.
-async fn only_voter_without_marks() -> (Site, Stored) {
+/// Two stopped brokers and the records of their stream. Only the first one votes, and it has lost its sync counters.
+async fn only_voter_without_sync_counters() -> (Site, Stored) {
     let mut site = Site::new();
     site.start(0).await;
     assert_eq!(site.call(0, Method::POST, "cluster/found").await.0, 200);
@@ -119,9 +119,9 @@ async fn only_voter_without_marks() -> (Site, Stored) {
 
 /// The only voter writes its catalogue at a start without anybody's consent.
 #[tokio::test]
-async fn the_only_voter_writes_no_marks_before_it_is_let_in() {
-    let (mut site, _) = only_voter_without_marks().await;
-    // A peer that starts later dials first, so the voter has its mark to store.
+async fn the_only_voter_writes_no_sync_counters_before_it_is_let_in() {
+    let (mut site, _) = only_voter_without_sync_counters().await;
+    // A peer that starts later dials first, so the voter has that peer's sync counter to store.
     for broker in 0..2 {
         site.start(broker).await;
     }
@@ -132,8 +132,8 @@ async fn the_only_voter_writes_no_marks_before_it_is_let_in() {
 }
 
 #[tokio::test]
-async fn the_only_voter_that_has_served_alone_can_be_trusted_once_its_new_marks_are_deleted() {
-    let (mut site, stored) = only_voter_without_marks().await;
+async fn the_only_voter_that_has_served_alone_can_be_trusted_once_its_new_sync_counters_are_deleted() {
+    let (mut site, stored) = only_voter_without_sync_counters().await;
     site.start(0).await;
     site.until_view(0, |view| view["state"] == "serving").await;
     send(&publisher(&site[0].client().await, ON_THE_VOTER).await, 0..1, 8).await;
@@ -166,7 +166,7 @@ async fn a_wiped_volume_is_a_new_broker_and_the_old_one_can_be_given_up() {
         .await;
     let (old, lost) = (
         site.get(0, "cluster").await["brokerId"].take(),
-        shards_of(&site.owners(0, STREAM).await, 0),
+        shards_of(&site.current_leaders(0, STREAM).await, 0),
     );
     let path = format!("cluster/brokers/{}", old.as_str().unwrap());
     let remove = async |site: &Site| site.change(1, Method::DELETE, &path, None).await.1;
@@ -179,7 +179,7 @@ async fn a_wiped_volume_is_a_new_broker_and_the_old_one_can_be_given_up() {
     site.stop(0).await;
     fs::rename(site.volume(0), site.volume(3)).unwrap();
     site.start(0).await;
-    site.until_whole().await;
+    site.until_healthy().await;
     assert_ne!(site.get(0, "cluster").await["brokerId"], old);
     assert_eq!(
         site.get(0, "streams/orders").await["stream"]["waitingShards"],
@@ -202,7 +202,7 @@ async fn a_wiped_volume_is_a_new_broker_and_the_old_one_can_be_given_up() {
 async fn after_the_loss_of_two_volumes_a_person_decides() {
     let mut site = Site::new().with_three_brokers().await;
     site.put_stream(0, STREAM, json!({"class": "durable"})).await;
-    let last = site.owners(0, STREAM).await[0];
+    let last = site.current_leaders(0, STREAM).await[0];
     let stored = send(&publisher(&site[last].client().await, STREAM).await, 0..50, 8).await;
     assert_eq!(site.call(last, Method::POST, "cluster/recover").await.0, 409);
     for broker in 0..3 {
@@ -221,7 +221,7 @@ async fn after_the_loss_of_two_volumes_a_person_decides() {
         "AlreadyFounded"
     );
     assert_eq!(site.call(last, Method::POST, "cluster/recover").await.0, 200);
-    site.until_whole().await;
+    site.until_healthy().await;
     receive_all(
         &mut from_the_start(&site[wiped[0]].client().await, STREAM).await,
         stored,
@@ -234,7 +234,7 @@ async fn the_first_format_opens() {
     sample_opens("cluster-1").await;
 }
 
-/// Here `orders` is a quorum stream, and one copy of each shard has moved.
+/// Here `orders` is a quorum stream, and one replica of each shard has moved.
 #[tokio::test]
 async fn the_format_of_level_two_opens() {
     sample_opens("cluster-2").await;
@@ -251,7 +251,7 @@ async fn sample_opens(name: &str) {
         assert!(felix_broker::check(&site.volume(broker), &mut Vec::new()).unwrap());
         site.start(broker).await;
     }
-    site.until_whole().await;
+    site.until_healthy().await;
     until(
         async || site.metric(1, "felix_streams").await,
         |streams| *streams == 2,

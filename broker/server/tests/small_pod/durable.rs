@@ -1,4 +1,4 @@
-//! Many durable streams.
+//! A small pod serves 2,000 durable streams, also after a kill.
 
 use std::{fs, os::unix::fs::MetadataExt, path::Path, time::Instant};
 

@@ -1,5 +1,5 @@
 //! Hostile clients beside a good one: half-open handshakes, garbage, frames out of order, a million tiny records whose
-//! answers are never read, thousands of streams opened and left.
+//! acks are never read, thousands of streams opened and left.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -50,13 +50,13 @@ async fn hostile_clients_do_not_keep_a_good_one_from_its_records() {
     let _unread = tiny_records(&pod, 1_000_000).await;
     let _left = streams_left(&pod).await;
     good.await.unwrap();
-    // And newcomers are served, if need be after they have shown where they are.
+    // And newcomers are served, if need be after a QUIC Retry has validated their address.
     let newcomer = pod.client(1 << 20).await;
     publish(&newcomer, 0..1, 100).await;
     pod.check().await;
 }
 
-/// Handshakes whose answers nobody reads: first packets pass through a socket that drops what comes back.
+/// Handshakes whose responses nobody reads: first packets pass through a socket that drops what comes back.
 pub(crate) async fn half_open_handshakes(pod: &Pod, count: usize) -> Vec<(Endpoint, quinn::Connecting)> {
     let config = wire::config(&Target::ca_pem(&pod.broker));
     let mut pending = Vec::new();
@@ -103,10 +103,10 @@ pub(crate) async fn out_of_order(pod: &Pod) {
     }
 }
 
-/// Batches of one tiny record each, as fast as they are taken, whose answers stay unread beside a subscription that does
+/// Batches of one tiny record each, as fast as they are taken, whose acks stay unread beside a subscription that does
 /// not read either.
 pub(crate) async fn tiny_records(pod: &Pod, count: u64) -> Box<dyn std::any::Any> {
-    let (endpoint, connection, control, answers) = greeted(&pod.broker).await;
+    let (endpoint, connection, control, responses) = greeted(&pod.broker).await;
     let (mut listen, mut listened) = within(connection.open_bi()).await.unwrap();
     within(listen.write_all(&encoded(&subscribe(None, 0))))
         .await
@@ -120,19 +120,19 @@ pub(crate) async fn tiny_records(pod: &Pod, count: u64) -> Box<dyn std::any::Any
             bytes.extend_from_slice(&batch(7, sent, b"tiny"));
             sent += 1;
         }
-        // Answers that nobody reads stop the broker from reading on: so many are taken and no more.
+        // Unread acks make the broker stop reading, so the write times out at some point.
         let written = tokio::time::timeout(PAUSE, send.write_all(&bytes)).await;
         if written.is_err() {
             break;
         }
     }
     Box::new((
-        endpoint, connection, control, answers, listen, listened, send, recv,
+        endpoint, connection, control, responses, listen, listened, send, recv,
     ))
 }
 
-/// Streams that are opened and left, more than the broker has places for: their first frame is a subscription that never has
-/// credit again, or never comes.
+/// Opens more QUIC streams than the broker has permits for, and abandons them. Their first frame is either incomplete, or a subscription
+/// that never sends more credit.
 pub(crate) async fn streams_left(pod: &Pod) -> JoinSet<()> {
     let mut left = JoinSet::new();
     let subscription = encoded(&subscribe(None, 1));
@@ -143,7 +143,7 @@ pub(crate) async fn streams_left(pod: &Pod) -> JoinSet<()> {
         &subscription,
         &[0],
     ] {
-        let (endpoint, connection, control, answers) = greeted(&pod.broker).await;
+        let (endpoint, connection, control, responses) = greeted(&pod.broker).await;
         let mut streams = Vec::new();
         for _ in 0..600 {
             // A connection that breaks the protocol for too long is closed, and one that keeps refused streams gets no more.
@@ -153,7 +153,7 @@ pub(crate) async fn streams_left(pod: &Pod) -> JoinSet<()> {
             streams.push((send, recv));
         }
         left.spawn(async move {
-            let _held = (endpoint, control, answers, streams);
+            let _held = (endpoint, control, responses, streams);
             connection.closed().await;
         });
     }

@@ -1,5 +1,5 @@
 //! A broker as a process in a control group of 512 MiB: many clients, slow ones, blocked ones and hostile ones. Memory
-//! holds, nothing is lost without a word, and good clients are served. Needs root, for the control group.
+//! holds, every loss is reported, and good clients are served. Needs root, for the control group.
 
 #![allow(
     clippy::unwrap_used,

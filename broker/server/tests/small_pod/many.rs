@@ -75,15 +75,15 @@ async fn one_connection_with_a_thousand_subscriptions_of_which_a_hundred_are_not
     }
     let mut lost = 0;
     for mut subscription in unread {
-        let mut told = 0;
-        while told < RECORDS {
+        let mut reported = 0;
+        while reported < RECORDS {
             match next(&mut subscription).await {
-                Delivery::Record(_) => told += 1,
+                Delivery::Record(_) => reported += 1,
                 Delivery::Gap(gap) => {
                     let Lost::Exactly(records) = gap.lost else {
                         panic!("{gap:?}")
                     };
-                    (told, lost) = (told + records, lost + records);
+                    (reported, lost) = (reported + records, lost + records);
                 }
             }
         }

@@ -83,8 +83,8 @@ impl Pod {
     pub(crate) async fn create_stream(&self, name: &str, fields: Value) {
         let body = json!({ "owner": "test", "spec": fields });
         let path = format!("/api/v1/streams/{name}");
-        let (status, answer) = self.broker.api().call(Method::PUT, &path, Some(body)).await;
-        assert!((200..300).contains(&status), "{status} {answer}");
+        let (status, response) = self.broker.api().call(Method::PUT, &path, Some(body)).await;
+        assert!((200..300).contains(&status), "{status} {response}");
     }
 
     /// Creates streams whose publishers a subscription with a window of 1 MiB may block.
@@ -96,7 +96,7 @@ impl Pod {
         }
     }
 
-    /// A client that may have so much unread.
+    /// A client that buffers up to `unread_bytes`.
     pub(crate) async fn client(&self, unread_bytes: u64) -> Client {
         let builder = Client::builder(&self.broker.quic.to_string()).ca_pem(self.broker.ca_pem());
         let builder = builder.server_name("localhost").unread_bytes(unread_bytes);
@@ -114,7 +114,7 @@ impl Pod {
         within(async { while !wanted(self.metric(series).await) {} }).await;
     }
 
-    /// Bytes of the broker's memory that are not files.
+    /// The broker's anonymous resident memory in bytes.
     pub(crate) fn resident_bytes(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.broker.id())).unwrap();
         let line = status
@@ -137,7 +137,7 @@ impl Pod {
         ] {
             let value =
                 |what| metric(&text, &format!("felix_memory_{what}_bytes{{share=\"{share}\"}}")).unwrap();
-            // A batch may come before others have given way.
+            // A batch may be stored before older ones are evicted.
             let (used, budget) = (value("used"), value("budget") + (1 << 20));
             assert!(used <= budget, "{share}: {used} of {budget}");
         }

@@ -14,7 +14,7 @@ const RECORD: usize = 16 << 10;
 /// 2 GB in all.
 const RECORDS: u64 = (2 << 30) / RECORD as u64;
 const WINDOW: u64 = 8 << 20;
-/// What a client that is to have little unread holds at most: the least credit and a frame, in records.
+/// Maximum number of records in a client with the smallest buffer: the minimum credit and one frame.
 const IN_CLIENT: u64 = 64;
 
 async fn pod() -> Pod {
@@ -123,7 +123,7 @@ async fn drop_old_gives_one_gap_and_the_newest_window() {
         "{behind} of {window}"
     );
     assert_eq!(gap.reason, GapReason::DropOld);
-    // The other one leaves without having been told: the counter keeps its gap.
+    // The other one leaves before it has received its gap: the counter keeps its gap.
     let both = pod.metric(&counter(SlowPolicy::DropOld)).await;
     assert!(both > lost(&gap));
     drop(left);
@@ -147,7 +147,7 @@ async fn block_paces_publishers_until_its_deadline_and_then_they_go_on() {
                 assert_eq!(number_of(&record.value), expected);
                 expected += 1;
             }
-            Ok(other) => panic!("{other:?} before it was told why it ended"),
+            Ok(other) => panic!("{other:?} before the error that ends it"),
             Err(error) => break error,
         }
     };

@@ -16,10 +16,10 @@ fn a_loopback_interface_with_the_mtu_of_ethernet_or_less() {
             .args(["--net", "sh", "-c", INSIDE])
             .arg(env::current_exe().unwrap())
             .arg(mtu);
-        let said = inside.output().unwrap();
-        let said = [said.stdout, said.stderr].concat();
-        let said = String::from_utf8_lossy(&said);
-        assert!(said.contains("1 passed"), "with an MTU of {mtu}: {said}");
+        let printed = inside.output().unwrap();
+        let printed = [printed.stdout, printed.stderr].concat();
+        let printed = String::from_utf8_lossy(&printed);
+        assert!(printed.contains("1 passed"), "with an MTU of {mtu}: {printed}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use felix_admin::{Client, Config, Method};
 use serde_json::Value;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 /// The admin API of a broker.
 pub(crate) struct Api {
@@ -28,8 +28,8 @@ impl Api {
             server_name: "localhost",
             ca_pem: &self.ca_pem,
             token: &self.token,
-            connect_timeout: PATIENCE,
-            request_timeout: PATIENCE,
+            connect_timeout: TIMEOUT,
+            request_timeout: TIMEOUT,
         });
         let (status, body) = client.unwrap().send(method, path, body).await.unwrap();
         (status, serde_json::from_slice(&body).unwrap_or(Value::Null))

@@ -1,4 +1,4 @@
-//! What the tests of a whole broker share: an embedded broker with one stream, a client of it, a metric's value.
+//! Helpers for the tests of a whole broker: start an embedded broker with one stream, connect, publish, read, and query metrics.
 
 #![allow(
     dead_code,
@@ -19,8 +19,8 @@ use felix_broker::{EmbeddedBroker, EmbeddedConfig, StreamSpec, embedded, setting
 use felix_client::{Client, Delivery, Gap, Publisher, Record, Subscription};
 use felix_lossy_proxy::Path;
 
-/// Longest wait for anything that is expected to happen.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for anything that is expected to happen.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// The stream that the tests use.
 pub(crate) const STREAM: &str = "orders";
 
@@ -29,7 +29,7 @@ pub(crate) async fn broker_with(change: impl FnOnce(&mut StreamSpec)) -> Embedde
     broker_of(|_| {}, change).await
 }
 
-/// A broker whose settings differ from the default by `set`, with [`STREAM`], whose spec does by `change`.
+/// A broker with [`STREAM`]. `set` changes the default settings, and `change` the stream's default spec.
 pub(crate) async fn broker_of(
     set: impl FnOnce(&mut Settings),
     change: impl FnOnce(&mut StreamSpec),
@@ -43,7 +43,7 @@ pub(crate) async fn broker_of(
     broker
 }
 
-/// A broker with so many lanes and with [`STREAM`].
+/// A broker with this number of lanes and with [`STREAM`].
 pub(crate) async fn broker_with_lanes(lanes: u8, change: impl FnOnce(&mut Settings)) -> EmbeddedBroker {
     let mut config = EmbeddedConfig::default();
     config.settings.lanes = Some(u32::from(lanes));
@@ -65,7 +65,7 @@ pub(crate) async fn client_of(broker: &EmbeddedBroker) -> Client {
     within(builder.server_name("localhost").connect()).await.unwrap()
 }
 
-/// A connected client of a broker that it reaches by a path.
+/// A client that is connected through a lossy proxy.
 pub(crate) async fn client_through(path: &Path, broker: &EmbeddedBroker) -> Client {
     let builder = Client::builder(&path.address().to_string()).ca_pem(broker.ca_pem());
     within(builder.server_name("localhost").connect()).await.unwrap()
@@ -73,7 +73,7 @@ pub(crate) async fn client_through(path: &Path, broker: &EmbeddedBroker) -> Clie
 
 /// Waits for something that is expected to happen.
 pub(crate) async fn within<T>(expected: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, expected).await.unwrap()
+    tokio::time::timeout(TIMEOUT, expected).await.unwrap()
 }
 
 /// Publishes records of `bytes` bytes with the numbers of a range, one ack each, and waits for all acks.
@@ -109,7 +109,7 @@ pub(crate) fn number_of(value: &[u8]) -> u64 {
     u64::from_le_bytes(value[..8].try_into().unwrap())
 }
 
-/// What a subscription gives next.
+/// The next record or gap of a subscription.
 pub(crate) async fn next(subscription: &mut Subscription) -> Delivery {
     within(subscription.next()).await.unwrap().unwrap()
 }
@@ -122,7 +122,7 @@ pub(crate) async fn next_number(subscription: &mut Subscription) -> u64 {
     }
 }
 
-/// Numbers of records in a row, and the gap that ends the row, if any comes before `last` does.
+/// Reads up to the record `last` or to the first gap. Returns the numbers of the records, and the gap if there was one.
 pub(crate) async fn read_until(subscription: &mut Subscription, last: u64) -> (Vec<u64>, Option<Gap>) {
     let mut numbers = Vec::new();
     while numbers.last() != Some(&last) {

@@ -1,4 +1,4 @@
-//! A broker as a process of its own.
+//! Starts a broker as a child process, and lets a test call, kill or terminate it.
 
 use std::{
     ffi::OsStr,
@@ -19,7 +19,7 @@ use tokio::{
 
 use super::{http::Api, within};
 
-/// How long a slot of the file of peers is, in bytes.
+/// Size of one entry in the file `peers`, which holds the stateless-reset table.
 const SLOT_BYTES: u64 = 64;
 
 /// A running process; killed when it is dropped.
@@ -38,7 +38,7 @@ pub(crate) fn program() -> PathBuf {
     std::env::var_os("BROKER").map_or_else(|| env!("CARGO_BIN_EXE_felix-broker").into(), PathBuf::from)
 }
 
-/// A command without any variable of the caller's.
+/// A command that runs the broker with an empty environment.
 pub(crate) fn command(arguments: &[&OsStr]) -> Command {
     let mut command = command_of(&program());
     command.args(arguments);
@@ -52,7 +52,7 @@ pub(crate) fn command_of(program: &Path) -> Command {
     command
 }
 
-/// Runs a command that is expected to end by itself, and gives its status and what it said on standard error.
+/// Runs a command that is expected to end by itself, and returns its status and its standard error.
 pub(crate) async fn run_to_end(mut command: Command) -> (ExitStatus, String) {
     let output = within(command.output()).await.unwrap();
     (
@@ -78,7 +78,7 @@ pub(crate) async fn start_with(data_dir: &Path, addresses: [SocketAddr; 3], more
     start_by(command(&[]), data_dir, addresses, more).await
 }
 
-/// Starts a broker as a member of a control group, whose list of processes is `members`, with further arguments.
+/// Starts a broker in a cgroup. `members` is the cgroup's file `cgroup.procs`.
 pub(crate) async fn start_in(members: &Path, data_dir: &Path, more: &[&str]) -> Process {
     // The shell joins the group and becomes the broker.
     let mut command = Command::new("sh");
@@ -95,7 +95,11 @@ pub(crate) async fn start_in(members: &Path, data_dir: &Path, more: &[&str]) -> 
 }
 
 /// Starts a broker whose log nobody reads, at three addresses, and waits until it listens.
-pub(crate) async fn start_unheard(data_dir: &Path, addresses: [SocketAddr; 3], log: Stdio) -> Process {
+pub(crate) async fn start_with_unread_log(
+    data_dir: &Path,
+    addresses: [SocketAddr; 3],
+    log: Stdio,
+) -> Process {
     let [quic, metrics, admin] = addresses;
     let mut command = command(&[]);
     set_addresses(&mut command, data_dir, addresses);
@@ -193,7 +197,7 @@ impl Process {
         }
     }
 
-    /// What the broker's metrics say.
+    /// The text of `/metrics`.
     pub(crate) async fn metrics_text(&self) -> String {
         self.get_plain("/metrics").await.1
     }
@@ -207,9 +211,9 @@ impl Process {
             .header("host", "localhost")
             .body(Empty::<Bytes>::new())
             .unwrap();
-        let answer = within(sender.send_request(request)).await.unwrap();
-        let status = answer.status().as_u16();
-        let body = within(answer.into_body().collect()).await.unwrap();
+        let response = within(sender.send_request(request)).await.unwrap();
+        let status = response.status().as_u16();
+        let body = within(response.into_body().collect()).await.unwrap();
         (status, String::from_utf8(body.to_bytes().to_vec()).unwrap())
     }
 
@@ -217,13 +221,13 @@ impl Process {
         std::fs::read(self.data_dir.join("tls/ca.crt")).unwrap()
     }
 
-    /// Where it writes down its clients.
+    /// The file of its stateless-reset table.
     pub(crate) fn peers_file(&self) -> PathBuf {
         self.data_dir.join("peers")
     }
 
-    /// Waits until it has written down so many clients.
-    pub(crate) async fn until_it_remembers(&self, clients: u64) {
+    /// Waits until its stateless-reset table holds this number of clients.
+    pub(crate) async fn until_reset_table_has(&self, clients: u64) {
         let path = self.peers_file();
         within(async {
             while std::fs::metadata(&path).map_or(0, |file| file.len()) < clients * SLOT_BYTES {

@@ -1,4 +1,4 @@
-//! A client of bare QUIC that asks for a lane, and says hello.
+//! A bare QUIC client that chooses its lane by the first byte of its connection id.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -32,13 +32,13 @@ impl RawClient {
         Ok(Self { endpoint, connection })
     }
 
-    /// Says hello on the first stream and waits for the welcome.
+    /// Sends `Hello` on the first QUIC stream, and waits for `Welcome`.
     pub(crate) async fn greet(&self) {
         let (mut send, mut recv) = within(self.connection.open_bi()).await.unwrap();
         within(send.write_all(&wire::encoded(&wire::hello())))
             .await
             .unwrap();
-        let answer = wire::read_frame(&mut recv).await;
-        assert!(matches!(answer, Frame::Welcome(_)), "{answer:?}");
+        let response = wire::read_frame(&mut recv).await;
+        assert!(matches!(response, Frame::Welcome(_)), "{response:?}");
     }
 }

@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Command, time::Duration};
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Syncs {
     Normal,
-    /// Each takes so much longer.
+    /// Each sync takes this much longer.
     Slow(Duration),
     /// None returns until something else is set.
     Hang,

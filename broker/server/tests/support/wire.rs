@@ -1,4 +1,4 @@
-//! A client that does what a test tells it, with nothing between it and QUIC but the frames.
+//! Sends and reads raw frames over QUIC, so that tests can do what the client library never would.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -31,7 +31,7 @@ impl Target for EmbeddedBroker {
     }
 }
 
-/// A broker that is reached by a path.
+/// A broker behind a lossy proxy.
 pub(crate) struct Behind<'a>(pub(crate) &'a Path, pub(crate) &'a EmbeddedBroker);
 
 impl Target for Behind<'_> {
@@ -61,7 +61,7 @@ pub(crate) fn encoded(frame: &Frame) -> Bytes {
     bytes.freeze()
 }
 
-/// A connection that has not said hello.
+/// A connection that has not sent `Hello`.
 pub(crate) async fn connect(broker: &impl Target) -> (Endpoint, Connection) {
     connect_by(broker, config(&broker.ca_pem())).await
 }
@@ -92,7 +92,7 @@ pub(crate) fn config(ca_pem: &[u8]) -> quinn::ClientConfig {
     quinn::ClientConfig::new(Arc::new(crypto))
 }
 
-/// How quinn connects where its streams have so little room for what the broker sends.
+/// A client configuration whose QUIC streams have a receive window of only `stream_window` bytes.
 pub(crate) fn narrow(broker: &EmbeddedBroker, stream_window: u32) -> quinn::ClientConfig {
     let mut config = config(broker.ca_pem());
     let mut transport = quinn::TransportConfig::default();
@@ -113,12 +113,12 @@ pub(crate) fn hello() -> Frame {
     })
 }
 
-/// A connection that has said hello, and its control stream.
+/// A connection that has exchanged `Hello` and `Welcome`, with both halves of its control stream.
 pub(crate) async fn greeted(broker: &impl Target) -> (Endpoint, Connection, SendStream, RecvStream) {
     greeted_by(broker, config(&broker.ca_pem())).await
 }
 
-/// The same, of a client that configures QUIC in its own way.
+/// The same with another QUIC configuration.
 pub(crate) async fn greeted_by(
     broker: &impl Target,
     config: quinn::ClientConfig,
@@ -168,12 +168,12 @@ pub(crate) fn batch(producer: u128, sequence: u64, value: &[u8]) -> BytesMut {
     BytesMut::from(&builder.seal(origin).unwrap().frame()[..])
 }
 
-/// Opens a publisher of producer 7 and gives its stream, ready for batches.
+/// Opens a publisher of producer 7 and returns its QUIC stream, ready for batches.
 pub(crate) async fn publisher(connection: &Connection) -> (SendStream, RecvStream) {
     publisher_of(connection, 7).await
 }
 
-/// Opens a publisher of a producer and gives its stream, ready for batches.
+/// Opens a publisher of a producer and returns its QUIC stream, ready for batches.
 pub(crate) async fn publisher_of(connection: &Connection, producer: u128) -> (SendStream, RecvStream) {
     opened_by(connection, open_publish(producer)).await
 }
@@ -195,24 +195,24 @@ pub(crate) async fn opened_by(connection: &Connection, first: Frame) -> (SendStr
     (send, recv)
 }
 
-/// So many answers of a publisher's stream: offsets or codes.
-pub(crate) async fn answers(recv: &mut RecvStream, count: usize) -> Vec<Result<u64, ErrorCode>> {
-    let mut answers = Vec::new();
-    while answers.len() < count {
+/// Reads at least `count` responses to batches: the offset of each stored one, or the code of its rejection.
+pub(crate) async fn responses(recv: &mut RecvStream, count: usize) -> Vec<Result<u64, ErrorCode>> {
+    let mut responses = Vec::new();
+    while responses.len() < count {
         let Frame::Acks(acks) = read_frame(recv).await else {
             panic!("no acks")
         };
         let entries = acks.into_entries().into_iter();
-        answers
+        responses
             .extend(entries.map(|entry| entry.map(|ack| ack.base_offset.0).map_err(|refusal| refusal.code)));
     }
-    answers
+    responses
 }
 
-/// A sealed publish frame with one record whose headers have these names, written by hand: the builder refuses what the broker
-/// is to refuse.
+/// A publish frame with one record whose headers have these names. It is encoded by hand, because the builder rejects what the broker is
+/// meant to reject here.
 pub(crate) fn batch_with_headers(producer: u128, sequence: u64, names: &[&str]) -> Vec<u8> {
-    /// Of a record's head: it has headers; its length begins three bits up.
+    /// The flag in a record's first field that marks headers. The length starts three bits higher.
     const HAS_HEADERS: u8 = 2;
     let mut records = vec![0, 1 << 3 | HAS_HEADERS];
     put_number(&mut records, names.len());
@@ -238,7 +238,7 @@ pub(crate) fn batch_with_headers(producer: u128, sequence: u64, names: &[&str]) 
     [&head.to_bytes()[..], &bytes].concat()
 }
 
-/// A number as the wire has it in records: seven bits a byte, the lowest first.
+/// Appends a varint: seven bits in each byte, the lowest first.
 fn put_number(bytes: &mut Vec<u8>, mut number: usize) {
     while number > 0x7f {
         bytes.push(number as u8 | 0x80);
