@@ -25,7 +25,7 @@ pub struct Ack {
     /// Where this future's waker stands in the batch.
     waker: Option<u32>,
     /// This future has told its user that the records failed.
-    has_told: AtomicBool,
+    has_reported: AtomicBool,
 }
 
 impl Ack {
@@ -35,7 +35,7 @@ impl Ack {
             index,
             records,
             waker: None,
-            has_told: AtomicBool::new(false),
+            has_reported: AtomicBool::new(false),
         }
     }
 
@@ -48,8 +48,8 @@ impl Ack {
     pub fn try_take(&self) -> Option<Result<Receipt, PublishError>> {
         let receipt = self.batch.receipt(self.index)?;
         // The flag orders nothing else.
-        if receipt.is_err() && !self.has_told.swap(true, Ordering::Relaxed) {
-            self.batch.told(self.records);
+        if receipt.is_err() && !self.has_reported.swap(true, Ordering::Relaxed) {
+            self.batch.reported(self.records);
         }
         Some(receipt)
     }
@@ -71,31 +71,31 @@ impl Future for Ack {
 /// The failed records of one shard of which no [`Ack`] has told its user. [`Publisher::flush`](crate::Publisher::flush) tells of them,
 /// so that nothing fails in silence. They are counted up and never reset, since each clone of a publisher tells of them by itself.
 #[derive(Debug, Default)]
-pub(crate) struct Untold(Mutex<Failures>);
+pub(crate) struct UnreportedFailures(Mutex<Failures>);
 
 #[derive(Debug, Default)]
 struct Failures {
     records: u64,
     /// How often somebody has looked at `records`. What was seen then is never taken back.
-    looks: u64,
-    /// The latest error for each degree of [`care`], with the number of failed records after it.
+    reads: u64,
+    /// The latest error for each degree of [`severity`], with the number of failed records after it.
     latest: [Option<(u64, PublishError)>; 3],
 }
 
-impl Untold {
+impl UnreportedFailures {
     /// How many records have failed so far.
     pub(crate) fn records(&self) -> u64 {
         let mut failures = self.lock();
-        failures.looks += 1;
+        failures.reads += 1;
         failures.records
     }
 
-    /// How many records have failed after the first `told`, and the error among theirs that asks for most care.
-    pub(crate) fn after(&self, told: u64) -> Option<(u64, PublishError)> {
-        let new = self.records().checked_sub(told).filter(|new| *new > 0)?;
+    /// How many records have failed after the first `reported`, and the error among theirs that asks for most care.
+    pub(crate) fn after(&self, reported: u64) -> Option<(u64, PublishError)> {
+        let new = self.records().checked_sub(reported).filter(|new| *new > 0)?;
         let failures = self.lock();
         let mut latest = failures.latest.iter().rev().flatten();
-        let (_, error) = latest.find(|(records, _)| *records > told)?;
+        let (_, error) = latest.find(|(records, _)| *records > reported)?;
         Some((new, error.clone()))
     }
 
@@ -104,16 +104,16 @@ impl Untold {
         let mut failures = self.lock();
         failures.records += u64::from(records);
         let after = failures.records;
-        if let Some(latest) = failures.latest.get_mut(care(error)) {
+        if let Some(latest) = failures.latest.get_mut(severity(error)) {
             *latest = Some((after, error.clone()));
         }
-        failures.looks
+        failures.reads
     }
 
     /// An [`Ack`] has told its user of a failure that came after so many looks.
-    fn remove(&self, records: u32, looks: u64) {
+    fn remove(&self, records: u32, reads: u64) {
         let mut failures = self.lock();
-        if failures.looks == looks {
+        if failures.reads == reads {
             failures.records = failures.records.saturating_sub(records.into());
             let left = failures.records;
             // Otherwise an error that is told already would stand for later failures too.
@@ -129,7 +129,7 @@ impl Untold {
 }
 
 /// How much care an error asks for: records that may be stored ask for more than those that are not.
-fn care(error: &PublishError) -> usize {
+fn severity(error: &PublishError) -> usize {
     match error.kind() {
         ErrorKind::Unknown => 2,
         ErrorKind::DoNotRetry => 1,
@@ -138,8 +138,12 @@ fn care(error: &PublishError) -> usize {
 }
 
 /// The one of two errors that asks for more care.
-pub(crate) fn worse(one: PublishError, other: PublishError) -> PublishError {
-    if care(&one) >= care(&other) { one } else { other }
+pub(crate) fn more_severe(one: PublishError, other: PublishError) -> PublishError {
+    if severity(&one) >= severity(&other) {
+        one
+    } else {
+        other
+    }
 }
 
 /// The shared state of a batch's acknowledgements.
@@ -148,14 +152,14 @@ pub(crate) struct BatchAck {
     shard: u32,
     outcome: OnceLock<Outcome>,
     wakers: Mutex<Wakers>,
-    untold: Arc<Untold>,
+    unreported: Arc<UnreportedFailures>,
 }
 
 /// What became of a batch.
 #[derive(Debug)]
 enum Outcome {
     Stored { base: Offset, reached: Reached },
-    Failed { error: PublishError, looks: u64 },
+    Failed { error: PublishError, reads: u64 },
 }
 
 /// Who waits. The usual one or none takes no allocation; there are never more than records in the batch.
@@ -166,12 +170,12 @@ struct Wakers {
 }
 
 impl BatchAck {
-    pub(crate) fn new(shard: u32, untold: Arc<Untold>) -> Arc<Self> {
+    pub(crate) fn new(shard: u32, unreported: Arc<UnreportedFailures>) -> Arc<Self> {
         Arc::new(Self {
             shard,
             outcome: OnceLock::new(),
             wakers: Mutex::new(Wakers::default()),
-            untold,
+            unreported,
         })
     }
 
@@ -182,14 +186,14 @@ impl BatchAck {
 
     /// Tells all waiting futures that the batch of so many records has failed.
     pub(crate) fn failed(&self, error: PublishError, records: u32) {
-        let looks = self.untold.add(records, &error);
-        self.resolve(Outcome::Failed { error, looks });
+        let reads = self.unreported.add(records, &error);
+        self.resolve(Outcome::Failed { error, reads });
     }
 
     /// An [`Ack`] has told its user that so many records have failed.
-    fn told(&self, records: u32) {
-        if let Some(Outcome::Failed { looks, .. }) = self.outcome.get() {
-            self.untold.remove(records, *looks);
+    fn reported(&self, records: u32) {
+        if let Some(Outcome::Failed { reads, .. }) = self.outcome.get() {
+            self.unreported.remove(records, *reads);
         }
     }
 
@@ -217,14 +221,14 @@ impl BatchAck {
     }
 
     /// Registers a waker at its place, or at a new one.
-    fn wait(&self, place: Option<u32>, waker: &Waker) -> u32 {
+    fn wait(&self, slot: Option<u32>, waker: &Waker) -> u32 {
         let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
-        match place {
+        match slot {
             Some(0) => wakers
                 .first
                 .get_or_insert_with(|| waker.clone())
                 .clone_from(waker),
-            Some(place) => match wakers.others.get_mut(place as usize - 1) {
+            Some(slot) => match wakers.others.get_mut(slot as usize - 1) {
                 Some(known) => known.clone_from(waker),
                 // Already answered: the caller looks again.
                 None => waker.wake_by_ref(),
@@ -239,7 +243,7 @@ impl BatchAck {
                 return u32::try_from(wakers.others.len()).unwrap_or(u32::MAX);
             }
         }
-        place.unwrap_or_default()
+        slot.unwrap_or_default()
     }
 }
 
@@ -264,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn every_waiting_record_is_woken_once_and_told_its_own_offset() {
+    fn every_waiting_record_is_woken_once_and_gets_its_own_offset() {
         let counts: Vec<_> = (0..3).map(|_| Arc::new(Count(AtomicUsize::new(0)))).collect();
         let wakers: Vec<Waker> = counts.iter().map(|count| Waker::from(count.clone())).collect();
         let batch = BatchAck::new(4, Arc::default());
@@ -319,63 +323,63 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_told_once_by_the_ack_or_by_the_next_flush() {
-        let untold = Arc::new(Untold::default());
+    fn a_failure_is_reported_once_by_the_ack_or_by_the_next_flush() {
+        let unreported = Arc::new(UnreportedFailures::default());
         let fail = |records| {
-            let batch = BatchAck::new(0, untold.clone());
+            let batch = BatchAck::new(0, unreported.clone());
             batch.failed(PublishError::Closed, records);
             batch
         };
         let seen = Cell::new(0);
-        let told = || {
-            let new = untold.after(seen.get()).map(|(records, _)| records);
-            seen.set(untold.records());
+        let reported = || {
+            let new = unreported.after(seen.get()).map(|(records, _)| records);
+            seen.set(unreported.records());
             new
         };
         let batch = fail(3);
         let ack = Ack::new(batch.clone(), 1, 1);
         assert!(ack.try_take().unwrap().is_err());
         assert!(ack.try_take().unwrap().is_err(), "asking twice counts once");
-        assert_eq!(told(), Some(2));
-        assert_eq!(told(), None);
+        assert_eq!(reported(), Some(2));
+        assert_eq!(reported(), None);
         fail(5);
         // Its failure was told by the flush before, so it leaves the new ones alone.
         assert!(Ack::new(batch, 0, 1).try_take().unwrap().is_err());
-        assert_eq!(told(), Some(5));
+        assert_eq!(reported(), Some(5));
         assert!(Ack::new(fail(100), 0, 100).try_take().unwrap().is_err());
-        assert_eq!(told(), None);
+        assert_eq!(reported(), None);
     }
 
     #[test]
-    fn of_several_errors_the_one_that_asks_for_most_care_is_told() {
+    fn of_several_errors_the_most_severe_is_reported() {
         let unknown = PublishError::NewIncarnation;
         let not_sent = PublishError::NotSent {
             reason: String::new(),
         };
         for errors in [[&unknown, &not_sent], [&not_sent, &unknown]] {
-            let untold = Untold::default();
+            let unreported = UnreportedFailures::default();
             for error in errors {
-                untold.add(1, error);
+                unreported.add(1, error);
             }
-            let (records, error) = untold.after(0).unwrap();
+            let (records, error) = unreported.after(0).unwrap();
             assert_eq!((records, error.kind()), (2, ErrorKind::Unknown));
         }
-        let untold = Untold::default();
-        untold.add(1, &unknown);
-        let told = untold.records();
-        untold.add(1, &not_sent);
-        let (records, error) = untold.after(told).unwrap();
+        let unreported = UnreportedFailures::default();
+        unreported.add(1, &unknown);
+        let reported = unreported.records();
+        unreported.add(1, &not_sent);
+        let (records, error) = unreported.after(reported).unwrap();
         assert_eq!(
             (records, error.kind()),
             (1, not_sent.kind()),
             "only new ones count"
         );
-        let untold = Untold::default();
-        let looks = untold.add(3, &unknown);
-        untold.remove(3, looks);
-        assert!(untold.after(0).is_none());
-        untold.add(1, &not_sent);
-        let (_, error) = untold.after(0).unwrap();
+        let unreported = UnreportedFailures::default();
+        let reads = unreported.add(3, &unknown);
+        unreported.remove(3, reads);
+        assert!(unreported.after(0).is_none());
+        unreported.add(1, &not_sent);
+        let (_, error) = unreported.after(0).unwrap();
         assert_eq!(error.kind(), not_sent.kind(), "an ack has told the other one");
     }
 }

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_the_longest_and_start_anew() {
+    fn pauses_double_up_to_the_longest_and_can_be_reset() {
         let mut backoff = Backoff::default();
         let pauses: Vec<_> = (0..12).map(|_| backoff.next_pause(1.0)).collect();
         assert_eq!(pauses[0], FIRST);

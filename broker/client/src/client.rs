@@ -8,7 +8,7 @@ use felix_wire::{Metadata, StreamName};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::backoff::Backoff;
-use crate::config::{Builder, Patience};
+use crate::config::{Builder, Timeouts};
 use crate::connect::Dialer;
 use crate::error::{ConnectError, MayCome, MetadataError};
 use crate::link::Links;
@@ -19,7 +19,7 @@ use crate::subscription::SubscribeBuilder;
 #[derive(Clone)]
 pub struct Client {
     links: Arc<Links>,
-    patience: Patience,
+    timeouts: Timeouts,
 }
 
 /// Who the broker says it is.
@@ -56,15 +56,15 @@ impl Client {
         Builder::new(address)
     }
 
-    pub(crate) fn new(dialer: Dialer, patience: Patience, unread_bytes: u64) -> Self {
+    pub(crate) fn new(dialer: Dialer, timeouts: Timeouts, unread_bytes: u64) -> Self {
         Self {
             links: Arc::new(Links::new(dialer, unread_bytes)),
-            patience,
+            timeouts,
         }
     }
 
-    pub(crate) async fn first_connection(&self, patience: Duration) -> Result<(), ConnectError> {
-        self.links.get_within(patience).await.map(drop)
+    pub(crate) async fn first_connection(&self, timeout: Duration) -> Result<(), ConnectError> {
+        self.links.get_within(timeout).await.map(drop)
     }
 
     /// Begins to describe a publisher to a stream.
@@ -88,7 +88,7 @@ impl Client {
         &self,
         mut attempt: impl FnMut() -> F,
     ) -> Result<T, E> {
-        let until = Instant::now() + self.patience.ready;
+        let until = Instant::now() + self.timeouts.ready;
         let mut pauses = Backoff::default();
         let mut attempted = attempt().await;
         while let Err(error) = &attempted
@@ -144,7 +144,7 @@ impl Client {
     }
 
     pub(crate) fn delivery_timeout(&self) -> Duration {
-        self.patience.delivery
+        self.timeouts.delivery
     }
 }
 

@@ -26,7 +26,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// How long the calls of a client wait.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct Timeouts {
     /// For answers.
     pub(crate) delivery: Duration,
     /// For what is not there yet.
@@ -47,7 +47,7 @@ pub struct Builder {
     delivery_timeout: Duration,
     unread_bytes: u64,
     agent: String,
-    wish: Option<u8>,
+    preferred_lane: Option<u8>,
 }
 
 impl Builder {
@@ -64,7 +64,7 @@ impl Builder {
             delivery_timeout: DELIVERY_TIMEOUT,
             unread_bytes: credit::DEFAULT_BUDGET,
             agent: concat!("felix-client/", env!("CARGO_PKG_VERSION")).to_owned(),
-            wish: None,
+            preferred_lane: None,
         }
     }
 
@@ -176,20 +176,20 @@ impl Builder {
     pub fn near_shard(mut self, stream: &str, shard: u32) -> Self {
         // Neighbours differ, so the shards of one stream spread.
         let stream = shard_of_key(stream.as_bytes(), 1 << u8::BITS).0;
-        let [wish, ..] = stream.wrapping_add(shard).to_le_bytes();
-        self.wish = Some(wish);
+        let [preferred_lane, ..] = stream.wrapping_add(shard).to_le_bytes();
+        self.preferred_lane = Some(preferred_lane);
         self
     }
 
     /// Connects. Refusals and time-outs are tried again until the connect time-out; a wrong certificate is not.
     pub async fn connect(self) -> Result<Client, ConnectError> {
         let timeout = self.connect_timeout.max(self.ready_timeout);
-        let patience = Patience {
+        let timeouts = Timeouts {
             delivery: self.delivery_timeout,
             ready: self.ready_timeout,
         };
         let unread_bytes = self.unread_bytes;
-        let client = Client::new(self.dialer()?, patience, unread_bytes);
+        let client = Client::new(self.dialer()?, timeouts, unread_bytes);
         client.first_connection(timeout).await?;
         Ok(client)
     }
@@ -219,7 +219,7 @@ impl Builder {
             address: self.address,
             server_name,
             agent: self.agent,
-            wish: self.wish,
+            preferred_lane: self.preferred_lane,
         })
     }
 }

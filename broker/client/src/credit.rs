@@ -13,52 +13,52 @@ pub(crate) const DEFAULT_BUDGET: u64 = 64 << 20;
 
 /// A subscription is promised this part of what is free: one alone 8 MiB of 64, ten of them some 4 MiB each, a thousand
 /// the least. So those that are not read leave something for those that are, whatever their number.
-const SHARE: u64 = 8;
+const SHARE_DIVISOR: u64 = 8;
 
 /// The least that a subscription is promised, in bytes, also where nothing is free: a few usual batches.
-pub(crate) const LEAST: u64 = 64 << 10;
+pub(crate) const MIN_CREDIT: u64 = 64 << 10;
 
 /// The most, in bytes: what one fast path can have under way. The window of its QUIC stream has room for it, which `connect` asserts.
-pub(crate) const MOST: u64 = 8 << 20;
+pub(crate) const MAX_CREDIT: u64 = 8 << 20;
 
 /// What the subscriptions of one client are promised together.
 #[derive(Debug)]
 pub(crate) struct Credits {
     budget: u64,
-    promised: AtomicU64,
+    granted: AtomicU64,
 }
 
 impl Credits {
     pub(crate) fn new(budget: u64) -> Self {
         Self {
             budget,
-            promised: AtomicU64::new(0),
+            granted: AtomicU64::new(0),
         }
     }
 
     /// The promise to a new subscription. It is taken back when it is dropped.
     pub(crate) fn grant(self: &Arc<Self>) -> Grant {
-        let promised = self.exchange(0, 0);
+        let granted = self.exchange(0, 0);
         Grant {
             credits: self.clone(),
-            limit: promised,
+            limit: granted,
             consumed: 0,
-            promised,
-            renew_at: promised - promised / 2,
+            granted,
+            renew_at: granted - granted / 2,
         }
     }
 
-    /// Gives back a promise of `old` bytes for a new one of `least` at least. How large the new one is.
-    fn exchange(&self, old: u64, least: u64) -> u64 {
-        let mut new = least;
+    /// Gives back a promise of `old` bytes for a new one of `minimum` at least. How large the new one is.
+    fn exchange(&self, old: u64, minimum: u64) -> u64 {
+        let mut new = minimum;
         let update = |all: u64| {
             let others = all.saturating_sub(old);
             let free = self.budget.saturating_sub(others);
-            new = least.max((free / SHARE).clamp(LEAST, MOST));
+            new = minimum.max((free / SHARE_DIVISOR).clamp(MIN_CREDIT, MAX_CREDIT));
             Some(others + new)
         };
         // The closure never declines. Nothing else is ordered by this number.
-        self.promised
+        self.granted
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, update)
             .ok();
         new
@@ -74,7 +74,7 @@ pub(crate) struct Grant {
     /// So many were read.
     consumed: u64,
     /// What the sum of all holds for this one.
-    promised: u64,
+    granted: u64,
     /// How far reading has to come before the promise is renewed.
     renew_at: u64,
 }
@@ -92,17 +92,17 @@ impl Grant {
             return None;
         }
         let unread = self.limit.saturating_sub(self.consumed);
-        self.promised = self.credits.exchange(self.promised, unread);
+        self.granted = self.credits.exchange(self.granted, unread);
         let before = self.limit;
-        self.limit = before.max(self.consumed + self.promised);
-        self.renew_at = self.limit - self.promised / 2;
+        self.limit = before.max(self.consumed + self.granted);
+        self.renew_at = self.limit - self.granted / 2;
         (self.limit > before).then_some(self.limit)
     }
 }
 
 impl Drop for Grant {
     fn drop(&mut self) {
-        self.credits.promised.fetch_sub(self.promised, Ordering::Relaxed);
+        self.credits.granted.fetch_sub(self.granted, Ordering::Relaxed);
     }
 }
 
@@ -163,26 +163,26 @@ impl CreditLine {
 mod tests {
     use super::*;
 
-    fn promised(credits: &Credits) -> u64 {
-        credits.promised.load(Ordering::Relaxed)
+    fn granted(credits: &Credits) -> u64 {
+        credits.granted.load(Ordering::Relaxed)
     }
 
     #[test]
     fn few_get_much_and_many_get_little_and_the_sum_is_bounded() {
         let credits = Arc::new(Credits::new(DEFAULT_BUDGET));
         let first = credits.grant();
-        assert_eq!(first.limit(), MOST);
+        assert_eq!(first.limit(), MAX_CREDIT);
         let mut grants = vec![first];
         grants.extend((1..10).map(|_| credits.grant()));
         assert!(grants.iter().all(|grant| grant.limit() >= 2 << 20), "{grants:?}");
         grants.extend((10..500).map(|_| credits.grant()));
-        let least = grants.iter().filter(|grant| grant.limit() == LEAST).count() as u64;
+        let minimum = grants.iter().filter(|grant| grant.limit() == MIN_CREDIT).count() as u64;
         assert!(
-            promised(&credits) <= DEFAULT_BUDGET + least * LEAST,
+            granted(&credits) <= DEFAULT_BUDGET + minimum * MIN_CREDIT,
             "{credits:?}"
         );
         drop(grants);
-        assert_eq!(promised(&credits), 0);
+        assert_eq!(granted(&credits), 0);
     }
 
     #[test]
@@ -194,27 +194,30 @@ mod tests {
                 grant.consume(32 << 10);
             }
         }
-        let largest = grants.iter().map(|grant| grant.promised).max().unwrap();
-        let smallest = grants.iter().map(|grant| grant.promised).min().unwrap();
+        let largest = grants.iter().map(|grant| grant.granted).max().unwrap();
+        let smallest = grants.iter().map(|grant| grant.granted).min().unwrap();
         assert!(largest <= 2 * smallest, "{smallest} to {largest}");
-        assert!(promised(&credits) <= DEFAULT_BUDGET, "{credits:?}");
+        assert!(granted(&credits) <= DEFAULT_BUDGET, "{credits:?}");
     }
 
     #[test]
-    fn a_promise_is_renewed_when_half_of_it_is_used() {
+    fn a_grant_is_renewed_when_half_of_it_is_used() {
         let credits = Arc::new(Credits::new(DEFAULT_BUDGET));
         let mut grant = credits.grant();
-        assert_eq!(grant.consume(MOST / 2 - 1), None);
-        assert_eq!(grant.consume(1), Some(MOST / 2 + MOST));
+        assert_eq!(grant.consume(MAX_CREDIT / 2 - 1), None);
+        assert_eq!(grant.consume(1), Some(MAX_CREDIT / 2 + MAX_CREDIT));
         // A frame may go beyond the limit.
-        assert_eq!(grant.consume(3 * MOST), Some(MOST / 2 + 4 * MOST));
+        assert_eq!(
+            grant.consume(3 * MAX_CREDIT),
+            Some(MAX_CREDIT / 2 + 4 * MAX_CREDIT)
+        );
     }
 
     #[test]
     fn where_nothing_is_free_reading_still_goes_on() {
         let credits = Arc::new(Credits::new(0));
         let mut grant = credits.grant();
-        assert_eq!(grant.limit(), LEAST);
-        assert_eq!(grant.consume(LEAST), Some(2 * LEAST));
+        assert_eq!(grant.limit(), MIN_CREDIT);
+        assert_eq!(grant.consume(MIN_CREDIT), Some(2 * MIN_CREDIT));
     }
 }

@@ -2,12 +2,12 @@
 
 use felix_wire::{Deliver, Gap, Incarnation, Offset, Start, Subscribed};
 
-use crate::position::Place;
+use crate::position::ShardPosition;
 
 /// The frame does not continue where the last one ended: the broker would be hiding records.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("the broker answers from offset {found} on, expected was {expected}")]
-pub(crate) struct OutOfPlace {
+pub(crate) struct OffsetMismatch {
     found: Offset,
     expected: Offset,
 }
@@ -35,32 +35,32 @@ impl Cursor {
     }
 
     /// One that goes on where another stood.
-    pub(crate) fn at(place: Place) -> Self {
+    pub(crate) fn at(position: ShardPosition) -> Self {
         Self {
-            first: Start::Offset(place.next),
-            incarnation: Some(place.life),
-            next: Some(place.next),
+            first: Start::Offset(position.next),
+            incarnation: Some(position.incarnation),
+            next: Some(position.next),
             present: None,
         }
     }
 
     /// What to subscribe from: the user's start at first, later the place reached in the life it was reached in.
     pub(crate) fn request(&self) -> (Start, Incarnation) {
-        self.place().map_or((self.first, Incarnation(0)), |place| {
-            (Start::Offset(place.next), place.life)
+        self.position().map_or((self.first, Incarnation(0)), |position| {
+            (Start::Offset(position.next), position.incarnation)
         })
     }
 
     /// The place reached; `None` before the first answer.
-    pub(crate) fn place(&self) -> Option<Place> {
-        let life = self.incarnation?;
+    pub(crate) fn position(&self) -> Option<ShardPosition> {
+        let incarnation = self.incarnation?;
         // Between two lives: the present one from its beginning, nothing of it has been seen.
         let next = self.next.unwrap_or(Offset::ZERO);
-        Some(Place { life, next })
+        Some(ShardPosition { incarnation, next })
     }
 
     /// The life that it stands in; `None` before the first answer.
-    pub(crate) fn life(&self) -> Option<Incarnation> {
+    pub(crate) fn incarnation(&self) -> Option<Incarnation> {
         self.incarnation
     }
 
@@ -77,18 +77,18 @@ impl Cursor {
     }
 
     /// A range was answered with records.
-    pub(crate) fn delivered(&mut self, deliver: &Deliver) -> Result<(), OutOfPlace> {
+    pub(crate) fn delivered(&mut self, deliver: &Deliver) -> Result<(), OffsetMismatch> {
         self.advance(deliver.from, Some(deliver.to))
     }
 
     /// A range was answered with a gap.
-    pub(crate) fn skipped(&mut self, gap: &Gap) -> Result<(), OutOfPlace> {
+    pub(crate) fn skipped(&mut self, gap: &Gap) -> Result<(), OffsetMismatch> {
         self.advance(gap.from, gap.to)
     }
 
-    fn advance(&mut self, from: Offset, to: Option<Offset>) -> Result<(), OutOfPlace> {
+    fn advance(&mut self, from: Offset, to: Option<Offset>) -> Result<(), OffsetMismatch> {
         match self.next {
-            Some(expected) if expected != from => Err(OutOfPlace {
+            Some(expected) if expected != from => Err(OffsetMismatch {
                 found: from,
                 expected,
             }),
@@ -107,8 +107,8 @@ mod tests {
 
     use super::*;
 
-    const LIFE: Incarnation = Incarnation(7);
-    const NEXT_LIFE: Incarnation = Incarnation(8);
+    const INCARNATION: Incarnation = Incarnation(7);
+    const NEXT_INCARNATION: Incarnation = Incarnation(8);
 
     fn subscribed(incarnation: Incarnation, from: u64) -> Subscribed {
         Subscribed {
@@ -147,28 +147,28 @@ mod tests {
     fn it_comes_back_where_it_was() {
         let mut cursor = Cursor::new(Start::Latest);
         assert_eq!(cursor.request(), (Start::Latest, Incarnation(0)));
-        cursor.subscribed(&subscribed(LIFE, 100));
+        cursor.subscribed(&subscribed(INCARNATION, 100));
         assert_eq!(
             cursor.request(),
-            (Start::Offset(Offset(100)), LIFE),
+            (Start::Offset(Offset(100)), INCARNATION),
             "latest is asked for once only"
         );
         cursor.delivered(&deliver(100, 110)).unwrap();
         cursor.skipped(&gap(110, Some(150))).unwrap();
-        assert_eq!(cursor.request(), (Start::Offset(Offset(150)), LIFE));
-        cursor.subscribed(&subscribed(LIFE, 150));
+        assert_eq!(cursor.request(), (Start::Offset(Offset(150)), INCARNATION));
+        cursor.subscribed(&subscribed(INCARNATION, 150));
         cursor.delivered(&deliver(150, 151)).unwrap();
     }
 
     #[test]
     fn a_hole_that_nobody_explains_is_found() {
         let mut cursor = Cursor::new(Start::Earliest);
-        cursor.subscribed(&subscribed(LIFE, 0));
+        cursor.subscribed(&subscribed(INCARNATION, 0));
         cursor.delivered(&deliver(0, 10)).unwrap();
         let found = cursor.delivered(&deliver(11, 12)).unwrap_err();
         assert_eq!(
             found,
-            OutOfPlace {
+            OffsetMismatch {
                 found: Offset(11),
                 expected: Offset(10)
             }
@@ -177,31 +177,31 @@ mod tests {
     }
 
     #[test]
-    fn a_former_life_is_left_with_the_gap_that_ends_it() {
+    fn a_former_incarnation_is_left_with_the_gap_that_ends_it() {
         let mut cursor = Cursor::new(Start::Earliest);
-        cursor.subscribed(&subscribed(LIFE, 0));
+        cursor.subscribed(&subscribed(INCARNATION, 0));
         cursor.delivered(&deliver(0, 10)).unwrap();
-        for life in [NEXT_LIFE, Incarnation(9)] {
-            cursor.subscribed(&subscribed(life, 10));
-            assert_eq!(cursor.request(), (Start::Offset(Offset(10)), LIFE));
+        for incarnation in [NEXT_INCARNATION, Incarnation(9)] {
+            cursor.subscribed(&subscribed(incarnation, 10));
+            assert_eq!(cursor.request(), (Start::Offset(Offset(10)), INCARNATION));
         }
         cursor.skipped(&gap(10, None)).unwrap();
         assert_eq!(cursor.request(), (Start::Offset(Offset(0)), Incarnation(9)));
     }
 
     #[test]
-    fn a_new_life_begins_with_a_gap_and_any_offset() {
+    fn a_new_incarnation_begins_with_a_gap_and_any_offset() {
         let mut cursor = Cursor::new(Start::Earliest);
-        cursor.subscribed(&subscribed(LIFE, 0));
+        cursor.subscribed(&subscribed(INCARNATION, 0));
         cursor.delivered(&deliver(0, 10)).unwrap();
-        cursor.subscribed(&subscribed(NEXT_LIFE, 0));
+        cursor.subscribed(&subscribed(NEXT_INCARNATION, 0));
         cursor.skipped(&gap(10, None)).unwrap();
         assert_eq!(
             cursor.request(),
-            (Start::Offset(Offset(0)), NEXT_LIFE),
+            (Start::Offset(Offset(0)), NEXT_INCARNATION),
             "what is no longer kept of it is told, too"
         );
         cursor.delivered(&deliver(0, 3)).unwrap();
-        assert_eq!(cursor.request(), (Start::Offset(Offset(3)), NEXT_LIFE));
+        assert_eq!(cursor.request(), (Start::Offset(Offset(3)), NEXT_INCARNATION));
     }
 }

@@ -400,7 +400,7 @@ pub enum SubscribeError {
 
 impl SubscribeError {
     /// Whether the broker that owns a shard is away.
-    pub(crate) fn is_away(&self) -> bool {
+    pub(crate) fn is_unavailable(&self) -> bool {
         matches!(self, Self::Refused { code, .. } if *code == ErrorCode::NotLeader)
     }
 
@@ -525,7 +525,7 @@ mod tests {
     #[test]
     fn a_refusal_without_a_message_is_explained() {
         let (code, message) = (ErrorCode::Overloaded, String::new());
-        let told = SubscribeError::Refused { code, message }.to_string();
-        assert!(told.ends_with(code.meaning()), "{told}");
+        let text = SubscribeError::Refused { code, message }.to_string();
+        assert!(text.ends_with(code.meaning()), "{text}");
     }
 }

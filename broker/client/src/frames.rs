@@ -16,12 +16,12 @@ const CHUNKS: usize = 8;
 /// Bodies of fewer bytes are put one behind the other into one piece of memory: an allocation each would cost more than
 /// they do. A larger one gets exactly what it needs, which is given back when its last record is dropped, and is still in
 /// the processor's cache when the next one is put there.
-const JOINED_BELOW: usize = 4 << 10;
+const SMALL_BODY_BYTES: usize = 4 << 10;
 
 /// The first such piece of memory, in bytes: a few control frames. Where bodies are still held when it is full, the next
 /// one is twice as large, up to the most.
-const FIRST_ROOM: usize = 1 << 10;
-const MOST_ROOM: usize = 64 << 10;
+const MIN_ARENA_BYTES: usize = 1 << 10;
+const MAX_ARENA_BYTES: usize = 64 << 10;
 
 /// Why there are no more frames.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(crate) enum ReadEnd {
 /// A stream and what was read of it.
 pub(crate) struct FrameReader {
     stream: RecvStream,
-    cutter: Cutter,
+    splitter: FrameSplitter,
 }
 
 impl FrameReader {
@@ -47,7 +47,7 @@ impl FrameReader {
     pub(crate) fn new(stream: RecvStream, limit: usize) -> Self {
         Self {
             stream,
-            cutter: Cutter::new(limit),
+            splitter: FrameSplitter::new(limit),
         }
     }
 
@@ -63,7 +63,7 @@ impl FrameReader {
 
     /// The next frame that is here already.
     pub(crate) fn take_buffered(&mut self) -> Result<Option<(FrameKind, Bytes)>, ReadEnd> {
-        self.cutter.next().map_err(ReadEnd::Broken)
+        self.splitter.next().map_err(ReadEnd::Broken)
     }
 
     /// The next frame, decoded.
@@ -74,7 +74,7 @@ impl FrameReader {
 
     /// Takes the next chunks, once all are read.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ReadEnd>> {
-        let Cutter { chunks, unread, .. } = &mut self.cutter;
+        let FrameSplitter { chunks, unread, .. } = &mut self.splitter;
         *unread = 0..0;
         let read = self.stream.poll_read(cx, usize::MAX, |chunk| {
             chunks[unread.end] = chunk;
@@ -90,7 +90,7 @@ impl FrameReader {
 }
 
 /// Cuts frames from chunks that end anywhere. Pure.
-struct Cutter {
+struct FrameSplitter {
     limit: usize,
     chunks: [Bytes; CHUNKS],
     /// The chunks that hold unread bytes.
@@ -103,11 +103,11 @@ struct Cutter {
     /// The body.
     body: BytesMut,
     /// Room for small bodies.
-    room: BytesMut,
-    room_bytes: usize,
+    arena: BytesMut,
+    arena_bytes: usize,
 }
 
-impl Cutter {
+impl FrameSplitter {
     fn new(limit: usize) -> Self {
         Self {
             limit,
@@ -117,8 +117,8 @@ impl Cutter {
             head_len: 0,
             begun: None,
             body: BytesMut::new(),
-            room: BytesMut::new(),
-            room_bytes: FIRST_ROOM,
+            arena: BytesMut::new(),
+            arena_bytes: MIN_ARENA_BYTES,
         }
     }
 
@@ -153,7 +153,7 @@ impl Cutter {
         let length = length as usize;
         self.body = if matches!(kind, FrameKind::Optional(_)) {
             BytesMut::new()
-        } else if length < JOINED_BELOW {
+        } else if length < SMALL_BODY_BYTES {
             self.small_body(length)
         } else {
             BytesMut::with_capacity(length)
@@ -165,12 +165,12 @@ impl Cutter {
     /// The next of the room that small bodies share. Memory whose slices are all dropped is used again. (`reserve` would
     /// do that as well, but also grow it without bound.)
     fn small_body(&mut self, length: usize) -> BytesMut {
-        if self.room.capacity() < length && !self.room.try_reclaim(length) {
-            self.room = BytesMut::with_capacity(self.room_bytes.max(length));
-            self.room_bytes = (self.room_bytes * 2).min(MOST_ROOM);
+        if self.arena.capacity() < length && !self.arena.try_reclaim(length) {
+            self.arena = BytesMut::with_capacity(self.arena_bytes.max(length));
+            self.arena_bytes = (self.arena_bytes * 2).min(MAX_ARENA_BYTES);
         }
-        let rest = self.room.split_off(length);
-        std::mem::replace(&mut self.room, rest)
+        let rest = self.arena.split_off(length);
+        std::mem::replace(&mut self.arena, rest)
     }
 
     /// Copies what is there of the body. Whether that was all of it.
@@ -228,16 +228,16 @@ mod tests {
     }
 
     /// What is cut from bytes that come in chunks of one size.
-    fn cut(cutter: &mut Cutter, bytes: &Bytes, size: usize) -> Vec<(FrameKind, Bytes)> {
+    fn cut(splitter: &mut FrameSplitter, bytes: &Bytes, size: usize) -> Vec<(FrameKind, Bytes)> {
         let chunks: Vec<Bytes> = bytes.chunks(size).map(|chunk| bytes.slice_ref(chunk)).collect();
         let mut frames = Vec::new();
         for some in chunks.chunks(CHUNKS) {
-            cutter.chunks[..some.len()].clone_from_slice(some);
-            cutter.unread = 0..some.len();
-            while let Some(frame) = cutter.next().unwrap() {
+            splitter.chunks[..some.len()].clone_from_slice(some);
+            splitter.unread = 0..some.len();
+            while let Some(frame) = splitter.next().unwrap() {
                 frames.push(frame);
             }
-            assert!(cutter.unread.is_empty(), "all that is there is taken");
+            assert!(splitter.unread.is_empty(), "all that is there is taken");
         }
         frames
     }
@@ -249,9 +249,9 @@ mod tests {
             1,
             5,
             100,
-            JOINED_BELOW - 1,
-            JOINED_BELOW,
-            3 * JOINED_BELOW,
+            SMALL_BODY_BYTES - 1,
+            SMALL_BODY_BYTES,
+            3 * SMALL_BODY_BYTES,
             2,
             0,
             70_000,
@@ -266,7 +266,7 @@ mod tests {
         }
         let bytes = bytes.freeze();
         for size in [1, 2, 3, 5, 7, 64, 1200, 4096, bytes.len()] {
-            let cut = cut(&mut Cutter::new(LIMIT), &bytes, size);
+            let cut = cut(&mut FrameSplitter::new(LIMIT), &bytes, size);
             assert!(cut == expected, "chunks of {size} bytes");
         }
     }
@@ -276,27 +276,30 @@ mod tests {
         let mut bytes = BytesMut::new();
         put(&mut bytes, FrameKind::Acks, &[7; 100]);
         let bytes = bytes.freeze();
-        let mut cutter = Cutter::new(LIMIT);
-        for _ in 0..2 * MOST_ROOM / 100 {
-            assert_eq!(cut(&mut cutter, &bytes, 50).len(), 1);
-            assert!(cutter.room.capacity() <= FIRST_ROOM, "nobody holds any of it");
+        let mut splitter = FrameSplitter::new(LIMIT);
+        for _ in 0..2 * MAX_ARENA_BYTES / 100 {
+            assert_eq!(cut(&mut splitter, &bytes, 50).len(), 1);
+            assert!(
+                splitter.arena.capacity() <= MIN_ARENA_BYTES,
+                "nobody holds any of it"
+            );
         }
         // Whoever keeps a body keeps what it holds, and makes the next piece larger.
         let mut kept = Vec::new();
-        for _ in 0..4 * MOST_ROOM / 100 {
-            kept.extend(cut(&mut cutter, &bytes, 50));
-            assert!(cutter.room.capacity() <= MOST_ROOM);
+        for _ in 0..4 * MAX_ARENA_BYTES / 100 {
+            kept.extend(cut(&mut splitter, &bytes, 50));
+            assert!(splitter.arena.capacity() <= MAX_ARENA_BYTES);
         }
         let body = Bytes::from_static(&[7; 100]);
         assert!(kept.iter().all(|frame| *frame == (FrameKind::Acks, body.clone())));
         // What is given back is used again, however large it became.
         drop(kept);
-        assert_eq!(cutter.room_bytes, MOST_ROOM);
-        let places: Vec<usize> = (0..2 * MOST_ROOM / 100)
-            .map(|_| cut(&mut cutter, &bytes, 50)[0].1.as_ptr().addr())
+        assert_eq!(splitter.arena_bytes, MAX_ARENA_BYTES);
+        let addresses: Vec<usize> = (0..2 * MAX_ARENA_BYTES / 100)
+            .map(|_| cut(&mut splitter, &bytes, 50)[0].1.as_ptr().addr())
             .collect();
-        let (first, last) = (places.iter().min().unwrap(), places.iter().max().unwrap());
-        assert!(last - first < MOST_ROOM, "it is all one piece");
+        let (first, last) = (addresses.iter().min().unwrap(), addresses.iter().max().unwrap());
+        assert!(last - first < MAX_ARENA_BYTES, "it is all one piece");
     }
 
     #[test]
@@ -306,12 +309,12 @@ mod tests {
         let kind = FrameKind::Deliver;
         bytes.extend_from_slice(&FrameHead { kind, length }.to_bytes());
         put(&mut bytes, kind, b"a body that looks like a frame");
-        let mut cutter = Cutter::new(100);
-        cutter.chunks[0] = bytes.freeze();
-        cutter.unread = 0..1;
+        let mut splitter = FrameSplitter::new(100);
+        splitter.chunks[0] = bytes.freeze();
+        splitter.unread = 0..1;
         for _ in 0..2 {
             assert!(matches!(
-                cutter.next(),
+                splitter.next(),
                 Err(DecodeError::FrameTooLarge {
                     bytes: 101,
                     limit: 100

@@ -5,7 +5,7 @@ use felix_wire::{Batch, Deliver, ErrorCode, Frame, FrameKind, Offset, ShardId};
 
 use crate::cursor::Cursor;
 use crate::error::SubscribeError;
-use crate::position::Place;
+use crate::position::ShardPosition;
 use crate::received::{BatchDelivery, ReceivedBatch};
 use crate::record::{Delivery, Gap};
 
@@ -29,7 +29,7 @@ pub(crate) struct Inbox {
     reading: Option<ReceivedBatch>,
     gap: Option<Gap>,
     /// Where what is held and was not yielded begins.
-    place: Option<Place>,
+    position: Option<ShardPosition>,
 }
 
 impl Inbox {
@@ -38,13 +38,13 @@ impl Inbox {
             shard,
             reading: None,
             gap: None,
-            place: None,
+            position: None,
         }
     }
 
     /// The first of what is held and was not yielded yet; `None` if nothing is held.
-    pub(crate) fn place(&self) -> Option<Place> {
-        self.place
+    pub(crate) fn position(&self) -> Option<ShardPosition> {
+        self.position
             .filter(|_| self.reading.is_some() || self.gap.is_some())
     }
 
@@ -60,7 +60,7 @@ impl Inbox {
         cursor: &mut Cursor,
     ) -> Result<Taken, SubscribeError> {
         let frame = Frame::decode(kind, body).map_err(SubscribeError::damaged)?;
-        self.place = cursor.place();
+        self.position = cursor.position();
         match frame {
             Frame::Deliver(deliver) => {
                 let before = *cursor;
@@ -118,8 +118,8 @@ impl Inbox {
             self.reading = None;
             return Ok(None);
         };
-        if let Some(place) = &mut self.place {
-            place.next = Offset(record.offset + 1);
+        if let Some(position) = &mut self.position {
+            position.next = Offset(record.offset + 1);
         }
         Ok(Some(Delivery::Record(record)))
     }
@@ -224,15 +224,15 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_meant_is_read_one_by_one_and_at_once() {
-        for (selection, meant) in [
+    fn only_what_is_selected_is_read_one_by_one_and_at_once() {
+        for (selection, selected) in [
             (Selection::All, vec![101, 102, 103, 104]),
             (Selection::of([0, 2, 4, 5].into_iter()), vec![102, 104]),
             (Selection::of([0, 5].into_iter()), vec![]),
         ] {
-            assert_eq!(records(&mut inbox(selection.clone())), meant);
+            assert_eq!(records(&mut inbox(selection.clone())), selected);
             let at_once = values(&mut inbox(selection));
-            let expected = meant
+            let expected = selected
                 .iter()
                 .map(|&offset| (offset, (offset - 100).to_string().into_bytes()));
             assert!(at_once.into_iter().eq(expected));
@@ -250,9 +250,9 @@ mod tests {
 
     #[test]
     fn it_knows_where_the_rest_begins() {
-        let life = Incarnation(3);
-        let mut cursor = Cursor::at(Place {
-            life,
+        let incarnation = Incarnation(3);
+        let mut cursor = Cursor::at(ShardPosition {
+            incarnation,
             next: Offset(101),
         });
         let mut inbox = Inbox::new(ShardId(0));
@@ -262,11 +262,15 @@ mod tests {
             selection: Selection::All,
             batch: batch(),
         };
-        let next = |inbox: &Inbox| inbox.place().map(|place| (place.life, place.next.0));
+        let next = |inbox: &Inbox| {
+            inbox
+                .position()
+                .map(|position| (position.incarnation, position.next.0))
+        };
         assert_eq!(next(&inbox), None);
         take(&mut inbox, &mut cursor, &Frame::Deliver(deliver));
         for begun in 101..106 {
-            assert_eq!(next(&inbox), Some((life, begun)));
+            assert_eq!(next(&inbox), Some((incarnation, begun)));
             inbox.next_record().unwrap();
         }
         assert!(inbox.next_record().unwrap().is_none());
@@ -279,7 +283,11 @@ mod tests {
             lost: Lost::Unknown,
         };
         take(&mut inbox, &mut cursor, &Frame::Gap(gap));
-        assert_eq!(next(&inbox), Some((life, 106)), "a gap that nobody was told of");
+        assert_eq!(
+            next(&inbox),
+            Some((incarnation, 106)),
+            "a gap that nobody was told of"
+        );
         inbox.next_batch().unwrap();
         assert_eq!(next(&inbox), None);
     }

@@ -40,6 +40,7 @@ mod frames;
 mod inbox;
 
 mod link;
+mod liveness;
 mod mtu;
 mod outbox;
 mod position;
@@ -50,7 +51,6 @@ mod route;
 mod shard_publisher;
 mod subscription;
 mod token;
-mod watch;
 
 pub use ack::Ack;
 pub use client::{BrokerIdentity, Client, TransportStats};

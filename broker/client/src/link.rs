@@ -1,10 +1,10 @@
 //! The client's connection to the address that its user gave, which all its publishers and subscriptions share. When it is lost, the
-//! next one is made. Those to the brokers' own addresses are in `owners`.
+//! next one is made. Those to the brokers' own addresses are in `leaders`.
 
 mod control;
-mod interest;
+mod leader_updates;
+mod leaders;
 mod metadata;
-mod owners;
 mod renewal;
 mod standby;
 
@@ -30,10 +30,10 @@ use crate::connect::{Dialed, Dialer, encoded};
 use crate::credit::Credits;
 use crate::error::{ConnectError, MetadataError, SubscribeError};
 use crate::frames::ReadEnd;
+use crate::liveness::{AllWaiting, monitor};
 use crate::route::RouteTable;
-use crate::watch::{AllWaiting, watch};
-use control::{Answer, CONTROL_QUEUE, Control, Request};
-use owners::Owners;
+use control::{CONTROL_QUEUE, Control, Request, Response};
+use leaders::LeaderLinks;
 
 /// How long closing a connection may take. The broker is told at once, and told again if that gets lost.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -41,7 +41,7 @@ const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a client that was connected before tries again although the broker refuses it for good. A certificate or token may just be
 /// renewed, and Kubernetes takes minutes to bring a new one to a pod. The time in which the client has only an expired token does not
 /// count: its issuer may be away for longer.
-const PATIENCE: Duration = Duration::from_secs(5 * 60);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// Makes the connection and keeps the latest.
 pub(crate) struct Links {
@@ -72,7 +72,7 @@ struct Slot {
     connecting: Option<watch::Receiver<Option<Connected>>>,
     failures: Failures,
     last_error: Option<ConnectError>,
-    owners: Owners,
+    leaders: LeaderLinks,
     /// The connection that has answered in place of a silent one. Requests go there from then on.
     responsive: Weak<Link>,
     /// The brokers that were last said to be alive.
@@ -121,7 +121,7 @@ impl Links {
             };
             tokio::select! {
                 biased;
-                told = connecting.wait_for(Option::is_some) => if let Ok(Some(connected)) = told.as_deref() {
+                result = connecting.wait_for(Option::is_some) => if let Ok(Some(connected)) = result.as_deref() {
                     return connected.clone();
                 },
                 () = changed => {}
@@ -130,16 +130,16 @@ impl Links {
         Err(ConnectError::Closed)
     }
 
-    /// Waits for the connection as [`get`](Self::get) does, but for at most `patience`. The error is that of the latest attempt.
-    pub(crate) async fn get_within(&self, patience: Duration) -> Result<Arc<Link>, ConnectError> {
-        match tokio::time::timeout(patience, self.get()).await {
+    /// Waits for the connection as [`get`](Self::get) does, but for at most `timeout`. The error is that of the latest attempt.
+    pub(crate) async fn get_within(&self, timeout: Duration) -> Result<Arc<Link>, ConnectError> {
+        match tokio::time::timeout(timeout, self.get()).await {
             Ok(link) => link,
-            Err(_) => Err(self.timed_out(patience)),
+            Err(_) => Err(self.timed_out(timeout)),
         }
     }
 
     /// Why the latest attempt to connect has failed, while there is no connection.
-    pub(crate) fn trouble(&self) -> Option<String> {
+    pub(crate) fn connect_error(&self) -> Option<String> {
         self.connector.lock().last_error.as_ref().map(ToString::to_string)
     }
 
@@ -197,7 +197,7 @@ impl Links {
 
     fn close_links(&self) -> Vec<Arc<Link>> {
         let mut slot = self.connector.lock();
-        let mut links = slot.owners.take_all();
+        let mut links = slot.leaders.take_all();
         links.extend(slot.link.take());
         drop(slot);
         for link in &links {
@@ -235,11 +235,11 @@ impl Connector {
 
     /// Starts the task that connects. It ends with the client.
     fn start(self: &Arc<Self>) -> watch::Receiver<Option<Connected>> {
-        let (told, connecting) = watch::channel(None);
+        let (result, connecting) = watch::channel(None);
         let connector = self.clone();
         tokio::spawn(async move {
             let connected = connector.closed.run_until_cancelled(connector.connect()).await;
-            told.send_replace(connected);
+            result.send_replace(connected);
         });
         connecting
     }
@@ -269,9 +269,9 @@ impl Connector {
         let dialed = dialer.dial(preferred, token.as_ref()).await?;
         let link = Link::start(dialed, &dialer.address, self);
         if link.welcome.features & FEATURE_LEADERS != 0 {
-            tokio::spawn(interest::run(
+            tokio::spawn(leader_updates::run(
                 self.routes.followed(),
-                link.doubt(),
+                link.suspicion(),
                 link.requests.clone(),
             ));
         }
@@ -312,7 +312,7 @@ impl Connector {
         } else {
             tracing::debug!(%error, failures, "connecting failed");
         }
-        let patience = slot.link.as_ref().map_or(Duration::ZERO, |_| PATIENCE);
+        let timeout = slot.link.as_ref().map_or(Duration::ZERO, |_| REFUSAL_TIMEOUT);
         let tokens = self.dialer.tokens.as_ref();
         let awaits_token = matches!(
             error,
@@ -325,7 +325,7 @@ impl Connector {
         // A token that nobody waits for has to be there.
         let lacks_token =
             matches!(error, ConnectError::Token { .. }) && tokens.is_some_and(|tokens| !tokens.is_awaited);
-        if lacks_token || refused.is_some_and(|refused| refused >= patience) {
+        if lacks_token || refused.is_some_and(|refused| refused >= timeout) {
             slot.connecting = None;
             return Err(error);
         }
@@ -369,26 +369,26 @@ pub(crate) struct Link {
     /// The broker has said that it will close the connection, so nothing new is opened on it.
     leaving: Arc<AtomicBool>,
     /// The broker is said to be dead or cut off.
-    doubted: watch::Sender<bool>,
+    suspected: watch::Sender<bool>,
     /// The brokers that this one has last said it hears.
-    heard: watch::Receiver<Vec<Owner>>,
+    alive_brokers: watch::Receiver<Vec<Owner>>,
     control: JoinHandle<()>,
-    watching: JoinHandle<()>,
+    monitoring: JoinHandle<()>,
 }
 
 impl Link {
     fn start(dialed: Dialed, address: &str, connector: &Arc<Connector>) -> Arc<Self> {
         let (requests, queue) = mpsc::channel(CONTROL_QUEUE);
         let leaving = Arc::new(AtomicBool::new(false));
-        let doubted = watch::Sender::new(false);
-        let (tell_heard, heard) = watch::channel(Vec::new());
+        let suspected = watch::Sender::new(false);
+        let (alive_sender, alive_brokers) = watch::channel(Vec::new());
         let stream = (dialed.control_send, dialed.control_recv);
         let control = Control::new(
             stream,
             queue,
             leaving.clone(),
-            doubted.clone(),
-            tell_heard,
+            suspected.clone(),
+            alive_sender,
             Arc::downgrade(connector),
         )
         .run(dialed.connection.clone(), dialed.welcome.broker_id.clone());
@@ -397,7 +397,7 @@ impl Link {
             // Any answer will do, and a full queue means that enough questions are under way.
             asking.try_send(Request::for_metadata(stream).0).ok();
         };
-        let watching = tokio::spawn(watch(dialed.connection.clone(), connector.waiting.clone(), ask));
+        let monitoring = tokio::spawn(monitor(dialed.connection.clone(), connector.waiting.clone(), ask));
         Arc::new(Self {
             connection: dialed.connection,
             endpoint: dialed.endpoint,
@@ -405,10 +405,10 @@ impl Link {
             address: address.to_owned(),
             requests,
             leaving,
-            doubted,
-            heard,
+            suspected,
+            alive_brokers,
             control: tokio::spawn(control),
-            watching,
+            monitoring,
         })
     }
 
@@ -420,24 +420,24 @@ impl Link {
             && !self.requests.is_closed()
     }
 
-    pub(crate) fn is_doubted(&self) -> bool {
-        *self.doubted.borrow()
+    pub(crate) fn is_suspected(&self) -> bool {
+        *self.suspected.borrow()
     }
 
     /// Follows whether the connection is doubted.
-    pub(crate) fn doubt(&self) -> watch::Receiver<bool> {
-        self.doubted.subscribe()
+    pub(crate) fn suspicion(&self) -> watch::Receiver<bool> {
+        self.suspected.subscribe()
     }
 
-    pub(crate) fn leads_to(&self, owner: &Owner) -> bool {
-        self.welcome.broker_id == owner.broker_id
+    pub(crate) fn leads_to(&self, leader: &Owner) -> bool {
+        self.welcome.broker_id == leader.broker_id
     }
 
     /// Whether it was made to this owner's own address. Any other may be a load balancer's, which can move the flow to another broker.
-    pub(crate) fn is_at(&self, owner: &Owner) -> bool {
-        self.leads_to(owner)
-            && (self.address == owner.address
-                || owner.address.parse() == Ok(self.connection.remote_address()))
+    pub(crate) fn is_at(&self, leader: &Owner) -> bool {
+        self.leads_to(leader)
+            && (self.address == leader.address
+                || leader.address.parse() == Ok(self.connection.remote_address()))
     }
 
     fn close(&self) {
@@ -480,7 +480,7 @@ impl Link {
             .await?
         {
             Ok(Frame::Metadata(metadata)) => Ok(metadata),
-            Ok(other) => Err(wrong_answer(&other).into()),
+            Ok(other) => Err(wrong_response(&other).into()),
             Err(ErrorFrame { code, message, .. }) => Err(MetadataError::Refused { code, message }),
         }
     }
@@ -489,13 +489,13 @@ impl Link {
     pub(crate) async fn commit(&self, commit: Commit) -> Result<(), SubscribeError> {
         match self.ask(Frame::Commit(commit)).await? {
             Ok(Frame::Committed) => Ok(()),
-            Ok(other) => Err(wrong_answer(&other).into()),
+            Ok(other) => Err(wrong_response(&other).into()),
             Err(ErrorFrame { code, message, .. }) => Err(SubscribeError::Refused { code, message }),
         }
     }
 
     /// Sends a request on the control stream and waits for its answer.
-    async fn ask(&self, frame: Frame) -> Result<Answer, ConnectError> {
+    async fn ask(&self, frame: Frame) -> Result<Response, ConnectError> {
         let (request, answered) = Request::new(frame);
         let gone = || {
             let reason = self
@@ -512,7 +512,7 @@ impl Link {
     }
 }
 
-fn wrong_answer(frame: &Frame) -> ConnectError {
+fn wrong_response(frame: &Frame) -> ConnectError {
     let reason = format!("{:?} in answer to another request", frame.kind());
     ConnectError::Protocol { reason }
 }
@@ -520,7 +520,7 @@ fn wrong_answer(frame: &Frame) -> ConnectError {
 impl Drop for Link {
     fn drop(&mut self) {
         self.control.abort();
-        self.watching.abort();
+        self.monitoring.abort();
     }
 }
 
@@ -561,12 +561,16 @@ mod tests {
     fn refusals_of_an_expired_token_do_not_count() {
         let (mut failures, start) = (Failures::default(), Instant::now());
         let mut refused = |awaits_token, later| {
-            failures.refused(ErrorKind::DoNotRetry, awaits_token, start + later * PATIENCE)
+            failures.refused(
+                ErrorKind::DoNotRetry,
+                awaits_token,
+                start + later * REFUSAL_TIMEOUT,
+            )
         };
         assert_eq!(
             [0, 1, 9].map(|later| refused(true, later)),
             [Some(Duration::ZERO); 3]
         );
-        assert_eq!(refused(false, 10), Some(PATIENCE));
+        assert_eq!(refused(false, 10), Some(REFUSAL_TIMEOUT));
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! All of it is pure: it does no IO, reads no clock and never waits.
 
-mod fate;
+mod decision;
 mod retry;
 #[cfg(test)]
 mod tests;
@@ -18,11 +18,11 @@ use felix_wire::{
     SealedBatch, Sequence, ShardId,
 };
 
-use crate::ack::{Ack, BatchAck, Untold};
+use crate::ack::{Ack, BatchAck, UnreportedFailures};
 use crate::error::PublishError;
 use crate::record::{self, Record};
-use fate::Progress;
-pub(crate) use retry::{GATHERING, Next};
+use decision::Progress;
+pub(crate) use retry::{LINGER_DIVISOR, Next};
 
 /// Bounds of one shard's outbox.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +46,7 @@ const BUFFER_FIRST: usize = 512;
 
 /// Why a record or batch was not taken.
 #[derive(Debug)]
-pub(crate) enum NotTaken {
+pub(crate) enum NotAccepted {
     /// There is no room now.
     Full,
     /// It will never be taken.
@@ -97,16 +97,16 @@ pub(crate) struct Outbox {
     /// The size of all sealed batches.
     sealed_bytes: usize,
     /// How many batches were answered or given up. That happens in their order.
-    settled: u64,
+    completed: u64,
     /// The number that the shard expects after it has refused a batch. The outbox seals nothing until all that it had sent is answered,
     /// and then goes on from this number.
     rewind: Option<Sequence>,
     /// What the broker has said is wrong with the shard, until it stores a batch again. Records that are given up name it.
-    shard_trouble: Option<ErrorCode>,
+    shard_error: Option<ErrorCode>,
     /// The buffer that the next batch begins with, in bytes: large enough that it usually never grows.
     usual_bytes: usize,
     /// The failed records of which no [`Ack`] has told its user.
-    untold: Arc<Untold>,
+    unreported: Arc<UnreportedFailures>,
 }
 
 impl Outbox {
@@ -128,11 +128,11 @@ impl Outbox {
             sealed: VecDeque::new(),
             unwritten: VecDeque::new(),
             sealed_bytes: 0,
-            settled: 0,
+            completed: 0,
             rewind: None,
-            shard_trouble: None,
+            shard_error: None,
             usual_bytes: BUFFER_FIRST,
-            untold: Arc::default(),
+            unreported: Arc::default(),
         }
     }
 
@@ -163,22 +163,22 @@ impl Outbox {
     }
 
     /// The failed records of which no [`Ack`] has told its user.
-    pub(crate) fn untold(&self) -> Arc<Untold> {
-        self.untold.clone()
+    pub(crate) fn unreported(&self) -> Arc<UnreportedFailures> {
+        self.unreported.clone()
     }
 
     /// Puts a record into the open batch. Asks `now` for the time only where the record opens a batch.
-    pub(crate) fn push(&mut self, record: &Record<'_>, now: fn() -> Instant) -> Result<Ack, NotTaken> {
+    pub(crate) fn push(&mut self, record: &Record<'_>, now: fn() -> Instant) -> Result<Ack, NotAccepted> {
         let size = record.size();
         if size > self.limits.record_bytes {
             let limit = self.limits.record_bytes;
-            return Err(NotTaken::Never(PublishError::RecordTooLarge {
+            return Err(NotAccepted::Never(PublishError::RecordTooLarge {
                 bytes: size,
                 limit,
             }));
         }
         if self.held_bytes() + size > self.limits.buffer_bytes && !self.is_idle() {
-            return Err(NotTaken::Full);
+            return Err(NotAccepted::Full);
         }
         if self.open.as_ref().is_some_and(|open| self.is_full(open, size)) {
             self.seal()?;
@@ -230,7 +230,7 @@ impl Outbox {
     }
 
     fn batch_ack(&self) -> Arc<BatchAck> {
-        BatchAck::new(self.shard.0, self.untold.clone())
+        BatchAck::new(self.shard.0, self.unreported.clone())
     }
 
     /// Takes a batch that was filled by hand. It leaves behind all records that were pushed before. Where there is no room, it stays
@@ -239,17 +239,17 @@ impl Outbox {
         &mut self,
         batch: &mut Option<BatchBuilder>,
         now: Instant,
-    ) -> Result<Ack, NotTaken> {
+    ) -> Result<Ack, NotAccepted> {
         let size = batch.as_ref().map_or(0, BatchBuilder::len);
         let over_budget = self.held_bytes() + size > self.limits.buffer_bytes && !self.is_idle();
         let batches = 1 + usize::from(self.open.is_some());
         if over_budget || self.rewind.is_some() || self.sealed.len() + batches > MAX_UNACKED_BATCHES {
-            return Err(NotTaken::Full);
+            return Err(NotAccepted::Full);
         }
         self.seal()?;
         let Some(builder) = batch.take().filter(|builder| !builder.is_empty()) else {
             let reason = "an empty batch".into();
-            return Err(NotTaken::Never(PublishError::Record { reason }));
+            return Err(NotAccepted::Never(PublishError::Record { reason }));
         };
         let (ack, records) = (self.batch_ack(), builder.records());
         self.open = Some(Open {
@@ -280,12 +280,12 @@ impl Outbox {
     }
 
     /// Seals the open batch, if there is one.
-    fn seal(&mut self) -> Result<(), NotTaken> {
+    fn seal(&mut self) -> Result<(), NotAccepted> {
         if self.open.is_none() {
             return Ok(());
         }
         if !self.may_seal() {
-            return Err(NotTaken::Full);
+            return Err(NotAccepted::Full);
         }
         let origin = Origin {
             producer: self.producer,
@@ -352,13 +352,13 @@ impl Outbox {
     }
 
     /// How many batches were answered or given up so far.
-    pub(crate) fn settled(&self) -> u64 {
-        self.settled
+    pub(crate) fn completed(&self) -> u64 {
+        self.completed
     }
 
-    /// What [`settled`](Self::settled) will be when everything that is held now has been answered or given up.
-    pub(crate) fn settled_with_all(&self) -> u64 {
-        self.settled + self.sealed.len() as u64 + u64::from(self.open.is_some())
+    /// What [`completed`](Self::settled) will be when everything that is held now has been answered or given up.
+    pub(crate) fn completed_with_all(&self) -> u64 {
+        self.completed + self.sealed.len() as u64 + u64::from(self.open.is_some())
     }
 
     fn held_bytes(&self) -> usize {
@@ -366,14 +366,14 @@ impl Outbox {
     }
 }
 
-fn never(error: PushError) -> NotTaken {
+fn never(error: PushError) -> NotAccepted {
     match error {
-        PushError::Full => NotTaken::Full,
+        PushError::Full => NotAccepted::Full,
         PushError::TooLarge { bytes, limit } => {
-            NotTaken::Never(PublishError::RecordTooLarge { bytes, limit })
+            NotAccepted::Never(PublishError::RecordTooLarge { bytes, limit })
         }
         PushError::Key | PushError::HeaderCount | PushError::HeaderName => {
-            NotTaken::Never(PublishError::Record {
+            NotAccepted::Never(PublishError::Record {
                 reason: error.to_string(),
             })
         }

@@ -19,12 +19,12 @@ use crate::error::debug_is_display;
 ///
 /// Its text form has no white space and is shorter than 64 KiB, with one shard shorter than 54 bytes. Later versions read it.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Position(Vec<Place>);
+pub struct Position(Vec<ShardPosition>);
 
 /// The next offset to be yielded in one shard, and the life of the stream in which it has that offset.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Place {
-    pub(crate) life: Incarnation,
+pub(crate) struct ShardPosition {
+    pub(crate) incarnation: Incarnation,
     pub(crate) next: Offset,
 }
 
@@ -40,30 +40,30 @@ debug_is_display!(ParsePositionError);
 
 impl Position {
     /// Of the shards in the order of their numbers.
-    pub(crate) fn new(places: impl Iterator<Item = Place>) -> Self {
-        Self(places.collect())
+    pub(crate) fn new(positions: impl Iterator<Item = ShardPosition>) -> Self {
+        Self(positions.collect())
     }
 
     /// The next offset of each shard, in the order of their numbers.
     pub fn offsets(&self) -> impl Iterator<Item = u64> {
-        self.0.iter().map(|place| place.next.0)
+        self.0.iter().map(|position| position.next.0)
     }
 
     /// Where a shard stands; `None` for one that the stream did not have.
-    pub(crate) fn of(&self, shard: usize) -> Option<Place> {
+    pub(crate) fn of(&self, shard: usize) -> Option<ShardPosition> {
         self.0.get(shard).copied()
     }
 }
 
-/// `LIFE:OFFSET,OFFSET,...` with the offsets of the shards; `/LIFE:` between them where the next ones are in another life.
+/// `INCARNATION:OFFSET,OFFSET,...` with the offsets of the shards; `/INCARNATION:` between them where the next ones are in another life.
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut life = None;
-        for place in &self.0 {
-            match life.replace(place.life) {
-                Some(before) if before == place.life => write!(f, ",{}", place.next)?,
-                Some(_) => write!(f, "/{}:{}", place.life, place.next)?,
-                None => write!(f, "{}:{}", place.life, place.next)?,
+        let mut incarnation = None;
+        for position in &self.0 {
+            match incarnation.replace(position.incarnation) {
+                Some(before) if before == position.incarnation => write!(f, ",{}", position.next)?,
+                Some(_) => write!(f, "/{}:{}", position.incarnation, position.next)?,
+                None => write!(f, "{}:{}", position.incarnation, position.next)?,
             }
         }
         Ok(())
@@ -74,9 +74,9 @@ impl FromStr for Position {
     type Err = ParsePositionError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let places: Option<Vec<_>> = places(text).take(MAX_SHARDS as usize + 1).collect();
-        match places {
-            Some(places) if places.len() <= MAX_SHARDS as usize => Ok(Self(places)),
+        let positions: Option<Vec<_>> = positions(text).take(MAX_SHARDS as usize + 1).collect();
+        match positions {
+            Some(positions) if positions.len() <= MAX_SHARDS as usize => Ok(Self(positions)),
             _ => Err(ParsePositionError {
                 text: text.chars().take(80).collect(),
             }),
@@ -85,18 +85,21 @@ impl FromStr for Position {
 }
 
 /// The places that a text names; `None` for what is none.
-fn places(text: &str) -> impl Iterator<Item = Option<Place>> {
+fn positions(text: &str) -> impl Iterator<Item = Option<ShardPosition>> {
     // The text may be that of a file, with a byte order mark and blank lines.
     text.trim_start_matches('\u{feff}')
         .trim()
         .split('/')
         .flat_map(|part| {
-            let (life, offsets) = part.split_once(':').unwrap_or_default();
+            let (incarnation, offsets) = part.split_once(':').unwrap_or_default();
             // 0 stands for any life, so that another one would go unnoticed.
-            let life = life.parse().ok().filter(|life| *life != Incarnation::default());
+            let incarnation = incarnation
+                .parse()
+                .ok()
+                .filter(|incarnation| *incarnation != Incarnation::default());
             offsets.split(',').map(move |offset| {
-                Some(Place {
-                    life: life?,
+                Some(ShardPosition {
+                    incarnation: incarnation?,
                     next: Offset(offset.parse().ok()?),
                 })
             })
@@ -107,9 +110,9 @@ fn places(text: &str) -> impl Iterator<Item = Option<Place>> {
 mod tests {
     use super::*;
 
-    fn position(places: &[(u128, u64)]) -> Position {
-        Position::new(places.iter().map(|&(life, next)| Place {
-            life: Incarnation(life),
+    fn position(positions: &[(u128, u64)]) -> Position {
+        Position::new(positions.iter().map(|&(incarnation, next)| ShardPosition {
+            incarnation: Incarnation(incarnation),
             next: Offset(next),
         }))
     }
@@ -129,20 +132,20 @@ mod tests {
 
     #[test]
     fn other_texts_are_refused() {
-        let life = Incarnation(1);
+        let incarnation = Incarnation(1);
         let too_many = position(&vec![(1, 1); MAX_SHARDS as usize + 1]).to_string();
         for text in [
             "",
             "17",
             ":17",
             "1:17",
-            &format!("{life}"),
-            &format!("{life}:"),
-            &format!("{life}:1,"),
-            &format!("{life}:1,x"),
-            &format!("{life}:-1"),
-            &format!("{life}:1/"),
-            &format!("{life}: 1"),
+            &format!("{incarnation}"),
+            &format!("{incarnation}:"),
+            &format!("{incarnation}:1,"),
+            &format!("{incarnation}:1,x"),
+            &format!("{incarnation}:-1"),
+            &format!("{incarnation}:1/"),
+            &format!("{incarnation}: 1"),
             &format!("{}:1", Incarnation(0)),
             &too_many,
         ] {

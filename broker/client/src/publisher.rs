@@ -9,14 +9,14 @@ use felix_wire::{
 };
 use tokio::sync::oneshot;
 
-use crate::ack::{Ack, worse};
+use crate::ack::{Ack, more_severe};
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::{PublishError, debug_is_display};
-use crate::outbox::{Limits, NotTaken};
+use crate::liveness::Waiting;
+use crate::outbox::{Limits, NotAccepted};
 use crate::record::{self, Record};
 use crate::shard_publisher::{Destination, ShardPublisher};
-use crate::watch::Waiting;
 
 /// The open batch leaves at once while fewer bytes of its shard are unacknowledged. On loopback all from 64 to 256 KiB are
 /// as good; at 16 KiB 64 senders of single records wait for answers, at 1 MiB batches of one busy sender shrink.
@@ -86,7 +86,7 @@ impl PublisherBuilder {
         let stream = StreamName::new(&self.stream)?;
         let metadata = self.client.links().metadata(&stream).await?;
         let producer = ProducerId(rand::random());
-        let patience = self.client.delivery_timeout();
+        let delivery_timeout = self.client.delivery_timeout();
         let mut shards = Vec::with_capacity(metadata.shards as usize);
         for shard in 0..metadata.shards {
             let destination = Destination {
@@ -101,7 +101,7 @@ impl PublisherBuilder {
                 destination,
                 links.clone(),
                 self.limits,
-                patience,
+                delivery_timeout,
             ));
             let waiting: Arc<dyn Waiting> = shard.clone();
             links.waiting().add(Arc::downgrade(&waiting));
@@ -112,17 +112,17 @@ impl PublisherBuilder {
         let publisher = Publisher::new(Arc::new(Inner {
             producer,
             shards,
-            turn: AtomicUsize::new(0),
+            next_shard: AtomicUsize::new(0),
         }));
         let mut openings = Vec::with_capacity(publisher.inner.shards.len());
         for shard in &publisher.inner.shards {
-            let (tell, told) = oneshot::channel();
+            let (sender, receiver) = oneshot::channel();
             // Whoever opened may have stopped waiting.
-            let task = shard.clone().run(move |opened| drop(tell.send(opened)));
+            let task = shard.clone().run(move |opened| drop(sender.send(opened)));
             tokio::spawn(task);
-            openings.push(told);
+            openings.push(receiver);
         }
-        let until = tokio::time::Instant::now() + patience;
+        let until = tokio::time::Instant::now() + delivery_timeout;
         for (shard, opened) in publisher.inner.shards.iter().zip(openings) {
             match tokio::time::timeout_at(until, opened).await {
                 Ok(opened) => opened.map_err(|_| PublishError::Closed)??,
@@ -140,7 +140,7 @@ impl PublisherBuilder {
 pub struct Publisher {
     inner: Arc<Inner>,
     /// For each shard, the number of failed records of which this clone has told, or that failed before it was made.
-    told: Box<[AtomicU64]>,
+    reported: Box<[AtomicU64]>,
 }
 
 impl Clone for Publisher {
@@ -153,7 +153,7 @@ struct Inner {
     producer: ProducerId,
     shards: Vec<Arc<ShardPublisher>>,
     /// Which shard is next for records without a key.
-    turn: AtomicUsize,
+    next_shard: AtomicUsize,
 }
 
 /// A batch that is filled by hand: it is sent as it is, all or nothing, in one piece, by the publisher that has made it with
@@ -184,9 +184,12 @@ pub enum TrySendError {
 
 impl Publisher {
     fn new(inner: Arc<Inner>) -> Self {
-        let told = inner.shards.iter().map(|shard| shard.untold().records().into());
+        let reported = inner
+            .shards
+            .iter()
+            .map(|shard| shard.unreported().records().into());
         Self {
-            told: told.collect(),
+            reported: reported.collect(),
             inner,
         }
     }
@@ -199,8 +202,8 @@ impl Publisher {
         let shard = self.shard_of_record(record.key_bytes())?;
         match shard.try_send(&record, false) {
             Ok(ack) => Ok(ack),
-            Err(NotTaken::Never(error)) => Err(error),
-            Err(NotTaken::Full) => shard.when_room(|| shard.try_send(&record, true)).await,
+            Err(NotAccepted::Never(error)) => Err(error),
+            Err(NotAccepted::Full) => shard.when_capacity(|| shard.try_send(&record, true)).await,
         }
     }
 
@@ -208,8 +211,8 @@ impl Publisher {
     pub fn try_send(&self, record: &Record<'_>) -> Result<Ack, TrySendError> {
         let shard = self.shard_of_record(record.key_bytes())?;
         shard.try_send(record, false).map_err(|error| match error {
-            NotTaken::Full => TrySendError::Full,
-            NotTaken::Never(error) => TrySendError::Failed(error),
+            NotAccepted::Full => TrySendError::Full,
+            NotAccepted::Never(error) => TrySendError::Failed(error),
         })
     }
 
@@ -241,12 +244,12 @@ impl Publisher {
             Err(error) => return Err(error.into()),
         }
         let ack = match shard.try_send_batch(&mut batch.builder, false) {
-            Err(NotTaken::Full) => {
+            Err(NotAccepted::Full) => {
                 shard
-                    .when_room(|| shard.try_send_batch(&mut batch.builder, true))
+                    .when_capacity(|| shard.try_send_batch(&mut batch.builder, true))
                     .await?
             }
-            Err(NotTaken::Never(error)) => return Err(error),
+            Err(NotAccepted::Never(error)) => return Err(error),
             Ok(ack) => ack,
         };
         (batch.builder, batch.begun) = (Some(shard.builder().0), None);
@@ -259,10 +262,10 @@ impl Publisher {
         let shard = self.shard_of_batch(&batch)?;
         match shard.try_send_batch(&mut batch.builder, false) {
             Ok(ack) => Ok(ack),
-            Err(NotTaken::Never(error)) => Err(error),
-            Err(NotTaken::Full) => {
+            Err(NotAccepted::Never(error)) => Err(error),
+            Err(NotAccepted::Full) => {
                 shard
-                    .when_room(|| shard.try_send_batch(&mut batch.builder, true))
+                    .when_capacity(|| shard.try_send_batch(&mut batch.builder, true))
                     .await
             }
         }
@@ -279,26 +282,28 @@ impl Publisher {
     pub async fn flush(&self) -> Result<(), PublishError> {
         let shards = &self.inner.shards;
         // Looked at first, so that all who flush this clone at the same time are told of the same failures.
-        let told: Vec<u64> = self
-            .told
+        let reported: Vec<u64> = self
+            .reported
             .iter()
-            .map(|told| told.load(Ordering::Relaxed))
+            .map(|reported| reported.load(Ordering::Relaxed))
             .collect();
         // What is sent while one shard is waited for is not waited for at the next.
-        let held: Vec<_> = shards.iter().map(|shard| shard.settled_with_all()).collect();
+        let held: Vec<_> = shards.iter().map(|shard| shard.completed_with_all()).collect();
         for (shard, all) in shards.iter().zip(held) {
-            shard.until_settled(all).await;
+            shard.until_completed(all).await;
         }
-        let untold = shards
-            .iter()
-            .zip(&self.told)
-            .zip(told)
-            .filter_map(|((shard, now), before)| {
-                let (records, error) = shard.untold().after(before)?;
-                now.fetch_max(before + records, Ordering::Relaxed);
-                Some((records, error))
-            });
-        let all = untold.reduce(|(records, error), (more, other)| (records + more, worse(error, other)));
+        let unreported =
+            shards
+                .iter()
+                .zip(&self.reported)
+                .zip(reported)
+                .filter_map(|((shard, now), before)| {
+                    let (records, error) = shard.unreported().after(before)?;
+                    now.fetch_max(before + records, Ordering::Relaxed);
+                    Some((records, error))
+                });
+        let all =
+            unreported.reduce(|(records, error), (more, other)| (records + more, more_severe(error, other)));
         all.map_or(Ok(()), |(records, error)| {
             let error = Box::new(error);
             Err(PublishError::NotAcknowledged { records, error })
@@ -344,11 +349,11 @@ impl Publisher {
         if shards.len() <= 1 {
             return shards.first();
         }
-        let turn = self.inner.turn.fetch_add(1, Ordering::Relaxed) % shards.len();
-        let (before, from) = shards.split_at(turn);
+        let next_shard = self.inner.next_shard.fetch_add(1, Ordering::Relaxed) % shards.len();
+        let (before, from) = shards.split_at(next_shard);
         from.iter()
             .chain(before)
-            .find(|shard| !shard.is_away())
+            .find(|shard| !shard.is_unavailable())
             .or_else(|| from.first())
     }
 }

@@ -20,14 +20,14 @@ pub enum BatchDelivery {
 /// Records that came in one piece. Cloning shares their bytes.
 #[derive(Clone, Debug)]
 pub struct ReceivedBatch {
-    meant: Meant,
+    selection: SelectedRecords,
     /// Before the first record that was not taken by itself.
-    walk: Walk,
+    state: ReadState,
 }
 
 /// A batch and which of its records are meant.
 #[derive(Clone, Debug)]
-struct Meant {
+struct SelectedRecords {
     shard: ShardId,
     batch: Batch,
     base: Offset,
@@ -38,7 +38,7 @@ struct Meant {
 
 /// How far a walk has come.
 #[derive(Clone, Debug)]
-struct Walk {
+struct ReadState {
     records: RecordCursor,
     /// Rising indices of the records that are meant, and how many of these are passed; `None` for all.
     selected: Option<(Arc<[u32]>, usize)>,
@@ -72,11 +72,11 @@ impl ReceivedBatch {
             some @ Selection::Some(_) => some.indices().map(Iterator::collect),
         };
         Self {
-            walk: Walk {
+            state: ReadState {
                 records: RecordCursor::new(&batch.header()),
                 selected: selected.map(|indices| (indices, 0)),
             },
-            meant: Meant {
+            selection: SelectedRecords {
                 shard,
                 base: batch.base_offset(),
                 from: deliver.from,
@@ -88,33 +88,33 @@ impl ReceivedBatch {
 
     /// The shard that its records are in.
     pub fn shard(&self) -> u32 {
-        self.meant.shard.0
+        self.selection.shard.0
     }
 
     /// Its records in the order of their offsets. An error means that the batch is damaged, and is the last that comes.
     pub fn records(&self) -> impl Iterator<Item = Result<ReceivedRef<'_>, SubscribeError>> {
-        let mut walk = self.walk.clone();
-        std::iter::from_fn(move || self.meant.read(&mut walk).transpose())
+        let mut state = self.state.clone();
+        std::iter::from_fn(move || self.selection.read(&mut state).transpose())
     }
 
     /// Takes the next record out, for keeping.
     pub(crate) fn take(&mut self) -> Result<Option<Received>, SubscribeError> {
-        let record = self.meant.read(&mut self.walk)?;
+        let record = self.selection.read(&mut self.state)?;
         Ok(record.map(|record| record.to_received()))
     }
 }
 
-impl Meant {
-    fn read(&self, walk: &mut Walk) -> Result<Option<ReceivedRef<'_>>, SubscribeError> {
+impl SelectedRecords {
+    fn read(&self, state: &mut ReadState) -> Result<Option<ReceivedRef<'_>>, SubscribeError> {
         loop {
-            let index = walk.records.index();
-            let Some(record) = walk.records.next(&self.batch) else {
+            let index = state.records.index();
+            let Some(record) = state.records.next(&self.batch) else {
                 return Ok(None);
             };
             let record = record.map_err(SubscribeError::damaged)?;
             let offset = record.offset(self.base);
             // Asked for each record: those outside of the range are passed as well.
-            let selected = walk.selects(index);
+            let selected = state.selects(index);
             if selected && offset >= self.from && offset < self.to {
                 return Ok(Some(ReceivedRef {
                     shard: self.shard.0,
@@ -131,7 +131,7 @@ impl Meant {
     }
 }
 
-impl Walk {
+impl ReadState {
     /// Whether the record of this index is meant. Indices rise, so each is looked for once.
     fn selects(&mut self, index: u32) -> bool {
         let Some((indices, passed)) = &mut self.selected else {

@@ -16,15 +16,15 @@ use felix_quic::{SendStream, WriteError};
 use felix_wire::{BatchBuilder, ErrorCode, Incarnation, ProducerId, ShardId, StreamName};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-use crate::ack::{Ack, Untold};
+use crate::ack::{Ack, UnreportedFailures};
 use crate::error::PublishError;
 use crate::frames::code_of;
 use crate::link::Links;
-use crate::outbox::{Limits, NotTaken, Outbox};
+use crate::liveness::Waiting;
+use crate::outbox::{Limits, NotAccepted, Outbox};
 use crate::record::Record;
 use crate::route::Route;
-use crate::watch::Waiting;
-use task::{Left, ended_by};
+use task::{StreamEnd, ended_by};
 
 /// The shard that is published to, and by whom.
 pub(crate) struct Destination {
@@ -41,15 +41,15 @@ pub(crate) struct ShardPublisher {
     destination: Destination,
     links: Arc<Links>,
     route: Route,
-    /// Whether the state has a reason in `away`. Senders read this without the lock.
-    is_away: AtomicBool,
+    /// Whether the state has a reason in `unavailable`. Senders read this without the lock.
+    is_unavailable: AtomicBool,
     /// How long a record may wait for its answer.
-    patience: Duration,
+    delivery_timeout: Duration,
     state: Mutex<State>,
     /// Wakes senders that wait for room.
-    room: Notify,
+    capacity_freed: Notify,
     /// Wakes those who wait until batches are answered or given up.
-    settled: Notify,
+    completed: Notify,
 }
 
 struct State {
@@ -59,17 +59,17 @@ struct State {
     /// The publisher moves to the shard's owner, so no further batch is begun on this stream.
     moving: bool,
     /// What the broker has said about the shard's owner, while that is away.
-    away: Option<String>,
+    unavailable: Option<String>,
     /// The largest batch and record that the broker has named, in bytes; `None` until the publisher was open.
     sizes: Option<(u32, u32)>,
     /// The stream has begun a new life, and its number of shards there is not known yet.
-    made_anew: bool,
+    is_recreated: bool,
     /// Wakes the task, if it sleeps.
     task: Option<Waker>,
     /// Whether senders wait for room.
-    crowded: bool,
+    has_waiting_senders: bool,
     /// Has one permit. The first sender that waits for room holds it, the others wait for it in order.
-    turn: Arc<Semaphore>,
+    wait_queue: Arc<Semaphore>,
     /// Whether a flush waits for answers.
     flushing: bool,
     /// Whether the task has let other tasks run before it seals the open batch.
@@ -89,7 +89,7 @@ impl ShardPublisher {
         destination: Destination,
         links: Arc<Links>,
         limits: Limits,
-        patience: Duration,
+        delivery_timeout: Duration,
     ) -> Self {
         let Destination {
             incarnation,
@@ -100,20 +100,20 @@ impl ShardPublisher {
         let outbox = Outbox::new(shard, producer, incarnation, limits);
         Self {
             route: Route::new(&links, &destination.stream, shard),
-            is_away: AtomicBool::new(false),
+            is_unavailable: AtomicBool::new(false),
             destination,
             links,
-            patience,
+            delivery_timeout,
             state: Mutex::new(State {
                 outbox,
                 stream: None,
                 moving: false,
-                away: None,
+                unavailable: None,
                 sizes: None,
-                made_anew: false,
+                is_recreated: false,
                 task: None,
-                crowded: false,
-                turn: Arc::new(Semaphore::new(1)),
+                has_waiting_senders: false,
+                wait_queue: Arc::new(Semaphore::new(1)),
                 flushing: false,
                 yielded: false,
                 steps_back: None,
@@ -121,8 +121,8 @@ impl ShardPublisher {
                 refused: None,
                 stopped: None,
             }),
-            room: Notify::new(),
-            settled: Notify::new(),
+            capacity_freed: Notify::new(),
+            completed: Notify::new(),
         }
     }
 
@@ -131,16 +131,16 @@ impl ShardPublisher {
     }
 
     /// Whether the shard's owner is known to be away.
-    pub(crate) fn is_away(&self) -> bool {
-        self.is_away.load(Ordering::Relaxed)
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.is_unavailable.load(Ordering::Relaxed)
     }
 
-    fn set_away(&self, reason: Option<String>) {
-        let was_away = self.is_away.swap(reason.is_some(), Ordering::Relaxed);
-        if !was_away && reason.is_some() {
+    fn set_unavailable(&self, reason: Option<String>) {
+        let was_unavailable = self.is_unavailable.swap(reason.is_some(), Ordering::Relaxed);
+        if !was_unavailable && reason.is_some() {
             tracing::warn!(reason, "the publisher waits for the owner of a shard");
         }
-        self.lock().away = reason;
+        self.lock().unavailable = reason;
     }
 
     /// The largest batch and record that the broker takes, once the publisher was open.
@@ -160,14 +160,14 @@ impl ShardPublisher {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a record if there is room. A sender that is not `in_turn` gets room only while nobody waits for it.
-    pub(crate) fn try_send(&self, record: &Record<'_>, in_turn: bool) -> Result<Ack, NotTaken> {
+    /// Takes a record if there is room. A sender that is not `has_permit` gets room only while nobody waits for it.
+    pub(crate) fn try_send(&self, record: &Record<'_>, has_permit: bool) -> Result<Ack, NotAccepted> {
         let mut state = self.lock();
-        state.check(in_turn)?;
+        state.check(has_permit)?;
         let ack = state
             .outbox
             .push(record, Instant::now)
-            .inspect_err(|_| state.crowded = true)?;
+            .inspect_err(|_| state.has_waiting_senders = true)?;
         if state.stream.is_some() && state.outbox.nothing_in_flight() {
             state.outbox.seal_due();
             state.write_now();
@@ -181,14 +181,14 @@ impl ShardPublisher {
     pub(crate) fn try_send_batch(
         &self,
         batch: &mut Option<BatchBuilder>,
-        in_turn: bool,
-    ) -> Result<Ack, NotTaken> {
+        has_permit: bool,
+    ) -> Result<Ack, NotAccepted> {
         let mut state = self.lock();
-        state.check(in_turn)?;
+        state.check(has_permit)?;
         let ack = state
             .outbox
             .push_batch(batch, Instant::now())
-            .inspect_err(|_| state.crowded = true)?;
+            .inspect_err(|_| state.has_waiting_senders = true)?;
         state.write_now();
         Ok(ack)
     }
@@ -200,32 +200,32 @@ impl ShardPublisher {
     }
 
     /// Repeats `attempt` until there is room for what it sends. Senders are served in the order in which they came.
-    pub(crate) async fn when_room<T>(
+    pub(crate) async fn when_capacity<T>(
         &self,
-        mut attempt: impl FnMut() -> Result<T, NotTaken>,
+        mut attempt: impl FnMut() -> Result<T, NotAccepted>,
     ) -> Result<T, PublishError> {
-        let _turn = self.turn().await;
+        let _permit = self.acquire_permit().await;
         loop {
-            let mut freed = pin!(self.room.notified());
+            let mut freed = pin!(self.capacity_freed.notified());
             freed.as_mut().enable();
             match attempt() {
                 Ok(sent) => return Ok(sent),
-                Err(NotTaken::Never(error)) => {
+                Err(NotAccepted::Never(error)) => {
                     // The next sender would otherwise wait for an answer that may never come.
                     self.wake_waiting();
                     return Err(error);
                 }
-                Err(NotTaken::Full) => freed.await,
+                Err(NotAccepted::Full) => freed.await,
             }
         }
     }
 
     /// Waits for the turn. A sender whose semaphore was replaced meanwhile gets in line again.
-    async fn turn(&self) -> OwnedSemaphorePermit {
+    async fn acquire_permit(&self) -> OwnedSemaphorePermit {
         loop {
-            let turn = self.lock().turn.clone();
-            if let Ok(turn) = turn.acquire_owned().await {
-                return turn;
+            let wait_queue = self.lock().wait_queue.clone();
+            if let Ok(permit) = wait_queue.acquire_owned().await {
+                return permit;
             }
         }
     }
@@ -238,35 +238,35 @@ impl ShardPublisher {
     }
 
     /// What the count of settled batches will be when everything that is held now has been answered or given up.
-    pub(crate) fn settled_with_all(&self) -> u64 {
-        self.lock().outbox.settled_with_all()
+    pub(crate) fn completed_with_all(&self) -> u64 {
+        self.lock().outbox.completed_with_all()
     }
 
     /// Waits until this number of batches has been answered or given up, however much is sent meanwhile.
-    pub(crate) async fn until_settled(&self, batches: u64) {
+    pub(crate) async fn until_completed(&self, batches: u64) {
         loop {
-            let mut settled = pin!(self.settled.notified());
-            settled.as_mut().enable();
+            let mut completed = pin!(self.completed.notified());
+            completed.as_mut().enable();
             {
                 let mut state = self.lock();
-                if state.outbox.settled() >= batches {
+                if state.outbox.completed() >= batches {
                     return;
                 }
                 state.flushing = true;
             }
-            settled.await;
+            completed.await;
         }
     }
 
     /// The failed records of which no [`Ack`] has told its user.
-    pub(crate) fn untold(&self) -> Arc<Untold> {
-        self.lock().outbox.untold()
+    pub(crate) fn unreported(&self) -> Arc<UnreportedFailures> {
+        self.lock().outbox.unreported()
     }
 
     /// Why the publisher could not be opened within the delivery time-out.
     pub(crate) fn not_opened(&self) -> PublishError {
         let refused = self.lock().refused.clone();
-        refused.unwrap_or_else(|| self.links.not_opened(self.patience).into())
+        refused.unwrap_or_else(|| self.links.not_opened(self.delivery_timeout).into())
     }
 
     /// Wakes those who wait for room, and those who wait for answers.
@@ -276,19 +276,19 @@ impl ShardPublisher {
 
     /// The same for a caller that has changed the state and still holds the lock.
     fn unlock_and_wake(&self, mut state: MutexGuard<'_, State>) {
-        let crowded = std::mem::take(&mut state.crowded);
+        let has_waiting_senders = std::mem::take(&mut state.has_waiting_senders);
         let flushing = std::mem::take(&mut state.flushing);
         // With an empty outbox, no further answer will wake the sender whose turn it is. That sender may be a future that is kept
         // without being polled, so its turn ends here and the others go on.
-        if state.outbox.is_idle() && state.turn.available_permits() == 0 {
-            std::mem::replace(&mut state.turn, Arc::new(Semaphore::new(1))).close();
+        if state.outbox.is_idle() && state.wait_queue.available_permits() == 0 {
+            std::mem::replace(&mut state.wait_queue, Arc::new(Semaphore::new(1))).close();
         }
         drop(state);
-        if crowded {
-            self.room.notify_waiters();
+        if has_waiting_senders {
+            self.capacity_freed.notify_waiters();
         }
         if flushing {
-            self.settled.notify_waiters();
+            self.completed.notify_waiters();
         }
     }
 
@@ -332,19 +332,21 @@ impl Drop for Task<'_> {
 
 impl State {
     /// Whether a sender may try to send now.
-    fn check(&self, in_turn: bool) -> Result<(), NotTaken> {
+    fn check(&self, has_permit: bool) -> Result<(), NotAccepted> {
         match &self.stopped {
-            Some(error) => Err(NotTaken::Never(error.clone())),
-            None if self.closing => Err(NotTaken::Never(PublishError::Closed)),
+            Some(error) => Err(NotAccepted::Never(error.clone())),
+            None if self.closing => Err(NotAccepted::Never(PublishError::Closed)),
             // Otherwise a sender that never pauses would take all the room that others wait for.
-            None if !in_turn && self.turn.available_permits() == 0 => Err(NotTaken::Full),
+            None if !has_permit && self.wait_queue.available_permits() == 0 => Err(NotAccepted::Full),
             None => Ok(()),
         }
     }
 
     /// When the next batch is given up: one that is held, or one that would begin now.
-    fn deadline(&self, now: Instant, patience: Duration) -> Instant {
-        self.outbox.deadline(patience).unwrap_or(now + patience)
+    fn deadline(&self, now: Instant, delivery_timeout: Duration) -> Instant {
+        self.outbox
+            .deadline(delivery_timeout)
+            .unwrap_or(now + delivery_timeout)
     }
 
     fn wake_task(&mut self) {
@@ -367,7 +369,7 @@ impl State {
     }
 
     /// Writes what QUIC has room for. Then it seals the open batch if that is to leave, and writes it as well.
-    fn advance(&mut self, cx: &mut Context<'_>) -> Result<(), Left> {
+    fn advance(&mut self, cx: &mut Context<'_>) -> Result<(), StreamEnd> {
         // The rest of a batch goes ahead of everything else, since the broker holds memory for the whole batch already.
         while self.outbox.is_within_frame() {
             if self.write_some(1, cx)?.is_pending() {
@@ -413,9 +415,9 @@ impl State {
     }
 
     /// Writes what QUIC has room for. The task is woken when there is more room.
-    fn write(&mut self, cx: &mut Context<'_>) -> Result<(), Left> {
+    fn write(&mut self, cx: &mut Context<'_>) -> Result<(), StreamEnd> {
         if self.stream.is_none() {
-            return Err(Left::Later(None));
+            return Err(StreamEnd::Later(None));
         }
         while !self.moving
             && !self.outbox.unwritten().is_empty()
@@ -425,9 +427,9 @@ impl State {
     }
 
     /// Writes what QUIC has room for, of this number of frames.
-    fn write_some(&mut self, frames: usize, cx: &mut Context<'_>) -> Result<Poll<()>, Left> {
+    fn write_some(&mut self, frames: usize, cx: &mut Context<'_>) -> Result<Poll<()>, StreamEnd> {
         let Some(stream) = &mut self.stream else {
-            return Err(Left::Later(None));
+            return Err(StreamEnd::Later(None));
         };
         let unwritten = self.outbox.unwritten();
         let frames = frames.min(unwritten.len());
@@ -445,7 +447,7 @@ impl State {
                 self.stream = None;
                 Err(match error {
                     WriteError::Stopped(code) => ended_by(code_of(code), 0),
-                    WriteError::ConnectionLost(_) | WriteError::ClosedStream => Left::Reopen,
+                    WriteError::ConnectionLost(_) | WriteError::ClosedStream => StreamEnd::Reopen,
                 })
             }
         }

@@ -20,7 +20,7 @@ use crate::received::BatchDelivery;
 use crate::record::Delivery;
 use crate::route::Route;
 use named::Named;
-use opening::Wish;
+use opening::SubscribeParams;
 use reader::{ShardReader, open_together};
 
 /// Where a subscription begins.
@@ -144,7 +144,7 @@ impl SubscribeBuilder {
     async fn open_once(&self) -> Result<Subscription, SubscribeError> {
         let stream = StreamName::new(&self.stream)?;
         let name = self.checked_name()?;
-        let (links, patience) = (self.client.links(), self.client.delivery_timeout());
+        let (links, delivery_timeout) = (self.client.links(), self.client.delivery_timeout());
         let metadata = links.metadata(&stream).await?;
         if let Some(shard) = self.shard.filter(|shard| *shard >= metadata.shards) {
             let last = metadata.shards.saturating_sub(1);
@@ -153,7 +153,7 @@ impl SubscribeBuilder {
                 message: format!("the stream {stream} has no shard {shard}; choose one from 0 to {last}"),
             });
         }
-        let wish = Arc::new(Wish {
+        let params = Arc::new(SubscribeParams {
             routes: (0..metadata.shards)
                 .map(|shard| Route::new(links, &stream, ShardId(shard)))
                 .collect(),
@@ -163,46 +163,50 @@ impl SubscribeBuilder {
             named: name.map(|name| Named::new(name, metadata.shards)),
             policy: self.policy,
             window: self.window,
-            patience,
+            delivery_timeout,
             links: links.clone(),
         });
         links.follow(&metadata);
-        let mut away = None;
-        let opened = tokio::time::timeout(patience, self.open_shards(&wish, &mut away)).await;
-        let shards =
-            opened.unwrap_or_else(|_| Err(away.unwrap_or_else(|| links.not_opened(patience).into())))?;
+        let mut unavailable = None;
+        let opened =
+            tokio::time::timeout(delivery_timeout, self.open_shards(&params, &mut unavailable)).await;
+        let shards = opened.unwrap_or_else(|_| {
+            Err(unavailable.unwrap_or_else(|| links.not_opened(delivery_timeout).into()))
+        })?;
         Ok(Subscription {
-            wish,
+            params,
             shards,
             resumed_from: self.position.clone(),
-            turn: 0,
+            current_shard: 0,
             failed: None,
             ended: false,
         })
     }
 
-    /// Opens all shards. While it waits for the owner of one, `away` has the broker's words.
+    /// Opens all shards. While it waits for the owner of one, `unavailable` has the broker's words.
     async fn open_shards(
         &self,
-        wish: &Arc<Wish>,
-        away: &mut Option<SubscribeError>,
+        params: &Arc<SubscribeParams>,
+        unavailable: &mut Option<SubscribeError>,
     ) -> Result<Vec<ShardReader>, SubscribeError> {
         let reader = |shard: u32| {
             let cursor = match &self.position {
                 None => Cursor::new(self.start.into()),
                 // A shard that there was not has nothing that was read.
-                Some(position) => Cursor::at(position.of(shard as usize).unwrap_or_else(|| wish.beginning())),
+                Some(position) => {
+                    Cursor::at(position.of(shard as usize).unwrap_or_else(|| params.beginning()))
+                }
             };
-            ShardReader::new(wish.clone(), ShardId(shard), cursor)
+            ShardReader::new(params.clone(), ShardId(shard), cursor)
         };
-        let numbers = self.shard.map_or(0..wish.shards, |shard| shard..shard + 1);
+        let numbers = self.shard.map_or(0..params.shards, |shard| shard..shard + 1);
         let mut shards: Vec<_> = numbers.map(reader).collect();
         // Shard 0 comes first for a named subscription, which gets its generation there.
-        let (first, others) = shards.split_at_mut(usize::from(wish.named.is_some()));
-        open_together(first, false, away).await?;
+        let (first, others) = shards.split_at_mut(usize::from(params.named.is_some()));
+        open_together(first, false, unavailable).await?;
         // With these starts, a later opening can tell what was missed.
         let may_be_late = self.position.is_some() || self.start == Start::Earliest;
-        open_together(others, may_be_late, away).await?;
+        open_together(others, may_be_late, unavailable).await?;
         Ok(shards)
     }
 }
@@ -215,14 +219,14 @@ type Take<T> = fn(&mut Inbox) -> Result<Option<T>, SubscribeError>;
 /// Within a shard, records come in the order of their offsets. After a lost connection it goes on where it was; what was no
 /// longer kept, or belonged to a former life of the stream, comes as a gap.
 pub struct Subscription {
-    wish: Arc<Wish>,
+    params: Arc<SubscribeParams>,
     /// All shards in their order, or the only one that is read.
     shards: Vec<ShardReader>,
     /// Where the shards stand that are not read.
     resumed_from: Option<Position>,
     /// The shard that was read last. What is left of its frame comes first, then a frame of the next shard that has one:
     /// so a busy shard does not starve the others.
-    turn: usize,
+    current_shard: usize,
     /// An error that `next` has not told yet.
     failed: Option<SubscribeError>,
     /// An error that is final was told.
@@ -285,15 +289,15 @@ impl Subscription {
     /// If it reads [one shard](SubscribeBuilder::shard), the others stay at the position that it has resumed from, or else at offset 0.
     pub fn position(&self) -> Position {
         let mut readers = self.shards.iter().peekable();
-        Position::new((0..self.wish.shards).map(|shard| {
-            let place = match readers.next_if(|reader| reader.shard.0 == shard) {
-                Some(reader) => reader.place(),
+        Position::new((0..self.params.shards).map(|shard| {
+            let position = match readers.next_if(|reader| reader.shard.0 == shard) {
+                Some(reader) => reader.position(),
                 None => self
                     .resumed_from
                     .as_ref()
                     .and_then(|from| from.of(shard as usize)),
             };
-            place.unwrap_or_else(|| self.wish.beginning())
+            position.unwrap_or_else(|| self.params.beginning())
         }))
     }
 
@@ -303,10 +307,10 @@ impl Subscription {
     ///
     /// The broker syncs positions once a second. So after its crash some records may come again; none is skipped.
     pub async fn commit(&mut self) -> Result<(), SubscribeError> {
-        let named = self.wish.named.as_ref().ok_or(SubscribeError::NotNamed)?;
-        let position = |reader: &ShardReader| Some((reader.shard, reader.place()?.next));
+        let named = self.params.named.as_ref().ok_or(SubscribeError::NotNamed)?;
+        let position = |reader: &ShardReader| Some((reader.shard, reader.position()?.next));
         let positions = self.shards.iter().filter_map(position).collect();
-        let committed = named.commit(&self.wish, positions).await;
+        let committed = named.commit(&self.params, positions).await;
         if let Err(error) = &committed
             && error.kind() == ErrorKind::DoNotRetry
             && !self.ended
@@ -371,17 +375,17 @@ impl Subscription {
 
     /// The next of the frame that was read last.
     fn take_rest<T>(&mut self, take: Take<T>) -> Result<Option<T>, SubscribeError> {
-        let shard = self.shards.get_mut(self.turn);
+        let shard = self.shards.get_mut(self.current_shard);
         shard.map_or(Ok(None), |shard| take(&mut shard.inbox))
     }
 
     /// Passes the turn on.
     fn next_shard(&mut self) -> Option<&mut ShardReader> {
-        self.turn += 1;
-        if self.turn >= self.shards.len() {
-            self.turn = 0;
+        self.current_shard += 1;
+        if self.current_shard >= self.shards.len() {
+            self.current_shard = 0;
         }
-        self.shards.get_mut(self.turn)
+        self.shards.get_mut(self.current_shard)
     }
 
     fn fail<T>(&mut self, error: SubscribeError) -> Result<Option<T>, SubscribeError> {

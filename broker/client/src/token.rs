@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn what_is_no_token_is_refused_without_being_shown() {
         let cut_off = " ".repeat(FILE_BYTES - 6) + "secret";
-        for (text, told) in [
+        for (text, expected) in [
             (&b""[..], "empty"),
             (b"\xef\xbb\xbf\r\n", "empty"),
             (&[b'x'; MAX_TOKEN_BYTES + 1], "longer"),
@@ -174,7 +174,10 @@ mod tests {
             (b"secret\xff", "one word"),
         ] {
             let reason = token_in(text).unwrap_err();
-            assert!(reason.contains(told) && !reason.contains("secret"), "{reason}");
+            assert!(
+                reason.contains(expected) && !reason.contains("secret"),
+                "{reason}"
+            );
         }
     }
 

@@ -53,7 +53,7 @@ async fn sixty_four_senders() {
 }
 
 #[tokio::test]
-async fn who_sends_without_a_pause_leaves_room_for_others() {
+async fn who_sends_without_a_pause_leaves_capacity_for_others() {
     let broker = Broker::start(1).await;
     let builder = broker.client().await.publisher(STREAM).buffer_bytes(4000);
     let publisher = builder.open().await.unwrap();

@@ -8,7 +8,7 @@ use felix_client::{
 };
 
 /// How long something may take that would otherwise never come.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test]
 async fn a_broker_that_comes_up_later_is_found() {
@@ -42,7 +42,7 @@ async fn a_restarted_broker_is_found_again_by_all() {
 }
 
 #[tokio::test]
-async fn there_is_no_broker_while_it_is_away() {
+async fn there_is_no_broker_while_it_is_unavailable() {
     let broker = Broker::start(1).await;
     let client = broker.client().await;
     let _connecting = client.publisher(STREAM).open().await.unwrap();
@@ -52,7 +52,7 @@ async fn there_is_no_broker_while_it_is_away() {
             tokio::task::yield_now().await
         }
     };
-    tokio::time::timeout(PATIENCE, gone).await.unwrap();
+    tokio::time::timeout(TIMEOUT, gone).await.unwrap();
     assert!(
         client.transport_stats().is_some(),
         "those of the latest connection"
@@ -68,7 +68,7 @@ async fn an_answer_that_cannot_be_read_costs_the_connection_alone() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_a_retry_within_the_time_out() {
+async fn nobody_there_is_a_retry_within_the_timeout() {
     let address = {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.local_addr().unwrap()
@@ -105,7 +105,7 @@ async fn a_wrong_authority_and_a_wrong_name_are_final() {
 }
 
 #[tokio::test]
-async fn an_unknown_stream_and_a_bad_name_are_told_at_once() {
+async fn an_unknown_stream_and_a_bad_name_are_reported_at_once() {
     let broker = Broker::start(1).await;
     let client = broker.client().await;
     let unknown = client.publisher("nothing").open().await.unwrap_err();
@@ -185,7 +185,7 @@ async fn a_closed_publisher_takes_nothing_and_a_closed_client_fails_what_is_open
 }
 
 #[tokio::test]
-async fn silence_beyond_the_delivery_time_out_is_an_unknown_outcome() {
+async fn silence_beyond_the_delivery_timeout_is_an_unknown_outcome() {
     let broker = Broker::start(1).await;
     let client = broker
         .builder()
@@ -210,6 +210,6 @@ async fn closing_ends_also_what_was_open_before_the_control_stream_ended() {
     broker.garble(1);
     client.metadata(STREAM).await.unwrap();
     client.close().await;
-    let next = tokio::time::timeout(PATIENCE, subscription.next()).await.unwrap();
+    let next = tokio::time::timeout(TIMEOUT, subscription.next()).await.unwrap();
     assert!(next.unwrap().is_none());
 }

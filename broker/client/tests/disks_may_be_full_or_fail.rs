@@ -31,17 +31,17 @@ async fn publishing_resumes_by_itself_and_in_order() {
 }
 
 #[tokio::test]
-async fn a_subscriber_is_told_of_a_failed_log_and_may_go_on() {
+async fn a_subscriber_learns_of_a_failed_log_and_may_go_on() {
     let broker = Broker::start(1).await;
     let client = broker.client().await;
     let mut subscription = client.subscribe(STREAM).open().await.unwrap();
-    broker.close_door(Some(ErrorCode::LogFailed));
+    broker.close_to_subscribers(Some(ErrorCode::LogFailed));
     broker.drop_connections();
     for _ in 0..2 {
         let error = within(subscription.next()).await.unwrap_err();
         assert!(matches!(error, SubscribeError::Refused { code, .. } if code == ErrorCode::LogFailed));
     }
-    broker.close_door(None);
+    broker.close_to_subscribers(None);
     let publisher = client.publisher(STREAM).open().await.unwrap();
     publisher.send(Record::new("x")).await.unwrap().await.unwrap();
     assert!(matches!(

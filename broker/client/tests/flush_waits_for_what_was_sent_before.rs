@@ -9,7 +9,7 @@ use crate::support::{Broker, STREAM};
 use felix_client::{ErrorKind, PublishError, Publisher, Record};
 
 /// How long something may take that would otherwise never come.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test]
 async fn what_comes_later_is_not_waited_for() {
@@ -34,7 +34,7 @@ async fn comes_later(shards: usize) {
     broker.received(1).await;
     let later = publisher.send(Record::new("later")).await.unwrap();
     broker.answer(1);
-    tokio::time::timeout(PATIENCE, flushing).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, flushing).await.unwrap().unwrap();
     assert!(before.try_take().is_some() && later.try_take().is_none());
     broker.answer(usize::MAX);
     publisher.close().await.unwrap();
@@ -83,7 +83,7 @@ async fn what_was_lost_is_counted_once() {
 }
 
 #[tokio::test]
-async fn every_clone_is_told_of_what_failed_since_it_was_made() {
+async fn every_clone_learns_of_what_failed_since_it_was_made() {
     let publisher = without_a_broker(1).await;
     let clones = [publisher.clone(), publisher.clone()];
     for clone in &clones {
@@ -112,7 +112,7 @@ async fn what_was_under_way_when_the_client_was_closed_may_be_stored() {
 }
 
 #[tokio::test]
-async fn what_an_ack_has_told_is_not_told_again() {
+async fn what_an_ack_has_reported_is_not_reported_again() {
     let publisher = without_a_broker(1).await;
     let ack = publisher.send(Record::new("lost")).await.unwrap();
     ack.await.unwrap_err();

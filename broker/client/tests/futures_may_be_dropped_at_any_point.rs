@@ -11,7 +11,7 @@ use felix_client::{Client, Delivery, PublishError, Record, Start};
 use quinn::TransportConfig;
 
 /// How long something may take that would otherwise never come.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Polls once and drops.
 fn poll_and_drop(future: impl Future) -> bool {
@@ -61,7 +61,7 @@ async fn a_dropped_publisher_still_delivers() {
 }
 
 #[tokio::test]
-async fn senders_that_stop_waiting_for_room_leave_it_to_others() {
+async fn senders_that_stop_waiting_for_capacity_leave_it_to_others() {
     let broker = Broker::start(1).await;
     let publisher = broker
         .client()
@@ -106,7 +106,7 @@ async fn senders_that_stop_waiting_for_room_leave_it_to_others() {
 }
 
 #[tokio::test]
-async fn senders_that_nobody_polls_while_they_wait_for_room_hold_up_nobody() {
+async fn senders_that_nobody_polls_while_they_wait_for_capacity_hold_up_nobody() {
     let broker = Broker::start(1).await;
     let client = broker.client().await;
     let publisher = client.publisher(STREAM).buffer_bytes(4000);
@@ -122,7 +122,7 @@ async fn senders_that_nobody_polls_while_they_wait_for_room_hold_up_nobody() {
         let polled = sending.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         assert!(polled.is_pending(), "there is no room");
     }
-    let behind = tokio::time::timeout(PATIENCE, publisher.send(record.clone()));
+    let behind = tokio::time::timeout(TIMEOUT, publisher.send(record.clone()));
     let (behind, ()) = tokio::join!(behind, async { broker.answer(usize::MAX) });
     behind.unwrap().unwrap().await.unwrap();
     publisher.try_send(&record).unwrap().await.unwrap();
@@ -173,7 +173,7 @@ async fn a_subscription_that_nobody_polls_while_it_reconnects_holds_up_nobody() 
         client.metadata(STREAM).await.unwrap();
         client.close().await;
     };
-    tokio::time::timeout(PATIENCE, others).await.unwrap();
+    tokio::time::timeout(TIMEOUT, others).await.unwrap();
     assert!(subscription.next().await.unwrap().is_none());
 }
 
@@ -225,6 +225,6 @@ fn a_publisher_ends_with_the_runtime_that_it_was_opened_on() {
     let publisher = short.block_on(client.publisher(STREAM).open()).unwrap();
     drop(short);
     let sent =
-        long.block_on(async { tokio::time::timeout(PATIENCE, publisher.send(Record::new(b"late"))).await });
+        long.block_on(async { tokio::time::timeout(TIMEOUT, publisher.send(Record::new(b"late"))).await });
     assert!(matches!(sent.unwrap(), Err(PublishError::Closed)));
 }

@@ -7,13 +7,13 @@ use crate::support::{Broker, STREAM};
 use felix_client::{Client, ConnectError, ErrorCode, ErrorKind, PublishError, Record, SubscribeError};
 
 /// How long something may take that would otherwise never come.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn within<T>(awaited: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, awaited).await.unwrap()
+    tokio::time::timeout(TIMEOUT, awaited).await.unwrap()
 }
 
-async fn hasty_client(broker: &Broker) -> Client {
+async fn client_with_short_timeout(broker: &Broker) -> Client {
     let builder = broker.builder().delivery_timeout(Duration::from_millis(300));
     builder.connect().await.unwrap()
 }
@@ -21,7 +21,7 @@ async fn hasty_client(broker: &Broker) -> Client {
 #[tokio::test]
 async fn a_record_is_given_up_while_its_publisher_is_refused() {
     let broker = Broker::start(1).await;
-    let publisher = hasty_client(&broker)
+    let publisher = client_with_short_timeout(&broker)
         .await
         .publisher(STREAM)
         .open()
@@ -48,9 +48,9 @@ async fn a_record_is_given_up_while_its_publisher_is_refused() {
 }
 
 #[tokio::test]
-async fn a_publisher_that_is_refused_again_and_again_is_told_why() {
+async fn a_publisher_that_is_refused_again_and_again_learns_why() {
     let broker = Broker::start(2).await;
-    let client = hasty_client(&broker).await;
+    let client = client_with_short_timeout(&broker).await;
     broker.close_to_publishers(Some(ErrorCode::TooManyPublishers));
     let error = within(client.publisher(STREAM).open()).await.unwrap_err();
     assert!(
@@ -71,7 +71,7 @@ async fn a_publisher_that_is_refused_again_and_again_is_told_why() {
 #[tokio::test]
 async fn a_subscription_that_gets_no_answer_is_given_up() {
     let broker = Broker::start(1).await;
-    let client = hasty_client(&broker).await;
+    let client = client_with_short_timeout(&broker).await;
     broker.slow_to_open(true);
     let error = within(client.subscribe(STREAM).open()).await.unwrap_err();
     assert!(
@@ -83,7 +83,7 @@ async fn a_subscription_that_gets_no_answer_is_given_up() {
 #[tokio::test]
 async fn a_connection_that_has_no_stream_left_is_named_as_the_reason() {
     let broker = Broker::start(1).await;
-    let client = hasty_client(&broker).await;
+    let client = client_with_short_timeout(&broker).await;
     let mut subscriptions = Vec::new();
     loop {
         match within(client.subscribe(STREAM).open()).await {
@@ -111,13 +111,13 @@ async fn a_dropped_publisher_that_is_refused_ends() {
     broker.openings(3).await;
     drop((publisher, client));
     // The connection is closed with the last that uses it.
-    within(broker.left_alone()).await;
+    within(broker.until_all_closed()).await;
 }
 
 #[tokio::test]
-async fn a_publisher_that_is_opened_after_the_time_out_stores_what_comes_next() {
+async fn a_publisher_that_is_opened_after_the_timeout_stores_what_comes_next() {
     let broker = Broker::start(1).await;
-    let publisher = hasty_client(&broker)
+    let publisher = client_with_short_timeout(&broker)
         .await
         .publisher(STREAM)
         .open()

@@ -46,7 +46,7 @@ async fn each_record_comes_once_wherever_the_program_ended() {
 }
 
 #[tokio::test]
-async fn a_life_that_ended_meanwhile_is_told_also_where_its_offsets_exist_again() {
+async fn an_incarnation_that_ended_meanwhile_is_reported_also_where_its_offsets_exist_again() {
     let broker = Broker::start(1).await;
     let client = broker.client().await;
     let mut subscription = client.subscribe(STREAM).open().await.unwrap();
@@ -56,13 +56,13 @@ async fn a_life_that_ended_meanwhile_is_told_also_where_its_offsets_exist_again(
     }
     let position = saved(&subscription);
     drop(subscription);
-    broker.new_life();
+    broker.new_incarnation();
     publish(&client, 10..15).await;
 
     let subscribe = client.subscribe(STREAM).resume(position);
     let mut subscription = subscribe.open().await.unwrap();
-    let untold = saved(&subscription);
-    let mut again = client.subscribe(STREAM).resume(untold).open().await.unwrap();
+    let before_gap = saved(&subscription);
+    let mut again = client.subscribe(STREAM).resume(before_gap).open().await.unwrap();
     for subscription in [&mut subscription, &mut again] {
         let Some(Delivery::Gap(gap)) = subscription.next().await.unwrap() else {
             panic!("no gap")
@@ -86,7 +86,7 @@ async fn a_stream_with_other_shards_is_read_from_its_beginning() {
         let broker = Broker::start(before).await;
         let client = broker.client().await;
         let position = saved(&client.subscribe(STREAM).open().await.unwrap());
-        broker.new_life_with(after);
+        broker.new_incarnation_with(after);
         publish(&client, 0..20).await;
 
         let subscribe = client.subscribe(STREAM).resume(position);

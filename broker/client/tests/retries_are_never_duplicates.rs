@@ -24,7 +24,7 @@ async fn lost_acknowledgements_are_had_again_without_storing_twice() {
 }
 
 #[tokio::test]
-async fn a_broker_that_refuses_retries_is_asked_ever_more_seldom() {
+async fn a_broker_that_refuses_retries_is_asked_with_backoff() {
     let broker = Broker::start(1).await;
     let publisher = broker.client().await.publisher(STREAM).open().await.unwrap();
     broker.silent(true);
@@ -74,7 +74,7 @@ async fn connections_that_break_again_and_again_lose_nothing() {
 }
 
 #[tokio::test]
-async fn a_new_life_makes_what_is_in_flight_unknown_and_goes_on() {
+async fn a_new_incarnation_makes_what_is_in_flight_unknown_and_goes_on() {
     let broker = Broker::start(1).await;
     let publisher = broker.client().await.publisher(STREAM).open().await.unwrap();
     publisher
@@ -86,7 +86,7 @@ async fn a_new_life_makes_what_is_in_flight_unknown_and_goes_on() {
     broker.silent(true);
     let in_flight = publisher.send(Record::new("in flight")).await.unwrap();
     broker.received(2).await;
-    broker.new_life();
+    broker.new_incarnation();
     broker.silent(false);
     broker.drop_connections();
     let error = in_flight.await.unwrap_err();
@@ -98,7 +98,7 @@ async fn a_new_life_makes_what_is_in_flight_unknown_and_goes_on() {
 }
 
 #[tokio::test]
-async fn a_producer_that_was_forgotten_begins_anew_and_loses_nothing() {
+async fn a_producer_that_was_forgotten_starts_a_new_epoch_and_loses_nothing() {
     let broker = Broker::start(1).await;
     let publisher = broker.client().await.publisher(STREAM).open().await.unwrap();
     publisher.send(Record::new("a")).await.unwrap().await.unwrap();
@@ -130,7 +130,7 @@ async fn what_a_broker_may_have_that_forgot_the_producer_is_not_sent_to_it_again
 }
 
 #[tokio::test]
-async fn a_refused_batch_is_told_and_later_ones_are_stored_in_order() {
+async fn a_refused_batch_is_reported_and_later_ones_are_stored_in_order() {
     let broker = Broker::start(1).await;
     let publisher = broker.client().await.publisher(STREAM).open().await.unwrap();
     publisher.send(Record::new("first")).await.unwrap().await.unwrap();

@@ -8,13 +8,13 @@ use felix_client::{Builder, Client, Publisher, Record, Subscription};
 use tokio::runtime::{self, Runtime};
 
 /// How long something may take that would otherwise never come. The broker takes as long to notice a client that left in silence.
-const PATIENCE: Duration = Duration::from_secs(25);
+const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Which thread drops which task first is left to chance.
 const TIMES: usize = 10;
 
 async fn within<T>(awaited: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, awaited).await.unwrap()
+    tokio::time::timeout(TIMEOUT, awaited).await.unwrap()
 }
 
 fn several_threads() -> Runtime {
@@ -52,12 +52,12 @@ async fn run(builder: Builder, runtime: Runtime, keep: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_broker_is_told_at_once() {
+async fn the_broker_is_notified_at_once() {
     for keep in [false, true] {
         for runtime in (0..TIMES).flat_map(|_| [several_threads(), one_thread()]) {
             let broker = Broker::start(1).await;
             run(broker.builder(), runtime, keep).await;
-            assert!(within(broker.left_alone()).await, "handles kept: {keep}");
+            assert!(within(broker.until_all_closed()).await, "handles kept: {keep}");
         }
     }
 }

@@ -9,7 +9,7 @@ use felix_client::{
 };
 
 /// How long something may take that would otherwise never come.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends until that makes no sense any more.
 async fn last_error(publisher: &Publisher) -> PublishError {
@@ -35,7 +35,7 @@ async fn more_or_fewer_end_what_was_open() {
         let first = subscription.next().await.unwrap();
         assert!(matches!(first, Some(Delivery::Record(_))));
 
-        broker.new_life_with(after);
+        broker.new_incarnation_with(after);
         broker.drop_connections();
         for _ in 0..before {
             let error = last_error(&publisher).await;
@@ -61,7 +61,7 @@ async fn a_batch_of_the_former_publisher_is_refused() {
     let broker = Broker::start(3).await;
     let client = broker.client().await;
     let former = client.publisher(STREAM).open().await.unwrap();
-    broker.new_life_with(1);
+    broker.new_incarnation_with(1);
     let publisher = client.publisher(STREAM).open().await.unwrap();
     let (mut batch, record) = (former.batch(), Record::new("x"));
     batch.push(&record).unwrap();
@@ -83,7 +83,7 @@ async fn a_publisher_outlives_its_stream() {
     let error = publisher.send(Record::new("2")).await.unwrap().await.unwrap_err();
     assert!(error.to_string().contains("UnknownStream"), "{error}");
 
-    broker.new_life();
+    broker.new_incarnation();
     broker.close_to_publishers(None);
     while publisher.send(Record::new("3")).await.unwrap().await.is_err() {}
     assert_eq!(broker.stored(0), [b"3"]);
@@ -94,16 +94,16 @@ async fn a_subscription_outlives_its_stream() {
     let broker = Broker::start(1).await;
     let client = broker.client().await;
     let mut subscription = client.subscribe(STREAM).open().await.unwrap();
-    broker.close_door(Some(ErrorCode::UnknownStream));
+    broker.close_to_subscribers(Some(ErrorCode::UnknownStream));
     broker.drop_connections();
-    let made_anew = async {
+    let recreate = async {
         // It was refused once, and asks again.
         broker.openings(3).await;
-        broker.new_life();
-        broker.close_door(None);
+        broker.new_incarnation();
+        broker.close_to_subscribers(None);
     };
-    let both = async { tokio::join!(subscription.next(), made_anew) };
-    let (next, ()) = tokio::time::timeout(PATIENCE, both).await.unwrap();
+    let both = async { tokio::join!(subscription.next(), recreate) };
+    let (next, ()) = tokio::time::timeout(TIMEOUT, both).await.unwrap();
     let Some(Delivery::Gap(gap)) = next.unwrap() else {
         panic!("no gap")
     };
@@ -117,7 +117,7 @@ async fn a_subscription_ends_if_its_stream_or_right_does_not_come_back() {
         let builder = broker.builder().delivery_timeout(Duration::from_millis(300));
         let client = builder.connect().await.unwrap();
         let mut subscription = client.subscribe(STREAM).open().await.unwrap();
-        broker.close_door(Some(code));
+        broker.close_to_subscribers(Some(code));
         broker.drop_connections();
         let error = subscription.next().await.unwrap_err();
         assert!(error.to_string().contains(code.name()), "{error}");

@@ -42,11 +42,11 @@ async fn what_is_no_longer_kept_is_an_exact_gap() {
     let mut subscription = client.subscribe(STREAM).open().await.unwrap();
     publish(&client, 0..1).await;
     assert_eq!(read(&mut subscription, 1).await, [0]);
-    broker.close_door(Some(ErrorCode::Overloaded));
+    broker.close_to_subscribers(Some(ErrorCode::Overloaded));
     broker.drop_connections();
     publish(&client, 1..10).await;
     broker.trim(2);
-    broker.close_door(None);
+    broker.close_to_subscribers(None);
     let Delivery::Gap(gap) = subscription.next().await.unwrap().unwrap() else {
         panic!("no gap")
     };
@@ -71,13 +71,13 @@ async fn a_saved_offset_that_is_no_longer_kept_is_a_gap_and_then_records() {
 }
 
 #[tokio::test]
-async fn a_new_life_is_a_gap_and_then_its_records() {
+async fn a_new_incarnation_is_a_gap_and_then_its_records() {
     let broker = Broker::start(1).await;
     let client = broker.client().await;
     let mut subscription = client.subscribe(STREAM).open().await.unwrap();
     publish(&client, 0..2).await;
     assert_eq!(read(&mut subscription, 2).await, [0, 1]);
-    broker.new_life();
+    broker.new_incarnation();
     publish(&client, 7..9).await;
     let Some(Delivery::Gap(gap)) = subscription.next().await.unwrap() else {
         panic!("no gap")
@@ -90,11 +90,11 @@ async fn a_new_life_is_a_gap_and_then_its_records() {
 }
 
 #[tokio::test]
-async fn a_refusal_that_passes_is_waited_out_and_a_final_one_is_told() {
+async fn a_refusal_that_passes_is_waited_out_and_a_final_one_is_reported() {
     let broker = Broker::start(1).await;
     let client = broker.client().await;
     let mut subscription = client.subscribe(STREAM).open().await.unwrap();
-    broker.close_door(Some(ErrorCode::TooManySubscriptions));
+    broker.close_to_subscribers(Some(ErrorCode::TooManySubscriptions));
     let refused = client.subscribe(STREAM).open().await.unwrap_err();
     assert_eq!(
         refused.kind(),
@@ -103,11 +103,11 @@ async fn a_refusal_that_passes_is_waited_out_and_a_final_one_is_told() {
     );
     broker.drop_connections();
     let waiting = tokio::spawn(async move { (read(&mut subscription, 1).await, subscription) });
-    broker.close_door(None);
+    broker.close_to_subscribers(None);
     publish(&client, 5..6).await;
     let (values, mut subscription) = waiting.await.unwrap();
     assert_eq!(values, [5]);
-    broker.close_door(Some(ErrorCode::PolicyNotAllowed));
+    broker.close_to_subscribers(Some(ErrorCode::PolicyNotAllowed));
     broker.drop_connections();
     let error = subscription.next().await.unwrap_err();
     assert!(

@@ -9,7 +9,7 @@ use crate::support::{Broker, STREAM};
 use felix_client::{Builder, ConnectError, Delivery, ErrorCode, ErrorKind, PublishError, Publisher, Record};
 use tokio::sync::watch;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const OFTEN: Duration = Duration::from_millis(5);
 
 /// A client whose function gives these answers, and then the last one for ever. The receiver counts the calls.
@@ -119,7 +119,7 @@ async fn a_wrong_token_is_final_and_an_early_one_is_not() {
     let connect = || {
         giving(&broker, &[Ok("a"), Ok("b")])
             .0
-            .ready_timeout(PATIENCE)
+            .ready_timeout(TIMEOUT)
             .connect()
     };
     let error = connect().await.unwrap_err();
@@ -137,7 +137,7 @@ async fn a_source_without_a_token_is_named_or_waited_for() {
     std::fs::write(folder.path().join("large"), vec![b'x'; 1 << 20]).unwrap();
     let late = || giving(&broker, &[Err("away"), Ok("a")]).0;
     let panics = || -> Ready<Result<String, Infallible>> { panic!("as the test wants") };
-    for (builder, told) in [
+    for (builder, expected) in [
         (file("missing"), "/missing"),
         (file("large"), "longer than 16384"),
         (file("."), "directory"),
@@ -146,9 +146,9 @@ async fn a_source_without_a_token_is_named_or_waited_for() {
     ] {
         let error = builder.connect().await.unwrap_err();
         assert!(matches!(error, ConnectError::Token { .. }), "{error}");
-        assert!(error.to_string().contains(told), "{error}");
+        assert!(error.to_string().contains(expected), "{error}");
     }
-    late().ready_timeout(PATIENCE).connect().await.unwrap();
+    late().ready_timeout(TIMEOUT).connect().await.unwrap();
 }
 
 #[tokio::test]
@@ -157,7 +157,7 @@ async fn a_rule_is_waited_for_like_a_stream() {
     broker.close_to_publishers(Some(ErrorCode::Forbidden));
     let hasty = broker.client().await;
     assert!(is_forbidden(&hasty.publisher(STREAM).open().await.unwrap_err()));
-    let client = broker.builder().ready_timeout(PATIENCE).connect().await.unwrap();
+    let client = broker.builder().ready_timeout(TIMEOUT).connect().await.unwrap();
     let opening = tokio::spawn(client.publisher(STREAM).open());
     broker.openings(3).await;
     broker.close_to_publishers(None);
@@ -217,11 +217,11 @@ async fn a_subscription_misses_nothing_if_its_right_comes_back() {
     let client = broker.client().await;
     let publisher = client.publisher(STREAM).open().await.unwrap();
     let mut subscription = client.subscribe(STREAM).open().await.unwrap();
-    broker.close_door(Some(ErrorCode::Forbidden));
+    broker.close_to_subscribers(Some(ErrorCode::Forbidden));
     publish(&publisher, "meanwhile").await.unwrap();
     tokio::select! {
         next = subscription.next() => panic!("{next:?} without a right"),
-        () = broker.openings(4) => broker.close_door(None),
+        () = broker.openings(4) => broker.close_to_subscribers(None),
     }
     let next = subscription.next().await;
     assert!(matches!(next, Ok(Some(Delivery::Record(record))) if record.value == "meanwhile"));

@@ -7,7 +7,7 @@ use crate::support::{Broker, STREAM};
 use felix_client::{Client, ErrorCode, ErrorKind, MetadataError, Record, Start};
 
 /// How long something may take that would otherwise never come.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn everything_comes_later_than_the_program() {
@@ -21,7 +21,7 @@ async fn everything_comes_later_than_the_program() {
         .server_name("localhost")
         .ca_file(&ca_file)
         .connect_timeout(Duration::ZERO)
-        .ready_timeout(PATIENCE);
+        .ready_timeout(TIMEOUT);
     let program = tokio::spawn(async move {
         let client = builder.connect().await.unwrap();
         let (metadata, publisher, subscription) = tokio::join!(
@@ -40,10 +40,10 @@ async fn everything_comes_later_than_the_program() {
     std::fs::write(&ca_file, ca_pem).unwrap();
     let broker = broker.restart().await;
     // Each of the three has asked in vain.
-    broker.questions(6).await;
+    broker.metadata_requests(6).await;
     assert!(!program.is_finished());
     broker.missing(false);
-    tokio::time::timeout(PATIENCE, program).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, program).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -58,5 +58,5 @@ async fn nobody_waits_for_longer_than_was_said() {
         matches!(error, MetadataError::Refused { code: told, .. } if told == code),
         "{error}"
     );
-    broker.questions(2).await;
+    broker.metadata_requests(2).await;
 }

@@ -17,7 +17,7 @@ use std::{
 use lines::Lines;
 
 /// Longest wait for the last lines when a program ends.
-const LAST_LINES: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 static LINES: Lines = Lines::new();
 
@@ -26,7 +26,7 @@ static LINES: Lines = Lines::new();
 pub fn in_background(server: impl FnOnce() -> ExitCode) -> ExitCode {
     let writer = thread::Builder::new().name("felix-logging".to_owned());
     if writer
-        .spawn(|| LINES.write_to(&mut io::stderr(), tell_dropped))
+        .spawn(|| LINES.write_to(&mut io::stderr(), report_dropped))
         .is_ok()
     {
         LINES.open();
@@ -38,10 +38,10 @@ pub fn in_background(server: impl FnOnce() -> ExitCode) -> ExitCode {
 
 /// Waits up to a second until the lines so far are written, as a program does before it ends.
 pub fn flush() {
-    LINES.wait_until_written(LAST_LINES);
+    LINES.wait_until_written(FLUSH_TIMEOUT);
 }
 
-fn tell_dropped(lines: u64) {
+fn report_dropped(lines: u64) {
     tracing::warn!(lines, "log lines were dropped: nobody took them in time");
 }
 

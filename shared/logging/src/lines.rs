@@ -8,7 +8,7 @@ use std::{
 };
 
 /// Bytes that may wait. At some 200 bytes a line these are 5,000 lines.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 
 /// A queue with a bound on its bytes. Nobody who adds to it ever waits.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl Lines {
         if !queue.is_open {
             return false;
         }
-        if queue.bytes + line.len() > MOST_BYTES {
+        if queue.bytes + line.len() > MAX_BYTES {
             queue.dropped += 1;
         } else {
             queue.bytes += line.len();
@@ -65,7 +65,7 @@ impl Lines {
 
     /// Writes what is added, for ever, and tells how many lines were dropped since it last told. What cannot be written is
     /// forgotten.
-    pub(crate) fn write_to(&self, out: &mut impl Write, tell: impl Fn(u64)) {
+    pub(crate) fn write_to(&self, out: &mut impl Write, report: impl Fn(u64)) {
         loop {
             let piece = self.next();
             out.write_all(&piece).ok();
@@ -75,7 +75,7 @@ impl Lines {
             drop(queue);
             self.changed.notify_all();
             if dropped > 0 {
-                tell(dropped);
+                report(dropped);
             }
         }
     }
@@ -128,14 +128,14 @@ mod tests {
     /// What is written, and how many lines were dropped.
     fn written_by(lines: &Arc<Lines>) -> (mpsc::Receiver<Vec<u8>>, mpsc::Receiver<u64>) {
         let (sender, receiver) = mpsc::sync_channel(0);
-        let (tell, told) = mpsc::channel();
+        let (report, reported) = mpsc::channel();
         let written = Arc::clone(lines);
         thread::spawn(move || {
             written.write_to(&mut Slow(sender), |dropped| {
-                tell.send(dropped).ok();
+                report.send(dropped).ok();
             });
         });
-        (receiver, told)
+        (receiver, reported)
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
         let lines = Arc::new(Lines::new());
         assert!(!lines.add(b"too early"));
         lines.open();
-        let fit = MOST_BYTES / 1024;
+        let fit = MAX_BYTES / 1024;
         for _ in 0..fit + 3 {
             assert!(lines.add(&[b'.'; 1024]));
         }
@@ -151,7 +151,7 @@ mod tests {
         let (read, dropped) = written_by(&lines);
         assert_eq!(
             read.iter().take(fit).map(|line| line.len()).sum::<usize>(),
-            MOST_BYTES
+            MAX_BYTES
         );
         assert_eq!(dropped.recv(), Ok(3));
     }

@@ -36,13 +36,13 @@ impl Faults {
         }
     }
 
-    /// What becomes of a datagram for which `place` was drawn, evenly from 0 to 1.
-    fn fate(self, place: f64, behind: u64) -> Fate {
-        if place < self.lost {
+    /// What becomes of a datagram for which `sample` was drawn, evenly from 0 to 1.
+    fn fate(self, sample: f64, behind: u64) -> Fate {
+        if sample < self.lost {
             Fate::Lost
-        } else if place < self.lost + self.late {
+        } else if sample < self.lost + self.late {
             Fate::Late { behind }
-        } else if place < self.lost + self.late + self.twice {
+        } else if sample < self.lost + self.late + self.twice {
             Fate::Twice
         } else {
             Fate::Passes
@@ -117,8 +117,8 @@ impl Line {
     pub fn take(&mut self, datagram: &[u8]) -> Step {
         self.taken += 1;
         // Both are drawn for each, so that what becomes of a datagram does not depend on what became of others.
-        let (place, behind) = (self.random.random(), self.random.random_range(1..=REACH));
-        let fate = self.faults.fate(place, behind);
+        let (sample, behind) = (self.random.random(), self.random.random_range(1..=REACH));
+        let fate = self.faults.fate(sample, behind);
         let taken = self.taken;
         let due = self.held.extract_if(.., |held| held.until <= taken);
         let held = due.map(|held| held.datagram).collect();
@@ -182,8 +182,8 @@ mod tests {
                 };
                 prop_assert_eq!(times, expected);
             }
-            for (place, n) in out.iter().enumerate() {
-                let later = out[..place].iter().filter(|other| *other > n);
+            for (position, n) in out.iter().enumerate() {
+                let later = out[..position].iter().filter(|other| *other > n);
                 // Each of those that overtook it may have come twice.
                 prop_assert!(later.count() as u64 <= 2 * REACH);
             }
@@ -244,8 +244,8 @@ mod tests {
             let Fate::Late { behind } = fate else { continue };
             if alone(n) && n + (REACH as usize) < 1000 {
                 seen += 1;
-                let place = out.iter().position(|other| *other == n as u64).unwrap();
-                assert_eq!(place as u64, n as u64 + behind);
+                let position = out.iter().position(|other| *other == n as u64).unwrap();
+                assert_eq!(position as u64, n as u64 + behind);
             }
         }
         assert!(seen > 0);

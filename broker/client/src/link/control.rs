@@ -17,20 +17,20 @@ use crate::frames::FrameReader;
 pub(super) const CONTROL_QUEUE: usize = 16;
 
 /// What the broker answers to a request.
-pub(super) type Answer = Result<Frame, ErrorFrame>;
+pub(super) type Response = Result<Frame, ErrorFrame>;
 
 /// A request, and where its answer goes.
 pub(super) struct Request {
     frame: Frame,
-    answer: oneshot::Sender<Answer>,
+    answer: oneshot::Sender<Response>,
 }
 
 impl Request {
-    pub(super) fn for_metadata(stream: StreamName) -> (Self, oneshot::Receiver<Answer>) {
+    pub(super) fn for_metadata(stream: StreamName) -> (Self, oneshot::Receiver<Response>) {
         Self::new(Frame::MetadataRequest(MetadataRequest { stream }))
     }
 
-    pub(super) fn new(frame: Frame) -> (Self, oneshot::Receiver<Answer>) {
+    pub(super) fn new(frame: Frame) -> (Self, oneshot::Receiver<Response>) {
         let (answer, answered) = oneshot::channel();
         (Self { frame, answer }, answered)
     }
@@ -42,11 +42,11 @@ pub(super) struct Control {
     reader: FrameReader,
     queue: mpsc::Receiver<Request>,
     /// Who waits for an answer, in the order of the requests. No request is taken while this is as long as the queue.
-    waiting: VecDeque<oneshot::Sender<Answer>>,
+    waiting: VecDeque<oneshot::Sender<Response>>,
     /// Set once the broker has said that it leaves.
     leaving: Arc<AtomicBool>,
-    doubted: watch::Sender<bool>,
-    heard: watch::Sender<Vec<Owner>>,
+    suspected: watch::Sender<bool>,
+    alive_brokers: watch::Sender<Vec<Owner>>,
     connector: Weak<Connector>,
 }
 
@@ -55,8 +55,8 @@ impl Control {
         (send, reader): (SendStream, FrameReader),
         queue: mpsc::Receiver<Request>,
         leaving: Arc<AtomicBool>,
-        doubted: watch::Sender<bool>,
-        heard: watch::Sender<Vec<Owner>>,
+        suspected: watch::Sender<bool>,
+        alive_brokers: watch::Sender<Vec<Owner>>,
         connector: Weak<Connector>,
     ) -> Self {
         Self {
@@ -65,8 +65,8 @@ impl Control {
             queue,
             waiting: VecDeque::with_capacity(CONTROL_QUEUE),
             leaving,
-            doubted,
-            heard,
+            suspected,
+            alive_brokers,
             connector,
         }
     }
@@ -91,12 +91,12 @@ impl Control {
             }
         }
         connection.close(VarInt::from_u32(0), b"the control stream ended");
-        self.tell(|client| client.changed.notify_waiters());
+        self.notify(|client| client.changed.notify_waiters());
     }
 
     /// Passes news on to the client; `false` if that is gone.
-    fn tell(&self, news: impl FnOnce(&Connector)) -> bool {
-        self.connector.upgrade().map(|client| news(&client)).is_some()
+    fn notify(&self, callback: impl FnOnce(&Connector)) -> bool {
+        self.connector.upgrade().map(|client| callback(&client)).is_some()
     }
 
     /// Handles a frame; `false` where it has no place here.
@@ -108,16 +108,16 @@ impl Control {
         let answer = match frame {
             Frame::Metadata(_) | Frame::Committed | Frame::TokenRenewed => Ok(frame),
             Frame::Error(error) => Err(error),
-            Frame::Routes(routes) => return self.tell(|client| client.routes.update(&routes)),
-            Frame::Leaders(leaders) => return self.tell(|client| client.routes.update_leaders(&leaders)),
+            Frame::Routes(routes) => return self.notify(|client| client.routes.update(&routes)),
+            Frame::Leaders(leaders) => return self.notify(|client| client.routes.update_leaders(&leaders)),
             Frame::Brokers(brokers) => {
-                self.heard.send_replace(brokers.living.clone());
-                return self.tell(|client| client.note_living(&self.doubted, brokers));
+                self.alive_brokers.send_replace(brokers.living.clone());
+                return self.notify(|client| client.record_alive_brokers(&self.suspected, brokers));
             }
             Frame::GoAway(going) => {
                 tracing::debug!(code = %going.code, message = going.message, "the broker leaves");
                 self.leaving.store(true, Ordering::Relaxed);
-                return self.tell(|client| client.note_leaving(broker_id));
+                return self.notify(|client| client.record_leaving(broker_id));
             }
             other => {
                 tracing::warn!(kind = ?other.kind(), "a frame that has no place on the control stream");

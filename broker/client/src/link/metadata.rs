@@ -32,8 +32,8 @@ impl Links {
                 let answered = tokio::select! {
                     biased;
                     answered = link.metadata(stream.clone()) => answered,
-                    () = self.until_avoided(link.doubt()) => continue,
-                    metadata = self.ask_others(&link, stream) => Ok(metadata),
+                    () = self.until_avoided(link.suspicion()) => continue,
+                    metadata = self.request_from_others(&link, stream) => Ok(metadata),
                 };
                 match answered {
                     // The connection was lost before the answer came.
@@ -49,7 +49,7 @@ impl Links {
     }
 
     /// Repeats the request on the other connections if `first` is slow. Never ends unless one of them gives the metadata.
-    async fn ask_others(&self, first: &Arc<Link>, stream: &StreamName) -> Metadata {
+    async fn request_from_others(&self, first: &Arc<Link>, stream: &StreamName) -> Metadata {
         sleep(HEAD_START).await;
         let mut requests: FuturesUnordered<_> = self
             .connector

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Connector, Link, Links, Slot};
 
 /// While the second connection is missing, one more way to it is tried at this interval.
-const ROUND: Duration = Duration::from_millis(250);
+const CONNECT_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Links {
     /// Notes the metadata of a stream whose routes exist. For a quorum stream, the client begins to prepare for failovers.
@@ -34,11 +34,11 @@ impl Links {
         }
     }
 
-    /// Ends when the connection with this [`Link::doubt`] is doubted while another one is trusted.
-    pub(crate) async fn until_avoided(&self, mut doubted: watch::Receiver<bool>) {
-        while doubted.wait_for(|doubted| *doubted).await.is_ok() {
+    /// Ends when the connection with this [`Link::suspicion`] is doubted while another one is trusted.
+    pub(crate) async fn until_avoided(&self, mut suspected: watch::Receiver<bool>) {
+        while suspected.wait_for(|suspected| *suspected).await.is_ok() {
             let changed = self.connector.changed.notified();
-            if self.connector.lock().trusted().next().is_some() && *doubted.borrow() {
+            if self.connector.lock().trusted().next().is_some() && *suspected.borrow() {
                 return;
             }
             changed.await;
@@ -48,19 +48,19 @@ impl Links {
 
     /// A connection whose broker hears this leader, if the broker of `link` does not and so cannot pass its shards on.
     pub(crate) fn detour(&self, link: &Link, leader: &Owner) -> Option<Arc<Link>> {
-        let hears = |link: &Link| {
+        let reaches = |link: &Link| {
             link.leads_to(leader)
                 || link
-                    .heard
+                    .alive_brokers
                     .borrow()
                     .iter()
-                    .any(|heard| heard.broker_id == leader.broker_id)
+                    .any(|alive_brokers| alive_brokers.broker_id == leader.broker_id)
         };
         let slot = self.connector.lock();
-        if hears(link) || link.heard.borrow().is_empty() {
+        if reaches(link) || link.alive_brokers.borrow().is_empty() {
             return None;
         }
-        slot.trusted().find(|other| hears(other)).cloned()
+        slot.trusted().find(|other| reaches(other)).cloned()
     }
 
     /// Ends when there is a [`detour`](Self::detour).
@@ -85,11 +85,11 @@ impl Slot {
         self.link
             .iter()
             .filter(|link| link.is_usable())
-            .chain(self.owners.usable())
+            .chain(self.leaders.usable())
     }
 
     pub(super) fn trusted(&self) -> impl Iterator<Item = &Arc<Link>> {
-        self.usable().filter(|link| !link.is_doubted())
+        self.usable().filter(|link| !link.is_suspected())
     }
 
     fn reaches_two(&self) -> bool {
@@ -99,16 +99,16 @@ impl Slot {
 }
 
 impl Connector {
-    /// Takes what a broker says about who is alive. `doubted` belongs to the connection on which it has said so.
-    pub(super) fn note_living(&self, doubted: &watch::Sender<bool>, Brokers { living }: Brokers) {
+    /// Takes what a broker says about who is alive. `suspected` belongs to the connection on which it has said so.
+    pub(super) fn record_alive_brokers(&self, suspected: &watch::Sender<bool>, Brokers { living }: Brokers) {
         let mut slot = self.lock();
-        doubted.send_replace(living.is_empty());
+        suspected.send_replace(living.is_empty());
         if !living.is_empty() {
             for link in slot
                 .usable()
                 .filter(|link| !living.iter().any(|broker| link.leads_to(broker)))
             {
-                link.doubted.send_replace(true);
+                link.suspected.send_replace(true);
             }
             slot.living = living;
         }
@@ -131,9 +131,9 @@ impl Connector {
                 }
             } else if let Some(broker) = self.next_to_try() {
                 tokio::spawn(self.clone().connect_to(broker));
-                sleep(ROUND).await;
+                sleep(CONNECT_INTERVAL).await;
             } else {
-                timeout(ROUND, changed).await.ok();
+                timeout(CONNECT_INTERVAL, changed).await.ok();
             }
         }
     }
@@ -166,7 +166,7 @@ impl Connector {
         brokers.push(self.behind_own_address(""));
         brokers
             .into_iter()
-            .find(|broker| slot.owners.begin_attempt(broker, Instant::now()).is_ok())
+            .find(|broker| slot.leaders.begin_attempt(broker, Instant::now()).is_ok())
     }
 
     /// Names a broker that is reached through the user's address. With an empty id it is whichever answers there.

@@ -7,16 +7,16 @@ use felix_wire::{
     Sequence,
 };
 
-use super::fate::{Fate, Progress};
+use super::decision::{Progress, RetryDecision};
 use super::{Open, Outbox, Sealed};
 use crate::error::PublishError;
 
 /// While nothing can be sent, a batch takes records for this part of the delivery time-out: all its records are given up together
 /// with its first one.
-pub(crate) const GATHERING: u32 = 32;
+pub(crate) const LINGER_DIVISOR: u32 = 32;
 
 /// Batches that gather for a whole delivery time-out leave half of the room to others.
-const _: () = assert!(GATHERING as usize * 2 <= MAX_UNACKED_BATCHES);
+const _: () = assert!(LINGER_DIVISOR as usize * 2 <= MAX_UNACKED_BATCHES);
 
 /// Why a record was given up that never left.
 const NOT_IN_TIME: &str = "the broker took nothing of it within the delivery time-out";
@@ -41,7 +41,7 @@ impl Outbox {
         }
         match entry {
             Ok(ack) => {
-                self.shard_trouble = None;
+                self.shard_error = None;
                 if let Some(sealed) = self.pop() {
                     sealed.ack.stored(ack.base_offset, ack.reached);
                 }
@@ -52,8 +52,8 @@ impl Outbox {
     }
 
     /// Notes why the broker has refused a batch or the publisher.
-    pub(crate) fn note_refusal(&mut self, code: ErrorCode) {
-        self.shard_trouble = matches!(
+    pub(crate) fn record_refusal(&mut self, code: ErrorCode) {
+        self.shard_error = matches!(
             code,
             ErrorCode::StorageFull | ErrorCode::LogFailed | ErrorCode::NotLeader
         )
@@ -72,33 +72,33 @@ impl Outbox {
     }
 
     fn refuse(&mut self, refusal: Refusal) -> Next {
-        self.note_refusal(refusal.code);
+        self.record_refusal(refusal.code);
         let progress = self
             .sealed
             .front()
             .map_or(Progress::Held, |oldest| oldest.progress);
         let error = refused(refusal);
-        match Fate::of(refusal.code, progress) {
-            Fate::Stop => return Next::Stop(error),
-            Fate::NextEpoch => self.begin_anew(Progress::SentBefore, &error),
-            Fate::SendAgain => {}
-            Fate::Hold => {
+        match RetryDecision::of(refusal.code, progress) {
+            RetryDecision::Stop => return Next::Stop(error),
+            RetryDecision::NextEpoch => self.restart_epoch(Progress::SentBefore, &error),
+            RetryDecision::SendAgain => {}
+            RetryDecision::Hold => {
                 // Those behind it stay sent: once it is stored, the broker may still read them from this stream.
                 if let Some(oldest) = self.sealed.front_mut() {
                     oldest.progress = Progress::Held;
                 }
             }
-            Fate::FailAllUnknown => self.end_epoch(&outcome_unknown(&error)),
+            RetryDecision::FailAllUnknown => self.end_epoch(&outcome_unknown(&error)),
             // No batch was refused before, so the broker lacks acknowledged ones, as after a restored backup. It would refuse every
             // further number of this epoch.
-            Fate::Fail if refusal.code == ErrorCode::SequenceGap && self.rewind.is_none() => {
+            RetryDecision::Fail if refusal.code == ErrorCode::SequenceGap && self.rewind.is_none() => {
                 self.end_epoch(&error)
             }
-            Fate::Fail => {
+            RetryDecision::Fail => {
                 self.fail_oldest(error, true);
                 return Next::Continue;
             }
-            Fate::FailStored => {
+            RetryDecision::FailStored => {
                 self.fail_oldest(error, false);
                 return Next::Continue;
             }
@@ -123,7 +123,7 @@ impl Outbox {
     fn pop(&mut self) -> Option<Sealed> {
         let sealed = self.sealed.pop_front()?;
         self.sealed_bytes -= sealed.batch.frame().len();
-        self.settled += 1;
+        self.completed += 1;
         Some(sealed)
     }
 
@@ -143,7 +143,7 @@ impl Outbox {
             if self.rewind.is_some() {
                 self.end_epoch(&PublishError::NewIncarnation);
             } else {
-                self.begin_anew(Progress::Sent, &PublishError::NewIncarnation);
+                self.restart_epoch(Progress::Sent, &PublishError::NewIncarnation);
             }
             return Next::Reopen;
         }
@@ -165,33 +165,33 @@ impl Outbox {
     }
 
     /// When [`expire`](Self::expire) has something to do next.
-    pub(crate) fn deadline(&self, patience: Duration) -> Option<Instant> {
-        let sealed = self.sealed.front().map(|sealed| sealed.since + patience);
+    pub(crate) fn deadline(&self, delivery_timeout: Duration) -> Option<Instant> {
+        let sealed = self.sealed.front().map(|sealed| sealed.since + delivery_timeout);
         let open = self.open.as_ref().filter(|_| self.may_seal());
-        let open = open.map(|open| open.since + patience / GATHERING);
+        let open = open.map(|open| open.since + delivery_timeout / LINGER_DIVISOR);
         sealed.into_iter().chain(open).min()
     }
 
-    /// Gives up batches that have waited longer than `patience`. Batches that were sent behind them are given up too, because their
+    /// Gives up batches that have waited longer than `delivery_timeout`. Batches that were sent behind them are given up too, because their
     /// numbers follow. Returns whether that happened: then the publisher must be opened again, for a new epoch.
     ///
-    /// Also seals the open batch when it has taken records for long enough. `trouble` says what keeps the broker away, if it is known.
+    /// Also seals the open batch when it has taken records for long enough. `connect_error` says what keeps the broker away, if it is known.
     pub(crate) fn expire(
         &mut self,
         now: Instant,
-        patience: Duration,
-        trouble: impl FnOnce() -> Option<String>,
+        delivery_timeout: Duration,
+        connect_error: impl FnOnce() -> Option<String>,
     ) -> bool {
-        let has_gathered = |open: &Open| open.since + patience / GATHERING <= now;
-        if self.open.as_ref().is_some_and(has_gathered) {
+        let has_lingered = |open: &Open| open.since + delivery_timeout / LINGER_DIVISOR <= now;
+        if self.open.as_ref().is_some_and(has_lingered) {
             // Where there is no room for another sealed batch, older ones have to be answered or given up first.
             self.seal().ok();
         }
-        let is_late = |since: Instant| since + patience <= now;
+        let is_late = |since: Instant| since + delivery_timeout <= now;
         if !self.sealed.front().is_some_and(|oldest| is_late(oldest.since)) {
             return false;
         }
-        let (not_stored, unanswered) = self.errors_of_late(patience, trouble());
+        let (not_stored, unanswered) = self.errors_of_late(delivery_timeout, connect_error());
         // The broker stores nothing behind a batch that it does not have.
         let none_is_stored = self
             .sealed
@@ -202,7 +202,7 @@ impl Outbox {
             let error = match (may_be_stored, is_late(oldest.since)) {
                 (false, false) => break,
                 (false, true) => not_stored.clone(),
-                (true, true) if self.shard_trouble.is_none() => unanswered.clone(),
+                (true, true) if self.shard_error.is_none() => unanswered.clone(),
                 (true, _) => outcome_unknown(&unanswered),
             };
             if let Some(sealed) = self.pop() {
@@ -210,31 +210,37 @@ impl Outbox {
             }
         }
         if self.is_idle() {
-            self.shard_trouble = None;
+            self.shard_error = None;
         }
-        self.number_anew();
+        self.renumber();
         true
     }
 
     /// Why late records are given up: those that are not stored, and those that may be.
-    fn errors_of_late(&self, patience: Duration, trouble: Option<String>) -> (PublishError, PublishError) {
-        let told = self.shard_trouble.map(|code| refused(code.into()));
-        let not_stored = match (trouble, &told) {
-            (Some(trouble), _) => not_sent(&format!("{NOT_IN_TIME}: {trouble}")),
-            (None, Some(told)) if told.kind() == ErrorKind::Retry => told.clone(),
-            (None, Some(told)) => not_sent(&format!("{NOT_IN_TIME}: {told}")),
+    fn errors_of_late(
+        &self,
+        delivery_timeout: Duration,
+        connect_error: Option<String>,
+    ) -> (PublishError, PublishError) {
+        let shard_error = self.shard_error.map(|code| refused(code.into()));
+        let not_stored = match (connect_error, &shard_error) {
+            (Some(connect_error), _) => not_sent(&format!("{NOT_IN_TIME}: {connect_error}")),
+            (None, Some(shard_error)) if shard_error.kind() == ErrorKind::Retry => shard_error.clone(),
+            (None, Some(shard_error)) => not_sent(&format!("{NOT_IN_TIME}: {shard_error}")),
             (None, None) => not_sent(NOT_IN_TIME),
         };
         (
             not_stored,
-            told.unwrap_or(PublishError::TimedOut { waited: patience }),
+            shard_error.unwrap_or(PublishError::TimedOut {
+                waited: delivery_timeout,
+            }),
         )
     }
 
     /// Fails everything that is held: with `error` what never left, and as unknown what was sent.
     pub(crate) fn fail_all(&mut self, error: &PublishError) {
         let code = ErrorCode::Fenced;
-        let is_fenced = matches!(error, PublishError::Refused { code: told, .. } if *told == code);
+        let is_fenced = matches!(error, PublishError::Refused { code: actual, .. } if *actual == code);
         let of_sent = |progress| {
             // A broker that fences the publisher has refused what it was sent last, but says nothing of earlier tries.
             if is_fenced && progress == Progress::Sent {
@@ -247,7 +253,7 @@ impl Outbox {
         // If the publisher goes on, the shard must not wait for the numbers of these batches.
         self.begin_epoch();
         if let Some(open) = self.open.take() {
-            self.settled += 1;
+            self.completed += 1;
             open.ack.failed(error.clone(), open.builder.records());
         }
     }
@@ -280,7 +286,7 @@ impl Outbox {
     }
 
     /// Fails the batches that have come as far as `may_be_stored` with `error`. The others go on in the next epoch, in the same order.
-    fn begin_anew(&mut self, may_be_stored: Progress, error: &PublishError) {
+    fn restart_epoch(&mut self, may_be_stored: Progress, error: &PublishError) {
         while self
             .sealed
             .front()
@@ -290,11 +296,11 @@ impl Outbox {
                 sealed.fail(error.clone());
             }
         }
-        self.number_anew();
+        self.renumber();
     }
 
     /// Begins the next epoch with the batches that are held.
-    fn number_anew(&mut self) {
+    fn renumber(&mut self) {
         self.begin_epoch();
         for sealed in &mut self.sealed {
             sealed.batch = sealed.batch.with_origin(Origin {

@@ -9,8 +9,8 @@ use felix_wire::{Ack as WireAck, AckEntry, ErrorCode, ErrorKind, Offset, Reached
 use super::retry::refused;
 use super::*;
 
-const LIFE: Incarnation = Incarnation(1);
-const PATIENCE: Duration = Duration::from_secs(10);
+const INCARNATION: Incarnation = Incarnation(1);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn limits() -> Limits {
     Limits {
@@ -24,12 +24,12 @@ fn limits() -> Limits {
 }
 
 fn outbox(limits: Limits) -> Outbox {
-    let mut outbox = Outbox::new(ShardId(3), ProducerId(9), LIFE, limits);
-    assert!(matches!(outbox.opened(LIFE), Next::Continue));
+    let mut outbox = Outbox::new(ShardId(3), ProducerId(9), INCARNATION, limits);
+    assert!(matches!(outbox.opened(INCARNATION), Next::Continue));
     outbox
 }
 
-fn push(outbox: &mut Outbox, value: &[u8]) -> Result<Ack, NotTaken> {
+fn push(outbox: &mut Outbox, value: &[u8]) -> Result<Ack, NotAccepted> {
     outbox.push(&Record::new(value), Instant::now)
 }
 
@@ -111,26 +111,26 @@ fn records_learn_their_offsets_from_one_entry() {
 }
 
 #[test]
-fn what_is_held_is_settled_whatever_comes_behind_it() {
+fn what_is_held_is_completed_whatever_comes_behind_it() {
     let mut outbox = outbox(limits());
     let _sent = send_one(&mut outbox);
     let _open = push(&mut outbox, b"open").unwrap();
-    let all = outbox.settled_with_all();
+    let all = outbox.completed_with_all();
     outbox.seal().unwrap();
     let _behind = send_one(&mut outbox);
     let _open = push(&mut outbox, b"open again").unwrap();
     write_all(&mut outbox);
     outbox.answer(stored(0));
-    assert!(outbox.settled() < all);
+    assert!(outbox.completed() < all);
     outbox.answer(stored(1));
-    assert_eq!(outbox.settled(), all);
-    let all = outbox.settled_with_all();
-    assert!(outbox.expire(Instant::now() + PATIENCE, PATIENCE, || None));
-    assert_eq!(outbox.settled(), all, "given up is settled, too");
+    assert_eq!(outbox.completed(), all);
+    let all = outbox.completed_with_all();
+    assert!(outbox.expire(Instant::now() + TIMEOUT, TIMEOUT, || None));
+    assert_eq!(outbox.completed(), all, "given up is settled, too");
     let _open = push(&mut outbox, b"open").unwrap();
-    let all = outbox.settled_with_all();
+    let all = outbox.completed_with_all();
     outbox.fail_all(&PublishError::Closed);
-    assert_eq!((outbox.settled(), outbox.settled_with_all()), (all, all));
+    assert_eq!((outbox.completed(), outbox.completed_with_all()), (all, all));
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_retry_is_the_same_bytes_in_the_same_order() {
         .iter()
         .map(|sealed| sealed.batch.frame().clone())
         .collect();
-    assert!(matches!(outbox.opened(LIFE), Next::Continue));
+    assert!(matches!(outbox.opened(INCARNATION), Next::Continue));
     assert_eq!(outbox.unwritten().to_vec(), sent);
 }
 
@@ -157,12 +157,12 @@ fn a_partly_written_frame_is_sent_whole_after_a_reconnect() {
     assert!(!outbox.is_within_frame());
     let _taken = outbox.unwritten()[0].split_to(5);
     assert!(outbox.is_within_frame());
-    outbox.opened(LIFE);
+    outbox.opened(INCARNATION);
     assert_eq!(outbox.unwritten(), [whole]);
 }
 
 #[test]
-fn a_new_life_makes_what_was_sent_unknown_and_begins_an_epoch() {
+fn a_new_incarnation_makes_what_was_sent_unknown_and_begins_an_epoch() {
     let mut outbox = outbox(limits());
     let sent = send_one(&mut outbox);
     let unsent = push(&mut outbox, b"y").unwrap();
@@ -206,14 +206,14 @@ fn after_a_refusal_the_next_batch_takes_the_refused_sequence() {
 fn a_refused_retry_may_be_stored_all_the_same() {
     let mut outbox = outbox(limits());
     let acks = [send_one(&mut outbox), send_one(&mut outbox)];
-    outbox.opened(LIFE);
+    outbox.opened(INCARNATION);
     write_all(&mut outbox);
     assert!(matches!(
         outbox.answer(Err(ErrorCode::Overloaded.into())),
         Next::Reopen
     ));
     assert!(acks[0].try_take().is_none(), "it is sent again");
-    outbox.opened(LIFE);
+    outbox.opened(INCARNATION);
     write_all(&mut outbox);
     assert!(matches!(
         outbox.answer(Err(ErrorCode::BatchTooLarge.into())),
@@ -233,11 +233,11 @@ fn sequences_behind_a_refused_batch_are_not_used_again_on_another_stream() {
     let (_refused, behind) = (send_one(&mut outbox), send_one(&mut outbox));
     outbox.answer(Err(ErrorCode::Overloaded.into()));
     // The broker may still read what was sent on the first stream.
-    outbox.opened(LIFE);
+    outbox.opened(INCARNATION);
     assert_eq!(behind.try_take().unwrap().unwrap_err().kind(), ErrorKind::Retry);
     assert!(outbox.unwritten().is_empty());
     assert_eq!(outbox.epoch(), ProducerEpoch(1), "it is opened for this one next");
-    outbox.opened(LIFE);
+    outbox.opened(INCARNATION);
     let _next = send_one(&mut outbox);
     assert_eq!(sequences(&outbox), [0]);
 }
@@ -255,7 +255,7 @@ fn batches_are_as_large_as_before_once_the_stream_takes_them_again() {
 fn a_retry_that_is_out_of_sequence_may_be_stored_and_ends_the_epoch() {
     let mut outbox = outbox(limits());
     let acks = [send_one(&mut outbox), send_one(&mut outbox)];
-    outbox.opened(LIFE);
+    outbox.opened(INCARNATION);
     write_all(&mut outbox);
     let answered = outbox.answer(Err(ErrorCode::SequenceGap.into()));
     assert!(matches!(answered, Next::Reopen));
@@ -269,19 +269,19 @@ fn a_retry_that_is_out_of_sequence_may_be_stored_and_ends_the_epoch() {
 fn a_duplicate_whose_offset_is_forgotten_is_not_called_unstored() {
     let mut outbox = outbox(limits());
     let ack = send_one(&mut outbox);
-    outbox.opened(LIFE);
+    outbox.opened(INCARNATION);
     write_all(&mut outbox);
     outbox.answer(Err(ErrorCode::DuplicateForgotten.into()));
     assert_eq!(ack.try_take().unwrap().unwrap_err().kind(), ErrorKind::Unknown);
 }
 
 #[test]
-fn a_producer_that_the_shard_forgot_begins_anew() {
+fn a_producer_that_the_shard_forgot_starts_a_new_epoch() {
     let mut outbox = outbox(limits());
     let _known = send_one(&mut outbox);
     outbox.answer(stored(0));
     let sent_before = send_one(&mut outbox);
-    outbox.opened(LIFE);
+    outbox.opened(INCARNATION);
     let sent_once = [send_one(&mut outbox), send_one(&mut outbox)];
     let forgotten = Err(ErrorCode::UnknownProducer.into());
     assert!(matches!(outbox.answer(forgotten), Next::Reopen));
@@ -291,7 +291,7 @@ fn a_producer_that_the_shard_forgot_begins_anew() {
     outbox.seal().unwrap();
     assert_eq!(outbox.epoch(), ProducerEpoch(1));
     assert_eq!(sequences(&outbox), [0, 1, 2]);
-    outbox.opened(LIFE);
+    outbox.opened(INCARNATION);
     assert_eq!(write_all(&mut outbox).len(), 3);
     for (offset, ack) in (7..).zip(sent_once.into_iter().chain([later])) {
         outbox.answer(stored(offset));
@@ -308,7 +308,7 @@ fn an_unknown_outcome_is_sent_again_under_the_same_sequence() {
         detail: 0,
     };
     assert!(matches!(outbox.answer(Err(refusal)), Next::Reopen));
-    outbox.opened(LIFE);
+    outbox.opened(INCARNATION);
     assert_eq!(outbox.unwritten().len(), 1);
     assert!(ack.try_take().is_none());
     assert_eq!(outbox.epoch(), ProducerEpoch(0));
@@ -327,13 +327,13 @@ fn an_answer_to_nothing_stops_the_publisher() {
 }
 
 #[test]
-fn time_over_makes_the_sent_unknown_and_the_unsent_retryable() {
+fn a_timeout_makes_the_sent_unknown_and_the_unsent_retryable() {
     let mut outbox = outbox(limits());
     let sent = send_one(&mut outbox);
     let open = push(&mut outbox, b"open").unwrap();
     let now = Instant::now();
-    assert!(!outbox.expire(now, PATIENCE, || None));
-    assert!(outbox.expire(now + PATIENCE * 2, PATIENCE, || None));
+    assert!(!outbox.expire(now, TIMEOUT, || None));
+    assert!(outbox.expire(now + TIMEOUT * 2, TIMEOUT, || None));
     assert_eq!(sent.try_take().unwrap().unwrap_err().kind(), ErrorKind::Unknown);
     assert_eq!(open.try_take().unwrap().unwrap_err().kind(), ErrorKind::Retry);
     assert!(outbox.is_idle());
@@ -344,7 +344,7 @@ fn time_over_makes_the_sent_unknown_and_the_unsent_retryable() {
 fn what_never_left_says_what_kept_the_broker_away() {
     let mut outbox = outbox(limits());
     let ack = push(&mut outbox, b"x").unwrap();
-    outbox.expire(Instant::now() + PATIENCE, PATIENCE, || Some("it is gone".into()));
+    outbox.expire(Instant::now() + TIMEOUT, TIMEOUT, || Some("it is gone".into()));
     let error = ack.try_take().unwrap().unwrap_err();
     assert!(error.to_string().ends_with("it is gone"), "{error}");
 }
@@ -357,20 +357,17 @@ fn what_came_later_is_not_given_up_with_the_oldest() {
         outbox.seal().unwrap();
         ack
     };
-    let (old, young) = (seal(Instant::now), seal(|| Instant::now() + PATIENCE / 2));
+    let (old, young) = (seal(Instant::now), seal(|| Instant::now() + TIMEOUT / 2));
     let now = Instant::now();
-    assert!(outbox.expire(now + PATIENCE, PATIENCE, || None));
+    assert!(outbox.expire(now + TIMEOUT, TIMEOUT, || None));
     assert_eq!(old.try_take().unwrap().unwrap_err().kind(), ErrorKind::Retry);
     assert!(young.try_take().is_none());
-    outbox.opened(LIFE);
+    outbox.opened(INCARNATION);
     assert_eq!(outbox.unwritten().len(), 1);
     assert_eq!(outbox.epoch(), ProducerEpoch(0), "nothing of it was sent");
 
     outbox.written(1);
-    assert!(
-        outbox.expire(now + PATIENCE * 2, PATIENCE, || None),
-        "it was sent"
-    );
+    assert!(outbox.expire(now + TIMEOUT * 2, TIMEOUT, || None), "it was sent");
     assert_eq!(young.try_take().unwrap().unwrap_err().kind(), ErrorKind::Unknown);
     assert_eq!(outbox.epoch(), ProducerEpoch(1));
 }
@@ -378,19 +375,19 @@ fn what_came_later_is_not_given_up_with_the_oldest() {
 #[test]
 fn records_that_cannot_leave_are_given_up_about_when_each_has_waited_too_long() {
     let mut outbox = outbox(limits());
-    let (start, step) = (Instant::now(), PATIENCE / 100);
+    let (start, step) = (Instant::now(), TIMEOUT / 100);
     let mut acks = VecDeque::<(Instant, Ack)>::new();
     for now in (0..300).map(|steps| start + step * steps) {
-        outbox.expire(now, PATIENCE, || None);
-        assert!(outbox.deadline(PATIENCE).is_none_or(|next| next > now));
+        outbox.expire(now, TIMEOUT, || None);
+        assert!(outbox.deadline(TIMEOUT).is_none_or(|next| next > now));
         while let Some((since, _)) = acks.pop_front_if(|(_, ack)| ack.try_take().is_some()) {
-            assert!(now - since >= PATIENCE - PATIENCE / GATHERING);
+            assert!(now - since >= TIMEOUT - TIMEOUT / LINGER_DIVISOR);
         }
         acks.push_back((now, push(&mut outbox, b"x").unwrap()));
         if let Some(open) = outbox.open.as_mut().filter(|open| open.builder.records() == 1) {
             open.since = now;
         }
-        assert!(now - acks[0].0 < PATIENCE, "it is given up in time");
+        assert!(now - acks[0].0 < TIMEOUT, "it is given up in time");
     }
 }
 
@@ -440,11 +437,11 @@ fn a_time_far_from_the_others_begins_a_batch() {
         ..limits()
     });
     let times = [1_800_000_000_000_000_000, u64::MAX, u64::MAX, 0];
-    let places = times.map(|time| {
+    let indexes = times.map(|time| {
         let record = Record::new(b"x").timestamp(felix_wire::Nanos(time));
         outbox.push(&record, Instant::now).unwrap().index()
     });
-    assert_eq!(places, [0, 0, 1, 0]);
+    assert_eq!(indexes, [0, 0, 1, 0]);
     assert_eq!(sequences(&outbox), [0, 1], "the third batch is open");
 }
 
@@ -465,13 +462,13 @@ fn many_of_the_largest_records_are_held_within_the_bound() {
                 sent += 1;
                 outbox.seal_due();
             }
-            Err(NotTaken::Full) => {
+            Err(NotAccepted::Full) => {
                 outbox.seal_due();
                 write_all(&mut outbox);
                 outbox.answer(stored(answered));
                 answered += 1;
             }
-            Err(NotTaken::Never(error)) => panic!("{error}"),
+            Err(NotAccepted::Never(error)) => panic!("{error}"),
         }
         assert!(outbox.held_bytes() <= 4 * LARGEST + HEADROOM);
         assert!(outbox.sealed.iter().all(|sealed| sealed.batch.records() == 1));
@@ -516,7 +513,7 @@ fn a_stream_may_take_small_batches_alone() {
 }
 
 #[test]
-fn a_batch_made_by_hand_keeps_its_place() {
+fn a_batch_made_by_hand_keeps_its_order() {
     let mut outbox = outbox(limits());
     let before = push(&mut outbox, b"before").unwrap();
     let mut builder = outbox.builder();
@@ -539,7 +536,7 @@ fn a_record_that_fits_no_batch_leaves_no_trace() {
     let too_large = push(&mut outbox, &vec![0; 65 << 10]);
     assert!(matches!(
         too_large,
-        Err(NotTaken::Never(PublishError::RecordTooLarge { .. }))
+        Err(NotAccepted::Never(PublishError::RecordTooLarge { .. }))
     ));
     let mut ack = push(&mut outbox, &vec![0; 60 << 10]).unwrap();
     assert!(outbox.seal_due(), "larger than a usual batch: in one of its own");
@@ -549,7 +546,7 @@ fn a_record_that_fits_no_batch_leaves_no_trace() {
 }
 
 #[test]
-fn records_that_are_given_up_name_the_trouble_of_the_disk() {
+fn records_that_are_given_up_name_the_error_of_the_disk() {
     for (code, sent_before, kind) in [
         (ErrorCode::StorageFull, false, ErrorKind::Retry),
         (ErrorCode::StorageFull, true, ErrorKind::Unknown),
@@ -559,12 +556,12 @@ fn records_that_are_given_up_name_the_trouble_of_the_disk() {
         let acks = [send_one(&mut outbox), send_one(&mut outbox)];
         for attempt in 0..3 {
             if sent_before || attempt > 0 {
-                outbox.opened(LIFE);
+                outbox.opened(INCARNATION);
                 assert_eq!(write_all(&mut outbox).len(), 2);
             }
             assert!(matches!(outbox.answer(Err(code.into())), Next::Reopen));
         }
-        assert!(outbox.expire(Instant::now() + PATIENCE, PATIENCE, || None));
+        assert!(outbox.expire(Instant::now() + TIMEOUT, TIMEOUT, || None));
         for ack in acks {
             let error = ack.try_take().unwrap().unwrap_err();
             assert!(

@@ -10,9 +10,9 @@ use super::lock;
 
 /// What is known of one shard.
 #[derive(Clone, Default)]
-pub(super) struct Known {
+pub(super) struct ShardRoute {
     /// The owner that was named last.
-    pub(super) owner: Option<Owner>,
+    pub(super) leader: Option<Owner>,
     /// The life of its stream, if that is a quorum stream.
     pub(super) quorum: Option<Incarnation>,
     /// The highest term that was named in that life.
@@ -21,11 +21,11 @@ pub(super) struct Known {
     pub(super) is_elected: bool,
 }
 
-pub(super) type Named = watch::Sender<Known>;
+pub(super) type RouteWatch = watch::Sender<ShardRoute>;
 
 #[derive(Default)]
 pub(crate) struct RouteTable {
-    shards: Mutex<HashMap<(StreamName, ShardId), Weak<Named>>>,
+    shards: Mutex<HashMap<(StreamName, ShardId), Weak<RouteWatch>>>,
     followed: watch::Sender<Followed>,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct RouteTable {
 #[derive(Default)]
 pub(crate) struct Followed {
     /// A stream is in use for as long as its first shard is.
-    streams: HashMap<StreamName, (u64, Weak<Named>)>,
+    streams: HashMap<StreamName, (u64, Weak<RouteWatch>)>,
     pub(crate) latest: u64,
 }
 
@@ -48,18 +48,18 @@ impl Followed {
 }
 
 impl RouteTable {
-    pub(super) fn entry(&self, stream: &StreamName, shard: ShardId) -> Arc<Named> {
+    pub(super) fn entry(&self, stream: &StreamName, shard: ShardId) -> Arc<RouteWatch> {
         let mut table = lock(&self.shards);
         if table.len() == table.capacity() {
-            table.retain(|_, named| named.strong_count() > 0);
+            table.retain(|_, watched| watched.strong_count() > 0);
         }
         let entry = table.entry((stream.clone(), shard)).or_default();
-        let named = entry.upgrade().unwrap_or_default();
-        *entry = Arc::downgrade(&named);
-        named
+        let watched = entry.upgrade().unwrap_or_default();
+        *entry = Arc::downgrade(&watched);
+        watched
     }
 
-    fn get(&self, stream: &StreamName, shard: ShardId) -> Option<Arc<Named>> {
+    fn get(&self, stream: &StreamName, shard: ShardId) -> Option<Arc<RouteWatch>> {
         lock(&self.shards).get(&(stream.clone(), shard))?.upgrade()
     }
 
@@ -72,24 +72,24 @@ impl RouteTable {
         if quorum.is_none() && first.borrow().quorum.is_none() {
             return false;
         }
-        let mut is_news = false;
-        for named in (0..metadata.shards).filter_map(|shard| self.get(&metadata.stream, ShardId(shard))) {
-            is_news |= named.send_if_modified(|known| {
-                let differs = known.quorum != quorum;
+        let mut has_changed = false;
+        for watched in (0..metadata.shards).filter_map(|shard| self.get(&metadata.stream, ShardId(shard))) {
+            has_changed |= watched.send_if_modified(|route| {
+                let differs = route.quorum != quorum;
                 if differs {
-                    (known.quorum, known.term) = (quorum, Term(0));
+                    (route.quorum, route.term) = (quorum, Term(0));
                 }
                 differs
             });
         }
-        if is_news {
+        if has_changed {
             self.followed.send_modify(|Followed { streams, latest }| {
                 streams.retain(|stream, (_, first)| first.strong_count() > 0 && *stream != metadata.stream);
                 *latest += 1;
                 streams.extend(quorum.map(|_| (metadata.stream.clone(), (*latest, Arc::downgrade(&first)))));
             });
         }
-        is_news && quorum.is_some()
+        has_changed && quorum.is_some()
     }
 
     pub(crate) fn followed(&self) -> watch::Receiver<Followed> {
@@ -98,26 +98,26 @@ impl RouteTable {
 
     /// Takes what a broker has pushed, for the shards that are in use.
     pub(crate) fn update(&self, routes: &Routes) {
-        for named in routes
+        for watched in routes
             .shards
             .iter()
             .filter_map(|shard| self.get(&routes.stream, *shard))
         {
-            named.send_modify(|known| known.owner = Some(routes.owner.clone()));
+            watched.send_modify(|route| route.leader = Some(routes.owner.clone()));
         }
     }
 
     /// Takes the leaders that are newer than the known ones. A broker that is cut off may go on naming former ones.
     pub(crate) fn update_leaders(&self, leaders: &Leaders) {
         for &(shard, term) in &leaders.shards {
-            let Some(named) = self.get(&leaders.stream, shard) else {
+            let Some(watched) = self.get(&leaders.stream, shard) else {
                 continue;
             };
-            named.send_if_modified(|known| {
-                let is_newer = known.quorum == Some(leaders.incarnation) && term > known.term;
+            watched.send_if_modified(|route| {
+                let is_newer = route.quorum == Some(leaders.incarnation) && term > route.term;
                 if is_newer {
-                    (known.owner, known.term) = (Some(leaders.owner.clone()), term);
-                    known.is_elected = true;
+                    (route.leader, route.term) = (Some(leaders.owner.clone()), term);
+                    route.is_elected = true;
                 }
                 is_newer
             });
@@ -130,21 +130,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_higher_term_of_the_present_life_changes_the_leader() {
+    fn only_a_higher_term_of_the_current_incarnation_changes_the_leader() {
         let (table, stream) = (RouteTable::default(), StreamName::new("orders").unwrap());
-        let named = table.entry(&stream, ShardId(0));
-        let describe = |life| {
+        let watched = table.entry(&stream, ShardId(0));
+        let describe = |incarnation| {
             table.describe(&Metadata {
                 stream: stream.clone(),
-                incarnation: Incarnation(life),
+                incarnation: Incarnation(incarnation),
                 class: StreamClass::Quorum,
                 shards: 1,
             })
         };
-        let push = |life, term, id: &str| {
+        let push = |incarnation, term, id: &str| {
             table.update_leaders(&Leaders {
                 stream: stream.clone(),
-                incarnation: Incarnation(life),
+                incarnation: Incarnation(incarnation),
                 owner: Owner {
                     broker_id: id.into(),
                     address: String::new(),
@@ -152,7 +152,7 @@ mod tests {
                 },
                 shards: vec![(ShardId(0), Term(term))],
             });
-            named.borrow().owner.clone().unwrap().broker_id
+            watched.borrow().leader.clone().unwrap().broker_id
         };
         assert_eq!([1, 1].map(describe), [true, false]);
         assert_eq!(
@@ -162,7 +162,7 @@ mod tests {
         assert!(describe(2));
         assert_eq!([push(2, 1, "a"), push(1, 7, "b")], ["a", "a"]);
         assert_eq!(table.followed().borrow().after(1).count(), 1);
-        drop(named);
+        drop(watched);
         assert_eq!(table.followed().borrow().after(0).count(), 0);
     }
 }

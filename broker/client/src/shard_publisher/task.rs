@@ -20,17 +20,17 @@ use crate::backoff::Backoff;
 use crate::error::{ConnectError, PublishError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
 use crate::link::Link;
-use crate::outbox::{GATHERING, Next};
-use crate::route::{Change, Changing, Way};
+use crate::outbox::{LINGER_DIVISOR, Next};
+use crate::route::{Change, Changing, OpenRoute};
 
 /// Shortest pause after the broker has ended or refused a stream, before the next one is opened on the same connection.
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
 
 /// While the publisher is not open, the task looks this often what has been sent, and whether the publisher was closed.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why the task leaves a stream, and what it does then.
-pub(super) enum Left {
+pub(super) enum StreamEnd {
     /// Opens the next one at once: the connection has ended, a new epoch has begun, or there is a better way.
     Reopen,
     /// Opens the next one after a pause: the broker has ended or refused this one for now, and may have said why.
@@ -41,14 +41,14 @@ pub(super) enum Left {
     Stopped(PublishError),
 }
 
-impl From<ConnectError> for Left {
+impl From<ConnectError> for StreamEnd {
     fn from(error: ConnectError) -> Self {
         Self::Stopped(error.into())
     }
 }
 
 /// A stream on which a broker has opened the publisher.
-struct Answered {
+struct OpenedStream {
     opened: PublishOpened,
     epoch: ProducerEpoch,
     send: SendStream,
@@ -57,14 +57,14 @@ struct Answered {
 
 impl ShardPublisher {
     /// Opens the publisher, if possible at the shard's owner.
-    async fn open(&self) -> Result<(FrameReader, Option<Way>), Left> {
-        if self.lock().made_anew {
+    async fn open(&self) -> Result<(FrameReader, Option<OpenRoute>), StreamEnd> {
+        if self.lock().is_recreated {
             self.count_shards().await?;
         }
-        let (answered, way) = self.route.open(|link| self.open_at(link)).await?;
-        self.set_away(None);
-        self.opened(&answered.opened, answered.epoch, answered.send)?;
-        Ok((answered.reader, way))
+        let (stream, open_route) = self.route.open(|link| self.open_at(link)).await?;
+        self.set_unavailable(None);
+        self.opened(&stream.opened, stream.epoch, stream.send)?;
+        Ok((stream.reader, open_route))
     }
 
     /// Asks one broker to open the publisher, and waits for the answer.
@@ -72,7 +72,7 @@ impl ShardPublisher {
         clippy::wildcard_enum_match_arm,
         reason = "every other frame is equally out of place"
     )]
-    async fn open_at(&self, link: Arc<Link>) -> Result<(Answered, Option<Owner>), Left> {
+    async fn open_at(&self, link: Arc<Link>) -> Result<(OpenedStream, Option<Owner>), StreamEnd> {
         let (epoch, sent_before) = {
             let state = self.lock();
             (state.outbox.epoch(), state.outbox.has_sent())
@@ -84,34 +84,39 @@ impl ShardPublisher {
             epoch,
             sent_before,
         });
-        let (send, recv) = link.open(&first).await.map_err(left)?;
+        let (send, recv) = link.open(&first).await.map_err(stream_end)?;
         let mut reader = FrameReader::new(recv, MAX_ANSWER_BYTES);
-        match reader.next().await.map_err(left)? {
+        match reader.next().await.map_err(stream_end)? {
             Frame::PublishOpened(mut opened) => {
-                let owner = opened.owner.take();
+                let leader = opened.owner.take();
                 Ok((
-                    Answered {
+                    OpenedStream {
                         opened,
                         epoch,
                         send,
                         reader,
                     },
-                    owner,
+                    leader,
                 ))
             }
             Frame::Error(error) => {
                 if error.code == ErrorCode::UnknownShard {
                     self.count_shards().await?;
                 }
-                self.set_away((error.code == ErrorCode::NotLeader).then_some(error.message));
+                self.set_unavailable((error.code == ErrorCode::NotLeader).then_some(error.message));
                 Err(ended_by(error.code, error.detail))
             }
-            other => Err(Left::Stopped(unexpected(other.kind()))),
+            other => Err(StreamEnd::Stopped(unexpected(other.kind()))),
         }
     }
 
     /// Takes the stream on which the broker has opened the publisher for `epoch`.
-    fn opened(&self, opened: &PublishOpened, epoch: ProducerEpoch, stream: SendStream) -> Result<(), Left> {
+    fn opened(
+        &self,
+        opened: &PublishOpened,
+        epoch: ProducerEpoch,
+        stream: SendStream,
+    ) -> Result<(), StreamEnd> {
         let mut state = self.lock();
         state
             .outbox
@@ -124,17 +129,17 @@ impl ShardPublisher {
                 Ok(())
             }
             // Batches were given up meanwhile, which has begun another epoch than the one that this stream is for.
-            Next::Continue => Err(Left::Reopen),
+            Next::Continue => Err(StreamEnd::Reopen),
             Next::Reopen => {
-                state.made_anew = true;
-                Err(Left::Reopen)
+                state.is_recreated = true;
+                Err(StreamEnd::Reopen)
             }
-            Next::Stop(error) => Err(Left::Stopped(error)),
+            Next::Stop(error) => Err(StreamEnd::Stopped(error)),
         }
     }
 
     /// Checks that a stream that was created again has as many shards as before. Otherwise keys belong to other shards.
-    async fn count_shards(&self) -> Result<(), Left> {
+    async fn count_shards(&self) -> Result<(), StreamEnd> {
         let asked = self.links.metadata(&self.destination.stream).await;
         let metadata = asked.map_err(|error| failed(error.into()))?;
         let shards = metadata.shards;
@@ -142,9 +147,9 @@ impl ShardPublisher {
         if shards != self.destination.shards {
             // This lets batches that were sent fail as unknown: the former life may have stored them.
             state.outbox.opened(metadata.incarnation);
-            return Err(Left::Stopped(PublishError::ShardsChanged { shards }));
+            return Err(StreamEnd::Stopped(PublishError::ShardsChanged { shards }));
         }
-        state.made_anew = false;
+        state.is_recreated = false;
         Ok(())
     }
 
@@ -156,49 +161,49 @@ impl ShardPublisher {
         let mut refusals = Backoff::default();
         let mut pause = Duration::ZERO;
         loop {
-            let left = match self.open_within_patience(pause).await {
-                Ok((reader, way)) => {
+            let stream_end = match self.open_while_expiring(pause).await {
+                Ok((reader, open_route)) => {
                     if let Some(opened) = opened.take() {
                         opened(Ok(()));
                     }
-                    let before = self.lock().outbox.settled();
-                    let left = self.serve(reader, way).await;
+                    let before = self.lock().outbox.completed();
+                    let stream_end = self.serve(reader, open_route).await;
                     let state = self.lock();
                     // A broker that opens the publisher but refuses its batches counts as one that refuses.
-                    if state.outbox.nothing_in_flight() || state.outbox.settled() != before {
+                    if state.outbox.nothing_in_flight() || state.outbox.completed() != before {
                         refusals.reset();
                     }
                     drop(state);
-                    left
+                    stream_end
                 }
-                Err(left) => left,
+                Err(stream_end) => stream_end,
             };
             self.lock().stream = None;
             self.wake_waiting();
-            pause = match left {
-                Left::Reopen => Duration::ZERO,
-                Left::Later(reason) => {
+            pause = match stream_end {
+                StreamEnd::Reopen => Duration::ZERO,
+                StreamEnd::Later(reason) => {
                     if let Some(PublishError::Refused { code, .. }) = &reason {
-                        self.lock().outbox.note_refusal(*code);
+                        self.lock().outbox.record_refusal(*code);
                     }
                     self.lock().refused = reason;
-                    if let Some(opened) = opened.take_if(|_| self.is_away()) {
+                    if let Some(opened) = opened.take_if(|_| self.is_unavailable()) {
                         opened(Ok(()));
                     }
                     let pause = refusals.next_pause(rand::random());
                     // Records that are sent during the pause must have a chance before their time is over.
-                    pause.min(self.patience / 4).max(REOPEN_PAUSE)
+                    pause.min(self.delivery_timeout / 4).max(REOPEN_PAUSE)
                 }
-                Left::Done => return,
+                StreamEnd::Done => return,
                 // The stream or its rule was deleted and may come back. What is sent until then fails, and the publisher goes on.
-                Left::Stopped(error @ PublishError::Refused { code, .. })
+                StreamEnd::Stopped(error @ PublishError::Refused { code, .. })
                     if opened.is_none() && is_missing(code) =>
                 {
                     self.give_up_all(error);
                     self.until_needed().await;
                     refusals.next_pause(rand::random()).max(REOPEN_PAUSE)
                 }
-                Left::Stopped(error) => {
+                StreamEnd::Stopped(error) => {
                     if let Some(opened) = opened.take() {
                         opened(Err(error.clone()));
                     }
@@ -222,13 +227,16 @@ impl ShardPublisher {
     }
 
     /// Opens the publisher after a pause. Meanwhile it gives up batches that have waited too long.
-    async fn open_within_patience(&self, pause: Duration) -> Result<(FrameReader, Option<Way>), Left> {
+    async fn open_while_expiring(
+        &self,
+        pause: Duration,
+    ) -> Result<(FrameReader, Option<OpenRoute>), StreamEnd> {
         let mut opening = pin!(async {
             self.route.pause(pause).await;
             self.open().await
         });
         loop {
-            let next = self.give_up_late()?;
+            let next = self.expire_late()?;
             tokio::select! {
                 reader = &mut opening => return reader,
                 () = tokio::time::sleep_until(next.into()) => {}
@@ -238,45 +246,49 @@ impl ShardPublisher {
 
     /// Gives up batches that have waited too long, and seals the open batch when it has taken records for long enough. Returns when to
     /// do so again.
-    fn give_up_late(&self) -> Result<Instant, Left> {
+    fn expire_late(&self) -> Result<Instant, StreamEnd> {
         let now = Instant::now();
         let mut state = self.lock();
-        let away = state.away.clone();
-        state
-            .outbox
-            .expire(now, self.patience, || away.or_else(|| self.links.trouble()));
+        let unavailable = state.unavailable.clone();
+        state.outbox.expire(now, self.delivery_timeout, || {
+            unavailable.or_else(|| self.links.connect_error())
+        });
         if state.closing && state.outbox.is_idle() {
-            return Err(Left::Done);
+            return Err(StreamEnd::Done);
         }
-        let next = state.deadline(now, self.patience);
+        let next = state.deadline(now, self.delivery_timeout);
         self.unlock_and_wake(state);
-        Ok(next.min(now + LOOK.min(self.patience / GATHERING)))
+        Ok(next.min(now + POLL_INTERVAL.min(self.delivery_timeout / LINGER_DIVISOR)))
     }
 
     /// Writes batches and takes answers until the stream ends.
-    async fn serve(&self, mut reader: FrameReader, way: Option<Way>) -> Left {
-        let first = self.lock().deadline(Instant::now(), self.patience);
-        let mut alarm = pin!(tokio::time::sleep_until(first.into()));
-        let mut changing = way.map(|way| (self.route.change(way.clone()), way));
-        poll_fn(|cx| match self.poll_serve(&mut reader, alarm.as_mut(), cx) {
+    async fn serve(&self, mut reader: FrameReader, open_route: Option<OpenRoute>) -> StreamEnd {
+        let first = self.lock().deadline(Instant::now(), self.delivery_timeout);
+        let mut timer = pin!(tokio::time::sleep_until(first.into()));
+        let mut changing = open_route.map(|open_route| (self.route.change(open_route.clone()), open_route));
+        poll_fn(|cx| match self.poll_serve(&mut reader, timer.as_mut(), cx) {
             Poll::Pending => self.poll_change(&mut changing, cx),
-            left @ Poll::Ready(_) => left,
+            stream_end @ Poll::Ready(_) => stream_end,
         })
         .await
     }
 
     /// Begins to leave the stream when there is a better way to the shard.
-    fn poll_change(&self, changing: &mut Option<(Changing, Way)>, cx: &mut Context<'_>) -> Poll<Left> {
-        let Some((change, way)) = changing else {
+    fn poll_change(
+        &self,
+        changing: &mut Option<(Changing, OpenRoute)>,
+        cx: &mut Context<'_>,
+    ) -> Poll<StreamEnd> {
+        let Some((change, open_route)) = changing else {
             return Poll::Pending;
         };
         match ready!(change.as_mut().poll(cx)) {
             // The former owner may never answer.
-            Change::Owner | Change::Failover => Poll::Ready(Left::Reopen),
+            Change::Leader | Change::Failover => Poll::Ready(StreamEnd::Reopen),
             // Waiting for the answers spares sending batches twice, after which a refusal would leave their outcome unknown.
             Change::Shortcut => {
-                way.seeks_shortcut = false;
-                *change = self.route.change(way.clone());
+                open_route.seeks_shortcut = false;
+                *change = self.route.change(open_route.clone());
                 self.lock().moving = true;
                 cx.waker().wake_by_ref();
                 Poll::Pending
@@ -287,30 +299,30 @@ impl ShardPublisher {
     fn poll_serve(
         &self,
         reader: &mut FrameReader,
-        alarm: Pin<&mut Sleep>,
+        timer: Pin<&mut Sleep>,
         cx: &mut Context<'_>,
-    ) -> Poll<Left> {
-        let read = self.poll_answers(reader, cx);
+    ) -> Poll<StreamEnd> {
+        let read = self.poll_acks(reader, cx);
         if read.is_ready() {
             return read;
         }
         let mut state = self.lock();
-        if self.poll_expired(&mut state, alarm, cx) {
+        if self.poll_expired(&mut state, timer, cx) {
             drop(state);
             self.wake_waiting();
-            return Poll::Ready(Left::Reopen);
+            return Poll::Ready(StreamEnd::Reopen);
         }
-        if let Err(left) = state.advance(cx) {
-            return Poll::Ready(left);
+        if let Err(stream_end) = state.advance(cx) {
+            return Poll::Ready(stream_end);
         }
         if state.closing && state.outbox.is_idle() {
             if let Some(stream) = &mut state.stream {
                 stream.finish();
             }
-            return Poll::Ready(Left::Done);
+            return Poll::Ready(StreamEnd::Done);
         }
         if state.moving && state.outbox.all_written_is_answered() {
-            return Poll::Ready(Left::Reopen);
+            return Poll::Ready(StreamEnd::Reopen);
         }
         match &mut state.task {
             Some(waker) => waker.clone_from(cx.waker()),
@@ -320,22 +332,22 @@ impl ShardPublisher {
     }
 
     /// Gives up batches whose time is over, and sets the alarm to the next deadline. Returns whether the stream must be left.
-    fn poll_expired(&self, state: &mut State, mut alarm: Pin<&mut Sleep>, cx: &mut Context<'_>) -> bool {
+    fn poll_expired(&self, state: &mut State, mut timer: Pin<&mut Sleep>, cx: &mut Context<'_>) -> bool {
         // An open batch that began after the alarm was set may have an earlier deadline.
-        if let Some(next) = state.outbox.deadline(self.patience)
-            && alarm.deadline() > next.into()
+        if let Some(next) = state.outbox.deadline(self.delivery_timeout)
+            && timer.deadline() > next.into()
         {
-            alarm.as_mut().reset(next.into());
+            timer.as_mut().reset(next.into());
         }
-        while alarm.as_mut().poll(cx).is_ready() {
+        while timer.as_mut().poll(cx).is_ready() {
             let now = Instant::now();
-            if state.outbox.expire(now, self.patience, || None) {
+            if state.outbox.expire(now, self.delivery_timeout, || None) {
                 // Later batches belong to the next epoch, and this stream is not for that.
                 state.stream = None;
                 return true;
             }
-            let next = state.deadline(now, self.patience);
-            alarm
+            let next = state.deadline(now, self.delivery_timeout);
+            timer
                 .as_mut()
                 .reset(next.max(now + Duration::from_millis(1)).into());
         }
@@ -343,22 +355,22 @@ impl ShardPublisher {
     }
 
     /// Takes all answers that have arrived.
-    fn poll_answers(&self, reader: &mut FrameReader, cx: &mut Context<'_>) -> Poll<Left> {
+    fn poll_acks(&self, reader: &mut FrameReader, cx: &mut Context<'_>) -> Poll<StreamEnd> {
         loop {
             let (kind, body) = match reader.poll(cx) {
                 Poll::Pending => return Poll::Pending,
-                Poll::Ready(Err(end)) => return Poll::Ready(left(end)),
+                Poll::Ready(Err(end)) => return Poll::Ready(stream_end(end)),
                 Poll::Ready(Ok(frame)) => frame,
             };
-            match self.take_answer(kind, body) {
+            match self.handle_frame(kind, body) {
                 Next::Continue => {}
-                Next::Reopen => return Poll::Ready(Left::Later(None)),
-                Next::Stop(error) => return Poll::Ready(Left::Stopped(error)),
+                Next::Reopen => return Poll::Ready(StreamEnd::Later(None)),
+                Next::Stop(error) => return Poll::Ready(StreamEnd::Stopped(error)),
             }
         }
     }
 
-    fn take_answer(&self, kind: FrameKind, body: Bytes) -> Next {
+    fn handle_frame(&self, kind: FrameKind, body: Bytes) -> Next {
         match Frame::decode(kind, body) {
             Ok(Frame::Acks(acks)) => {
                 let mut state = self.lock();
@@ -380,9 +392,9 @@ impl ShardPublisher {
                 state.outbox.revoked()
             }
             Ok(Frame::Error(error)) => match ended_by(error.code, error.detail) {
-                Left::Stopped(error) => Next::Stop(error),
-                Left::Reopen | Left::Later(_) | Left::Done => {
-                    self.lock().outbox.note_refusal(error.code);
+                StreamEnd::Stopped(error) => Next::Stop(error),
+                StreamEnd::Reopen | StreamEnd::Later(_) | StreamEnd::Done => {
+                    self.lock().outbox.record_refusal(error.code);
                     Next::Reopen
                 }
             },
@@ -393,25 +405,25 @@ impl ShardPublisher {
 }
 
 /// What the publisher does when there are no more answers on a stream.
-fn left(end: ReadEnd) -> Left {
+fn stream_end(end: ReadEnd) -> StreamEnd {
     match end {
         ReadEnd::Reset(code) => ended_by(code, 0),
-        ReadEnd::Finished => Left::Later(None),
-        ReadEnd::Lost(_) => Left::Reopen,
-        ReadEnd::Broken(error) => Left::Stopped(protocol(error.to_string())),
+        ReadEnd::Finished => StreamEnd::Later(None),
+        ReadEnd::Lost(_) => StreamEnd::Reopen,
+        ReadEnd::Broken(error) => StreamEnd::Stopped(protocol(error.to_string())),
     }
 }
 
 /// What the publisher does about an error code of the broker.
-pub(super) fn ended_by(code: ErrorCode, detail: u64) -> Left {
+pub(super) fn ended_by(code: ErrorCode, detail: u64) -> StreamEnd {
     failed(PublishError::Refused { code, detail })
 }
 
 /// Errors that may pass lead to another attempt. The others are final.
-fn failed(error: PublishError) -> Left {
+fn failed(error: PublishError) -> StreamEnd {
     match error.kind() {
-        ErrorKind::Retry | ErrorKind::Unknown => Left::Later(Some(error)),
-        ErrorKind::DoNotRetry => Left::Stopped(error),
+        ErrorKind::Retry | ErrorKind::Unknown => StreamEnd::Later(Some(error)),
+        ErrorKind::DoNotRetry => StreamEnd::Stopped(error),
     }
 }
 

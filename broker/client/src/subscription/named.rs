@@ -10,7 +10,7 @@ use felix_wire::{
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::opening::Wish;
+use super::opening::SubscribeParams;
 use crate::backoff::Backoff;
 use crate::error::SubscribeError;
 use crate::link::Link;
@@ -60,7 +60,7 @@ impl Named {
     /// Commits the positions that have moved. Each owner gets its own commit, so that one that is away does not keep the others from theirs.
     pub(super) async fn commit(
         &self,
-        wish: &Wish,
+        params: &SubscribeParams,
         mut positions: Vec<(ShardId, Offset)>,
     ) -> Result<(), SubscribeError> {
         let generation = {
@@ -68,16 +68,16 @@ impl Named {
             positions.retain(|(shard, offset)| confirmed.positions[shard.0 as usize] < Some(*offset));
             confirmed.generation
         };
-        let mut of_owners = HashMap::<_, Vec<_>>::new();
+        let mut by_leader = HashMap::<_, Vec<_>>::new();
         for (shard, offset) in positions {
-            of_owners
-                .entry(wish.route(shard).owner())
+            by_leader
+                .entry(params.route(shard).leader())
                 .or_default()
                 .push((shard, offset));
         }
-        let mut commits: FuturesUnordered<_> = of_owners
+        let mut commits: FuturesUnordered<_> = by_leader
             .values()
-            .map(|some| self.commit_some(wish, generation, some))
+            .map(|some| self.commit_some(params, generation, some))
             .collect();
         let mut outcome = Ok(());
         while let Some(committed) = commits.next().await {
@@ -91,19 +91,19 @@ impl Named {
 
     async fn commit_some(
         &self,
-        wish: &Wish,
+        params: &SubscribeParams,
         generation: Generation,
         positions: &[(ShardId, Offset)],
     ) -> Result<(), SubscribeError> {
         for some in positions.chunks(MAX_COMMIT_POSITIONS) {
             let commit = Commit {
-                stream: wish.stream.clone(),
-                incarnation: wish.incarnation,
+                stream: params.stream.clone(),
+                incarnation: params.incarnation,
                 name: self.name.clone(),
                 generation,
                 positions: some.to_vec(),
             };
-            send(wish, wish.route(some[0].0), &commit).await?;
+            send(params, params.route(some[0].0), &commit).await?;
             let mut confirmed = self.lock();
             for (shard, offset) in some {
                 confirmed.positions[shard.0 as usize] = Some(*offset);
@@ -118,7 +118,7 @@ impl Named {
 }
 
 /// Sends a commit until the broker takes it, an error will not pass, or the delivery time-out is over.
-async fn send(wish: &Wish, route: &Route, commit: &Commit) -> Result<(), SubscribeError> {
+async fn send(params: &SubscribeParams, route: &Route, commit: &Commit) -> Result<(), SubscribeError> {
     let mut last = None;
     let attempts = async {
         let mut failures = Backoff::default();
@@ -134,8 +134,10 @@ async fn send(wish: &Wish, route: &Route, commit: &Commit) -> Result<(), Subscri
             tokio::time::sleep(failures.next_pause(rand::random())).await;
         }
     };
-    let sent = tokio::time::timeout(wish.patience, attempts).await;
-    sent.unwrap_or_else(|_| Err(last.unwrap_or_else(|| wish.links.timed_out(wish.patience).into())))
+    let sent = tokio::time::timeout(params.delivery_timeout, attempts).await;
+    sent.unwrap_or_else(|_| {
+        Err(last.unwrap_or_else(|| params.links.timed_out(params.delivery_timeout).into()))
+    })
 }
 
 fn check_feature(link: &Link) -> Result<(), SubscribeError> {

@@ -15,19 +15,19 @@ use crate::cursor::Cursor;
 use crate::error::{ConnectError, MetadataError, SubscribeError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
 use crate::link::{Link, Links};
-use crate::position::Place;
-use crate::route::{Route, SHORTCUT_TIMEOUT, Way};
+use crate::position::ShardPosition;
+use crate::route::{OpenRoute, Route, SHORTCUT_TIMEOUT};
 
 /// A subscription that has lasted so long is opened again at once when it ends.
-const LASTING: Duration = Duration::from_secs(2);
+const STABLE_AFTER: Duration = Duration::from_secs(2);
 
 /// When a subscription was opened last, and how many in a row did not last. Pure: time and randomness come in.
-pub(super) struct Lives {
+pub(super) struct ReopenBackoff {
     begun: Instant,
     short: Backoff,
 }
 
-impl Lives {
+impl ReopenBackoff {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             begun: now,
@@ -41,7 +41,7 @@ impl Lives {
 
     /// The pause before it is opened again. What it has delivered does not count: a broker may let it in for a batch each time.
     pub(super) fn end(&mut self, now: Instant, random: f64) -> Duration {
-        if now.duration_since(self.begun) < LASTING {
+        if now.duration_since(self.begun) < STABLE_AFTER {
             return self.short.next_pause(random);
         }
         self.short.reset();
@@ -50,7 +50,7 @@ impl Lives {
 }
 
 /// What a subscription asks of the broker, in every shard and at every reconnect.
-pub(super) struct Wish {
+pub(super) struct SubscribeParams {
     pub(super) stream: StreamName,
     /// The life of the stream in which it had so many shards.
     pub(super) incarnation: Incarnation,
@@ -59,17 +59,17 @@ pub(super) struct Wish {
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
     /// How long the stream or the right to it may be missing while the subscription lasts.
-    pub(super) patience: Duration,
+    pub(super) delivery_timeout: Duration,
     pub(super) links: Arc<Links>,
     /// One for each shard.
     pub(super) routes: Vec<Route>,
 }
 
-impl Wish {
+impl SubscribeParams {
     /// The place of a shard of which nothing was read.
-    pub(super) fn beginning(&self) -> Place {
-        Place {
-            life: self.incarnation,
+    pub(super) fn beginning(&self) -> ShardPosition {
+        ShardPosition {
+            incarnation: self.incarnation,
             next: Offset::ZERO,
         }
     }
@@ -105,13 +105,13 @@ impl Wish {
     }
 
     /// Looks whether a stream that was made anew has as many shards as before. Otherwise this would not read all of it.
-    async fn count_shards(&self) -> Result<(), Refusal> {
+    async fn count_shards(&self) -> Result<(), OpenFailure> {
         let asked = self.links.metadata(&self.stream).await;
-        let shards = asked.map_err(unanswered)?.shards;
+        let shards = asked.map_err(failure_of_metadata)?.shards;
         if shards == self.shards {
             Ok(())
         } else {
-            Err(Refusal::Final(SubscribeError::ShardsChanged { shards }))
+            Err(OpenFailure::Final(SubscribeError::ShardsChanged { shards }))
         }
     }
 }
@@ -121,98 +121,107 @@ pub(super) struct Opened {
     pub(super) reader: FrameReader,
     pub(super) credit: CreditLine,
     pub(super) subscribed: Subscribed,
-    pub(super) way: Option<Way>,
+    pub(super) open_route: Option<OpenRoute>,
 }
 
 /// Opens a subscription for the first time: refusals are the user's to handle.
 pub(super) async fn open_once(
-    wish: Arc<Wish>,
+    params: Arc<SubscribeParams>,
     shard: ShardId,
     cursor: Cursor,
 ) -> Result<Opened, SubscribeError> {
     let mut failures = Backoff::default();
     loop {
-        let refusal = match try_open(&wish, shard, cursor).await {
+        let failure = match try_open(&params, shard, cursor).await {
             Ok(opened) => return Ok(opened),
-            Err(Refusal::Broker { code, message }) => return Err(SubscribeError::Refused { code, message }),
-            Err(refusal) => refusal,
+            Err(OpenFailure::Broker { code, message }) => {
+                return Err(SubscribeError::Refused { code, message });
+            }
+            Err(failure) => failure,
         };
-        wish.route(shard)
-            .pause(refusal.pause(&mut failures, rand::random())?)
+        params
+            .route(shard)
+            .pause(failure.pause(&mut failures, rand::random())?)
             .await;
     }
 }
 
 /// Opens a subscription that was open before, after a pause: what may pass is tried until it does.
 pub(super) async fn open_again(
-    wish: Arc<Wish>,
+    params: Arc<SubscribeParams>,
     shard: ShardId,
     cursor: Cursor,
     pause: Duration,
 ) -> Result<Opened, SubscribeError> {
-    wish.route(shard).pause(pause).await;
-    let (mut failures, mut missing, mut away) = (Backoff::default(), None, None);
+    params.route(shard).pause(pause).await;
+    let (mut failures, mut missing, mut unavailable) = (Backoff::default(), None, None);
     loop {
-        let refusal = match try_open(&wish, shard, cursor).await {
+        let failure = match try_open(&params, shard, cursor).await {
             Ok(opened) => return Ok(opened),
             // Only an administrator can end this, so the user has to know why the shard yields nothing.
-            Err(Refusal::Broker {
+            Err(OpenFailure::Broker {
                 code: code @ ErrorCode::LogFailed,
                 message,
             }) => return Err(SubscribeError::Refused { code, message }),
             // A restart of the owner passes without an error. If it stays away, the user has to know.
-            Err(Refusal::Broker {
+            Err(OpenFailure::Broker {
                 code: code @ ErrorCode::NotLeader,
                 message,
             }) => {
-                if away.is_none() {
+                if unavailable.is_none() {
                     tracing::warn!(
                         reason = message,
                         "the subscription waits for the owner of a shard"
                     );
                 }
-                if away.get_or_insert_with(Instant::now).elapsed() >= wish.patience {
+                if unavailable.get_or_insert_with(Instant::now).elapsed() >= params.delivery_timeout {
                     return Err(SubscribeError::Refused { code, message });
                 }
-                Refusal::Passing
+                OpenFailure::Transient
             }
             // The stream or its rule was deleted, perhaps to be made again.
-            Err(Refusal::Broker { code, .. })
-                if is_missing(code) && missing.get_or_insert_with(Instant::now).elapsed() < wish.patience =>
+            Err(OpenFailure::Broker { code, .. })
+                if is_missing(code)
+                    && missing.get_or_insert_with(Instant::now).elapsed() < params.delivery_timeout =>
             {
-                Refusal::Passing
+                OpenFailure::Transient
             }
-            Err(refusal) => refusal,
+            Err(failure) => failure,
         };
-        wish.route(shard)
-            .pause(refusal.pause(&mut failures, rand::random())?)
+        params
+            .route(shard)
+            .pause(failure.pause(&mut failures, rand::random())?)
             .await;
     }
 }
 
 /// Tries once to open a shard that is open already, and can stay so.
-pub(super) async fn open_beside(wish: Arc<Wish>, shard: ShardId, cursor: Cursor) -> Option<Opened> {
-    let opening = tokio::time::timeout(SHORTCUT_TIMEOUT, try_open(&wish, shard, cursor));
+pub(super) async fn open_beside(
+    params: Arc<SubscribeParams>,
+    shard: ShardId,
+    cursor: Cursor,
+) -> Option<Opened> {
+    let opening = tokio::time::timeout(SHORTCUT_TIMEOUT, try_open(&params, shard, cursor));
     opening.await.ok()?.ok()
 }
 
 /// Why an attempt to open failed.
-enum Refusal {
+enum OpenFailure {
     /// The connection or the stream broke.
-    Passing,
+    Transient,
     /// The broker said no.
     Broker { code: ErrorCode, message: String },
     /// There is no sense in another attempt.
     Final(SubscribeError),
 }
 
-impl From<ConnectError> for Refusal {
+impl From<ConnectError> for OpenFailure {
     fn from(error: ConnectError) -> Self {
         Self::Final(error.into())
     }
 }
 
-impl Refusal {
+impl OpenFailure {
     /// The pause before the next attempt, or why there is none. A broker that has too many subscriptions must not be asked
     /// by all of them in step.
     fn pause(self, failures: &mut Backoff, random: f64) -> Result<Duration, SubscribeError> {
@@ -221,35 +230,35 @@ impl Refusal {
                 Err(SubscribeError::Refused { code, message })
             }
             Self::Final(error) => Err(error),
-            Self::Passing | Self::Broker { .. } => Ok(failures.next_pause(random)),
+            Self::Transient | Self::Broker { .. } => Ok(failures.next_pause(random)),
         }
     }
 }
 
-async fn try_open(wish: &Wish, shard: ShardId, cursor: Cursor) -> Result<Opened, Refusal> {
-    let (opened, way) = wish
+async fn try_open(params: &SubscribeParams, shard: ShardId, cursor: Cursor) -> Result<Opened, OpenFailure> {
+    let (opened, open_route) = params
         .route(shard)
-        .open(|link| open_at(link, wish, shard, cursor))
+        .open(|link| open_at(link, params, shard, cursor))
         .await?;
-    if opened.subscribed.incarnation != cursor.life().unwrap_or(wish.incarnation) {
-        wish.count_shards().await?;
+    if opened.subscribed.incarnation != cursor.incarnation().unwrap_or(params.incarnation) {
+        params.count_shards().await?;
     }
-    Ok(Opened { way, ..opened })
+    Ok(Opened { open_route, ..opened })
 }
 
 async fn open_at(
     link: Arc<Link>,
-    wish: &Wish,
+    params: &SubscribeParams,
     shard: ShardId,
     cursor: Cursor,
-) -> Result<(Opened, Option<Owner>), Refusal> {
-    let grant = wish.links.credits().grant();
-    let first = wish
+) -> Result<(Opened, Option<Owner>), OpenFailure> {
+    let grant = params.links.credits().grant();
+    let first = params
         .first_frame(&link, shard, cursor, grant.limit())
-        .map_err(Refusal::Final)?;
-    let (send, recv) = link.open(&first).await.map_err(passing)?;
+        .map_err(OpenFailure::Final)?;
+    let (send, recv) = link.open(&first).await.map_err(failure_of_stream)?;
     let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
-    let subscribed = match (reader.next().await.map_err(passing)?, &wish.named) {
+    let subscribed = match (reader.next().await.map_err(failure_of_stream)?, &params.named) {
         (Frame::Subscribed(subscribed), None) => subscribed,
         (Frame::SubscribedNamed(answer), Some(named)) => {
             named.opened(shard, &answer);
@@ -257,49 +266,49 @@ async fn open_at(
         }
         (Frame::Error(error), _) => {
             if error.code == ErrorCode::UnknownShard {
-                wish.count_shards().await?;
+                params.count_shards().await?;
             }
             let message = if error.code == ErrorCode::StartBeyondEnd {
-                format!("shard {} of {}: {}", shard.0, wish.stream, error.message)
+                format!("shard {} of {}: {}", shard.0, params.stream, error.message)
             } else {
                 error.message
             };
-            return Err(Refusal::Broker {
+            return Err(OpenFailure::Broker {
                 code: error.code,
                 message,
             });
         }
         (other, _) => {
             let reason = format!("{:?} in answer to a subscription", other.kind());
-            return Err(Refusal::Final(SubscribeError::Damaged { reason }));
+            return Err(OpenFailure::Final(SubscribeError::Damaged { reason }));
         }
     };
-    let owner = subscribed.owner.clone();
+    let leader = subscribed.owner.clone();
     let opened = Opened {
         reader,
         credit: CreditLine::new(grant, send),
         subscribed,
-        way: None,
+        open_route: None,
     };
-    Ok((opened, owner))
+    Ok((opened, leader))
 }
 
-fn unanswered(error: MetadataError) -> Refusal {
+fn failure_of_metadata(error: MetadataError) -> OpenFailure {
     match error {
-        MetadataError::Refused { code, message } => Refusal::Broker { code, message },
-        MetadataError::Connect(error) if error.kind() != ErrorKind::DoNotRetry => Refusal::Passing,
-        MetadataError::Connect(_) | MetadataError::Name(_) => Refusal::Final(error.into()),
+        MetadataError::Refused { code, message } => OpenFailure::Broker { code, message },
+        MetadataError::Connect(error) if error.kind() != ErrorKind::DoNotRetry => OpenFailure::Transient,
+        MetadataError::Connect(_) | MetadataError::Name(_) => OpenFailure::Final(error.into()),
     }
 }
 
-fn passing(end: ReadEnd) -> Refusal {
+fn failure_of_stream(end: ReadEnd) -> OpenFailure {
     match end {
-        ReadEnd::Finished | ReadEnd::Lost(_) => Refusal::Passing,
-        ReadEnd::Reset(code) => Refusal::Broker {
+        ReadEnd::Finished | ReadEnd::Lost(_) => OpenFailure::Transient,
+        ReadEnd::Reset(code) => OpenFailure::Broker {
             code,
             message: String::new(),
         },
-        ReadEnd::Broken(error) => Refusal::Final(SubscribeError::Damaged {
+        ReadEnd::Broken(error) => OpenFailure::Final(SubscribeError::Damaged {
             reason: error.to_string(),
         }),
     }
@@ -309,13 +318,13 @@ fn passing(end: ReadEnd) -> Refusal {
 mod tests {
     use super::*;
 
-    fn refused(code: ErrorCode) -> Refusal {
+    fn refused(code: ErrorCode) -> OpenFailure {
         let message = String::new();
-        Refusal::Broker { code, message }
+        OpenFailure::Broker { code, message }
     }
 
     #[test]
-    fn who_is_refused_again_and_again_asks_ever_more_seldom_and_not_in_step() {
+    fn who_is_refused_again_and_again_asks_with_backoff_and_not_in_step() {
         let after = |refusals: usize, random| {
             let mut failures = Backoff::default();
             let mut pause = || refused(ErrorCode::TooManySubscriptions).pause(&mut failures, random);
@@ -326,22 +335,22 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_that_is_ended_at_once_again_and_again_is_opened_ever_more_seldom() {
+    fn a_subscription_that_is_ended_at_once_again_and_again_is_opened_with_backoff() {
         let mut now = Instant::now();
-        let mut lives = Lives::new(now);
+        let mut reopen_backoff = ReopenBackoff::new(now);
         let mut end_after = |lasted| {
-            lives.begin(now);
+            reopen_backoff.begin(now);
             now += lasted;
-            lives.end(now, 1.0)
+            reopen_backoff.end(now, 1.0)
         };
         assert_eq!(
-            end_after(LASTING),
+            end_after(STABLE_AFTER),
             Duration::ZERO,
             "a lost connection costs no time"
         );
         let pauses = [(); 4].map(|()| end_after(Duration::ZERO));
         assert!(pauses.is_sorted_by(|one, next| one < next), "{pauses:?}");
-        assert_eq!(end_after(LASTING), Duration::ZERO);
+        assert_eq!(end_after(STABLE_AFTER), Duration::ZERO);
         assert_eq!(end_after(Duration::ZERO), pauses[0]);
     }
 
@@ -349,6 +358,6 @@ mod tests {
     fn what_is_final_is_not_tried_again() {
         let mut failures = Backoff::default();
         assert!(refused(ErrorCode::Forbidden).pause(&mut failures, 0.0).is_err());
-        assert!(Refusal::Passing.pause(&mut failures, 0.0).is_ok());
+        assert!(OpenFailure::Transient.pause(&mut failures, 0.0).is_ok());
     }
 }

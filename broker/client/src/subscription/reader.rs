@@ -12,15 +12,15 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
 use super::Take;
-use super::opening::{Lives, Opened, Wish, open_again, open_once};
+use super::opening::{Opened, ReopenBackoff, SubscribeParams, open_again, open_once};
 use crate::backoff::Backoff;
 use crate::credit::CreditLine;
 use crate::cursor::Cursor;
 use crate::error::SubscribeError;
 use crate::frames::{FrameReader, ReadEnd};
 use crate::inbox::{Inbox, Taken};
-use crate::position::Place;
-use crate::route::Way;
+use crate::position::ShardPosition;
+use crate::route::OpenRoute;
 use moving::Move;
 
 type Opening = Pin<Box<dyn Future<Output = Result<Opened, SubscribeError>> + Send + Sync>>;
@@ -39,28 +39,28 @@ struct Halves {
 
 /// One shard's part of a subscription.
 pub(super) struct ShardReader {
-    wish: Arc<Wish>,
+    params: Arc<SubscribeParams>,
     pub(super) shard: ShardId,
     cursor: Cursor,
     pub(super) subscribed: Option<Subscribed>,
     pub(super) inbox: Inbox,
-    lives: Lives,
-    way: Option<Way>,
+    reopen_backoff: ReopenBackoff,
+    open_route: Option<OpenRoute>,
     moving: Move,
     state: State,
 }
 
 impl ShardReader {
-    pub(super) fn new(wish: Arc<Wish>, shard: ShardId, cursor: Cursor) -> Self {
-        let opening = Box::pin(open_once(wish.clone(), shard, cursor));
+    pub(super) fn new(params: Arc<SubscribeParams>, shard: ShardId, cursor: Cursor) -> Self {
+        let opening = Box::pin(open_once(params.clone(), shard, cursor));
         Self {
-            wish,
+            params,
             shard,
             cursor,
             subscribed: None,
             inbox: Inbox::new(shard),
-            lives: Lives::new(Instant::now()),
-            way: None,
+            reopen_backoff: ReopenBackoff::new(Instant::now()),
+            open_route: None,
             moving: Move::None,
             state: State::Opening(opening),
         }
@@ -77,7 +77,8 @@ impl ShardReader {
                 self.cursor = self.late_cursor();
                 self.resume();
             } else {
-                self.state = State::Opening(Box::pin(open_once(self.wish.clone(), self.shard, self.cursor)));
+                self.state =
+                    State::Opening(Box::pin(open_once(self.params.clone(), self.shard, self.cursor)));
             }
         })?;
         self.opened(opened);
@@ -86,18 +87,18 @@ impl ShardReader {
 
     /// Where a shard begins that is opened late. Its earliest record by then would hide what was lost since the subscription was opened.
     fn late_cursor(&self) -> Cursor {
-        let place = self.cursor.place().unwrap_or_else(|| self.wish.beginning());
+        let position = self.cursor.position().unwrap_or_else(|| self.params.beginning());
         // The position of a name goes before its start, and only the broker knows it.
-        if self.wish.named.is_some() {
-            Cursor::new(felix_wire::Start::Offset(place.next))
+        if self.params.named.is_some() {
+            Cursor::new(felix_wire::Start::Offset(position.next))
         } else {
-            Cursor::at(place)
+            Cursor::at(position)
         }
     }
 
     /// The first that was not yielded yet. Always known once the shard was open.
-    pub(super) fn place(&self) -> Option<Place> {
-        self.inbox.place().or_else(|| self.cursor.place())
+    pub(super) fn position(&self) -> Option<ShardPosition> {
+        self.inbox.position().or_else(|| self.cursor.position())
     }
 
     fn opened(&mut self, opened: Opened) {
@@ -105,13 +106,13 @@ impl ShardReader {
             reader,
             credit,
             subscribed,
-            way,
+            open_route,
         } = opened;
-        self.lives.begin(Instant::now());
+        self.reopen_backoff.begin(Instant::now());
         self.cursor.subscribed(&subscribed);
         self.subscribed = Some(subscribed);
         self.state = State::Open(Box::new(Halves { reader, credit }));
-        self.way = way;
+        self.open_route = open_route;
         self.await_move();
     }
 
@@ -125,7 +126,7 @@ impl ShardReader {
                 State::Opening(opening) => {
                     let opened = ready!(opening.as_mut().poll(cx)).inspect_err(|_| {
                         // Unless the error is final, the next call tries again after a pause.
-                        self.lives.begin(Instant::now());
+                        self.reopen_backoff.begin(Instant::now());
                         self.resume();
                     })?;
                     self.opened(opened);
@@ -154,7 +155,7 @@ impl ShardReader {
             if matches!(self.moving, Move::Opening(_)) {
                 return Ok(None);
             }
-            self.hand_over();
+            self.switch_to_successor();
             let State::Open(halves) = &mut self.state else {
                 return Ok(None);
             };
@@ -210,7 +211,7 @@ impl ShardReader {
     }
 
     fn resume(&mut self) {
-        let pause = self.lives.end(Instant::now(), rand::random());
+        let pause = self.reopen_backoff.end(Instant::now(), rand::random());
         self.resume_after(pause);
     }
 
@@ -218,17 +219,17 @@ impl ShardReader {
         let moving = std::mem::replace(&mut self.moving, Move::None);
         // A memory shard keeps records for a successor, which may be all that holds them until the next stream is open.
         let successor = matches!(moving, Move::Ready(_)).then_some(moving);
-        let opening = open_again(self.wish.clone(), self.shard, self.cursor, pause);
+        let opening = open_again(self.params.clone(), self.shard, self.cursor, pause);
         self.state = State::Opening(Box::pin(opening.inspect(|_| drop(successor))));
     }
 }
 
 /// Opens shards for the first time, all at once, since a broker may take seconds to say that an owner is away. Such shards are left
-/// for later if they `may_be_late`. Otherwise they are waited for, and `away` says why.
+/// for later if they `may_be_late`. Otherwise they are waited for, and `unavailable` says why.
 pub(super) async fn open_together(
     readers: &mut [ShardReader],
     may_be_late: bool,
-    away: &mut Option<SubscribeError>,
+    unavailable: &mut Option<SubscribeError>,
 ) -> Result<(), SubscribeError> {
     let mut pauses = Backoff::default();
     loop {
@@ -236,15 +237,15 @@ pub(super) async fn open_together(
             .iter_mut()
             .map(|reader| reader.open(may_be_late))
             .collect();
-        let mut is_whole = true;
+        let mut are_all_open = true;
         while let Some(opened) = openings.next().await {
             match opened {
-                Err(error) if error.is_away() => (*away, is_whole) = (Some(error), false),
+                Err(error) if error.is_unavailable() => (*unavailable, are_all_open) = (Some(error), false),
                 other => other?,
             }
         }
-        if is_whole || may_be_late {
-            *away = None;
+        if are_all_open || may_be_late {
+            *unavailable = None;
             return Ok(());
         }
         tokio::time::sleep(pauses.next_pause(rand::random())).await;

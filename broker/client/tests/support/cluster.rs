@@ -17,7 +17,7 @@ pub(super) type Member = usize;
 
 #[derive(Default)]
 pub(super) struct Cluster {
-    owners: HashMap<ShardId, Owner>,
+    leader_of: HashMap<ShardId, Owner>,
     /// The shard whose owner is away.
     away: Option<ShardId>,
     /// The member that refuses every opening.
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     pub(super) fn owner(&self, shard: ShardId) -> Option<Owner> {
-        self.owners.get(&shard).cloned()
+        self.leader_of.get(&shard).cloned()
     }
 }
 
@@ -114,7 +114,7 @@ impl Broker {
                 .iter()
                 .map(|&(member, address)| owner(member, address))
                 .collect();
-            cluster.owners = (0..world.shards.len() as u32)
+            cluster.leader_of = (0..world.shards.len() as u32)
                 .map(|shard| (ShardId(shard), cluster.living[0].clone()))
                 .collect();
             cluster.pushes.send_replace(None);
@@ -145,7 +145,7 @@ impl Broker {
             drop(
                 world
                     .cluster
-                    .owners
+                    .leader_of
                     .insert(ShardId(shard), owner(member, address)),
             )
         });
@@ -162,7 +162,7 @@ impl Broker {
     }
 
     /// Makes a new member the owner of a shard. It answers once it is told to [`accept`](Self::accept).
-    pub(crate) fn new_owner(&self, shard: u32, member: Member) -> Endpoint {
+    pub(crate) fn new_leader(&self, shard: u32, member: Member) -> Endpoint {
         let any = "127.0.0.1:0".parse().unwrap();
         let endpoint = endpoint(any, &self.certificate, &self.key, TransportConfig::default()).unwrap();
         self.place(shard, member, endpoint.local_addr().unwrap());
@@ -173,7 +173,7 @@ impl Broker {
     pub(crate) fn place(&self, shard: u32, member: Member, address: SocketAddr) {
         let owner = owner(member, address);
         self.change(|world| {
-            world.cluster.owners.insert(ShardId(shard), owner.clone());
+            world.cluster.leader_of.insert(ShardId(shard), owner.clone());
             let (stream, shards) = (StreamName::new(STREAM).unwrap(), vec![ShardId(shard)]);
             world.cluster.pushes.send_replace(Some(Routes {
                 stream,

@@ -52,7 +52,7 @@ struct World {
     /// The stream does not exist yet.
     missing: bool,
     /// Number of questions for metadata.
-    questions: usize,
+    metadata_requests: usize,
     /// Number of batches received, duplicates and refused ones included.
     received: usize,
     /// Number of publishers and subscriptions that asked to be opened.
@@ -62,7 +62,7 @@ struct World {
     /// Answer to every new publisher.
     closed_to_publishers: Option<ErrorCode>,
     /// Answer to every new subscription.
-    closed_door: Option<ErrorCode>,
+    closed_to_subscribers: Option<ErrorCode>,
     /// The batch of this offset is delivered with a bit changed.
     damaged: Option<Offset>,
     /// The feature bits that it offers.
@@ -103,12 +103,12 @@ impl Broker {
             answers: usize::MAX,
             garbled: 0,
             missing: false,
-            questions: 0,
+            metadata_requests: 0,
             received: 0,
             openings: 0,
             slow_to_open: false,
             closed_to_publishers: None,
-            closed_door: None,
+            closed_to_subscribers: None,
             damaged: None,
             features: felix_wire::FEATURE_RENEWAL,
             tokens: Vec::new(),
@@ -233,13 +233,13 @@ impl Broker {
     }
 
     /// The stream begins a new life: empty, nobody known.
-    pub(crate) fn new_life(&self) {
+    pub(crate) fn new_incarnation(&self) {
         let shards = self.world.lock().unwrap().shards.len();
-        self.new_life_with(shards);
+        self.new_incarnation_with(shards);
     }
 
     /// The same with another number of shards.
-    pub(crate) fn new_life_with(&self, shards: usize) {
+    pub(crate) fn new_incarnation_with(&self, shards: usize) {
         self.change(|world| {
             world.incarnation = Incarnation(rand::random());
             world.shards = (0..shards).map(|_| Shard::default()).collect();
@@ -264,8 +264,8 @@ impl Broker {
         self.change(|world| world.silent = silent);
     }
 
-    pub(crate) fn close_door(&self, code: Option<ErrorCode>) {
-        self.change(|world| world.closed_door = code);
+    pub(crate) fn close_to_subscribers(&self, code: Option<ErrorCode>) {
+        self.change(|world| world.closed_to_subscribers = code);
     }
 
     /// Answers so many batches in all, and lets the others wait until it is told otherwise.
@@ -284,8 +284,9 @@ impl Broker {
     }
 
     /// Waits until clients have asked for metadata so many times in all.
-    pub(crate) async fn questions(&self, questions: usize) {
-        self.until(|world| world.questions >= questions).await;
+    pub(crate) async fn metadata_requests(&self, metadata_requests: usize) {
+        self.until(|world| world.metadata_requests >= metadata_requests)
+            .await;
     }
 
     /// Lets new publishers and subscriptions wait until it is told otherwise.
@@ -333,7 +334,7 @@ impl Broker {
     }
 
     /// Waits until clients have closed all connections, and says whether each has told so.
-    pub(crate) async fn left_alone(&self) -> bool {
+    pub(crate) async fn until_all_closed(&self) -> bool {
         let connections = self.world.lock().unwrap().connections.clone();
         let mut told = true;
         for connection in connections {
@@ -395,7 +396,7 @@ async fn serve(connection: Connection, at: Member, world: Shared, changed: watch
             let first = frames.next().await;
             if let Some(Frame::Hello(hello)) = &first
                 && hello.auth == felix_wire::AuthMethod::Token
-                && let Some(code) = judge(&hello.token, &world, &changed)
+                && let Some(code) = check_token(&hello.token, &world, &changed)
             {
                 return close(&connection, code);
             }
@@ -423,7 +424,7 @@ async fn serve(connection: Connection, at: Member, world: Shared, changed: watch
 }
 
 /// Notes a token, and says why it is refused if it is.
-fn judge(token: &Bytes, world: &Shared, changed: &watch::Sender<u64>) -> Option<ErrorCode> {
+fn check_token(token: &Bytes, world: &Shared, changed: &watch::Sender<u64>) -> Option<ErrorCode> {
     world.lock().unwrap().tokens.push(token.clone());
     changed.send_modify(|n| *n += 1);
     let (bad, code) = world.lock().unwrap().bad_token?;
@@ -469,7 +470,7 @@ async fn serve_stream(
                 let request = match cluster::next_request(&mut frames, &mut send, &mut pushes, news).await? {
                     Frame::MetadataRequest(request) => request,
                     Frame::RenewToken(renewal) => {
-                        let refusal = judge(&renewal.token, &world, &changed);
+                        let refusal = check_token(&renewal.token, &world, &changed);
                         write(&mut send, &refusal.map_or(Frame::TokenRenewed, error)).await?;
                         continue;
                     }
@@ -477,7 +478,7 @@ async fn serve_stream(
                 };
                 let missing = {
                     let mut world = world.lock().unwrap();
-                    world.questions += 1;
+                    world.metadata_requests += 1;
                     world.missing
                 };
                 changed.send_modify(|n| *n += 1);
@@ -654,12 +655,12 @@ async fn subscriber(
     let refusal = {
         let world = world.lock().unwrap();
         let unknown = (shard >= world.shards.len()).then_some(ErrorCode::UnknownShard);
-        world.closed_door.or(unknown)
+        world.closed_to_subscribers.or(unknown)
     };
     if let Some(code) = refusal {
         return write(send, &error(code)).await;
     }
-    let (life, mut next, first) = {
+    let (incarnation, mut next, first) = {
         let world = world.lock().unwrap();
         let former = subscribe.incarnation != Incarnation(0) && subscribe.incarnation != world.incarnation;
         let next = match subscribe.start {
@@ -684,7 +685,7 @@ async fn subscriber(
     // All that is due leaves in one write: what a subscription finds in the log comes with the answer to it.
     let mut out = BytesMut::new();
     Frame::Subscribed(Subscribed {
-        incarnation: life,
+        incarnation,
         from: Offset(next),
         policy: Some(policy),
         window,
@@ -695,12 +696,12 @@ async fn subscriber(
         Frame::Gap(gap).encode(&mut out);
     }
     loop {
-        if world.lock().unwrap().closed_door == Some(ErrorCode::Forbidden) {
+        if world.lock().unwrap().closed_to_subscribers == Some(ErrorCode::Forbidden) {
             return write(send, &error(ErrorCode::Forbidden)).await;
         }
         let present = {
             let world = world.lock().unwrap();
-            (world.incarnation == life).then(|| {
+            (world.incarnation == incarnation).then(|| {
                 let log = world.shards[shard].log.iter();
                 let due = log.filter(|batch| batch.next_offset().0 > next);
                 (world.damaged, due.cloned().collect::<Vec<Batch>>())

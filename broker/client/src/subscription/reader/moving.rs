@@ -42,12 +42,12 @@ pub(super) enum Move {
 impl ShardReader {
     /// Begins to wait for a better way.
     pub(super) fn await_move(&mut self) {
-        let Some(way) = self.way.clone() else {
+        let Some(open_route) = self.open_route.clone() else {
             self.moving = Move::None;
             return;
         };
-        let is_urgent = way.seeks_shortcut && self.in_present_life().is_some_and(is_memory);
-        let changing = self.wish.route(self.shard).change(way);
+        let is_urgent = open_route.seeks_shortcut && self.in_current_incarnation().is_some_and(is_memory);
+        let changing = self.params.route(self.shard).change(open_route);
         // Buffered records may be taken outside of a runtime.
         self.moving = match Handle::try_current() {
             Ok(runtime) if is_urgent => self.in_background(changing, &runtime),
@@ -57,33 +57,35 @@ impl ShardReader {
 
     fn in_background(&self, changing: Changing, runtime: &Handle) -> Move {
         let is_opening = Arc::new(AtomicBool::new(false));
-        let (wish, shard, flag) = (self.wish.clone(), self.shard, is_opening.clone());
+        let (params, shard, flag) = (self.params.clone(), self.shard, is_opening.clone());
         let task = runtime.spawn(async move {
             changing.await;
             flag.store(true, SeqCst);
-            open_beside(wish, shard, Cursor::new(Start::Latest)).await
+            open_beside(params, shard, Cursor::new(Start::Latest)).await
         });
         let task = AbortOnDropHandle::new(task);
         Move::Background { task, is_opening }
     }
 
     /// The broker's answer, once the gap that ends a former life of the shard was read. No move begins before.
-    fn in_present_life(&self) -> Option<&Subscribed> {
+    fn in_current_incarnation(&self) -> Option<&Subscribed> {
         let subscribed = self.subscribed.as_ref();
-        subscribed.filter(|at| self.cursor.life() == Some(at.incarnation))
+        subscribed.filter(|at| self.cursor.incarnation() == Some(at.incarnation))
     }
 
     /// Takes the outcome of opening the successor.
     fn take_successor(&mut self, successor: Option<Opened>) {
         // A read on another thread may have overtaken the task. The present stream then stays, and loses nothing.
         let is_passed = |start: &Subscribed| {
-            let place = self.cursor.place().filter(|_| is_memory(start));
-            place.is_some_and(|place| place.life == start.incarnation && place.next > start.from)
+            let position = self.cursor.position().filter(|_| is_memory(start));
+            position.is_some_and(|position| {
+                position.incarnation == start.incarnation && position.next > start.from
+            })
         };
         if let Some(successor) = successor.filter(|successor| !is_passed(&successor.subscribed)) {
             self.moving = Move::Ready(Box::new(successor));
         } else {
-            self.wish.route(self.shard).stay();
+            self.params.route(self.shard).stay();
             self.await_move();
         }
     }
@@ -91,7 +93,7 @@ impl ShardReader {
     /// Brings a move forward between two frames. Ready when the next frame may be read.
     pub(super) fn poll_move(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
-            let in_memory = self.in_present_life().map(is_memory);
+            let in_memory = self.in_current_incarnation().map(is_memory);
             match &mut self.moving {
                 Move::None => break,
                 Move::Awaited(changing) => {
@@ -102,14 +104,15 @@ impl ShardReader {
                             self.resume_after(Duration::ZERO);
                             break;
                         }
-                        Poll::Ready(Change::Owner | Change::Shortcut) => {}
+                        Poll::Ready(Change::Leader | Change::Shortcut) => {}
                     }
                     let start = if in_memory {
                         Cursor::new(Start::Latest)
                     } else {
                         self.cursor
                     };
-                    self.moving = Move::Opening(Box::pin(open_beside(self.wish.clone(), self.shard, start)));
+                    self.moving =
+                        Move::Opening(Box::pin(open_beside(self.params.clone(), self.shard, start)));
                 }
                 Move::Background { task, is_opening } => match Pin::new(task).poll(cx) {
                     // A task that has failed was dropped with its runtime.
@@ -122,7 +125,7 @@ impl ShardReader {
                     self.take_successor(successor);
                 }
                 Move::Ready(_) => {
-                    if !self.hand_over() {
+                    if !self.switch_to_successor() {
                         break;
                     }
                 }
@@ -132,16 +135,16 @@ impl ShardReader {
     }
 
     /// Leaves the present stream if it has been read far enough, and returns whether it did.
-    pub(super) fn hand_over(&mut self) -> bool {
+    pub(super) fn switch_to_successor(&mut self) -> bool {
         let Move::Ready(successor) = &self.moving else {
             return false;
         };
         let start = &successor.subscribed;
-        let place = self
+        let position = self
             .cursor
-            .place()
-            .filter(|place| place.life == start.incarnation);
-        let (next, from) = (place.map(|place| place.next), start.from);
+            .position()
+            .filter(|position| position.incarnation == start.incarnation);
+        let (next, from) = (position.map(|position| position.next), start.from);
         if next.is_some_and(|next| next < from) {
             return false;
         }

@@ -12,24 +12,24 @@ use crate::backoff::Backoff;
 use crate::route::Followed;
 
 /// Pauses between questions are so many times the usual ones: at most 0.2 s at first, and 20 s in the end.
-const SLOWER: u32 = 10;
+const BACKOFF_FACTOR: u32 = 10;
 /// After so long without a doubt, the pauses begin anew.
-const CALM: Duration = Duration::from_secs(2);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(2);
 
 /// Runs until the control stream ends.
 pub(super) async fn run(
     followed: watch::Receiver<Followed>,
-    doubted: watch::Receiver<bool>,
+    suspected: watch::Receiver<bool>,
     requests: mpsc::Sender<Request>,
 ) {
     tokio::select! {
         () = requests.closed() => {}
-        _ = ask_about_all(followed.clone(), &requests) => {}
-        _ = ask_while_doubted(followed, doubted, &requests) => {}
+        _ = request_all(followed.clone(), &requests) => {}
+        _ = request_while_suspected(followed, suspected, &requests) => {}
     }
 }
 
-async fn ask_about_all(
+async fn request_all(
     mut followed: watch::Receiver<Followed>,
     requests: &mpsc::Sender<Request>,
 ) -> Option<()> {
@@ -52,8 +52,11 @@ async fn ask_about_all(
         if refused.is_empty() {
             pauses.reset();
             followed.changed().await.ok()?;
-        } else if let Ok(changed) =
-            timeout(pauses.next_pause(rand::random()) * SLOWER, followed.changed()).await
+        } else if let Ok(changed) = timeout(
+            pauses.next_pause(rand::random()) * BACKOFF_FACTOR,
+            followed.changed(),
+        )
+        .await
         {
             changed.ok()?;
         }
@@ -61,22 +64,22 @@ async fn ask_about_all(
 }
 
 /// A living broker answers with whom it hears. If it is dead, the open question makes the watch close the connection.
-async fn ask_while_doubted(
+async fn request_while_suspected(
     followed: watch::Receiver<Followed>,
-    mut doubted: watch::Receiver<bool>,
+    mut suspected: watch::Receiver<bool>,
     requests: &mpsc::Sender<Request>,
 ) -> Option<()> {
     let mut pauses = Backoff::default();
     loop {
         let since = Instant::now();
-        doubted.wait_for(|doubted| *doubted).await.ok()?;
-        if since.elapsed() >= CALM {
+        suspected.wait_for(|suspected| *suspected).await.ok()?;
+        if since.elapsed() >= BACKOFF_RESET_AFTER {
             pauses.reset();
         }
-        let pause = sleep(pauses.next_pause(rand::random()) * SLOWER);
+        let pause = sleep(pauses.next_pause(rand::random()) * BACKOFF_FACTOR);
         tokio::select! {
             () = pause => {}
-            _ = doubted.wait_for(|doubted| !doubted) => continue,
+            _ = suspected.wait_for(|suspected| !suspected) => continue,
         }
         let stream = followed.borrow().after(0).next().cloned();
         if let Some(stream) = stream {

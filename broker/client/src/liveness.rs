@@ -12,14 +12,14 @@ use felix_wire::StreamName;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// Time between two looks at the counters.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The broker is dead when so many looks in a row have found an unanswered question. That takes at least 4 s, in which a busy
 /// broker answers. If the broker was alive all the same, the mistake costs a new connection and no data.
 ///
 /// A client that publishes notices within 9 s: the first look after the loss may take old answers for new ones, the second one
 /// asks, these follow, and QUIC may need a round trip or two before it sends the question.
-const LOOKS: u32 = 5;
+const MAX_UNANSWERED_CHECKS: u32 = 5;
 
 /// Whoever waits for answers of the broker.
 pub(crate) trait Waiting: Send + Sync {
@@ -52,69 +52,69 @@ impl AllWaiting {
 
 /// What the watch found when it looked last.
 #[derive(Debug, Default)]
-struct Watch {
+struct FailureDetector {
     /// Datagrams received.
     received: u64,
     /// Questions that had been sent when something was received last.
-    answered: u64,
+    ack_eliciting_at_last_receive: u64,
     /// Looks in a row that found an unanswered question.
-    looks: u32,
+    checks: u32,
 }
 
-impl Watch {
+impl FailureDetector {
     /// Takes how many datagrams were received and how many questions were sent so far.
-    fn look(&mut self, received: u64, questions: u64) -> Seen {
+    fn check(&mut self, received: u64, ack_eliciting: u64) -> Liveness {
         if received != self.received {
             *self = Self {
                 received,
-                answered: questions,
-                looks: 0,
+                ack_eliciting_at_last_receive: ack_eliciting,
+                checks: 0,
             };
-            return Seen::Answers;
+            return Liveness::Alive;
         }
-        if questions == self.answered {
-            return Seen::Silence;
+        if ack_eliciting == self.ack_eliciting_at_last_receive {
+            return Liveness::Idle;
         }
-        self.looks += 1;
-        if self.looks < LOOKS {
-            Seen::Answers
+        self.checks += 1;
+        if self.checks < MAX_UNANSWERED_CHECKS {
+            Liveness::Alive
         } else {
-            Seen::Death
+            Liveness::Dead
         }
     }
 }
 
 /// What a look has found.
 #[derive(Debug, PartialEq)]
-enum Seen {
+enum Liveness {
     /// The broker answers, or still has time to.
-    Answers,
+    Alive,
     /// Nothing was received, and QUIC has not asked for anything.
-    Silence,
+    Idle,
     /// The broker does not answer.
-    Death,
+    Dead,
 }
 
 /// How often QUIC has sent something that the broker must answer: data, and requests for an acknowledgement, which is what it
 /// repeats where all data is under way already. Probes for larger datagrams contain such a request too, but may get lost for good.
-fn questions(stats: &ConnectionStats) -> u64 {
+fn ack_eliciting(stats: &ConnectionStats) -> u64 {
     let requests = stats.frame_tx.immediate_ack;
     stats.frame_tx.stream + requests.saturating_sub(stats.path.sent_plpmtud_probes)
 }
 
-/// Closes a connection whose broker does not answer. Ends with the connection. `ask` sends a question about a stream.
-pub(crate) async fn watch(connection: Connection, waiting: AllWaiting, ask: impl Fn(StreamName)) {
-    let mut watch = Watch::default();
-    let mut looks = interval(LOOK);
+/// Closes a connection whose broker does not answer. Ends with the connection. `probe` sends a question about a stream.
+pub(crate) async fn monitor(connection: Connection, waiting: AllWaiting, probe: impl Fn(StreamName)) {
+    let mut detector = FailureDetector::default();
+    let mut checks = interval(CHECK_INTERVAL);
     // When the whole process has paused, it first reads what has arrived meanwhile.
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while connection.close_reason().is_none() {
-        looks.tick().await;
+        checks.tick().await;
         let stats = connection.stats();
-        match watch.look(stats.udp_rx.datagrams, questions(&stats)) {
-            Seen::Answers => {}
-            Seen::Silence => waiting.any().into_iter().for_each(&ask),
-            Seen::Death => {
+        match detector.check(stats.udp_rx.datagrams, ack_eliciting(&stats)) {
+            Liveness::Alive => {}
+            Liveness::Idle => waiting.any().into_iter().for_each(&probe),
+            Liveness::Dead => {
                 tracing::debug!(broker = %connection.remote_address(), "the broker does not answer");
                 connection.close(VarInt::from_u32(0), b"no answer");
             }
@@ -127,11 +127,11 @@ mod tests {
     use super::*;
 
     /// The look, counted from 1, that finds the broker dead.
-    fn dead_at(looks: &[(u64, u64)]) -> Option<usize> {
-        let mut watch = Watch::default();
-        let dead = looks
-            .iter()
-            .position(|(received, questions)| watch.look(*received, *questions) == Seen::Death);
+    fn dead_at(checks: &[(u64, u64)]) -> Option<usize> {
+        let mut detector = FailureDetector::default();
+        let dead = checks.iter().position(|(received, ack_eliciting)| {
+            detector.check(*received, *ack_eliciting) == Liveness::Dead
+        });
         dead.map(|index| index + 1)
     }
 
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_without_an_answer_means_death_but_not_at_once() {
+    fn an_unanswered_packet_means_a_dead_broker_but_not_at_once() {
         // QUIC repeats the question ever more seldom.
         assert_eq!(dead_at(&[(5, 5), (5, 6), (5, 7), (5, 7), (5, 8)]), None);
         assert_eq!(
@@ -154,30 +154,34 @@ mod tests {
     }
 
     #[test]
-    fn silence_on_both_sides_is_no_death() {
+    fn silence_on_both_sides_is_no_failure() {
         assert_eq!(dead_at(&[(5, 5); 20]), None);
     }
 
     #[test]
-    fn any_answer_begins_anew() {
-        let answered = [(5, 5), (5, 6), (5, 7), (5, 8), (5, 9), (6, 9)];
-        let looks: Vec<_> = answered.into_iter().chain([(6, 10); 4]).collect();
-        assert_eq!(dead_at(&looks), None);
+    fn any_received_datagram_resets_the_count() {
+        let ack_eliciting_at_last_receive = [(5, 5), (5, 6), (5, 7), (5, 8), (5, 9), (6, 9)];
+        let checks: Vec<_> = ack_eliciting_at_last_receive
+            .into_iter()
+            .chain([(6, 10); 4])
+            .collect();
+        assert_eq!(dead_at(&checks), None);
     }
 
     #[test]
     fn a_window_full_of_data_hides_nothing() {
         // All data that the window allows is under way, so what QUIC repeats has no data in it.
         let sent = [(0, 0), (0, 0), (2, 0), (2, 0), (4, 0), (4, 0), (4, 0)];
-        let looks = sent.map(|(requests, probes)| (900, questions(&stats(4000, 3 + requests, 3 + probes))));
-        assert_eq!(dead_at(&looks), Some(7));
+        let checks =
+            sent.map(|(requests, probes)| (900, ack_eliciting(&stats(4000, 3 + requests, 3 + probes))));
+        assert_eq!(dead_at(&checks), Some(7));
     }
 
     #[test]
-    fn lost_probes_for_larger_datagrams_are_no_death() {
-        let looks: Vec<_> = (0..20)
-            .map(|probes| (900, questions(&stats(40, 1 + probes, probes))))
+    fn lost_probes_for_larger_datagrams_are_no_failure() {
+        let checks: Vec<_> = (0..20)
+            .map(|probes| (900, ack_eliciting(&stats(40, 1 + probes, probes))))
             .collect();
-        assert_eq!(dead_at(&looks), None);
+        assert_eq!(dead_at(&checks), None);
     }
 }

@@ -15,7 +15,7 @@ pub(super) enum Progress {
 
 /// What becomes of the oldest batch when the broker refuses it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Fate {
+pub(super) enum RetryDecision {
     /// Another publisher has taken over, so this one is finished.
     Stop,
     /// The broker has forgotten this publisher. What was sent on earlier streams fails, because it may be stored. The rest is sent again
@@ -33,7 +33,7 @@ pub(super) enum Fate {
     FailStored,
 }
 
-impl Fate {
+impl RetryDecision {
     pub(super) fn of(code: ErrorCode, progress: Progress) -> Self {
         match (code, code.kind()) {
             (ErrorCode::Fenced, _) => Self::Stop,
@@ -55,28 +55,64 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_has_its_fate() {
+    fn every_refusal_has_its_decision() {
         use ErrorCode as Code;
         // What becomes of a batch that was sent once, and of one that was sent before.
         for (code, sent, sent_before) in [
-            (Code::Fenced, Fate::Stop, Fate::Stop),
-            (Code::UnknownProducer, Fate::NextEpoch, Fate::NextEpoch),
-            (Code::DuplicateForgotten, Fate::FailStored, Fate::FailStored),
-            (Code::LogFailed, Fate::SendAgain, Fate::SendAgain),
-            (Code::OutcomeUnknown, Fate::SendAgain, Fate::SendAgain),
-            (Code::Unlisted(0xffff), Fate::SendAgain, Fate::SendAgain),
-            (Code::SequenceGap, Fate::Fail, Fate::FailAllUnknown),
-            (Code::Overloaded, Fate::Fail, Fate::SendAgain),
-            (Code::StorageFull, Fate::Hold, Fate::SendAgain),
-            (Code::NotLeader, Fate::Fail, Fate::SendAgain),
-            (Code::StreamEnded, Fate::Fail, Fate::SendAgain),
-            (Code::BatchTooLarge, Fate::Fail, Fate::FailAllUnknown),
-            (Code::InvalidBatch, Fate::Fail, Fate::FailAllUnknown),
-            (Code::Unlisted(0x02ff), Fate::Fail, Fate::FailAllUnknown),
+            (Code::Fenced, RetryDecision::Stop, RetryDecision::Stop),
+            (
+                Code::UnknownProducer,
+                RetryDecision::NextEpoch,
+                RetryDecision::NextEpoch,
+            ),
+            (
+                Code::DuplicateForgotten,
+                RetryDecision::FailStored,
+                RetryDecision::FailStored,
+            ),
+            (
+                Code::LogFailed,
+                RetryDecision::SendAgain,
+                RetryDecision::SendAgain,
+            ),
+            (
+                Code::OutcomeUnknown,
+                RetryDecision::SendAgain,
+                RetryDecision::SendAgain,
+            ),
+            (
+                Code::Unlisted(0xffff),
+                RetryDecision::SendAgain,
+                RetryDecision::SendAgain,
+            ),
+            (
+                Code::SequenceGap,
+                RetryDecision::Fail,
+                RetryDecision::FailAllUnknown,
+            ),
+            (Code::Overloaded, RetryDecision::Fail, RetryDecision::SendAgain),
+            (Code::StorageFull, RetryDecision::Hold, RetryDecision::SendAgain),
+            (Code::NotLeader, RetryDecision::Fail, RetryDecision::SendAgain),
+            (Code::StreamEnded, RetryDecision::Fail, RetryDecision::SendAgain),
+            (
+                Code::BatchTooLarge,
+                RetryDecision::Fail,
+                RetryDecision::FailAllUnknown,
+            ),
+            (
+                Code::InvalidBatch,
+                RetryDecision::Fail,
+                RetryDecision::FailAllUnknown,
+            ),
+            (
+                Code::Unlisted(0x02ff),
+                RetryDecision::Fail,
+                RetryDecision::FailAllUnknown,
+            ),
         ] {
-            assert_eq!(Fate::of(code, Progress::Sent), sent, "{code}");
+            assert_eq!(RetryDecision::of(code, Progress::Sent), sent, "{code}");
             assert_eq!(
-                Fate::of(code, Progress::SentBefore),
+                RetryDecision::of(code, Progress::SentBefore),
                 sent_before,
                 "{code}, sent before"
             );
@@ -86,8 +122,11 @@ mod tests {
     #[test]
     fn what_may_be_stored_is_never_said_to_be_refused() {
         for code in ErrorCode::ALL {
-            let fate = Fate::of(*code, Progress::SentBefore);
-            assert!(![Fate::Fail, Fate::Hold].contains(&fate), "{code}");
+            let decision = RetryDecision::of(*code, Progress::SentBefore);
+            assert!(
+                ![RetryDecision::Fail, RetryDecision::Hold].contains(&decision),
+                "{code}"
+            );
         }
     }
 }

@@ -38,7 +38,7 @@ async fn idle_until(subscription: &mut Subscription, event: impl Future<Output =
 
 /// A client whose publisher and subscription have moved to member 1.
 async fn moved(broker: &Broker) -> (Client, Publisher, Subscription) {
-    broker.accept(broker.new_owner(0, 1), 1);
+    broker.accept(broker.new_leader(0, 1), 1);
     let client = broker.client().await;
     let (publisher, mut subscription) = open(&client).await;
     idle_until(&mut subscription, broker.open_at([0, 2, 0])).await;
@@ -49,7 +49,7 @@ async fn moved(broker: &Broker) -> (Client, Publisher, Subscription) {
 async fn all_shards_move_over_one_connection_for_each_broker() {
     let broker = Broker::start(12).await;
     let [one, two] = [1, 2].map(|member| {
-        let endpoint = broker.new_owner(0, member);
+        let endpoint = broker.new_leader(0, member);
         broker.accept(endpoint.clone(), member);
         endpoint.local_addr().unwrap()
     });
@@ -61,19 +61,19 @@ async fn all_shards_move_over_one_connection_for_each_broker() {
     idle_until(&mut subscription, broker.open_at([8, 8, 8])).await;
     assert_eq!(broker.connections(), 3);
     client.close().await;
-    assert!(broker.left_alone().await);
+    assert!(broker.until_all_closed().await);
     assert!(subscription.next().await.unwrap().is_none());
 }
 
 #[tokio::test]
 async fn a_publisher_waits_for_its_answers_before_it_moves() {
     let broker = Broker::start(1).await;
-    let owner = broker.new_owner(0, 1);
+    let leader = broker.new_leader(0, 1);
     let (publisher, mut subscription) = open(&broker.client().await).await;
     broker.answer(0);
     send(&publisher, 0..20).await;
     read(&mut subscription, 0..1).await;
-    broker.accept(owner, 1);
+    broker.accept(leader, 1);
     idle_until(&mut subscription, broker.open_at([1, 1, 0])).await;
     send(&publisher, 20..40).await;
     broker.answer(usize::MAX);
@@ -86,11 +86,11 @@ async fn a_publisher_waits_for_its_answers_before_it_moves() {
 #[tokio::test]
 async fn a_subscription_that_is_behind_keeps_what_the_shard_no_longer_has() {
     let broker = Broker::start(1).await;
-    let owner = broker.new_owner(0, 1);
+    let leader = broker.new_leader(0, 1);
     let (publisher, mut subscription) = open(&broker.client().await).await;
     send(&publisher, 0..20).await;
     publisher.flush().await.unwrap();
-    broker.accept(owner, 1);
+    broker.accept(leader, 1);
     broker.open_at([1, 2, 0]).await;
     broker.trim(1);
     read(&mut subscription, 0..5).await;
@@ -100,22 +100,22 @@ async fn a_subscription_that_is_behind_keeps_what_the_shard_no_longer_has() {
 }
 
 #[tokio::test]
-async fn they_stay_if_the_owner_is_silent_or_refuses() {
+async fn they_stay_if_the_leader_is_silent_or_refuses() {
     let broker = Broker::start(1).await;
-    let owner = broker.new_owner(0, 1);
+    let leader = broker.new_leader(0, 1);
     let (publisher, mut subscription) = open(&broker.client().await).await;
     tokio::join!(send(&publisher, 0..20), read(&mut subscription, 0..20));
     broker.refuse_at(1);
-    broker.accept(owner, 1);
+    broker.accept(leader, 1);
     idle_until(&mut subscription, broker.refusals(2)).await;
     tokio::join!(send(&publisher, 20..40), read(&mut subscription, 20..40));
     publisher.close().await.unwrap();
 }
 
 #[tokio::test]
-async fn another_broker_at_the_owners_address_is_left() {
+async fn another_broker_at_the_leaders_address_is_left() {
     let broker = Broker::start(1).await;
-    let stranger = broker.new_owner(0, 1);
+    let stranger = broker.new_leader(0, 1);
     broker.accept(stranger.clone(), 2);
     let builder = broker
         .builder()
@@ -127,20 +127,20 @@ async fn another_broker_at_the_owners_address_is_left() {
 }
 
 #[tokio::test]
-async fn they_come_back_when_the_owner_is_out_of_reach() {
+async fn they_come_back_when_the_leader_is_out_of_reach() {
     let broker = Broker::start(1).await;
-    let owner = broker.new_owner(0, 1);
-    broker.accept(owner.clone(), 1);
+    let leader = broker.new_leader(0, 1);
+    broker.accept(leader.clone(), 1);
     let (publisher, mut subscription) = open(&broker.client().await).await;
     idle_until(&mut subscription, broker.open_at([0, 2, 0])).await;
     send(&publisher, 0..20).await;
-    owner.close(0_u32.into(), b"");
+    leader.close(0_u32.into(), b"");
     tokio::join!(send(&publisher, 20..40), read(&mut subscription, 0..40));
     publisher.close().await.unwrap();
 }
 
 #[tokio::test]
-async fn another_broker_answers_while_the_first_is_away() {
+async fn another_broker_answers_while_the_first_is_unavailable() {
     let broker = Broker::start(1).await;
     let (client, publisher, mut subscription) = moved(&broker).await;
     broker.stop_first().await;
@@ -149,14 +149,14 @@ async fn another_broker_answers_while_the_first_is_away() {
 }
 
 #[tokio::test]
-async fn they_follow_pushed_routes_and_a_new_life_is_told() {
+async fn they_follow_pushed_routes_and_a_new_incarnation_is_reported() {
     let broker = Broker::start(1).await;
     let (_client, publisher, mut subscription) = moved(&broker).await;
-    broker.accept(broker.new_owner(0, 2), 2);
+    broker.accept(broker.new_leader(0, 2), 2);
     tokio::join!(send(&publisher, 0..20), read(&mut subscription, 0..20));
     publisher.flush().await.unwrap();
     idle_until(&mut subscription, broker.open_at([0, 0, 2])).await;
-    broker.new_life();
+    broker.new_incarnation();
     broker.place(0, 0, broker.address);
     broker.open_at([1, 0, 0]).await;
     send(&publisher, 20..40).await;
@@ -166,19 +166,19 @@ async fn they_follow_pushed_routes_and_a_new_life_is_told() {
 }
 
 #[tokio::test]
-async fn a_known_owner_is_reached_although_the_first_broker_refuses() {
+async fn a_known_leader_is_reached_although_the_first_broker_refuses() {
     let broker = Broker::start(1).await;
     broker.place(0, 0, broker.address);
     let mut subscription = broker.client().await.subscribe(STREAM).open().await.unwrap();
     broker.refuse_at(0);
-    broker.accept(broker.new_owner(0, 1), 1);
+    broker.accept(broker.new_leader(0, 1), 1);
     idle_until(&mut subscription, broker.open_at([0, 1, 0])).await;
 }
 
 #[tokio::test]
 async fn each_connection_gets_the_new_token() {
     let broker = Broker::start(1).await;
-    broker.accept(broker.new_owner(0, 1), 1);
+    broker.accept(broker.new_leader(0, 1), 1);
     let (issue, token) = tokio::sync::watch::channel("first");
     let builder = broker.builder().renew_token_every(Duration::from_millis(10));
     let builder = builder.token_from(move || std::future::ready(Ok::<_, String>(token.borrow().to_string())));
@@ -262,7 +262,7 @@ fn key_of_shard_0() -> String {
 }
 
 #[tokio::test]
-async fn a_shard_whose_owner_is_away_does_not_hold_up_the_others() {
+async fn a_shard_whose_leader_is_unavailable_does_not_hold_up_the_others() {
     let broker = Broker::start(2).await;
     broker.away(Some(0));
     let client = broker.client().await;
@@ -285,7 +285,7 @@ async fn a_shard_whose_owner_is_away_does_not_hold_up_the_others() {
 }
 
 #[tokio::test]
-async fn a_shard_that_is_opened_late_tells_of_a_life_that_it_has_missed() {
+async fn a_shard_that_is_opened_late_reports_an_incarnation_that_it_has_missed() {
     let broker = Broker::start(1).await;
     broker.away(Some(0));
     let client = broker.client().await;
@@ -296,7 +296,7 @@ async fn a_shard_that_is_opened_late_tells_of_a_life_that_it_has_missed() {
         .await
         .unwrap();
     broker.away(None);
-    broker.new_life();
+    broker.new_incarnation();
     send(&client.publisher(STREAM).open().await.unwrap(), 0..1).await;
     let told = subscription.next().await.unwrap();
     assert!(matches!(told, Some(Delivery::Gap(_))), "{told:?}");
@@ -304,7 +304,7 @@ async fn a_shard_that_is_opened_late_tells_of_a_life_that_it_has_missed() {
 }
 
 #[tokio::test]
-async fn errors_say_that_the_owner_is_away() {
+async fn errors_say_that_the_leader_is_unavailable() {
     let broker = Broker::start(2).await;
     broker.away(Some(0));
     let client = broker
@@ -333,7 +333,7 @@ async fn errors_say_that_the_owner_is_away() {
 }
 
 #[tokio::test]
-async fn a_second_broker_tells_of_the_successor_of_a_silent_leader() {
+async fn a_second_broker_reports_the_successor_of_a_silent_leader() {
     let broker = Broker::start(1).await;
     let [one, two] = [1, 2].map(|member| (member, broker.new_member(member)));
     broker.elect(1, &[(0, broker.address), one]);
@@ -356,7 +356,7 @@ async fn a_second_broker_tells_of_the_successor_of_a_silent_leader() {
 }
 
 #[tokio::test]
-async fn a_client_from_outside_leaves_a_silent_broker_that_passes_it_on() {
+async fn a_client_from_outside_leaves_a_silent_broker_that_forwards_it() {
     let broker = Broker::start(1).await;
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let living = [2, 1, 0].map(|member| (member, silent.local_addr().unwrap()));
@@ -414,7 +414,7 @@ async fn a_former_leader_that_has_named_itself_is_left_when_it_falls_silent() {
 }
 
 #[tokio::test]
-async fn a_shard_is_passed_on_by_a_broker_that_hears_its_leader() {
+async fn a_shard_is_forwarded_by_a_broker_that_reaches_its_leader() {
     let broker = Broker::start(1).await;
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let leader = (2, silent.local_addr().unwrap());

@@ -18,17 +18,17 @@ use crate::backoff::Backoff;
 use crate::error::ConnectError;
 
 /// Owners that a client has a connection to or tries to reach. A cluster has at most nine brokers, but their addresses may change.
-const OWNERS_MAX: usize = 16;
+const MAX_LEADER_LINKS: usize = 16;
 
 /// Pauses between attempts are so many times the usual ones, up to a minute: a client outside the cluster never succeeds.
-const SLOWER: u32 = 30;
+const BACKOFF_FACTOR: u32 = 30;
 
 /// Longer than any attempt takes. One that has not ended by then was dropped with its runtime.
 const LONGEST_ATTEMPT: Duration = Duration::from_secs(60);
 
 /// The connections, and when the next attempts are due. Pure: the time comes in.
 #[derive(Default)]
-pub(super) struct Owners(HashMap<Owner, Entry>);
+pub(super) struct LeaderLinks(HashMap<Owner, Entry>);
 
 struct Entry {
     link: Option<Arc<Link>>,
@@ -50,7 +50,7 @@ impl Entry {
     }
 }
 
-impl Owners {
+impl LeaderLinks {
     pub(super) fn usable(&self) -> impl Iterator<Item = &Arc<Link>> {
         self.0.values().filter_map(Entry::usable)
     }
@@ -60,15 +60,15 @@ impl Owners {
     }
 
     /// Lets the caller make an attempt, or says when to ask again.
-    pub(super) fn begin_attempt(&mut self, owner: &Owner, now: Instant) -> Result<(), Instant> {
-        if self.0.len() >= OWNERS_MAX && !self.0.contains_key(owner) {
+    pub(super) fn begin_attempt(&mut self, leader: &Owner, now: Instant) -> Result<(), Instant> {
+        if self.0.len() >= MAX_LEADER_LINKS && !self.0.contains_key(leader) {
             self.0
                 .retain(|_, entry| entry.usable().is_some() || entry.next_attempt > now);
-            if self.0.len() >= OWNERS_MAX {
+            if self.0.len() >= MAX_LEADER_LINKS {
                 return Err(now + LONGEST_ATTEMPT);
             }
         }
-        let entry = self.0.entry(owner.clone()).or_insert_with(|| Entry::new(now));
+        let entry = self.0.entry(leader.clone()).or_insert_with(|| Entry::new(now));
         if entry.next_attempt > now {
             return Err(entry.next_attempt);
         }
@@ -76,19 +76,19 @@ impl Owners {
         Ok(())
     }
 
-    fn end_attempt(&mut self, owner: &Owner, link: Option<Arc<Link>>, now: Instant, random: f64) {
-        let Some(entry) = self.0.get_mut(owner) else {
+    fn end_attempt(&mut self, leader: &Owner, link: Option<Arc<Link>>, now: Instant, random: f64) {
+        let Some(entry) = self.0.get_mut(leader) else {
             return;
         };
         if link.is_some() {
             entry.failures.reset();
         }
-        entry.next_attempt = now + entry.failures.next_pause(random) * SLOWER;
+        entry.next_attempt = now + entry.failures.next_pause(random) * BACKOFF_FACTOR;
         if let Some(link) = link {
             // An attempt at whichever broker answers has had no id.
             let reached = Owner {
                 broker_id: link.welcome.broker_id.clone(),
-                ..owner.clone()
+                ..leader.clone()
             };
             self.0.entry(reached).or_insert_with(|| Entry::new(now)).link = Some(link);
         }
@@ -99,11 +99,11 @@ impl Slot {
     /// The connection to the own address of the broker that the user's address has led to, if it stands.
     pub(super) fn own_of_first(&self) -> Option<&Arc<Link>> {
         let first = self.link.as_ref()?;
-        let mut entries = self.owners.0.iter();
-        entries.find_map(|(owner, entry)| {
+        let mut entries = self.leaders.0.iter();
+        entries.find_map(|(leader, entry)| {
             entry
                 .usable()
-                .filter(|link| first.leads_to(owner) && link.address != first.address)
+                .filter(|link| first.leads_to(leader) && link.address != first.address)
         })
     }
 
@@ -111,56 +111,56 @@ impl Slot {
     pub(super) fn preferred(&self) -> Option<&Arc<Link>> {
         self.trusted()
             .find(|link| Arc::as_ptr(link) == self.responsive.as_ptr())
-            .or_else(|| self.own_of_first().filter(|link| !link.is_doubted()))
+            .or_else(|| self.own_of_first().filter(|link| !link.is_suspected()))
             .or_else(|| self.trusted().next())
     }
 }
 
 impl Links {
     /// A connection that was made to this owner, if it stands.
-    pub(crate) fn to_owner(&self, owner: &Owner) -> Option<Arc<Link>> {
-        self.connector.to_owner(owner)
+    pub(crate) fn to_leader(&self, leader: &Owner) -> Option<Arc<Link>> {
+        self.connector.to_leader(leader)
     }
 
     /// The connection to the user's address, if it stands and leads to this owner.
-    pub(crate) fn first_to(&self, owner: &Owner) -> Option<Arc<Link>> {
-        self.connector.first_to(owner)
+    pub(crate) fn first_to(&self, leader: &Owner) -> Option<Arc<Link>> {
+        self.connector.first_to(leader)
     }
 
     /// Waits until a trusted connection leads to this owner. Attempts are made only while somebody waits here.
-    pub(crate) async fn reach(&self, owner: &Owner) {
-        let find = || self.to_owner(owner).or_else(|| self.first_to(owner));
-        self.connector.connect_until(owner, find).await;
+    pub(crate) async fn reach(&self, leader: &Owner) {
+        let find = || self.to_leader(leader).or_else(|| self.first_to(leader));
+        self.connector.connect_until(leader, find).await;
     }
 
     /// The same for a connection to the owner's own address.
-    pub(crate) async fn reach_own_address(&self, owner: &Owner) {
-        self.connector.reach_own_address(owner).await;
+    pub(crate) async fn reach_own_address(&self, leader: &Owner) {
+        self.connector.reach_own_address(leader).await;
     }
 }
 
 impl Connector {
-    fn to_owner(&self, owner: &Owner) -> Option<Arc<Link>> {
+    fn to_leader(&self, leader: &Owner) -> Option<Arc<Link>> {
         let slot = self.lock();
-        let find = |owner: &Owner| slot.owners.0.get(owner)?.usable().cloned();
-        find(owner).or_else(|| find(&self.behind_own_address(&owner.broker_id)))
+        let find = |leader: &Owner| slot.leaders.0.get(leader)?.usable().cloned();
+        find(leader).or_else(|| find(&self.behind_own_address(&leader.broker_id)))
     }
 
-    fn first_to(&self, owner: &Owner) -> Option<Arc<Link>> {
+    fn first_to(&self, leader: &Owner) -> Option<Arc<Link>> {
         let first = self.lock().link.clone();
-        first.filter(|link| link.is_usable() && link.leads_to(owner))
+        first.filter(|link| link.is_usable() && link.leads_to(leader))
     }
 
-    pub(super) async fn reach_own_address(self: &Arc<Self>, owner: &Owner) {
+    pub(super) async fn reach_own_address(self: &Arc<Self>, leader: &Owner) {
         let find = || {
-            let link = self.to_owner(owner).or_else(|| self.first_to(owner));
-            link.filter(|link| link.is_at(owner))
+            let link = self.to_leader(leader).or_else(|| self.first_to(leader));
+            link.filter(|link| link.is_at(leader))
         };
-        self.connect_until(owner, find).await;
+        self.connect_until(leader, find).await;
     }
 
     /// A broker has said that it leaves. Its other connections may not hear that, if their flow was moved.
-    pub(super) fn note_leaving(&self, broker_id: &str) {
+    pub(super) fn record_leaving(&self, broker_id: &str) {
         for link in self.lock().usable() {
             if link.welcome.broker_id == broker_id {
                 link.leaving.store(true, Ordering::Relaxed);
@@ -170,28 +170,28 @@ impl Connector {
     }
 
     /// Tries the owner's address until `find` gives a trusted connection.
-    async fn connect_until(self: &Arc<Self>, owner: &Owner, find: impl Fn() -> Option<Arc<Link>>) {
+    async fn connect_until(self: &Arc<Self>, leader: &Owner, find: impl Fn() -> Option<Arc<Link>>) {
         while !self.closed.is_cancelled() {
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
             if let Some(link) = find() {
-                if !link.is_doubted() {
+                if !link.is_suspected() {
                     return;
                 }
                 changed.await;
                 continue;
             }
-            let begun = self.lock().owners.begin_attempt(owner, Instant::now());
+            let begun = self.lock().leaders.begin_attempt(leader, Instant::now());
             match begun {
-                Ok(()) => drop(tokio::spawn(self.clone().connect_to(owner.clone()))),
+                Ok(()) => drop(tokio::spawn(self.clone().connect_to(leader.clone()))),
                 Err(later) => drop(timeout_at(later, changed).await),
             }
         }
         std::future::pending().await
     }
 
-    pub(super) async fn connect_to(self: Arc<Self>, owner: Owner) {
-        let Some(connected) = self.closed.run_until_cancelled(self.attempt_at(&owner)).await else {
+    pub(super) async fn connect_to(self: Arc<Self>, leader: Owner) {
+        let Some(connected) = self.closed.run_until_cancelled(self.attempt_at(&leader)).await else {
             return;
         };
         if let Err(error) = &connected {
@@ -199,28 +199,28 @@ impl Connector {
         }
         // A client that was closed meanwhile has no entry, so the connection is dropped.
         self.lock()
-            .owners
-            .end_attempt(&owner, connected.ok(), Instant::now(), rand::random());
+            .leaders
+            .end_attempt(&leader, connected.ok(), Instant::now(), rand::random());
         self.changed.notify_waiters();
     }
 
-    async fn attempt_at(self: &Arc<Self>, owner: &Owner) -> Connected {
+    async fn attempt_at(self: &Arc<Self>, leader: &Owner) -> Connected {
         let taken: Vec<_> = self
             .lock()
             .usable()
             .map(|link| link.connection.remote_address())
             .collect();
         let link = self
-            .attempt(&self.dialer.for_owner(owner)?, |address| {
+            .attempt(&self.dialer.for_leader(leader)?, |address| {
                 !taken.contains(&address)
             })
             .await?;
-        let is_wanted = if owner.broker_id.is_empty() {
+        let is_wanted = if leader.broker_id.is_empty() {
             self.lock()
                 .usable()
                 .all(|other| other.welcome.broker_id != link.welcome.broker_id)
         } else {
-            link.leads_to(owner)
+            link.leads_to(leader)
         };
         // In the client's network, the address may be somebody else's.
         let is_of_cluster = |first: &Arc<Link>| first.welcome.cluster_id == link.welcome.cluster_id;
@@ -229,7 +229,7 @@ impl Connector {
         }
         link.close();
         Err(ConnectError::Lost {
-            address: owner.address.clone(),
+            address: leader.address.clone(),
             reason: "another broker answers there".into(),
         })
     }
@@ -239,7 +239,7 @@ impl Connector {
 mod tests {
     use super::*;
 
-    fn owner(number: usize) -> Owner {
+    fn leader(number: usize) -> Owner {
         Owner {
             broker_id: number.to_string(),
             address: String::new(),
@@ -248,13 +248,13 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_is_tried_once_at_a_time_and_ever_more_seldom() {
-        let (mut owners, mut now) = (Owners::default(), Instant::now());
+    fn an_leader_is_tried_once_at_a_time_and_with_backoff() {
+        let (mut leaders, mut now) = (LeaderLinks::default(), Instant::now());
         let pauses = [(); 10].map(|()| {
-            owners.begin_attempt(&owner(0), now).unwrap();
-            owners.begin_attempt(&owner(0), now).unwrap_err();
-            owners.end_attempt(&owner(0), None, now, 1.0);
-            let next = owners.begin_attempt(&owner(0), now).unwrap_err();
+            leaders.begin_attempt(&leader(0), now).unwrap();
+            leaders.begin_attempt(&leader(0), now).unwrap_err();
+            leaders.end_attempt(&leader(0), None, now, 1.0);
+            let next = leaders.begin_attempt(&leader(0), now).unwrap_err();
             next - std::mem::replace(&mut now, next)
         });
         assert!(
@@ -265,13 +265,13 @@ mod tests {
     }
 
     #[test]
-    fn owners_are_limited_and_those_that_were_not_reached_make_room() {
-        let (mut owners, now) = (Owners::default(), Instant::now());
-        let tried = (0..100).filter(|number| owners.begin_attempt(&owner(*number), now).is_ok());
-        assert_eq!(tried.count(), OWNERS_MAX);
-        owners.end_attempt(&owner(0), None, now, 1.0);
+    fn leaders_are_limited_and_those_that_were_not_reached_are_evicted() {
+        let (mut leaders, now) = (LeaderLinks::default(), Instant::now());
+        let tried = (0..100).filter(|number| leaders.begin_attempt(&leader(*number), now).is_ok());
+        assert_eq!(tried.count(), MAX_LEADER_LINKS);
+        leaders.end_attempt(&leader(0), None, now, 1.0);
         let later = now + Duration::from_secs(1);
-        owners.begin_attempt(&owner(100), later).unwrap();
-        owners.begin_attempt(&owner(101), later).unwrap_err();
+        leaders.begin_attempt(&leader(100), later).unwrap();
+        leaders.begin_attempt(&leader(101), later).unwrap_err();
     }
 }
