@@ -15,7 +15,7 @@ fn put(bytes: &mut [u8], at: usize, checksum: u32) -> Option<()> {
     Some(())
 }
 
-/// Puts the checksum of a range behind it.
+/// Writes the checksum of a range right after it.
 fn put_behind(bytes: &mut [u8], covered: Range<usize>) -> Option<()> {
     put(bytes, covered.end, crc32c(bytes.get(covered)?))
 }
@@ -28,12 +28,12 @@ fn find_all(bytes: &[u8], pattern: &[u8]) -> Vec<usize> {
     memchr::memmem::find_iter(bytes, pattern).collect()
 }
 
-/// A state file, or the notes.
+/// Corrects the checksum of a state file, or of the file of hard states.
 pub(super) fn of_file(bytes: &mut [u8]) {
     put_behind(bytes, 0..bytes.len().saturating_sub(4));
 }
 
-/// Every batch in the input. Returns where they begin.
+/// Corrects every batch in the input, and returns where they begin.
 pub(super) fn of_batches(bytes: &mut [u8]) -> Vec<usize> {
     let starts = find_all(bytes, b"FLXB");
     for start in starts.iter().rev() {
@@ -60,7 +60,7 @@ fn of_frame(place: &[u8], bytes: &mut [u8]) -> Option<()> {
     put(bytes, 16, crc32c(&covered))
 }
 
-/// The segment that begins at offset 0.
+/// Corrects a segment that begins at offset 0.
 pub(super) fn of_segment(bytes: &mut [u8]) {
     for frame in of_batches(bytes)
         .iter()
@@ -93,7 +93,7 @@ pub(super) fn of_journal(bytes: &mut [u8]) {
     put(bytes, 264, crc32c(&[&key, &bytes[256..264]].concat()));
 }
 
-/// A message between replicas.
+/// Corrects a message between replicas.
 pub(super) fn of_message(bytes: &mut [u8]) -> Option<()> {
     const COUNTS_AT: usize = 95;
     of_batches(bytes);

@@ -1,4 +1,4 @@
-//! The entry of libFuzzer for the target that the variable FUZZ_TARGET names. `fuzz.sh` builds and runs it.
+//! The entry point for libFuzzer. It runs the target that the variable FUZZ_TARGET names. `fuzz.sh` builds and runs it.
 #![no_main]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a target fails by panicking")]
 #![allow(dead_code, reason = "the targets use a part of the fake disk")]

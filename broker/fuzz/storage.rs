@@ -1,6 +1,6 @@
 //! The fuzz targets for the files of the log, and for the messages that carry parts of a log. Each fails by panicking.
 //!
-//! An input takes the place of one file of a small volume on the fake disk. The volume is then checked, recovered and read.
+//! An input replaces one file of a small volume on the fake disk. The volume is then checked, recovered and read.
 
 #[path = "checksums.rs"]
 mod checksums;
@@ -54,7 +54,7 @@ const SIZES: Sizes = Sizes {
     small_commit: 1000,
     open_segments: 4,
 };
-/// No input of a few kilobytes gives the log nearly so much to do.
+/// A limit that detects endless loops. No input of a few kilobytes needs nearly as many steps.
 const MAX_STEPS: usize = 10_000;
 
 fn corrected<T>(input: &[u8], correct: impl Fn(&mut [u8]) -> T) -> Vec<u8> {
@@ -82,7 +82,7 @@ fn notes(input: &[u8]) {
     recover_with_segment("notes", &corrected(input, checksums::of_file));
 }
 
-/// The pieces of a log that moves here, each behind its length `u16`.
+/// The input is the pieces of a log that is imported, each preceded by its length as `u16`.
 fn moved_log(mut input: &[u8]) {
     let machine = small_machine();
     let volume = volume_on(&machine);
@@ -98,7 +98,8 @@ fn moved_log(mut input: &[u8]) {
     }
 }
 
-/// A message between replicas, or the answer to a request for repair. What is parsed is sent the same way.
+/// The input is a message between replicas, or the response to a repair request. Whatever decodes must encode to the same
+/// message.
 fn replication(input: &[u8]) {
     if let Ok(message) = Message::decode(&mut corrected(input, checksums::of_message).into()) {
         let mut sent = Vec::new();
@@ -133,7 +134,7 @@ fn recover_with_segment(name: &str, bytes: &[u8]) {
     recover_files(&[(&format!("{KEY}/{SEGMENT}"), GOOD_SEGMENT), (name, bytes)]);
 }
 
-/// Takes the files as those of a durable shard, and as those of a replica.
+/// Recovers the files once as those of a durable shard, and once as those of a replica.
 fn recover_files(files: &[(&str, &[u8])]) {
     for is_replicated in [false, true] {
         let (machine, root) = (small_machine(), Path::new(ROOT));
@@ -150,7 +151,7 @@ fn recover_files(files: &[(&str, &[u8])]) {
     }
 }
 
-/// A log either is refused, or answers each of its offsets with a batch or a gap.
+/// Asserts that a log is either refused, or answers each of its offsets with a batch or a gap.
 fn recover_and_read(volume: &Volume, is_replicated: bool) {
     let owner = Arc::new_cyclic(|this: &Weak<Recovering>| {
         let retention = Retention {
@@ -177,7 +178,7 @@ fn recover_and_read(volume: &Volume, is_replicated: bool) {
     }
 }
 
-/// Gives what recovery finds to the parsers of producers, names and members.
+/// A listener that passes what recovery replays to the parsers of producers, named subscriptions and Raft members.
 struct Recovering {
     log: Arc<ShardLog>,
     core: Mutex<Shard>,

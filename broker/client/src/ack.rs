@@ -1,4 +1,4 @@
-//! Acknowledgements: a future per record, all records of a batch sharing one state. Dropping a future loses nothing.
+//! [`Ack`]: the future of a record's acknowledgement. All records of a batch share one state. Dropping a future loses nothing.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,20 +11,20 @@ use felix_wire::{ErrorKind, Offset, Reached};
 use crate::error::PublishError;
 use crate::record::Receipt;
 
-/// Resolves when the broker has acknowledged the record, or refused it, or when that will not be known.
+/// Resolves when the broker has acknowledged or refused the record, or when it is clear that the outcome will stay unknown.
 ///
-/// The record is sent whether or not this future is awaited; dropping it only drops the answer.
+/// The record is sent whether or not this future is awaited. Dropping it only discards the result.
 #[must_use = "a record is only known to be stored once its acknowledgement has been awaited"]
 #[derive(Debug)]
 pub struct Ack {
     batch: Arc<BatchAck>,
-    /// Which record of the batch, or the first of `records`.
+    /// The index of the record in its batch, or of the first of `records`.
     index: u32,
-    /// How many records this acknowledges: one, or a whole batch that was filled by hand.
+    /// The number of records that this acknowledges: one, or all of an explicit [`Batch`](crate::Batch).
     records: u32,
-    /// Where this future's waker stands in the batch.
+    /// The slot of this future's waker in the batch.
     waker: Option<u32>,
-    /// This future has told its user that the records failed.
+    /// Whether this future has reported to its user that the records failed.
     has_reported: AtomicBool,
 }
 
@@ -44,10 +44,10 @@ impl Ack {
         self.index
     }
 
-    /// The answer if it is here already.
+    /// The result, if it has already arrived.
     pub fn try_take(&self) -> Option<Result<Receipt, PublishError>> {
         let receipt = self.batch.receipt(self.index)?;
-        // The flag orders nothing else.
+        // Relaxed ordering is enough, because the flag guards no other data.
         if receipt.is_err() && !self.has_reported.swap(true, Ordering::Relaxed) {
             self.batch.reported(self.records);
         }
@@ -63,34 +63,35 @@ impl Future for Ack {
             return Poll::Ready(receipt);
         }
         self.waker = Some(self.batch.wait(self.waker, cx.waker()));
-        // The answer may have come between the look and the waiting.
+        // Check again: the result may have arrived before the waker was registered.
         self.try_take().map_or(Poll::Pending, Poll::Ready)
     }
 }
 
-/// The failed records of one shard of which no [`Ack`] has told its user. [`Publisher::flush`](crate::Publisher::flush) tells of them,
-/// so that nothing fails in silence. They are counted up and never reset, since each clone of a publisher tells of them by itself.
+/// The failed records of one shard that no [`Ack`] has reported to its user. [`Publisher::flush`](crate::Publisher::flush)
+/// reports them, so that no record fails silently. The count is never reset, because each clone of a publisher reports failures
+/// independently.
 #[derive(Debug, Default)]
 pub(crate) struct UnreportedFailures(Mutex<Failures>);
 
 #[derive(Debug, Default)]
 struct Failures {
     records: u64,
-    /// How often somebody has looked at `records`. What was seen then is never taken back.
+    /// How often `records` was read. A failure that such a read has seen is never subtracted again.
     reads: u64,
-    /// The latest error for each degree of [`severity`], with the number of failed records after it.
+    /// The latest error of each [`severity`], with the value of `records` after that error.
     latest: [Option<(u64, PublishError)>; 3],
 }
 
 impl UnreportedFailures {
-    /// How many records have failed so far.
+    /// The number of records that have failed so far.
     pub(crate) fn records(&self) -> u64 {
         let mut failures = self.lock();
         failures.reads += 1;
         failures.records
     }
 
-    /// How many records have failed after the first `reported`, and the error among theirs that asks for most care.
+    /// The number of records that have failed after the first `reported`, and the most severe of their errors.
     pub(crate) fn after(&self, reported: u64) -> Option<(u64, PublishError)> {
         let new = self.records().checked_sub(reported).filter(|new| *new > 0)?;
         let failures = self.lock();
@@ -99,7 +100,7 @@ impl UnreportedFailures {
         Some((new, error.clone()))
     }
 
-    /// Notes a failure, and returns how often somebody had looked before.
+    /// Records a failure, and returns the current value of `reads`.
     fn add(&self, records: u32, error: &PublishError) -> u64 {
         let mut failures = self.lock();
         failures.records += u64::from(records);
@@ -110,13 +111,13 @@ impl UnreportedFailures {
         failures.reads
     }
 
-    /// An [`Ack`] has told its user of a failure that came after so many looks.
+    /// Subtracts a failure that an [`Ack`] has reported, unless the count was read since. `reads` is what [`Self::add`] returned.
     fn remove(&self, records: u32, reads: u64) {
         let mut failures = self.lock();
         if failures.reads == reads {
             failures.records = failures.records.saturating_sub(records.into());
             let left = failures.records;
-            // Otherwise an error that is told already would stand for later failures too.
+            // Otherwise an error that is already reported would be reported for later failures too.
             for (after, _) in failures.latest.iter_mut().flatten() {
                 *after = left.min(*after);
             }
@@ -128,7 +129,7 @@ impl UnreportedFailures {
     }
 }
 
-/// How much care an error asks for: records that may be stored ask for more than those that are not.
+/// The severity of an error. An unknown outcome is worse than a record that is certainly not stored.
 fn severity(error: &PublishError) -> usize {
     match error.kind() {
         ErrorKind::Unknown => 2,
@@ -137,7 +138,7 @@ fn severity(error: &PublishError) -> usize {
     }
 }
 
-/// The one of two errors that asks for more care.
+/// The more severe of two errors.
 pub(crate) fn more_severe(one: PublishError, other: PublishError) -> PublishError {
     if severity(&one) >= severity(&other) {
         one
@@ -155,14 +156,15 @@ pub(crate) struct BatchAck {
     unreported: Arc<UnreportedFailures>,
 }
 
-/// What became of a batch.
+/// The outcome of a batch.
 #[derive(Debug)]
 enum Outcome {
     Stored { base: Offset, reached: Reached },
     Failed { error: PublishError, reads: u64 },
 }
 
-/// Who waits. The usual one or none takes no allocation; there are never more than records in the batch.
+/// The wakers of the waiting futures. Usually there is at most one, which needs no allocation. There are never more wakers than
+/// records in the batch.
 #[derive(Debug, Default)]
 struct Wakers {
     first: Option<Waker>,
@@ -179,18 +181,18 @@ impl BatchAck {
         })
     }
 
-    /// Tells all waiting futures that the batch is stored. Each batch is answered once.
+    /// Resolves all futures: the batch is stored. Each batch is resolved once.
     pub(crate) fn stored(&self, base: Offset, reached: Reached) {
         self.resolve(Outcome::Stored { base, reached });
     }
 
-    /// Tells all waiting futures that the batch of so many records has failed.
+    /// Resolves all futures: the batch, which has `records` records, has failed.
     pub(crate) fn failed(&self, error: PublishError, records: u32) {
         let reads = self.unreported.add(records, &error);
         self.resolve(Outcome::Failed { error, reads });
     }
 
-    /// An [`Ack`] has told its user that so many records have failed.
+    /// Records that an [`Ack`] has reported the failure of `records` records to its user.
     fn reported(&self, records: u32) {
         if let Some(Outcome::Failed { reads, .. }) = self.outcome.get() {
             self.unreported.remove(records, *reads);
@@ -220,7 +222,7 @@ impl BatchAck {
         })
     }
 
-    /// Registers a waker at its place, or at a new one.
+    /// Registers a waker in the given slot, or in a new one. Returns the slot.
     fn wait(&self, slot: Option<u32>, waker: &Waker) -> u32 {
         let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
         match slot {
@@ -230,7 +232,7 @@ impl BatchAck {
                 .clone_from(waker),
             Some(slot) => match wakers.others.get_mut(slot as usize - 1) {
                 Some(known) => known.clone_from(waker),
-                // Already answered: the caller looks again.
+                // The batch is already resolved, so make the caller poll again.
                 None => waker.wake_by_ref(),
             },
             None if wakers.first.is_none() => {
@@ -239,7 +241,7 @@ impl BatchAck {
             }
             None => {
                 wakers.others.push(waker.clone());
-                // A batch has fewer records than that.
+                // The conversion cannot fail, because a batch has fewer than `u32::MAX` records.
                 return u32::try_from(wakers.others.len()).unwrap_or(u32::MAX);
             }
         }
@@ -343,7 +345,7 @@ mod tests {
         assert_eq!(reported(), Some(2));
         assert_eq!(reported(), None);
         fail(5);
-        // Its failure was told by the flush before, so it leaves the new ones alone.
+        // The previous flush has reported this failure, so the ack must not subtract from the new ones.
         assert!(Ack::new(batch, 0, 1).try_take().unwrap().is_err());
         assert_eq!(reported(), Some(5));
         assert!(Ack::new(fail(100), 0, 100).try_take().unwrap().is_err());
@@ -380,6 +382,6 @@ mod tests {
         assert!(unreported.after(0).is_none());
         unreported.add(1, &not_sent);
         let (_, error) = unreported.after(0).unwrap();
-        assert_eq!(error.kind(), not_sent.kind(), "an ack has told the other one");
+        assert_eq!(error.kind(), not_sent.kind(), "an ack has reported the other one");
     }
 }

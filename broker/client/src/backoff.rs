@@ -1,17 +1,17 @@
-//! How long to wait before the next attempt to connect: doubling, capped, jittered. Pure: randomness comes in.
+//! Exponential backoff with a cap and jitter, for retries. It is pure: the caller passes in the random number.
 
 use std::time::Duration;
 
-/// Pause after the first failure, at most. A broker that was restarted is found again quickly.
+/// Maximum pause after the first failure. It is short, so that a restarted broker is found again quickly.
 const FIRST: Duration = Duration::from_millis(20);
 
 /// Longest pause. With jitter the mean is 1 s, so 10,000 clients of a lost broker make about as many attempts a second.
 const LONGEST: Duration = Duration::from_secs(2);
 
-/// Doublings after which the pause no longer grows; keeps the shift in range.
+/// The number of doublings after which the pause no longer grows. It keeps the shift in range.
 const DOUBLINGS_MAX: u32 = 16;
 
-/// Counts failed attempts in a row.
+/// Counts consecutive failed attempts.
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
     failures: u32,
@@ -25,16 +25,16 @@ impl Backoff {
             .saturating_mul(1 << self.failures.min(DOUBLINGS_MAX))
             .min(LONGEST);
         self.failures = self.failures.saturating_add(1);
-        // At least a quarter, so that no attempt follows at once.
+        // Pause for at least a quarter of the ceiling, so that no attempt follows immediately.
         ceiling.mul_f64(0.25 + 0.75 * random.clamp(0.0, 1.0))
     }
 
-    /// Failures in a row so far.
+    /// The number of consecutive failures so far.
     pub(crate) fn failures(&self) -> u32 {
         self.failures
     }
 
-    /// An attempt succeeded.
+    /// Call this when an attempt has succeeded.
     pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }

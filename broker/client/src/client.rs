@@ -1,4 +1,4 @@
-//! The client: a handle to one broker's address. Cheap to clone; all clones share its connections.
+//! [`Client`]: the entry point of the library. It is cheap to clone, and all clones share its connections.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub struct Client {
     timeouts: Timeouts,
 }
 
-/// Who the broker says it is.
+/// The identity that a broker reports.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct BrokerIdentity {
@@ -32,26 +32,26 @@ pub struct BrokerIdentity {
     pub broker_id: String,
 }
 
-/// What QUIC knows about the connection.
+/// QUIC's statistics of a connection.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct TransportStats {
-    /// Largest datagram in bytes at the moment.
+    /// The current maximum datagram size in bytes.
     pub mtu_bytes: u16,
-    /// Smoothed round trip.
+    /// The smoothed round-trip time.
     pub round_trip: Duration,
     /// Packets sent.
     pub sent_packets: u64,
     /// Packets lost.
     pub lost_packets: u64,
-    /// Times that the congestion window was cut.
+    /// How often the congestion window was reduced.
     pub congestion_events: u64,
-    /// Times that large datagrams were found to vanish.
+    /// How often the path was found to drop large datagrams.
     pub black_holes: u64,
 }
 
 impl Client {
-    /// Begins to describe a client of the broker at `host:port`.
+    /// Returns a builder for a client of the broker at `host:port`.
     pub fn builder(address: &str) -> Builder {
         Builder::new(address)
     }
@@ -67,23 +67,24 @@ impl Client {
         self.links.get_within(timeout).await.map(drop)
     }
 
-    /// Begins to describe a publisher to a stream.
+    /// Returns a builder for a publisher to a stream.
     pub fn publisher(&self, stream: &str) -> PublisherBuilder {
         PublisherBuilder::new(self.clone(), stream)
     }
 
-    /// Begins to describe a subscription of a stream.
+    /// Returns a builder for a subscription to a stream.
     pub fn subscribe(&self, stream: &str) -> SubscribeBuilder {
         SubscribeBuilder::new(self.clone(), stream)
     }
 
-    /// What the stream is made of: its life, its class, its shards.
+    /// Fetches the metadata of a stream: its incarnation, its class and its number of shards.
     pub async fn metadata(&self, stream: &str) -> Result<Metadata, MetadataError> {
         let stream = StreamName::new(stream)?;
         self.when_ready(|| self.links.metadata(&stream)).await
     }
 
-    /// Repeats `attempt` for as long as the user waits for what is not there yet.
+    /// Repeats `attempt` until the ready timeout expires, as long as it fails only because the broker, the stream or the right to
+    /// it does not exist yet.
     pub(crate) async fn when_ready<T, E: MayCome, F: Future<Output = Result<T, E>>>(
         &self,
         mut attempt: impl FnMut() -> F,
@@ -108,7 +109,7 @@ impl Client {
         attempted
     }
 
-    /// Who the broker at the given address is; `None` while there is no connection.
+    /// The identity of the broker at the configured address; `None` while there is no connection.
     pub fn broker(&self) -> Option<BrokerIdentity> {
         let link = self.links.latest()?;
         if link.connection.close_reason().is_some() {
@@ -121,7 +122,7 @@ impl Client {
         })
     }
 
-    /// What QUIC knows about the latest connection to the broker at the given address; `None` before there was one.
+    /// QUIC's statistics of the latest connection to the broker at the configured address; `None` before the first connection.
     pub fn transport_stats(&self) -> Option<TransportStats> {
         let stats = self.links.latest()?.connection.stats().path;
         Some(TransportStats {
@@ -134,7 +135,7 @@ impl Client {
         })
     }
 
-    /// Closes all connections. What is unanswered fails; close publishers first to wait for it.
+    /// Closes all connections. Unacknowledged records fail; close the publishers first to wait for them.
     pub async fn close(&self) {
         self.links.close().await;
     }

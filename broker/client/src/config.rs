@@ -1,4 +1,4 @@
-//! What a user may set about a client, checked where it is set.
+//! [`Builder`]: the settings of a client, and their validation.
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -15,25 +15,25 @@ use crate::credit;
 use crate::error::ConnectError;
 use crate::token::{RENEWAL_INTERVAL, Source, Tokens};
 
-/// How long the first connection may take, refusals and lost packets included.
+/// Default timeout for the first connection, including refusals and lost packets.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long a record may wait for its acknowledgement: longer than any deadline of the broker's.
+/// Default timeout for a record's acknowledgement. It is longer than any timeout of the broker.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// More than anybody waits, and little enough to be added to a point in time: a year.
+/// Maximum timeout: a year. It is longer than anybody waits, and cannot overflow an `Instant`.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// How long the calls of a client wait.
+/// The timeouts of a client's calls.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timeouts {
-    /// For answers.
+    /// See [`Builder::delivery_timeout`].
     pub(crate) delivery: Duration,
-    /// For what is not there yet.
+    /// See [`Builder::ready_timeout`].
     pub(crate) ready: Duration,
 }
 
-/// Prepares a [`Client`].
+/// A builder for a [`Client`].
 #[derive(Clone, Debug)]
 pub struct Builder {
     address: String,
@@ -77,8 +77,8 @@ impl Builder {
         self
     }
 
-    /// As [`ca_pem`](Self::ca_pem), from a file that is read for each connection. So a program that runs for years takes a new
-    /// certificate authority when Kubernetes has brought it, and the file may come later than the program; see
+    /// Like [`ca_pem`](Self::ca_pem), from a file that is read for each connection. So a long-running program picks up a new
+    /// certificate authority when Kubernetes updates the file. The file may also appear after the program has started; see
     /// [`ready_timeout`](Self::ready_timeout).
     #[must_use]
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
@@ -87,24 +87,24 @@ impl Builder {
         self
     }
 
-    /// The name that the broker's certificate must carry. Without it, the host part of the address.
+    /// The name that the broker's certificate must have. The default is the host part of the address.
     #[must_use]
     pub fn server_name(mut self, name: &str) -> Self {
         self.server_name = Some(name.to_owned());
         self
     }
 
-    /// Proves who this client is with the token in a file, such as the one that Kubernetes keeps fresh in a pod. The file is read for
-    /// each connection and each minute, and a new token goes over the living connection. While the file cannot be used, the client
-    /// goes on with the last token.
+    /// Authenticates with the token in a file, such as the one that Kubernetes renews in a pod. The file is read for each
+    /// connection and once a minute, and a new token is sent over the existing connection. While the file cannot be used, the
+    /// client keeps using the last token.
     #[must_use]
     pub fn token_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.token = Some(Source::File(path.into()));
         self
     }
 
-    /// As [`token_file`](Self::token_file), from a function. It is called for each attempt to connect and each minute, so it should
-    /// keep a token until some minutes before that expires. A call may take 10 s.
+    /// Like [`token_file`](Self::token_file), from a function. It is called for each connection attempt and once a minute, so it
+    /// should cache a token until a few minutes before that expires. A call may take 10 s.
     #[must_use]
     pub fn token_from<F, E>(mut self, fetch: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
@@ -118,7 +118,7 @@ impl Builder {
         self
     }
 
-    /// For tests, which cannot wait a minute.
+    /// Sets the renewal interval. This is for tests, which cannot wait a minute.
     #[doc(hidden)]
     #[must_use]
     pub fn renew_token_every(mut self, interval: Duration) -> Self {
@@ -126,62 +126,63 @@ impl Builder {
         self
     }
 
-    /// How long the first connection may take (15 s unless set). Later ones are tried until they stand.
+    /// Timeout for the first connection (15 s unless set). Reconnects are retried until they succeed.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// How long each call waits for what is not there yet (not at all unless set): [`connect`](Self::connect) for the file of the
-    /// certificate authorities, for the token, for the broker's name and for the broker; publishers, subscriptions and
-    /// [`Client::metadata`] for the broker, the stream and the right to it. So a program may start before them, as where one manifest
-    /// creates all.
+    /// How long each call waits for things that do not exist yet (not at all unless set). [`connect`](Self::connect) waits for
+    /// the file of the certificate authorities, the token, the broker's DNS name and the broker. Publishers, subscriptions and
+    /// [`Client::metadata`] wait for the broker, the stream and the right to it. So a program may start before all of these, as
+    /// when one manifest creates everything.
     ///
-    /// Without it, [`connect`](Self::connect) waits for the broker for the [`connect_timeout`](Self::connect_timeout), and a stream
-    /// that does not exist or is forbidden is an error at once.
+    /// Without it, [`connect`](Self::connect) waits for the broker until the [`connect_timeout`](Self::connect_timeout), and a
+    /// stream that does not exist or is forbidden is an error at once.
     #[must_use]
     pub fn ready_timeout(mut self, timeout: Duration) -> Self {
         self.ready_timeout = timeout.min(TIMEOUT_MAX);
         self
     }
 
-    /// How long a record may wait for its acknowledgement, a publisher or subscription until it is open, and an open subscription
-    /// for a deleted stream or a lost right to come back (60 s unless set). After that a record's outcome is unknown.
+    /// Timeout for a record's acknowledgement (60 s unless set). After it, the record's outcome is unknown. It also limits how
+    /// long opening a publisher or subscription may take, and how long an open subscription waits for a deleted stream or a lost
+    /// right to come back.
     #[must_use]
     pub fn delivery_timeout(mut self, timeout: Duration) -> Self {
         self.delivery_timeout = timeout.min(TIMEOUT_MAX);
         self
     }
 
-    /// How many bytes all subscriptions of this client together may have received and not read (64 MiB unless set). A subscription
-    /// that is not read uses only its own part of that. Each may always have 64 KiB and one batch.
+    /// Maximum bytes that all subscriptions of this client together may have received and not read (64 MiB unless set). A
+    /// subscription that is not read uses only its own share of that. Each may always have 64 KiB and one batch.
     #[must_use]
     pub fn unread_bytes(mut self, bytes: u64) -> Self {
         self.unread_bytes = bytes;
         self
     }
 
-    /// Program and version, for the broker's logs.
+    /// The program's name and version, for the broker's logs.
     #[must_use]
     pub fn agent(mut self, agent: &str) -> Self {
         self.agent = agent.to_owned();
         self
     }
 
-    /// The shard of a stream that this client will mostly use. The broker then serves all clients of this shard on the same thread, which
-    /// lowers latency and work while there are few records. Leave it out for a busy shard with many clients, so that these spread over
-    /// all threads.
+    /// The shard of a stream that this client will mostly use. The broker then serves all clients of this shard on the same
+    /// thread, which lowers latency and processor use at low rates. Leave it out for a busy shard with many clients, so that
+    /// these spread over all threads.
     #[must_use]
     pub fn near_shard(mut self, stream: &str, shard: u32) -> Self {
-        // Neighbours differ, so the shards of one stream spread.
+        // Consecutive shards get consecutive numbers, so that the shards of one stream spread over the lanes.
         let stream = shard_of_key(stream.as_bytes(), 1 << u8::BITS).0;
         let [preferred_lane, ..] = stream.wrapping_add(shard).to_le_bytes();
         self.preferred_lane = Some(preferred_lane);
         self
     }
 
-    /// Connects. Refusals and time-outs are tried again until the connect time-out; a wrong certificate is not.
+    /// Connects. Refusals and timeouts are retried until the connect timeout; a wrong certificate is not.
     pub async fn connect(self) -> Result<Client, ConnectError> {
         let timeout = self.connect_timeout.max(self.ready_timeout);
         let timeouts = Timeouts {
@@ -208,7 +209,7 @@ impl Builder {
             Some(path) => Authorities::File(path),
             None => Authorities::Given(tls_config(&self.ca_pem.unwrap_or_default())?),
         };
-        // A file that nobody waits for has to be there.
+        // Without a ready timeout, the CA file has to exist now.
         if self.ready_timeout.is_zero() {
             authorities.tls()?;
         }
@@ -224,7 +225,7 @@ impl Builder {
     }
 }
 
-/// The host of `host:port` or `[v6]:port`; `None` where the text is neither.
+/// The host of `host:port` or `[v6]:port`; `None` if the text is neither.
 fn host_of(address: &str) -> Option<&str> {
     let (host, port) = address.rsplit_once(':')?;
     let port: u16 = port.parse().ok()?;

@@ -1,4 +1,5 @@
-//! How much each subscription may have unread in this process: what the broker is promised, and when it is promised more.
+//! Credit-based flow control for subscriptions: how many unread bytes each may have in this process, and when the broker is
+//! granted more.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,20 +9,21 @@ use bytes::{Buf, Bytes, BytesMut};
 use felix_quic::SendStream;
 use felix_wire::{Credit, FRAME_HEAD_LEN, Frame, FrameKind};
 
-/// Most bytes that the subscriptions of one client may have unread together, unless its user says otherwise.
+/// Default for the maximum bytes that all subscriptions of one client may have unread together.
 pub(crate) const DEFAULT_BUDGET: u64 = 64 << 20;
 
-/// A subscription is promised this part of what is free: one alone 8 MiB of 64, ten of them some 4 MiB each, a thousand
-/// the least. So those that are not read leave something for those that are, whatever their number.
+/// A subscription is granted the free budget divided by this. One alone gets 8 MiB of 64, ten get about 4 MiB each, and a
+/// thousand get the minimum. So subscriptions that are not read always leave some budget for the others.
 const SHARE_DIVISOR: u64 = 8;
 
-/// The least that a subscription is promised, in bytes, also where nothing is free: a few usual batches.
+/// The minimum credit of a subscription in bytes, even if no budget is free. It is a few typical batches.
 pub(crate) const MIN_CREDIT: u64 = 64 << 10;
 
-/// The most, in bytes: what one fast path can have under way. The window of its QUIC stream has room for it, which `connect` asserts.
+/// The maximum credit in bytes, which is what one fast path can have in flight. `connect` asserts that it fits into the window of
+/// a QUIC stream.
 pub(crate) const MAX_CREDIT: u64 = 8 << 20;
 
-/// What the subscriptions of one client are promised together.
+/// The budget that the subscriptions of one client share.
 #[derive(Debug)]
 pub(crate) struct Credits {
     budget: u64,
@@ -36,7 +38,7 @@ impl Credits {
         }
     }
 
-    /// The promise to a new subscription. It is taken back when it is dropped.
+    /// Grants credit to a new subscription. Dropping the grant returns it to the budget.
     pub(crate) fn grant(self: &Arc<Self>) -> Grant {
         let granted = self.exchange(0, 0);
         Grant {
@@ -48,7 +50,7 @@ impl Credits {
         }
     }
 
-    /// Gives back a promise of `old` bytes for a new one of `minimum` at least. How large the new one is.
+    /// Replaces a grant of `old` bytes with a new one of at least `minimum`, and returns the new size.
     fn exchange(&self, old: u64, minimum: u64) -> u64 {
         let mut new = minimum;
         let update = |all: u64| {
@@ -57,7 +59,7 @@ impl Credits {
             new = minimum.max((free / SHARE_DIVISOR).clamp(MIN_CREDIT, MAX_CREDIT));
             Some(others + new)
         };
-        // The closure never declines. Nothing else is ordered by this number.
+        // The update cannot fail, because the closure never returns `None`. The counter guards no other data.
         self.granted
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, update)
             .ok();
@@ -65,27 +67,28 @@ impl Credits {
     }
 }
 
-/// What one subscription is promised. Pure but for the sum that all share.
+/// The credit of one subscription. It is pure, except for the shared sum of all grants.
 #[derive(Debug)]
 pub(crate) struct Grant {
     credits: Arc<Credits>,
-    /// The broker may send so many bytes of deliver frames in all.
+    /// The total bytes of deliver frames that the broker may send.
     limit: u64,
-    /// So many were read.
+    /// The total bytes that were read.
     consumed: u64,
-    /// What the sum of all holds for this one.
+    /// This subscription's part of the shared sum.
     granted: u64,
-    /// How far reading has to come before the promise is renewed.
+    /// The value of `consumed` at which the grant is renewed.
     renew_at: u64,
 }
 
 impl Grant {
-    /// The limit in force.
+    /// The current limit.
     pub(crate) fn limit(&self) -> u64 {
         self.limit
     }
 
-    /// Notes that so many bytes were read. The new limit, when half of the promise is used up: one frame for many batches.
+    /// Records that `bytes` were read. Returns a new limit when half of the grant is used up, so that one credit frame covers
+    /// many batches.
     pub(crate) fn consume(&mut self, bytes: u64) -> Option<u64> {
         self.consumed += bytes;
         if self.consumed < self.renew_at {
@@ -106,14 +109,14 @@ impl Drop for Grant {
     }
 }
 
-/// A subscription's promise and the half of its stream that renews it. That half stays open, because its end would end
-/// the subscription.
+/// A subscription's grant, and the send side of its QUIC stream, which carries the credit frames. That side stays open, because
+/// closing it would end the subscription.
 pub(crate) struct CreditLine {
     grant: Grant,
     send: SendStream,
-    /// A limit that the broker has not been told.
+    /// A limit that is not yet sent to the broker.
     due: Option<u64>,
-    /// The rest of a frame that QUIC has taken a part of.
+    /// The rest of a frame of which QUIC has accepted only a part.
     unsent: BytesMut,
 }
 
@@ -127,7 +130,7 @@ impl CreditLine {
         }
     }
 
-    /// A frame was read. Deliver frames use up credit, heads included.
+    /// Records that a frame was read. Deliver frames use up credit, including their frame headers.
     pub(crate) fn take(&mut self, kind: FrameKind, body: &[u8]) {
         if kind == FrameKind::Deliver {
             let bytes = FRAME_HEAD_LEN + body.len();
@@ -135,7 +138,7 @@ impl CreditLine {
         }
     }
 
-    /// Hands to QUIC what the broker is to be told, as far as it takes it now.
+    /// Writes the pending credit frame, as far as QUIC accepts it now.
     pub(crate) fn flush(&mut self, cx: &mut Context<'_>) {
         while self.due.is_some() || !self.unsent.is_empty() {
             if self.unsent.is_empty()
@@ -149,7 +152,7 @@ impl CreditLine {
             {
                 Poll::Ready(Ok(written)) => self.unsent.advance(written.bytes),
                 Poll::Ready(Err(_)) => {
-                    // The stream is over; why, its other half says.
+                    // The QUIC stream has ended. The reader of its receive side gets the reason.
                     self.unsent.clear();
                     return;
                 }
@@ -206,7 +209,7 @@ mod tests {
         let mut grant = credits.grant();
         assert_eq!(grant.consume(MAX_CREDIT / 2 - 1), None);
         assert_eq!(grant.consume(1), Some(MAX_CREDIT / 2 + MAX_CREDIT));
-        // A frame may go beyond the limit.
+        // A frame may exceed the limit.
         assert_eq!(
             grant.consume(3 * MAX_CREDIT),
             Some(MAX_CREDIT / 2 + 4 * MAX_CREDIT)

@@ -1,10 +1,10 @@
-//! Where a subscription of one shard stands, and what it asks for when it comes back. Pure.
+//! [`Cursor`]: the position of a subscription in one shard, and where it resumes after a reconnect. It is pure.
 
 use felix_wire::{Deliver, Gap, Incarnation, Offset, Start, Subscribed};
 
 use crate::position::ShardPosition;
 
-/// The frame does not continue where the last one ended: the broker would be hiding records.
+/// A frame does not continue where the last one ended, so records would be missing without a gap.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("the broker answers from offset {found} on, expected was {expected}")]
 pub(crate) struct OffsetMismatch {
@@ -12,15 +12,16 @@ pub(crate) struct OffsetMismatch {
     expected: Offset,
 }
 
-/// See the module.
+/// The position of a subscription in one shard.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cursor {
     first: Start,
-    /// The life that `next` belongs to.
+    /// The incarnation that `next` belongs to.
     incarnation: Option<Incarnation>,
-    /// The next offset that must be answered for; `None` before the first answer and at the edge of two lives.
+    /// The next offset that a record or a gap must cover; `None` before the first response, and between two incarnations.
     next: Option<Offset>,
-    /// The present life where it is another one: it begins behind the gap that ends the former.
+    /// The shard's current incarnation, if it differs from `incarnation`. The cursor enters it after the gap that ends the former
+    /// one.
     present: Option<Incarnation>,
 }
 
@@ -34,7 +35,7 @@ impl Cursor {
         }
     }
 
-    /// One that goes on where another stood.
+    /// A cursor that resumes at a saved position.
     pub(crate) fn at(position: ShardPosition) -> Self {
         Self {
             first: Start::Offset(position.next),
@@ -44,44 +45,45 @@ impl Cursor {
         }
     }
 
-    /// What to subscribe from: the user's start at first, later the place reached in the life it was reached in.
+    /// The start and incarnation to subscribe with: at first the user's start, and later the position that was reached.
     pub(crate) fn request(&self) -> (Start, Incarnation) {
         self.position().map_or((self.first, Incarnation(0)), |position| {
             (Start::Offset(position.next), position.incarnation)
         })
     }
 
-    /// The place reached; `None` before the first answer.
+    /// The position that was reached; `None` before the first response.
     pub(crate) fn position(&self) -> Option<ShardPosition> {
         let incarnation = self.incarnation?;
-        // Between two lives: the present one from its beginning, nothing of it has been seen.
+        // Between two incarnations, nothing of the new one has been seen, so the position is its beginning.
         let next = self.next.unwrap_or(Offset::ZERO);
         Some(ShardPosition { incarnation, next })
     }
 
-    /// The life that it stands in; `None` before the first answer.
+    /// The incarnation that the cursor is in; `None` before the first response.
     pub(crate) fn incarnation(&self) -> Option<Incarnation> {
         self.incarnation
     }
 
-    /// The broker has registered the subscription.
+    /// Records that the broker has opened the subscription.
     pub(crate) fn subscribed(&mut self, subscribed: &Subscribed) {
         let incarnation = *self.incarnation.get_or_insert(subscribed.incarnation);
         if incarnation == subscribed.incarnation {
             self.present = None;
             self.next.get_or_insert(subscribed.from);
         } else {
-            // A gap that says so comes next. Should the connection break before it is read, it must be asked for again.
+            // The gap that ends the former incarnation comes next. Stay in that one until then, so that the gap is requested
+            // again if the connection breaks.
             self.present = Some(subscribed.incarnation);
         }
     }
 
-    /// A range was answered with records.
+    /// Advances over a range that was delivered.
     pub(crate) fn delivered(&mut self, deliver: &Deliver) -> Result<(), OffsetMismatch> {
         self.advance(deliver.from, Some(deliver.to))
     }
 
-    /// A range was answered with a gap.
+    /// Advances over a gap.
     pub(crate) fn skipped(&mut self, gap: &Gap) -> Result<(), OffsetMismatch> {
         self.advance(gap.from, gap.to)
     }
@@ -199,7 +201,7 @@ mod tests {
         assert_eq!(
             cursor.request(),
             (Start::Offset(Offset(0)), NEXT_INCARNATION),
-            "what is no longer kept of it is told, too"
+            "what is no longer kept of it is reported, too"
         );
         cursor.delivered(&deliver(0, 3)).unwrap();
         assert_eq!(cursor.request(), (Start::Offset(Offset(3)), NEXT_INCARNATION));

@@ -1,11 +1,13 @@
-//! What can go wrong for a user of the client, an enum per operation. Each says what to do: retry, do not, or unknown.
+//! The errors of the client, with one enum for each operation. The kind of each error says what to do: retry, do not retry, or
+//! treat the outcome as unknown.
 
 use std::time::Duration;
 
 use felix_wire::{ErrorCode, ErrorKind, NameError, SubscriptionNameError};
 use thiserror::Error;
 
-/// Where `main` returns an error, Rust prints its `Debug` form. So that of ours is the text with the advice in it, too.
+/// Implements `Debug` as `Display`. Rust prints the `Debug` form of an error that `main` returns, and that should include the
+/// advice.
 macro_rules! debug_is_display {
     ($($error:ty),+) => {$(
         impl std::fmt::Debug for $error {
@@ -26,13 +28,13 @@ pub enum ConnectError {
     /// The address is not `host:port`.
     #[error("address {address:?} is not host:port")]
     Address {
-        /// What was given.
+        /// The given address.
         address: String,
     },
-    /// The server name cannot stand in a certificate.
+    /// The server name is neither a DNS name nor an IP address.
     #[error("server name {name:?} is neither a DNS name nor an IP address")]
     ServerName {
-        /// What was given.
+        /// The given name.
         name: String,
     },
     /// The certificate authority could not be read.
@@ -49,7 +51,7 @@ pub enum ConnectError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The file or function that was to give the token has not given one.
+    /// The token's file or function has not supplied a token.
     #[error("the token from {from} cannot be used: {reason}")]
     Token {
         /// Names the file or the function.
@@ -62,36 +64,36 @@ pub enum ConnectError {
     Resolve {
         /// The address.
         address: String,
-        /// What the resolver said.
+        /// The resolver's error.
         reason: String,
     },
-    /// No socket could be made.
+    /// No socket could be created.
     #[error("no UDP socket: {reason}")]
     Socket {
-        /// What the system said.
+        /// The error of the operating system.
         reason: String,
     },
-    /// The TLS handshake failed: wrong certificate authority, wrong name, expired.
+    /// The TLS handshake failed: wrong certificate authority, wrong name, or an expired certificate.
     #[error(
         "the TLS handshake with {address} failed: {reason}; check CA, server name and the certificate's dates"
     )]
     Tls {
         /// The address.
         address: String,
-        /// The alert or the verifier's complaint.
+        /// The TLS alert or the verifier's error.
         reason: String,
     },
-    /// Nobody answered in time.
+    /// The broker did not respond in time.
     #[error(
         "{address} did not answer within {waited:?}; check that a broker runs there and that UDP reaches it"
     )]
     TimedOut {
         /// The address.
         address: String,
-        /// How long was waited.
+        /// How long the client has waited.
         waited: Duration,
     },
-    /// The broker allows no further stream on the connection. Each publisher and subscription has one for each shard.
+    /// The broker allows no further QUIC stream on the connection. Each publisher and subscription needs one for each shard.
     #[error(
         "{address} allows no further publisher or subscription on this connection; close some, or connect another client"
     )]
@@ -99,7 +101,7 @@ pub enum ConnectError {
         /// The address.
         address: String,
     },
-    /// The connection failed before or after it stood.
+    /// The connection failed, before or after it was established.
     #[error("the connection to {address} failed: {reason}")]
     Lost {
         /// The address.
@@ -110,15 +112,15 @@ pub enum ConnectError {
     /// The broker refused.
     #[error("the broker refused: {code}: {}", explanation(*code, message))]
     Refused {
-        /// The code, which has a kind.
+        /// The error code.
         code: ErrorCode,
         /// The broker's explanation.
         message: String,
     },
-    /// The broker said something that the protocol does not have at this place.
+    /// The broker has violated the protocol.
     #[error("the broker broke the protocol: {reason}")]
     Protocol {
-        /// What it said.
+        /// What it sent.
         reason: String,
     },
     /// The client was closed by its user.
@@ -127,7 +129,7 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
-    /// What to do about it.
+    /// Whether to retry.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::CaFile { .. }
@@ -148,14 +150,15 @@ impl ConnectError {
     }
 }
 
-/// Whether the stream or the right to it is missing. Either may be on its way, and a client without the right is not told which it is.
+/// Whether the stream or the right to it is missing. Either may be created soon, and a client without the right does not learn
+/// which of the two is missing.
 pub(crate) fn is_missing(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::UnknownStream | ErrorCode::Forbidden)
 }
 
-/// An error that may only mean that something is not there yet.
+/// Classifies the errors that the ready timeout waits out.
 pub(crate) trait MayCome: std::fmt::Display {
-    /// Whether the broker, the stream or the right to it may still come.
+    /// Whether the error may only mean that the broker, the stream or the right to it does not exist yet.
     fn may_come(&self) -> bool;
 }
 
@@ -203,21 +206,21 @@ impl MayCome for SubscribeError {
 #[derive(Clone, Error)]
 #[non_exhaustive]
 pub enum PublishError {
-    /// The stream's name is no name.
+    /// The stream's name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// There is no connection, and waiting longer makes no sense.
+    /// There is no connection, and the client has stopped trying.
     #[error(transparent)]
     Connect(ConnectError),
     /// The broker refused the publisher or the batch.
     #[error("{}", refusal(*code, *detail))]
     Refused {
-        /// The code, which has a kind.
+        /// The error code.
         code: ErrorCode,
-        /// A number that goes with the code: a limit, an offset, an epoch.
+        /// A number that belongs to the code: a limit, an offset or an epoch.
         detail: u64,
     },
-    /// The record is larger than the broker takes.
+    /// The record is larger than the broker accepts.
     #[error("the record has {bytes} bytes of key, headers and value; the broker takes {limit}")]
     RecordTooLarge {
         /// The record's size in bytes.
@@ -231,30 +234,30 @@ pub enum PublishError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The record was sent and no answer came in time: it may or may not be stored.
+    /// The record was sent and no acknowledgement came in time: it may or may not be stored.
     #[error("no acknowledgement within {waited:?}: the record may or may not be stored")]
     TimedOut {
-        /// The delivery time-out.
+        /// The delivery timeout.
         waited: Duration,
     },
-    /// The record was sent, and its answer will not be known: it may or may not be stored.
+    /// The record was sent, and its acknowledgement will never arrive: it may or may not be stored.
     #[error("the record may or may not be stored: {reason}")]
     OutcomeUnknown {
-        /// Why there is no answer.
+        /// Why no acknowledgement will arrive.
         reason: String,
     },
-    /// The record was sent, then the stream began a new life: it may have been stored in the former one.
+    /// The record was sent, and then the stream got a new incarnation: the record may have been stored in the former one.
     #[error(
-        "the stream began a new life after the record was sent: it may have been stored in the former one"
+        "the stream got a new incarnation after the record was sent: the record may have been stored in the former one"
     )]
     NewIncarnation,
-    /// The stream was deleted and made anew with another number of shards: keys belong to other shards than before.
-    #[error("the stream was made anew with {shards} shards; open a new publisher")]
+    /// The stream was deleted and created again with a different number of shards, so keys map to other shards than before.
+    #[error("the stream was created again with {shards} shards; open a new publisher")]
     ShardsChanged {
-        /// How many it has now.
+        /// The new number of shards.
         shards: u32,
     },
-    /// The batch was made by another publisher.
+    /// The batch was created by another publisher.
     #[error(
         "the batch was made by another publisher; send it with that one, or fill one that this one has made"
     )]
@@ -262,15 +265,15 @@ pub enum PublishError {
     /// Some of the records that were sent have failed, and nobody has awaited their acknowledgements.
     #[error("{records} of the records sent were not acknowledged: {error}")]
     NotAcknowledged {
-        /// How many.
+        /// The number of these records.
         records: u64,
-        /// What became of one of them: of one that may be stored, if there is any.
+        /// The error of one of them. It is that of a record that may be stored, if there is any.
         error: Box<Self>,
     },
     /// The record never left this client and is not stored.
     #[error("the record was not sent: {reason}")]
     NotSent {
-        /// Why it did not leave.
+        /// Why it was not sent.
         reason: String,
     },
     /// The publisher or its client was closed, or the runtime on which it was opened has ended.
@@ -278,7 +281,7 @@ pub enum PublishError {
     Closed,
 }
 
-/// The broker's message, or the meaning of the code if there is none: the reset of a stream carries only a code.
+/// The broker's message, or the meaning of the code if there is none. The reset of a QUIC stream carries only a code.
 fn explanation(code: ErrorCode, message: &str) -> &str {
     if message.is_empty() {
         code.meaning().trim_start()
@@ -287,12 +290,12 @@ fn explanation(code: ErrorCode, message: &str) -> &str {
     }
 }
 
-/// Says what a refusal means, and the number that goes with it where there is one.
+/// The text for a refusal: its meaning, and its detail if there is one.
 fn refusal(code: ErrorCode, detail: u64) -> String {
     let meaning = if code == ErrorCode::UnknownStream {
         "there is no stream of this name; create it, or let the client wait for it with ready_timeout."
     } else if code == ErrorCode::NotLeader {
-        "the broker that owns the shard is away; try again when it is back, or another one has taken over."
+        "the shard's leader is unavailable; try again when it is back, or another one has taken over."
     } else if code == ErrorCode::Forbidden {
         "this client may not publish to the stream, or there is no such stream; check the name, and add a rule for the client to the stream's access."
     } else {
@@ -305,11 +308,12 @@ fn refusal(code: ErrorCode, detail: u64) -> String {
 }
 
 impl PublishError {
-    /// What to do about it.
+    /// Whether to retry, or whether the outcome is unknown.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Connect(error) => error.kind(),
-            // The kind of the code speaks of the last try. An earlier one has stored the record, and the other kinds deny that.
+            // The kind of this code describes only the last attempt. An earlier attempt has stored the record, and the other
+            // kinds would say that it is not stored.
             Self::Refused {
                 code: ErrorCode::DuplicateForgotten,
                 ..
@@ -352,24 +356,24 @@ impl From<MetadataError> for PublishError {
 #[derive(Clone, Error)]
 #[non_exhaustive]
 pub enum SubscribeError {
-    /// The stream's name is no name.
+    /// The stream's name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// There is no connection, and waiting longer makes no sense.
+    /// There is no connection, and the client has stopped trying.
     #[error(transparent)]
     Connect(#[from] ConnectError),
     /// The broker refused or ended the subscription.
     #[error("the broker refused: {code}: {}", explanation(*code, message))]
     Refused {
-        /// The code, which has a kind.
+        /// The error code.
         code: ErrorCode,
         /// The broker's explanation.
         message: String,
     },
-    /// The stream was deleted and made anew with another number of shards, which this subscription does not read.
-    #[error("the stream was made anew with {shards} shards; open a new subscription")]
+    /// The stream was deleted and created again with a different number of shards, which this subscription does not read.
+    #[error("the stream was created again with {shards} shards; open a new subscription")]
     ShardsChanged {
-        /// How many it has now.
+        /// The new number of shards.
         shards: u32,
     },
     /// A batch or a frame from the broker is damaged.
@@ -378,19 +382,19 @@ pub enum SubscribeError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The subscription's name breaks the grammar.
+    /// The subscription's name is invalid.
     #[error("{name:?} cannot be used: {SubscriptionNameError}")]
     SubscriptionName {
-        /// What was given.
+        /// The given name.
         name: String,
     },
     /// The subscription was given both a name and a position.
-    #[error("a named subscription goes on where its name stood; leave out either name() or resume()")]
+    #[error("a named subscription resumes at its committed offsets; leave out either name() or resume()")]
     NameAndPosition,
-    /// A subscription without a name was to commit.
+    /// `commit` was called on a subscription without a name.
     #[error("only a named subscription can commit; open it with name(), or save its position() yourself")]
     NotNamed,
-    /// The broker is of a version without named subscriptions.
+    /// The broker's version does not support named subscriptions.
     #[error("the broker does not know named subscriptions; upgrade it, or use position() and resume()")]
     NamesUnsupported,
     /// The subscription was given both a name and a shard.
@@ -399,7 +403,7 @@ pub enum SubscribeError {
 }
 
 impl SubscribeError {
-    /// Whether the broker that owns a shard is away.
+    /// Whether the leader of a shard is unavailable.
     pub(crate) fn is_unavailable(&self) -> bool {
         matches!(self, Self::Refused { code, .. } if *code == ErrorCode::NotLeader)
     }
@@ -410,7 +414,7 @@ impl SubscribeError {
         }
     }
 
-    /// What to do about it.
+    /// Whether to retry.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Connect(error) => error.kind(),
@@ -437,11 +441,11 @@ impl From<MetadataError> for SubscribeError {
     }
 }
 
-/// Why a stream's metadata could not be had.
+/// Why a stream's metadata could not be fetched.
 #[derive(Clone, Error)]
 #[non_exhaustive]
 pub enum MetadataError {
-    /// The stream's name is no name.
+    /// The stream's name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
     /// There is no connection.
@@ -450,7 +454,7 @@ pub enum MetadataError {
     /// The broker refused.
     #[error("the broker refused: {code}: {}", explanation(*code, message))]
     Refused {
-        /// The code, which has a kind.
+        /// The error code.
         code: ErrorCode,
         /// The broker's explanation.
         message: String,
@@ -458,7 +462,7 @@ pub enum MetadataError {
 }
 
 impl MetadataError {
-    /// What to do about it.
+    /// Whether to retry.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Name(_) => ErrorKind::DoNotRetry,

@@ -1,4 +1,5 @@
-//! Reads frames from a QUIC stream: each body is copied once, out of QUIC's chunks into the memory that records are slices of.
+//! Reads frames from a QUIC stream. Each body is copied once, from QUIC's chunks into the buffer that the records are then slices
+//! of.
 
 use std::ops::Range;
 use std::task::{Context, Poll, ready};
@@ -7,36 +8,38 @@ use bytes::{Buf, Bytes, BytesMut};
 use felix_quic::{ReadError, RecvStream, VarInt};
 use felix_wire::{DecodeError, ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind};
 
-/// Chunks of QUIC's that are taken at once. One is what a packet carried, or many packets where QUIC has joined them. While
-/// it is unread here it keeps the buffer that it came in, which no budget knows of: of a packet all that was read from the
-/// socket with it, up to 64 KiB, so these are 512 KiB for a subscription that nobody reads; what was joined is copied and
-/// bounded by the stream's window.
+/// Maximum number of chunks that are taken from QUIC at once. A chunk is the data of one packet, or of many packets that QUIC has
+/// joined.
+///
+/// An unread chunk keeps its receive buffer alive, which no budget counts. For a single packet that is everything that was read
+/// from the socket with it, up to 64 KiB. So a subscription that nobody reads can hold 512 KiB here. Joined packets were copied,
+/// and are bounded by the stream's window.
 const CHUNKS: usize = 8;
 
-/// Bodies of fewer bytes are put one behind the other into one piece of memory: an allocation each would cost more than
-/// they do. A larger one gets exactly what it needs, which is given back when its last record is dropped, and is still in
-/// the processor's cache when the next one is put there.
+/// Smaller bodies share one buffer, the arena, because an allocation for each would cost more than the body itself. A larger body
+/// gets an allocation of its exact size. That is freed when its last record is dropped, and is then still in the processor's
+/// cache for the next body.
 const SMALL_BODY_BYTES: usize = 4 << 10;
 
-/// The first such piece of memory, in bytes: a few control frames. Where bodies are still held when it is full, the next
-/// one is twice as large, up to the most.
+/// The initial size of the arena in bytes, enough for a few control frames. If it is full while bodies are still in use, the next
+/// arena is twice as large, up to the maximum.
 const MIN_ARENA_BYTES: usize = 1 << 10;
 const MAX_ARENA_BYTES: usize = 64 << 10;
 
 /// Why there are no more frames.
 #[derive(Debug)]
 pub(crate) enum ReadEnd {
-    /// The peer finished the stream.
+    /// The peer finished the QUIC stream.
     Finished,
-    /// The peer reset the stream with a code of the table.
+    /// The peer reset the QUIC stream with an error code.
     Reset(ErrorCode),
     /// The connection is gone.
     Lost(String),
-    /// The bytes are no frame.
+    /// The bytes are not a valid frame.
     Broken(DecodeError),
 }
 
-/// A stream and what was read of it.
+/// The receive side of a QUIC stream, with its buffered data.
 pub(crate) struct FrameReader {
     stream: RecvStream,
     splitter: FrameSplitter,
@@ -51,7 +54,7 @@ impl FrameReader {
         }
     }
 
-    /// The next frame's kind and body. Nothing is lost when the caller stops waiting.
+    /// Polls for the next frame's kind and body. Nothing is lost when the caller stops polling.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(FrameKind, Bytes), ReadEnd>> {
         loop {
             if let Some(frame) = self.take_buffered()? {
@@ -61,7 +64,7 @@ impl FrameReader {
         }
     }
 
-    /// The next frame that is here already.
+    /// The next frame, if it is already buffered.
     pub(crate) fn take_buffered(&mut self) -> Result<Option<(FrameKind, Bytes)>, ReadEnd> {
         self.splitter.next().map_err(ReadEnd::Broken)
     }
@@ -72,7 +75,7 @@ impl FrameReader {
         Frame::decode(kind, body).map_err(ReadEnd::Broken)
     }
 
-    /// Takes the next chunks, once all are read.
+    /// Takes the next chunks from QUIC. All previous ones must have been read.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ReadEnd>> {
         let FrameSplitter { chunks, unread, .. } = &mut self.splitter;
         *unread = 0..0;
@@ -89,20 +92,20 @@ impl FrameReader {
     }
 }
 
-/// Cuts frames from chunks that end anywhere. Pure.
+/// Splits chunks, which may end anywhere, into frames. It is pure.
 struct FrameSplitter {
     limit: usize,
     chunks: [Bytes; CHUNKS],
     /// The chunks that hold unread bytes.
     unread: Range<usize>,
     head: [u8; FRAME_HEAD_LEN],
-    /// What there is of the head.
+    /// The number of bytes of the frame header that have arrived.
     head_len: usize,
-    /// The frame whose body is being read, and how much of that is missing.
+    /// The kind of the frame whose body is being read, and the number of bytes that are still missing.
     begun: Option<(FrameKind, usize)>,
-    /// The body.
+    /// That body, as far as it has arrived.
     body: BytesMut,
-    /// Room for small bodies.
+    /// The unused part of the buffer that small bodies share.
     arena: BytesMut,
     arena_bytes: usize,
 }
@@ -122,7 +125,7 @@ impl FrameSplitter {
         }
     }
 
-    /// The next frame, if all of it is there. One of an optional kind that is not known here is read over.
+    /// The next frame, if it is complete. Frames of unknown optional kinds are skipped.
     fn next(&mut self) -> Result<Option<(FrameKind, Bytes)>, DecodeError> {
         loop {
             if (self.begun.is_none() && !self.begin()?) || !self.fill_body() {
@@ -136,7 +139,7 @@ impl FrameSplitter {
         }
     }
 
-    /// Reads a head and makes room for what follows. Whether all of the head was there.
+    /// Reads a frame header and allocates the body. Returns whether the header was complete.
     fn begin(&mut self) -> Result<bool, DecodeError> {
         while self.head_len < FRAME_HEAD_LEN {
             let Some(chunk) = self.chunks[self.unread.clone()].first_mut() else {
@@ -147,7 +150,7 @@ impl FrameSplitter {
             self.head_len += taken;
             self.drop_read();
         }
-        // One that is refused stays, and is refused again: behind it nobody knows where a frame begins.
+        // An invalid header stays, and is refused again at the next call, because the start of the next frame is unknown.
         let FrameHead { kind, length } = FrameHead::decode(self.head, self.limit)?;
         self.head_len = 0;
         let length = length as usize;
@@ -162,8 +165,8 @@ impl FrameSplitter {
         Ok(true)
     }
 
-    /// The next of the room that small bodies share. Memory whose slices are all dropped is used again. (`reserve` would
-    /// do that as well, but also grow it without bound.)
+    /// Takes `length` bytes from the arena. The arena's memory is used again once all its slices are dropped. (`reserve` would do
+    /// that too, but would also grow it without bound.)
     fn small_body(&mut self, length: usize) -> BytesMut {
         if self.arena.capacity() < length && !self.arena.try_reclaim(length) {
             self.arena = BytesMut::with_capacity(self.arena_bytes.max(length));
@@ -173,7 +176,7 @@ impl FrameSplitter {
         std::mem::replace(&mut self.arena, rest)
     }
 
-    /// Copies what is there of the body. Whether that was all of it.
+    /// Copies the available bytes of the body. Returns whether the body is complete.
     fn fill_body(&mut self) -> bool {
         while let Some((kind, missing)) = self.begun.as_mut().filter(|(_, missing)| *missing > 0) {
             let Some(chunk) = self.chunks[self.unread.clone()].first_mut() else {
@@ -190,7 +193,7 @@ impl FrameSplitter {
         true
     }
 
-    /// Lets go of the first chunk if all of it was read: those that are not keep their buffers, see [`CHUNKS`].
+    /// Drops the first chunk if it was read completely, which frees its receive buffer; see [`CHUNKS`].
     fn drop_read(&mut self) {
         if let Some(chunk) = self.chunks[self.unread.clone()]
             .first_mut()
@@ -202,7 +205,7 @@ impl FrameSplitter {
     }
 }
 
-/// What an error of QUIC's means here.
+/// Converts a read error of QUIC.
 fn read_end(error: ReadError) -> ReadEnd {
     match error {
         ReadError::Reset(code) => ReadEnd::Reset(code_of(code)),
@@ -210,7 +213,7 @@ fn read_end(error: ReadError) -> ReadEnd {
     }
 }
 
-/// The code of the error table in a QUIC close or reset; numbers beyond it are unlisted.
+/// The error code in a QUIC close or reset. A number that exceeds `u16` becomes an unlisted code.
 pub(crate) fn code_of(code: VarInt) -> ErrorCode {
     ErrorCode::from_wire(u16::try_from(code.into_inner()).unwrap_or(u16::MAX))
 }
@@ -227,7 +230,7 @@ mod tests {
         bytes.extend_from_slice(body);
     }
 
-    /// What is cut from bytes that come in chunks of one size.
+    /// Splits bytes that arrive in chunks of `size` into frames.
     fn cut(splitter: &mut FrameSplitter, bytes: &Bytes, size: usize) -> Vec<(FrameKind, Bytes)> {
         let chunks: Vec<Bytes> = bytes.chunks(size).map(|chunk| bytes.slice_ref(chunk)).collect();
         let mut frames = Vec::new();
@@ -284,7 +287,7 @@ mod tests {
                 "nobody holds any of it"
             );
         }
-        // Whoever keeps a body keeps what it holds, and makes the next piece larger.
+        // Bodies that are kept stay intact, and make the next arena larger.
         let mut kept = Vec::new();
         for _ in 0..4 * MAX_ARENA_BYTES / 100 {
             kept.extend(cut(&mut splitter, &bytes, 50));
@@ -292,7 +295,7 @@ mod tests {
         }
         let body = Bytes::from_static(&[7; 100]);
         assert!(kept.iter().all(|frame| *frame == (FrameKind::Acks, body.clone())));
-        // What is given back is used again, however large it became.
+        // A freed arena is used again, however large it has become.
         drop(kept);
         assert_eq!(splitter.arena_bytes, MAX_ARENA_BYTES);
         let addresses: Vec<usize> = (0..2 * MAX_ARENA_BYTES / 100)

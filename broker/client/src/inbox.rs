@@ -1,4 +1,5 @@
-//! From a subscription's frames to deliveries: checks batches, yields their records as slices, keeps the cursor. Pure.
+//! Turns a subscription's frames into deliveries: it verifies batches, yields their records as slices, and advances the cursor.
+//! It is pure.
 
 use bytes::Bytes;
 use felix_wire::{Batch, Deliver, ErrorCode, Frame, FrameKind, Offset, ShardId};
@@ -9,14 +10,14 @@ use crate::position::ShardPosition;
 use crate::received::{BatchDelivery, ReceivedBatch};
 use crate::record::{Delivery, Gap};
 
-/// What a frame was.
+/// What a frame contained.
 #[derive(Debug)]
 pub(crate) enum Taken {
     /// Records or a gap; see [`Inbox::next_record`].
     Delivery,
     /// The end of the subscription.
     Ended {
-        /// Why.
+        /// The error code.
         code: ErrorCode,
         /// The broker's explanation.
         message: String,
@@ -28,7 +29,7 @@ pub(crate) struct Inbox {
     shard: ShardId,
     reading: Option<ReceivedBatch>,
     gap: Option<Gap>,
-    /// Where what is held and was not yielded begins.
+    /// The position of the first buffered record or gap that was not yet yielded.
     position: Option<ShardPosition>,
 }
 
@@ -42,16 +43,16 @@ impl Inbox {
         }
     }
 
-    /// The first of what is held and was not yielded yet; `None` if nothing is held.
+    /// The position of the first record or gap that was not yet yielded; `None` if nothing is buffered.
     pub(crate) fn position(&self) -> Option<ShardPosition> {
         self.position
             .filter(|_| self.reading.is_some() || self.gap.is_some())
     }
 
-    /// Takes a frame. Everything of the last one must have been read.
+    /// Handles a frame. Everything from the previous frame must have been yielded.
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "every other frame is equally out of place"
+        reason = "every other frame is equally unexpected"
     )]
     pub(crate) fn take(
         &mut self,
@@ -64,7 +65,7 @@ impl Inbox {
         match frame {
             Frame::Deliver(deliver) => {
                 let before = *cursor;
-                // It never stands behind what cannot be read.
+                // Reset the cursor after an error, so that it never points past a batch that cannot be read.
                 self.take_records(deliver, cursor)
                     .inspect_err(|_| *cursor = before)?;
             }
@@ -106,7 +107,7 @@ impl Inbox {
         Ok(())
     }
 
-    /// The next record of what was taken, or the gap.
+    /// The next record of the current frame, or its gap.
     pub(crate) fn next_record(&mut self) -> Result<Option<Delivery>, SubscribeError> {
         if let Some(gap) = self.gap.take() {
             return Ok(Some(Delivery::Gap(gap)));
@@ -124,7 +125,7 @@ impl Inbox {
         Ok(Some(Delivery::Record(record)))
     }
 
-    /// What is left of what was taken, in one piece; at least one record, or the gap.
+    /// The remaining records of the current frame as one batch, or its gap. The batch has at least one record.
     pub(crate) fn next_batch(&mut self) -> Result<Option<BatchDelivery>, SubscribeError> {
         if let Some(gap) = self.gap.take() {
             return Ok(Some(BatchDelivery::Gap(gap)));
@@ -172,7 +173,7 @@ mod tests {
             .into_bytes()
     }
 
-    /// An inbox that was given those of the batch that a filter selects, if any, and no others than 101 to 104.
+    /// An inbox that has received that batch with the range 101 to 104 and the given selection.
     fn inbox(selection: Selection) -> Inbox {
         let deliver = Frame::Deliver(Deliver {
             from: Offset(101),
@@ -286,7 +287,7 @@ mod tests {
         assert_eq!(
             next(&inbox),
             Some((incarnation, 106)),
-            "a gap that nobody was told of"
+            "a gap that was not yet yielded"
         );
         inbox.next_batch().unwrap();
         assert_eq!(next(&inbox), None);

@@ -1,9 +1,9 @@
 //! The Felix client: publishers and subscriptions over QUIC.
 //!
-//! A [`Client`] connects to a broker, and again when the connection is lost. In a cluster it also connects to the brokers that
-//! own its shards. A [`Publisher`] batches by itself and
-//! returns a future per record that resolves when the broker has acknowledged it. A [`Subscription`] yields records as
-//! slices of what was received, and says where records were not delivered.
+//! A [`Client`] connects to a broker, and reconnects when the connection is lost. In a cluster it also connects to the leaders of
+//! the shards that it uses. A [`Publisher`] batches automatically, and returns for each record a future that resolves when the
+//! broker has acknowledged it. A [`Subscription`] yields records as slices of the received bytes, and reports a gap wherever
+//! records were not delivered.
 //!
 //! ```no_run
 //! use felix_client::{Client, Delivery, Record, Start};
@@ -25,8 +25,7 @@
 //! # }
 //! ```
 //!
-//! Every error says what to do about it by its kind: [`ErrorKind::Retry`], [`ErrorKind::DoNotRetry`] or
-//! [`ErrorKind::Unknown`].
+//! The kind of each error says what to do about it: [`ErrorKind::Retry`], [`ErrorKind::DoNotRetry`] or [`ErrorKind::Unknown`].
 
 mod ack;
 mod backoff;
@@ -66,7 +65,7 @@ pub use received::{BatchDelivery, ReceivedBatch, ReceivedRef};
 pub use record::{Delivery, Gap, Payload, Receipt, Received, ReceivedHeaders, Record};
 pub use subscription::{Start, SubscribeBuilder, Subscription};
 
-/// A task may hold a reference to any of these while it waits.
+/// Asserts that these types are `Send` and `Sync`, so that a task may hold a reference to them across an `await`.
 const _: () = {
     const fn is_shared<T: Send + Sync>() {}
     is_shared::<(Client, Builder)>();

@@ -1,5 +1,7 @@
-//! The client's connection to the address that its user gave, which all its publishers and subscriptions share. When it is lost, the
-//! next one is made. Those to the brokers' own addresses are in `leaders`.
+//! The client's connections. A *link* is one QUIC connection with its control stream.
+//!
+//! This file manages the *first* link: the one to the address that the user has configured, which all publishers and
+//! subscriptions share, and which is reconnected when it is lost. The links to the brokers' own addresses are in `leaders`.
 
 mod control;
 mod leader_updates;
@@ -35,29 +37,29 @@ use crate::route::RouteTable;
 use control::{CONTROL_QUEUE, Control, Request, Response};
 use leaders::LeaderLinks;
 
-/// How long closing a connection may take. The broker is told at once, and told again if that gets lost.
+/// Timeout for closing a connection. The close is sent at once, and is retransmitted within this time if it gets lost.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a client that was connected before tries again although the broker refuses it for good. A certificate or token may just be
-/// renewed, and Kubernetes takes minutes to bring a new one to a pod. The time in which the client has only an expired token does not
-/// count: its issuer may be away for longer.
+/// How long a client that was connected before keeps retrying although the broker's refusals are final. A certificate or token
+/// may just be being renewed, and Kubernetes takes minutes to deliver a new one to a pod. The time in which the client has only
+/// an expired token does not count, because its issuer may be down for longer.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
-/// Makes the connection and keeps the latest.
+/// All connections of a client.
 pub(crate) struct Links {
     connector: Arc<Connector>,
     credits: Arc<Credits>,
 }
 
-/// What the task that connects shares with those who wait for it.
+/// The state that the connecting task shares with the callers that wait for it.
 struct Connector {
     dialer: Dialer,
-    /// Nobody waits for anything while holding this lock.
+    /// This lock is never held across an `await`.
     slot: Mutex<Slot>,
-    /// Publishers, which may wait for answers.
+    /// The publishers, which may be waiting for acknowledgements.
     waiting: AllWaiting,
     routes: RouteTable,
-    /// Tells that a connection was made, is lost, or is judged anew.
+    /// Notified when a connection is established or lost, or its suspicion changes.
     changed: Notify,
     closed: CancellationToken,
 }
@@ -66,16 +68,16 @@ type Connected = Result<Arc<Link>, ConnectError>;
 
 #[derive(Default)]
 struct Slot {
-    /// The latest connection, which may be lost.
+    /// The latest connection to the configured address, which may be lost.
     link: Option<Arc<Link>>,
-    /// Yields the result of the task that connects, while there is one.
+    /// Receives the result of the connecting task, while there is one.
     connecting: Option<watch::Receiver<Option<Connected>>>,
     failures: Failures,
     last_error: Option<ConnectError>,
     leaders: LeaderLinks,
-    /// The connection that has answered in place of a silent one. Requests go there from then on.
+    /// The connection that has responded in place of a silent one. Later requests use it.
     responsive: Weak<Link>,
-    /// The brokers that were last said to be alive.
+    /// The brokers that were last reported as alive.
     living: Vec<Owner>,
     /// The task that keeps a second connection.
     standby: Option<AbortHandle>,
@@ -97,9 +99,9 @@ impl Links {
         }
     }
 
-    /// Returns the connection. If there is none, this tries until there is one, or until an error is final. A task of its own connects for
-    /// all who wait. So a caller that stops waiting, or is not polled, does not hold up the others.
-    /// Meanwhile a connection to another broker of the cluster will do, as it does in place of one that is doubted.
+    /// Returns a connection. If there is none, this waits until there is one, or until an error is final. A separate task
+    /// connects for all callers, so a caller that is dropped or not polled does not block the others. While the first link is
+    /// down or suspected, a connection to another broker of the cluster is returned.
     pub(crate) async fn get(&self) -> Connected {
         while !self.connector.closed.is_cancelled() {
             let changed = self.connector.changed.notified();
@@ -130,7 +132,7 @@ impl Links {
         Err(ConnectError::Closed)
     }
 
-    /// Waits for the connection as [`get`](Self::get) does, but for at most `timeout`. The error is that of the latest attempt.
+    /// Like [`get`](Self::get), with a timeout. The error is that of the latest attempt.
     pub(crate) async fn get_within(&self, timeout: Duration) -> Result<Arc<Link>, ConnectError> {
         match tokio::time::timeout(timeout, self.get()).await {
             Ok(link) => link,
@@ -138,30 +140,30 @@ impl Links {
         }
     }
 
-    /// Why the latest attempt to connect has failed, while there is no connection.
+    /// The error of the latest connection attempt, while there is no connection.
     pub(crate) fn connect_error(&self) -> Option<String> {
         self.connector.lock().last_error.as_ref().map(ToString::to_string)
     }
 
-    /// Why there was no answer within the time that was `waited`.
+    /// The error to report when nothing has responded within `waited`.
     pub(crate) fn timed_out(&self, waited: Duration) -> ConnectError {
         let (last, address) = (
             self.connector.lock().last_error.clone(),
             self.address().to_owned(),
         );
         match last {
-            // The client would have tried again, so the error is not called final.
+            // The client would have retried, so do not report the error as final.
             Some(error) if error.kind() == ErrorKind::DoNotRetry => ConnectError::Lost {
                 address,
                 reason: error.to_string(),
             },
-            // That was the time of one attempt alone.
+            // Report the whole wait, and not the timeout of a single attempt.
             None | Some(ConnectError::TimedOut { .. }) => ConnectError::TimedOut { address, waited },
             Some(error) => error,
         }
     }
 
-    /// Why a publisher or subscription was not opened within the time that was `waited`.
+    /// The error to report when a publisher or subscription was not opened within `waited`.
     pub(crate) fn not_opened(&self, waited: Duration) -> ConnectError {
         match self.latest() {
             Some(link) if link.is_usable() && !link.allows_stream() => {
@@ -172,25 +174,26 @@ impl Links {
         }
     }
 
-    /// The latest connection to the broker behind the user's address, which may be lost. One to that broker's own address goes first.
+    /// The latest connection to the broker behind the configured address, which may be lost. A connection to that broker's own
+    /// address is preferred.
     pub(crate) fn latest(&self) -> Option<Arc<Link>> {
         let slot = self.connector.lock();
         slot.own_of_first().or(slot.link.as_ref()).cloned()
     }
 
-    /// Closes all connections. Everything that is under way fails, and there will be no other connection.
+    /// Closes all connections. Everything in flight fails, and no new connection is made.
     pub(crate) async fn close(&self) {
         self.connector.closed.cancel();
         let until = tokio::time::Instant::now() + CLOSING_TIMEOUT;
         for link in self.close_links() {
-            // This would never end if the runtime that has connected ended meanwhile.
+            // The wait needs a timeout, because it would never end if the runtime of the connection ended meanwhile.
             tokio::time::timeout_at(until, link.endpoint.wait_idle())
                 .await
                 .ok();
         }
     }
 
-    /// The publishers, which may wait for answers.
+    /// The publishers, which may be waiting for acknowledgements.
     pub(crate) fn waiting(&self) -> &AllWaiting {
         &self.connector.waiting
     }
@@ -210,7 +213,7 @@ impl Links {
         &self.connector.routes
     }
 
-    /// How much the subscriptions may have unread.
+    /// The subscriptions' shared budget for unread bytes.
     pub(crate) fn credits(&self) -> &Arc<Credits> {
         &self.credits
     }
@@ -223,7 +226,8 @@ impl Links {
 impl Drop for Links {
     fn drop(&mut self) {
         self.connector.closed.cancel();
-        // Otherwise the broker would learn of it only once the last stream is dropped, for which a runtime that ends has no time.
+        // Close the connections now. Otherwise the broker would be notified only when the last QUIC stream is dropped, which is
+        // too late in a runtime that is ending.
         drop(self.close_links());
     }
 }
@@ -233,7 +237,7 @@ impl Connector {
         self.slot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts the task that connects. It ends with the client.
+    /// Starts the connecting task. It ends with the client.
     fn start(self: &Arc<Self>) -> watch::Receiver<Option<Connected>> {
         let (result, connecting) = watch::channel(None);
         let connector = self.clone();
@@ -244,7 +248,7 @@ impl Connector {
         connecting
     }
 
-    /// Tries until there is a connection, or until an error is final.
+    /// Retries until there is a connection, or until an error is final.
     async fn connect(self: &Arc<Self>) -> Connected {
         let good = self
             .lock()
@@ -285,7 +289,7 @@ impl Connector {
 
     fn keep(&self, link: Arc<Link>) -> Connected {
         let mut slot = self.lock();
-        // `close` sets this before it takes the connection out of the slot, so none is left behind.
+        // `close` cancels the token before it takes the connections out of the slot, so no connection is left open.
         if self.closed.is_cancelled() {
             return Err(ConnectError::Closed);
         }
@@ -301,11 +305,11 @@ impl Connector {
         Ok(link)
     }
 
-    /// Notes a failed attempt, and returns the pause before the next one unless the error is final.
+    /// Records a failed attempt. Returns the pause before the next one, or the error if it is final.
     fn failed(&self, error: ConnectError) -> Result<Duration, ConnectError> {
         let mut slot = self.lock();
         let failures = slot.failures.backoff.failures();
-        // A refusal is told even after other failures, since somebody has to act on it.
+        // Log the first final refusal even after other failures, because somebody has to act on it.
         let is_first_refusal = error.kind() == ErrorKind::DoNotRetry && slot.failures.refused_since.is_none();
         if (failures == 0 || is_first_refusal) && slot.link.is_some() {
             tracing::warn!(%error, "the connection to the broker is lost; trying again");
@@ -322,7 +326,7 @@ impl Connector {
             }
         ) && tokens.is_some_and(|tokens| tokens.has_expired(SystemTime::now()));
         let refused = slot.failures.refused(error.kind(), awaits_token, Instant::now());
-        // A token that nobody waits for has to be there.
+        // Without a ready timeout, a missing token is final.
         let lacks_token =
             matches!(error, ConnectError::Token { .. }) && tokens.is_some_and(|tokens| !tokens.is_awaited);
         if lacks_token || refused.is_some_and(|refused| refused >= timeout) {
@@ -334,18 +338,18 @@ impl Connector {
     }
 }
 
-/// Failures to connect in a row.
+/// The consecutive failures to connect.
 #[derive(Default)]
 struct Failures {
     backoff: Backoff,
-    /// When the first of the refusals came, if all failures since then are refusals for good. Any other failure in between shows that the
-    /// broker is still changing.
+    /// The time of the first final refusal, if all failures since then were final refusals. Any other failure resets it, because
+    /// it shows that the broker's state is still changing.
     refused_since: Option<Instant>,
 }
 
 impl Failures {
-    /// Notes one more failure. Returns for how long the broker has only refused for good. That time begins anew while the client
-    /// `awaits_token` in place of an expired one.
+    /// Records a failure. Returns how long the broker has sent nothing but final refusals. That time stays at zero while the
+    /// client `awaits_token`, that is, while it waits for the replacement of an expired token.
     fn refused(&mut self, kind: ErrorKind, awaits_token: bool, now: Instant) -> Option<Duration> {
         if kind != ErrorKind::DoNotRetry {
             self.refused_since = None;
@@ -358,19 +362,19 @@ impl Failures {
     }
 }
 
-/// One connection. It may be lost.
+/// One connection, which may be lost.
 pub(crate) struct Link {
     pub(crate) connection: felix_quic::Connection,
     endpoint: felix_quic::Endpoint,
     pub(crate) welcome: Welcome,
-    /// What was dialed, as `host:port`.
+    /// The address that was dialed, as `host:port`.
     address: String,
     requests: mpsc::Sender<Request>,
-    /// The broker has said that it will close the connection, so nothing new is opened on it.
+    /// Set when the broker has announced that it will close the connection. Nothing new is opened on it then.
     leaving: Arc<AtomicBool>,
-    /// The broker is said to be dead or cut off.
+    /// Whether the broker is suspected to be dead or cut off from its peers.
     suspected: watch::Sender<bool>,
-    /// The brokers that this one has last said it hears.
+    /// The brokers that this broker has last reported as alive.
     alive_brokers: watch::Receiver<Vec<Owner>>,
     control: JoinHandle<()>,
     monitoring: JoinHandle<()>,
@@ -394,7 +398,7 @@ impl Link {
         .run(dialed.connection.clone(), dialed.welcome.broker_id.clone());
         let asking = requests.clone();
         let ask = move |stream| {
-            // Any answer will do, and a full queue means that enough questions are under way.
+            // Any response serves as a sign of life. A full queue means that enough requests are in flight.
             asking.try_send(Request::for_metadata(stream).0).ok();
         };
         let monitoring = tokio::spawn(monitor(dialed.connection.clone(), connector.waiting.clone(), ask));
@@ -413,10 +417,10 @@ impl Link {
     }
 
     fn is_usable(&self) -> bool {
-        // If the flag is seen a little late, that costs an attempt that the broker refuses.
+        // Relaxed ordering is enough: if the flag is seen late, that costs only an attempt that the broker refuses.
         self.connection.close_reason().is_none()
             && !self.leaving.load(Ordering::Relaxed)
-            // Without the control stream, nobody would answer requests or hear that the broker leaves.
+            // Without the control stream, requests get no response, and the broker's `go away` would be missed.
             && !self.requests.is_closed()
     }
 
@@ -424,7 +428,7 @@ impl Link {
         *self.suspected.borrow()
     }
 
-    /// Follows whether the connection is doubted.
+    /// Watches whether the connection is suspected.
     pub(crate) fn suspicion(&self) -> watch::Receiver<bool> {
         self.suspected.subscribe()
     }
@@ -433,7 +437,8 @@ impl Link {
         self.welcome.broker_id == leader.broker_id
     }
 
-    /// Whether it was made to this owner's own address. Any other may be a load balancer's, which can move the flow to another broker.
+    /// Whether the connection goes to this leader's own address. Any other address may be a load balancer's, which can move the
+    /// flow to another broker.
     pub(crate) fn is_at(&self, leader: &Owner) -> bool {
         self.leads_to(leader)
             && (self.address == leader.address
@@ -445,13 +450,13 @@ impl Link {
             .close(VarInt::from_u32(0), b"closed by the client");
     }
 
-    /// Whether the broker allows one more stream. This may open one and end it without a frame, which the broker ignores.
+    /// Whether the broker allows one more QUIC stream. This may open one and close it without a frame, which the broker ignores.
     fn allows_stream(&self) -> bool {
         let opening = pin!(self.connection.open_bi());
         opening.poll(&mut Context::from_waker(Waker::noop())).is_ready()
     }
 
-    /// Opens a stream to the broker and sends the first frame on it.
+    /// Opens a QUIC stream and sends the first frame on it.
     pub(crate) async fn open(&self, first: &Frame) -> Result<(SendStream, RecvStream), ReadEnd> {
         let lost = |reason: String| ReadEnd::Lost(reason);
         let (mut send, recv) = self
@@ -466,14 +471,14 @@ impl Link {
         let written = begun.stream.write_chunk(encoded(first)).await;
         begun.is_whole = written.is_ok();
         drop(begun);
-        // A stopped stream has its reason on the other half, which the caller reads.
+        // If the broker has stopped the QUIC stream, the reason is on the receive side, which the caller reads.
         match written {
             Ok(()) | Err(felix_quic::WriteError::Stopped(_)) => Ok((send, recv)),
             Err(error) => Err(lost(error.to_string())),
         }
     }
 
-    /// Asks for a stream's metadata.
+    /// Requests a stream's metadata.
     pub(crate) async fn metadata(&self, stream: StreamName) -> Result<Metadata, MetadataError> {
         match self
             .ask(Frame::MetadataRequest(MetadataRequest { stream }))
@@ -485,7 +490,7 @@ impl Link {
         }
     }
 
-    /// Sends a commit and waits until the broker has taken it.
+    /// Sends an offset commit, and waits until the broker has accepted it.
     pub(crate) async fn commit(&self, commit: Commit) -> Result<(), SubscribeError> {
         match self.ask(Frame::Commit(commit)).await? {
             Ok(Frame::Committed) => Ok(()),
@@ -494,7 +499,7 @@ impl Link {
         }
     }
 
-    /// Sends a request on the control stream and waits for its answer.
+    /// Sends a request on the control stream and waits for the response.
     async fn ask(&self, frame: Frame) -> Result<Response, ConnectError> {
         let (request, answered) = Request::new(frame);
         let gone = || {
@@ -524,8 +529,8 @@ impl Drop for Link {
     }
 }
 
-/// Resets a stream where the caller stops waiting for its first frame to be written. Quinn would end the stream in the middle of the
-/// frame, for which the broker closes the whole connection.
+/// Resets a QUIC stream if the caller is dropped while the first frame is being written. Otherwise the stream would be finished
+/// in the middle of the frame, and the broker would close the whole connection for that.
 struct FirstFrame<'a> {
     stream: &'a mut SendStream,
     is_whole: bool,
@@ -534,7 +539,7 @@ struct FirstFrame<'a> {
 impl Drop for FirstFrame<'_> {
     fn drop(&mut self) {
         if !self.is_whole {
-            // One that is over already needs no other end.
+            // A stream that has already ended needs no reset.
             self.stream.reset(VarInt::from_u32(0));
         }
     }

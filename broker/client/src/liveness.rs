@@ -1,8 +1,8 @@
-//! Notices that a broker no longer answers, long before QUIC gives the connection up for its silence.
+//! The failure detector of a connection. It notices that a broker no longer responds, long before QUIC's idle timeout.
 //!
-//! QUIC repeats what asks for an answer until one comes, ever more seldom. So the watch looks at QUIC's counters once a second:
-//! a connection on which questions go out and nothing comes in has lost its broker. Where publishers wait for a broker that QUIC
-//! has nothing to ask, because all their data has arrived, the watch asks something itself.
+//! QUIC retransmits ack-eliciting packets, with backoff, until they are acknowledged. So the detector checks QUIC's counters once
+//! a second: if such packets go out and nothing comes in, the broker is gone. Publishers may also wait for a broker while QUIC
+//! has nothing to retransmit, because all their data has arrived. The detector then sends a request itself.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -11,35 +11,35 @@ use felix_quic::{Connection, ConnectionStats, VarInt};
 use felix_wire::StreamName;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// Time between two looks at the counters.
+/// The interval between two checks of the counters.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The broker is dead when so many looks in a row have found an unanswered question. That takes at least 4 s, in which a busy
-/// broker answers. If the broker was alive all the same, the mistake costs a new connection and no data.
+/// The broker counts as dead when this many consecutive checks have found an unanswered packet. That takes at least 4 s, in which
+/// a busy broker responds. A false positive costs a new connection, and no data.
 ///
-/// A client that publishes notices within 9 s: the first look after the loss may take old answers for new ones, the second one
-/// asks, these follow, and QUIC may need a round trip or two before it sends the question.
+/// A client that publishes notices a failure within 9 s. The first check after the failure may count old datagrams as new ones,
+/// the second sends a probe, and these checks follow. QUIC may also need a round trip or two before it sends the probe.
 const MAX_UNANSWERED_CHECKS: u32 = 5;
 
-/// Whoever waits for answers of the broker.
+/// A publisher that may be waiting for acknowledgements.
 pub(crate) trait Waiting: Send + Sync {
-    /// The stream whose broker is waited for, if any is.
+    /// The stream for which it is waiting, if it is waiting.
     fn waits_for(&self) -> Option<StreamName>;
 }
 
-/// All who may wait for answers on a client's connection.
+/// All publishers of a client that may be waiting for acknowledgements.
 #[derive(Clone, Default)]
 pub(crate) struct AllWaiting(Arc<Mutex<Vec<Weak<dyn Waiting>>>>);
 
 impl AllWaiting {
-    /// Adds one until it is dropped.
+    /// Registers a publisher until it is dropped.
     pub(crate) fn add(&self, one: Weak<dyn Waiting>) {
         let mut all = self.lock();
         all.retain(|one| one.strong_count() > 0);
         all.push(one);
     }
 
-    /// A stream whose broker is waited for.
+    /// A stream for which some publisher is waiting.
     fn any(&self) -> Option<StreamName> {
         let all: Vec<_> = self.lock().iter().filter_map(Weak::upgrade).collect();
         all.iter().find_map(|one| one.waits_for())
@@ -50,19 +50,19 @@ impl AllWaiting {
     }
 }
 
-/// What the watch found when it looked last.
+/// The counters as of the last check.
 #[derive(Debug, Default)]
 struct FailureDetector {
     /// Datagrams received.
     received: u64,
-    /// Questions that had been sent when something was received last.
+    /// The number of ack-eliciting frames that had been sent when the last datagram was received.
     ack_eliciting_at_last_receive: u64,
-    /// Looks in a row that found an unanswered question.
+    /// The number of consecutive checks that found an unanswered frame.
     checks: u32,
 }
 
 impl FailureDetector {
-    /// Takes how many datagrams were received and how many questions were sent so far.
+    /// Judges the connection by the total datagrams received and the total ack-eliciting frames sent.
     fn check(&mut self, received: u64, ack_eliciting: u64) -> Liveness {
         if received != self.received {
             *self = Self {
@@ -84,29 +84,30 @@ impl FailureDetector {
     }
 }
 
-/// What a look has found.
+/// The result of a check.
 #[derive(Debug, PartialEq)]
 enum Liveness {
-    /// The broker answers, or still has time to.
+    /// The broker responds, or still has time to.
     Alive,
-    /// Nothing was received, and QUIC has not asked for anything.
+    /// Nothing was received, and QUIC has sent nothing that needs an acknowledgement.
     Idle,
-    /// The broker does not answer.
+    /// The broker does not respond.
     Dead,
 }
 
-/// How often QUIC has sent something that the broker must answer: data, and requests for an acknowledgement, which is what it
-/// repeats where all data is under way already. Probes for larger datagrams contain such a request too, but may get lost for good.
+/// The number of frames that QUIC has sent and the broker must acknowledge. These are data, and requests for an immediate ack,
+/// which QUIC repeats when all data is already in flight. MTU probes contain such a request too, but do not count, because they
+/// may be lost for good.
 fn ack_eliciting(stats: &ConnectionStats) -> u64 {
     let requests = stats.frame_tx.immediate_ack;
     stats.frame_tx.stream + requests.saturating_sub(stats.path.sent_plpmtud_probes)
 }
 
-/// Closes a connection whose broker does not answer. Ends with the connection. `probe` sends a question about a stream.
+/// Closes a connection whose broker does not respond, and ends with the connection. `probe` sends a request about a stream.
 pub(crate) async fn monitor(connection: Connection, waiting: AllWaiting, probe: impl Fn(StreamName)) {
     let mut detector = FailureDetector::default();
     let mut checks = interval(CHECK_INTERVAL);
-    // When the whole process has paused, it first reads what has arrived meanwhile.
+    // After a pause of the whole process, do not catch up on checks: the datagrams that arrived meanwhile must be read first.
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while connection.close_reason().is_none() {
         checks.tick().await;
@@ -126,7 +127,7 @@ pub(crate) async fn monitor(connection: Connection, waiting: AllWaiting, probe: 
 mod tests {
     use super::*;
 
-    /// The look, counted from 1, that finds the broker dead.
+    /// The number of the check, counted from 1, that finds the broker dead.
     fn dead_at(checks: &[(u64, u64)]) -> Option<usize> {
         let mut detector = FailureDetector::default();
         let dead = checks.iter().position(|(received, ack_eliciting)| {
@@ -145,7 +146,7 @@ mod tests {
 
     #[test]
     fn an_unanswered_packet_means_a_dead_broker_but_not_at_once() {
-        // QUIC repeats the question ever more seldom.
+        // QUIC retransmits with backoff.
         assert_eq!(dead_at(&[(5, 5), (5, 6), (5, 7), (5, 7), (5, 8)]), None);
         assert_eq!(
             dead_at(&[(5, 5), (5, 6), (5, 7), (5, 7), (5, 8), (5, 8)]),
@@ -170,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_window_full_of_data_hides_nothing() {
-        // All data that the window allows is under way, so what QUIC repeats has no data in it.
+        // All data that the window allows is in flight, so QUIC's retransmissions contain no data.
         let sent = [(0, 0), (0, 0), (2, 0), (2, 0), (4, 0), (4, 0), (4, 0)];
         let checks =
             sent.map(|(requests, probes)| (900, ack_eliciting(&stats(4000, 3 + requests, 3 + probes))));

@@ -1,4 +1,5 @@
-//! How large datagrams may be, in bytes of UDP payload: what the interfaces of this machine carry, within what QUIC can use.
+//! Chooses the datagram sizes (UDP payload in bytes) of a connection, from the MTUs of this machine's interfaces and QUIC's
+//! limits.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -8,30 +9,30 @@ use std::net::UdpSocket;
 #[cfg(target_os = "linux")]
 use crate::connect::any;
 
-/// Every path of QUIC carries this.
+/// The size that every QUIC path must support.
 const SAFE: u16 = 1200;
 
-/// The largest size, for brokers too. Brokers of 0.1.0 send trains of ten datagrams, and where these do not fit into the largest
-/// datagram that UDP has, delivery stalls for good.
+/// The largest size, for brokers too. Brokers of 0.1.0 send GSO batches of ten datagrams. If such a batch exceeds the maximum
+/// size of a UDP datagram, delivery stalls for good.
 pub(crate) const LARGEST: u16 = 6500;
 const _: () = assert!(10 * LARGEST as u32 <= 65_507);
 
-/// Headers of IPv6 and UDP.
+/// The size of the IPv6 and UDP headers.
 const OVERHEAD: u32 = 48;
 
-/// Where no interface says more: what Ethernet carries.
+/// The MTU of Ethernet, which is used if no interface reports one.
 const USUAL_PACKET: u32 = 1500;
 
-/// Sizes of datagrams to one peer.
+/// The datagram sizes for one peer.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Sizes {
-    /// What a connection begins with.
+    /// The size that a connection begins with.
     pub(crate) first: u16,
-    /// The largest that discovery may try.
+    /// The largest size that MTU discovery may try.
     pub(crate) largest: u16,
 }
 
-/// What connections to a peer begin with and may reach. Whatever the sizes, a path that carries less is found out and works.
+/// The datagram sizes for a peer. If the path supports less, QUIC detects that and falls back.
 pub(crate) fn sizes(peer: SocketAddr) -> Sizes {
     let route = route(peer).map_or(LARGEST, payload);
     if peer.ip().to_canonical().is_loopback() {
@@ -43,9 +44,9 @@ pub(crate) fn sizes(peer: SocketAddr) -> Sizes {
     elsewhere(route)
 }
 
-/// The sizes for another machine, which the system would send `route` to.
+/// The sizes for a peer on another machine. `route` is the largest payload on the system's route to it.
 fn elsewhere(route: u16) -> Sizes {
-    // What is on the way to other machines is not known, so connections begin with what all interfaces here carry.
+    // The MTU of the path is unknown, so begin with the smallest MTU of the local interfaces.
     let others = || packets(|name| name != "lo");
     let size = |packet: Option<u32>| payload(packet.unwrap_or(USUAL_PACKET)).min(route);
     Sizes {
@@ -54,7 +55,7 @@ fn elsewhere(route: u16) -> Sizes {
     }
 }
 
-/// The largest packet that the system would send to a peer; `None` where it does not say. Nothing is sent.
+/// The MTU of the system's route to a peer; `None` if the system does not report it. Nothing is sent.
 fn route(peer: SocketAddr) -> Option<u32> {
     #[cfg(target_os = "linux")]
     {
@@ -74,7 +75,7 @@ fn route(peer: SocketAddr) -> Option<u32> {
     }
 }
 
-/// The packets of the interfaces with such names; none where the system does not say.
+/// The MTUs of the interfaces for whose names `wanted` holds; empty if the system does not report them.
 fn packets(wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = u32> {
     let entries = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
     entries

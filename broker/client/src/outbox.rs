@@ -1,5 +1,6 @@
-//! What a publisher holds for one shard: the open batch, which takes records, and the sealed batches until the broker has answered
-//! them. This file decides when a batch leaves, `retry` what becomes of batches that were not acknowledged.
+//! [`Outbox`]: the buffer of a publisher for one shard. It holds the open batch, which accepts records, and the sealed batches
+//! until the broker has answered them. This file decides when a batch is sent, and `retry` handles the batches that were not
+//! acknowledged.
 //!
 //! All of it is pure: it does no IO, reads no clock and never waits.
 
@@ -24,48 +25,49 @@ use crate::record::{self, Record};
 use decision::Progress;
 pub(crate) use retry::{LINGER_DIVISOR, Next};
 
-/// Bounds of one shard's outbox.
+/// The limits of one shard's outbox.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// Largest batch that the outbox forms from single records, in bytes, header included. A stream may take less.
+    /// Maximum size of a batch that the outbox forms from single records, in bytes, header included. The stream's limit may be
+    /// lower.
     pub(crate) batch_bytes: usize,
-    /// Largest batch that the stream takes, in bytes, header included.
+    /// Maximum size of a batch that the stream accepts, in bytes, header included.
     pub(crate) sealed_bytes: usize,
-    /// Most records in a batch that the outbox forms from single records.
+    /// Maximum number of records in a batch that the outbox forms from single records.
     pub(crate) batch_records: u32,
-    /// The open batch leaves at once while fewer bytes than this are unacknowledged.
+    /// The open batch is sent at once while fewer bytes than this are unacknowledged.
     pub(crate) eager_bytes: usize,
-    /// Most bytes that the outbox holds, in sealed batches and the open one together. Above it, senders wait.
+    /// Maximum bytes that the outbox holds, in the sealed batches and the open one together. Above it, senders wait.
     pub(crate) buffer_bytes: usize,
-    /// Largest record that the broker takes, in bytes of key, headers and value.
+    /// Maximum size of a record that the broker accepts, in bytes of key, headers and value.
     pub(crate) record_bytes: usize,
 }
 
-/// The smallest buffer that a batch begins with, in bytes, and what a large record's buffer has beside the record.
+/// The minimum initial size of a batch's buffer, in bytes. It is also the space that is added to the size of a large record.
 const BUFFER_FIRST: usize = 512;
 
-/// Why a record or batch was not taken.
+/// Why a record or batch was not accepted.
 #[derive(Debug)]
 pub(crate) enum NotAccepted {
-    /// There is no room now.
+    /// The outbox is full at the moment.
     Full,
-    /// It will never be taken.
+    /// It will never be accepted.
     Never(PublishError),
 }
 
-/// The batch that takes records.
+/// The batch that accepts records.
 struct Open {
     builder: BatchBuilder,
     ack: Arc<BatchAck>,
-    /// When its first record came.
+    /// When its first record was pushed.
     since: Instant,
 }
 
-/// A batch that takes no more records and waits for the broker's answer.
+/// A batch that accepts no more records, and waits for the broker's answer.
 struct Sealed {
     batch: SealedBatch,
     ack: Arc<BatchAck>,
-    /// When its first record came.
+    /// When its first record was pushed.
     since: Instant,
     progress: Progress,
 }
@@ -76,36 +78,36 @@ impl Sealed {
     }
 }
 
-/// See the module.
+/// The batches of one publisher for one shard.
 pub(crate) struct Outbox {
     shard: ShardId,
     producer: ProducerId,
-    /// Batches are numbered anew in each epoch. The broker refuses those of former epochs.
+    /// The producer epoch. Sequence numbers restart in each epoch, and the broker refuses batches of former epochs.
     epoch: ProducerEpoch,
-    /// QUIC has taken a whole batch of this epoch, so the broker may know of the epoch.
+    /// Whether QUIC has accepted a whole batch of this epoch, so that the broker may know of the epoch.
     has_sent: bool,
-    /// The number of the next batch's first record.
+    /// The sequence number of the next batch's first record.
     next_sequence: Sequence,
-    /// The life of the stream that batches are sent to.
+    /// The incarnation of the stream that batches are sent to.
     incarnation: Incarnation,
     limits: Limits,
     open: Option<Open>,
-    /// In the order in which they were sealed; at most [`MAX_UNACKED_BATCHES`].
+    /// The sealed batches in order; at most [`MAX_UNACKED_BATCHES`].
     sealed: VecDeque<Sealed>,
-    /// The frames of the last sealed batches, as far as QUIC has not taken them. Of the first frame QUIC may have taken a part.
+    /// The frames of the last sealed batches that are not yet written to QUIC. The first one may be partly written.
     unwritten: VecDeque<Bytes>,
     /// The size of all sealed batches.
     sealed_bytes: usize,
-    /// How many batches were answered or given up. That happens in their order.
+    /// The number of batches that were answered or given up. Batches complete in order.
     completed: u64,
-    /// The number that the shard expects after it has refused a batch. The outbox seals nothing until all that it had sent is answered,
-    /// and then goes on from this number.
+    /// The sequence number that the shard expects after it has refused a batch. The outbox seals nothing until all sent batches
+    /// are answered, and then continues from this number.
     rewind: Option<Sequence>,
-    /// What the broker has said is wrong with the shard, until it stores a batch again. Records that are given up name it.
+    /// The broker's last error about the shard itself, until it stores a batch again. Records that are given up report it.
     shard_error: Option<ErrorCode>,
-    /// The buffer that the next batch begins with, in bytes: large enough that it usually never grows.
+    /// The initial size of the next batch's buffer, in bytes. It is large enough that the buffer usually does not grow.
     usual_bytes: usize,
-    /// The failed records of which no [`Ack`] has told its user.
+    /// The failed records that no [`Ack`] has reported to its user.
     unreported: Arc<UnreportedFailures>,
 }
 
@@ -136,13 +138,13 @@ impl Outbox {
         }
     }
 
-    /// Takes the sizes of batches and records that the broker accepts for the stream.
+    /// Adopts the maximum sizes of batches and records that the broker accepts for the stream.
     pub(crate) fn adopt_limits(&mut self, batch_bytes: u32, record_bytes: u32) {
         self.limits.sealed_bytes = batch_bytes as usize;
         self.limits.record_bytes = record_bytes as usize;
     }
 
-    /// Largest batch that the outbox forms from single records, in bytes.
+    /// Maximum size of a batch that the outbox forms from single records, in bytes.
     fn batch_bytes(&self) -> usize {
         self.limits.batch_bytes.min(self.limits.sealed_bytes)
     }
@@ -157,17 +159,17 @@ impl Outbox {
         self.has_sent
     }
 
-    /// The largest record that the broker takes, in bytes of key, headers and value.
+    /// Maximum size of a record that the broker accepts, in bytes of key, headers and value.
     pub(crate) fn record_bytes(&self) -> usize {
         self.limits.record_bytes
     }
 
-    /// The failed records of which no [`Ack`] has told its user.
+    /// The failed records that no [`Ack`] has reported to its user.
     pub(crate) fn unreported(&self) -> Arc<UnreportedFailures> {
         self.unreported.clone()
     }
 
-    /// Puts a record into the open batch. Asks `now` for the time only where the record opens a batch.
+    /// Puts a record into the open batch. `now` is called only if the record opens a new batch.
     pub(crate) fn push(&mut self, record: &Record<'_>, now: fn() -> Instant) -> Result<Ack, NotAccepted> {
         let size = record.size();
         if size > self.limits.record_bytes {
@@ -192,7 +194,8 @@ impl Outbox {
         }
     }
 
-    /// Whether a batch takes no further record of `size` bytes. A record that is larger than a usual batch gets one of its own.
+    /// Whether a batch has no space for a further record of `size` bytes. A record that is larger than a usual batch gets one of
+    /// its own.
     fn is_full(&self, open: &Open, size: usize) -> bool {
         open.builder.records() >= self.limits.batch_records || open.builder.len() + size > self.batch_bytes()
     }
@@ -213,14 +216,14 @@ impl Outbox {
         match record.push_to(&mut open.builder, record::now) {
             Ok(index) => Ok(Ack::new(open.ack.clone(), index, 1)),
             Err(error) => {
-                // Without this, a batch that was opened for the refused record would leave empty.
+                // Drop a batch that was opened only for the refused record, or it would be sent empty.
                 self.open.take_if(|open| open.builder.is_empty());
                 Err(error)
             }
         }
     }
 
-    /// A batch that is filled by hand, for [`push_batch`](Self::push_batch).
+    /// A builder for an explicit batch, for [`push_batch`](Self::push_batch).
     pub(crate) fn builder(&self) -> BatchBuilder {
         self.builder_of(self.usual_bytes)
     }
@@ -233,8 +236,8 @@ impl Outbox {
         BatchAck::new(self.shard.0, self.unreported.clone())
     }
 
-    /// Takes a batch that was filled by hand. It leaves behind all records that were pushed before. Where there is no room, it stays
-    /// in `batch`.
+    /// Accepts an explicit batch. It is sent after all records that were pushed before. If the outbox is full, the batch stays in
+    /// `batch`.
     pub(crate) fn push_batch(
         &mut self,
         batch: &mut Option<BatchBuilder>,
@@ -261,7 +264,7 @@ impl Outbox {
         Ok(Ack::new(ack, 0, records))
     }
 
-    /// Whether the open batch is to leave: little is unacknowledged, or the batch is full.
+    /// Whether the open batch should be sent now, because few bytes are unacknowledged or the batch is full.
     pub(crate) fn is_due(&self) -> bool {
         let little = self.sealed_bytes < self.limits.eager_bytes;
         self.open
@@ -269,7 +272,7 @@ impl Outbox {
             .is_some_and(|open| little || self.is_full(open, 0))
     }
 
-    /// Seals the open batch if it is to leave. Returns whether it was sealed.
+    /// Seals the open batch if it should be sent now. Returns whether it was sealed.
     pub(crate) fn seal_due(&mut self) -> bool {
         self.is_due() && self.seal().is_ok()
     }
@@ -313,12 +316,12 @@ impl Outbox {
         Ok(())
     }
 
-    /// The frames that QUIC has not taken yet. Of the first one, only the rest may be left.
+    /// The frames that are not yet written to QUIC. The first one may be only the rest of a frame.
     pub(crate) fn unwritten(&mut self) -> &mut [Bytes] {
         self.unwritten.make_contiguous()
     }
 
-    /// Whether QUIC has taken a part of a frame, and not all of it.
+    /// Whether a frame is partly written to QUIC.
     pub(crate) fn is_within_frame(&self) -> bool {
         let first = self.sealed.len() - self.unwritten.len();
         let (rest, whole) = (self.unwritten.front(), self.sealed.get(first));
@@ -326,7 +329,7 @@ impl Outbox {
             .is_some_and(|(rest, whole)| rest.len() < whole.batch.frame().len())
     }
 
-    /// Notes that QUIC has taken so many whole frames from the front of [`unwritten`](Self::unwritten).
+    /// Records that QUIC has accepted `frames` whole frames from the front of [`unwritten`](Self::unwritten).
     pub(crate) fn written(&mut self, frames: usize) {
         self.has_sent |= frames > 0;
         let first = self.sealed.len() - self.unwritten.len();
@@ -336,12 +339,12 @@ impl Outbox {
         self.unwritten.drain(..frames.min(self.unwritten.len()));
     }
 
-    /// Whether no sealed batch waits for its answer. Then the next record may leave at once.
+    /// Whether no sealed batch waits for its answer. The next record may then be sent at once.
     pub(crate) fn nothing_in_flight(&self) -> bool {
         self.sealed.is_empty()
     }
 
-    /// Whether all that QUIC has taken is answered.
+    /// Whether everything that was written to QUIC is answered.
     pub(crate) fn all_written_is_answered(&self) -> bool {
         self.sealed.len() == self.unwritten.len() && !self.is_within_frame()
     }
@@ -351,12 +354,12 @@ impl Outbox {
         self.sealed.is_empty() && self.open.is_none()
     }
 
-    /// How many batches were answered or given up so far.
+    /// The number of batches that were answered or given up so far.
     pub(crate) fn completed(&self) -> u64 {
         self.completed
     }
 
-    /// What [`completed`](Self::settled) will be when everything that is held now has been answered or given up.
+    /// The value that [`completed`](Self::completed) will have when all current batches have been answered or given up.
     pub(crate) fn completed_with_all(&self) -> u64 {
         self.completed + self.sealed.len() as u64 + u64::from(self.open.is_some())
     }

@@ -1,4 +1,4 @@
-//! Where a subscription stands, as a value that outlives the program. Pure, but for `file`.
+//! [`Position`]: the offsets that a subscription has reached, as a value that a program can store. It is pure, except for `file`.
 
 mod file;
 
@@ -10,25 +10,26 @@ use thiserror::Error;
 
 use crate::error::debug_is_display;
 
-/// What a [`Subscription`](crate::Subscription) has yielded so far, in every shard: a program that saves it goes on from
-/// there after its own restart, by [`SubscribeBuilder::resume`](crate::SubscribeBuilder::resume). [`save`](Self::save) and
-/// [`load`](Self::load) keep it in a file; its text form may be kept elsewhere, best in the same transaction as the results.
+/// How far a [`Subscription`](crate::Subscription) has yielded records, in every shard. A program that saves it can continue from
+/// there after a restart, with [`SubscribeBuilder::resume`](crate::SubscribeBuilder::resume). [`save`](Self::save) and
+/// [`load`](Self::load) keep it in a file. Its text form can be stored elsewhere, ideally in the same transaction as the
+/// program's results.
 ///
-/// It knows the life of the stream that its offsets belong to. So a stream that has begun anew in the meantime is told as a
-/// gap, and never taken for the old one.
+/// It includes the incarnation of the stream that its offsets belong to. So a stream that has lost its records or was created
+/// again in the meantime is reported with a gap, and is never mistaken for the old one.
 ///
-/// Its text form has no white space and is shorter than 64 KiB, with one shard shorter than 54 bytes. Later versions read it.
+/// Its text form has no white space, and is shorter than 64 KiB (54 bytes with one shard). Later versions can read it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Position(Vec<ShardPosition>);
 
-/// The next offset to be yielded in one shard, and the life of the stream in which it has that offset.
+/// The next offset to be yielded in one shard, and the incarnation that this offset belongs to.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct ShardPosition {
     pub(crate) incarnation: Incarnation,
     pub(crate) next: Offset,
 }
 
-/// A text is no [`Position`].
+/// The error for a text that is not a [`Position`].
 #[derive(Clone, Eq, Error, PartialEq)]
 #[error("{text:?} is not the position of a subscription; give what its to_string() returned")]
 pub struct ParsePositionError {
@@ -39,7 +40,7 @@ pub struct ParsePositionError {
 debug_is_display!(ParsePositionError);
 
 impl Position {
-    /// Of the shards in the order of their numbers.
+    /// Creates a position from those of the shards, in the order of their numbers.
     pub(crate) fn new(positions: impl Iterator<Item = ShardPosition>) -> Self {
         Self(positions.collect())
     }
@@ -49,13 +50,14 @@ impl Position {
         self.0.iter().map(|position| position.next.0)
     }
 
-    /// Where a shard stands; `None` for one that the stream did not have.
+    /// The position in one shard; `None` for a shard that the stream did not have.
     pub(crate) fn of(&self, shard: usize) -> Option<ShardPosition> {
         self.0.get(shard).copied()
     }
 }
 
-/// `INCARNATION:OFFSET,OFFSET,...` with the offsets of the shards; `/INCARNATION:` between them where the next ones are in another life.
+/// The format is `INCARNATION:OFFSET,OFFSET,...` with the offsets of the shards. `/INCARNATION:` replaces the comma where the
+/// next shard has another incarnation.
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut incarnation = None;
@@ -84,15 +86,15 @@ impl FromStr for Position {
     }
 }
 
-/// The places that a text names; `None` for what is none.
+/// Parses the positions of the shards. An item is `None` if its text is invalid.
 fn positions(text: &str) -> impl Iterator<Item = Option<ShardPosition>> {
-    // The text may be that of a file, with a byte order mark and blank lines.
+    // The text may come from a file, with a byte order mark and blank lines.
     text.trim_start_matches('\u{feff}')
         .trim()
         .split('/')
         .flat_map(|part| {
             let (incarnation, offsets) = part.split_once(':').unwrap_or_default();
-            // 0 stands for any life, so that another one would go unnoticed.
+            // Refuse 0: it stands for any incarnation, so a change of incarnation would go unnoticed.
             let incarnation = incarnation
                 .parse()
                 .ok()

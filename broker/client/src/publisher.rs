@@ -1,4 +1,5 @@
-//! Publishing: chooses the shard of each record, and waits for room. The rest is done by the [`ShardPublisher`] of each shard.
+//! [`Publisher`]: the public interface for publishing. It chooses the shard of each record, and waits if that shard's buffer is
+//! full. The rest is done by the [`ShardPublisher`] of each shard.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -18,17 +19,17 @@ use crate::outbox::{Limits, NotAccepted};
 use crate::record::{self, Record};
 use crate::shard_publisher::{Destination, ShardPublisher};
 
-/// The open batch leaves at once while fewer bytes of its shard are unacknowledged. On loopback all from 64 to 256 KiB are
-/// as good; at 16 KiB 64 senders of single records wait for answers, at 1 MiB batches of one busy sender shrink.
+/// The open batch is sent at once while fewer bytes of its shard are unacknowledged. On loopback, all values from 64 to 256 KiB
+/// perform alike. At 16 KiB, 64 senders of single records wait for acks; at 1 MiB, the batches of one busy sender shrink.
 const EAGER_BYTES: usize = 128 << 10;
 
-/// Largest batch that forms by itself, in bytes.
+/// Default maximum size of an automatic batch, in bytes.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// Bytes that one shard of a publisher holds before senders wait.
+/// Default for the bytes that a publisher buffers for one shard before senders wait.
 const BUFFER_BYTES: usize = 8 << 20;
 
-/// Prepares a [`Publisher`].
+/// A builder for a [`Publisher`].
 #[derive(Clone, Debug)]
 pub struct PublisherBuilder {
     client: Client,
@@ -47,37 +48,37 @@ impl PublisherBuilder {
                 batch_records: MAX_BATCH_RECORDS,
                 eager_bytes: EAGER_BYTES,
                 buffer_bytes: BUFFER_BYTES,
-                // The broker says what it takes when the publisher is opened.
+                // The broker reports its actual limit when the publisher is opened.
                 record_bytes: MAX_BATCH_BYTES - HEADER_LEN,
             },
         }
     }
 
-    /// Most records in a batch that forms by itself (65,536 unless set).
+    /// Maximum number of records in an automatic batch (65,536 unless set).
     #[must_use]
     pub fn batch_records(mut self, records: u32) -> Self {
         self.limits.batch_records = records.clamp(1, MAX_BATCH_RECORDS);
         self
     }
 
-    /// Largest batch that forms by itself, in bytes (256 KiB unless set). A larger record travels in a batch of its own.
+    /// Maximum size of an automatic batch, in bytes (256 KiB unless set). A larger record is sent in a batch of its own.
     #[must_use]
     pub fn batch_bytes(mut self, bytes: usize) -> Self {
         self.limits.batch_bytes = bytes.clamp(HEADER_LEN + 1, MAX_BATCH_BYTES);
         self
     }
 
-    /// Bytes held for each shard before `send` waits (8 MiB unless set).
+    /// The bytes that are buffered for each shard before `send` waits (8 MiB unless set).
     #[must_use]
     pub fn buffer_bytes(mut self, bytes: usize) -> Self {
         self.limits.buffer_bytes = bytes.max(1);
         self
     }
 
-    /// Opens the publisher on every shard and waits until the broker has it, for at most the delivery time-out. See
+    /// Opens the publisher on every shard, and waits for the broker's confirmation until the delivery timeout. See
     /// [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does not exist yet.
     ///
-    /// Shards whose broker is away are not waited for, unless all are.
+    /// It does not wait for shards whose leader is unavailable, unless that is true of all shards.
     pub async fn open(self) -> Result<Publisher, PublishError> {
         self.client.when_ready(|| self.open_once()).await
     }
@@ -117,7 +118,7 @@ impl PublisherBuilder {
         let mut openings = Vec::with_capacity(publisher.inner.shards.len());
         for shard in &publisher.inner.shards {
             let (sender, receiver) = oneshot::channel();
-            // Whoever opened may have stopped waiting.
+            // The caller may have stopped waiting.
             let task = shard.clone().run(move |opened| drop(sender.send(opened)));
             tokio::spawn(task);
             openings.push(receiver);
@@ -134,12 +135,12 @@ impl PublisherBuilder {
     }
 }
 
-/// Publishes to one stream. Clones share it. Once all are dropped, what was sent is still delivered, as long as the runtime runs: call
-/// [`close`](Self::close) before a program ends.
+/// Publishes to one stream. Clones share the same publisher. When all are dropped, records that were sent are still delivered as
+/// long as the runtime runs. So call [`close`](Self::close) before a program ends.
 #[derive(Debug)]
 pub struct Publisher {
     inner: Arc<Inner>,
-    /// For each shard, the number of failed records of which this clone has told, or that failed before it was made.
+    /// For each shard, the number of failed records that this clone has reported, or that failed before it was created.
     reported: Box<[AtomicU64]>,
 }
 
@@ -152,32 +153,32 @@ impl Clone for Publisher {
 struct Inner {
     producer: ProducerId,
     shards: Vec<Arc<ShardPublisher>>,
-    /// Which shard is next for records without a key.
+    /// The round-robin counter for records without a key.
     next_shard: AtomicUsize,
 }
 
-/// A batch that is filled by hand: it is sent as it is, all or nothing, in one piece, by the publisher that has made it with
-/// [`Publisher::batch`].
+/// An explicit batch, which the program fills itself. It is stored atomically: all of its records or none. It must be sent by the
+/// publisher that has created it with [`Publisher::batch`].
 #[derive(Debug)]
 pub struct Batch {
     producer: ProducerId,
     builder: Option<BatchBuilder>,
-    /// The time of its records that have none of their own: one look at the clock for all of them.
+    /// The timestamp for its records that have none of their own. The clock is read once for all of them.
     begun: Option<Nanos>,
     shard: ShardId,
     shards: u32,
-    /// Largest record that the broker takes, in bytes of key, headers and value.
+    /// Maximum size of a record that the broker accepts, in bytes of key, headers and value.
     record_bytes: usize,
 }
 
-/// Why a record was not sent without waiting.
+/// Why a record could not be sent without waiting.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum TrySendError {
-    /// There is no room now; [`Publisher::send`] waits for it.
-    #[error("there is no room at the moment")]
+    /// The buffer is full; [`Publisher::send`] would wait.
+    #[error("the publisher's buffer is full")]
     Full,
-    /// It cannot be sent.
+    /// The record cannot be sent at all.
     #[error(transparent)]
     Failed(#[from] PublishError),
 }
@@ -194,8 +195,8 @@ impl Publisher {
         }
     }
 
-    /// Sends a record. Waits for room where too much is unacknowledged; the returned future waits for the
-    /// acknowledgement. Dropping either future loses nothing that was sent before.
+    /// Sends a record. This waits if too many bytes are unacknowledged; the returned future waits for the acknowledgement.
+    /// Dropping either future loses nothing that was sent before.
     ///
     /// Records sent one after the other to one shard are stored in that order, unless one of them is refused.
     pub async fn send(&self, record: Record<'_>) -> Result<Ack, PublishError> {
@@ -207,7 +208,7 @@ impl Publisher {
         }
     }
 
-    /// Sends a record if there is room at once.
+    /// Sends a record if that is possible without waiting.
     pub fn try_send(&self, record: &Record<'_>) -> Result<Ack, TrySendError> {
         let shard = self.shard_of_record(record.key_bytes())?;
         shard.try_send(record, false).map_err(|error| match error {
@@ -216,9 +217,9 @@ impl Publisher {
         })
     }
 
-    /// An empty batch, for records without keys, or with keys of one shard. It goes where its first record belongs: to the shard
-    /// of the key, or to the next one in turn. [`send`](Self::send) is as fast and takes all keys, since it makes batches for every
-    /// shard by itself.
+    /// Creates an empty batch, for records without keys or with keys of one shard. Its first record decides the shard: that of
+    /// the key, or else the next one round-robin. [`send`](Self::send) is just as fast and accepts all keys, because it forms
+    /// batches for every shard automatically.
     pub fn batch(&self) -> Batch {
         let shard = self.next_shard();
         let shards = u32::try_from(self.inner.shards.len()).unwrap_or(u32::MAX);
@@ -233,9 +234,9 @@ impl Publisher {
         }
     }
 
-    /// Appends a record to a batch. Where it does not fit, the batch is sent first, which may wait for room, and `batch`
-    /// is the next one, for the same shard; the acknowledgement is that of the batch that was sent. When this future is
-    /// dropped while it waits, `batch` is as it was.
+    /// Appends a record to a batch. If the record does not fit, the batch is sent first, which may wait for buffer space. `batch`
+    /// is then a new batch for the same shard, and the acknowledgement of the sent batch is returned. If this future is dropped
+    /// while it waits, `batch` is unchanged.
     pub async fn fill(&self, batch: &mut Batch, record: &Record<'_>) -> Result<Option<Ack>, PublishError> {
         let shard = self.shard_of_batch(batch)?;
         match batch.push(record) {
@@ -257,7 +258,7 @@ impl Publisher {
         Ok(Some(ack))
     }
 
-    /// Sends a batch. Waits for room; the returned future resolves to where its first record was stored.
+    /// Sends a batch, and waits if the buffer is full. The returned future resolves to where the batch's first record was stored.
     pub async fn send_batch(&self, mut batch: Batch) -> Result<Ack, PublishError> {
         let shard = self.shard_of_batch(&batch)?;
         match shard.try_send_batch(&mut batch.builder, false) {
@@ -271,23 +272,24 @@ impl Publisher {
         }
     }
 
-    /// Waits until everything sent so far has been answered, one way or the other. `Ok` says that all of it is stored, but for
-    /// records whose [`Ack`] has told of their failure.
+    /// Waits until every record that was sent so far is acknowledged or has failed. `Ok` means that all of them are stored,
+    /// except for records whose [`Ack`] has already reported their failure.
     ///
-    /// Otherwise the error is [`NotAcknowledged`](PublishError::NotAcknowledged), with the number of records that failed. Which
-    /// ones, only their [`Ack`]s can tell.
+    /// Otherwise the error is [`NotAcknowledged`](PublishError::NotAcknowledged), with the number of records that failed. Only
+    /// their [`Ack`]s identify these records.
     ///
-    /// Each clone tells once of each failure since it was made, also of records that others have sent. So a task that sends and
-    /// flushes beside others needs a clone of its own, made before it sends.
+    /// Each clone reports once each failure since its creation, including those of records that other clones have sent. So a task
+    /// that sends and flushes concurrently with others needs its own clone, created before it sends.
     pub async fn flush(&self) -> Result<(), PublishError> {
         let shards = &self.inner.shards;
-        // Looked at first, so that all who flush this clone at the same time are told of the same failures.
+        // Read the counts first, so that concurrent flushes of this clone report the same failures.
         let reported: Vec<u64> = self
             .reported
             .iter()
             .map(|reported| reported.load(Ordering::Relaxed))
             .collect();
-        // What is sent while one shard is waited for is not waited for at the next.
+        // Fix the targets of all shards now, so that records which are sent while the flush waits for one shard are not waited
+        // for at the next.
         let held: Vec<_> = shards.iter().map(|shard| shard.completed_with_all()).collect();
         for (shard, all) in shards.iter().zip(held) {
             shard.until_completed(all).await;
@@ -310,20 +312,21 @@ impl Publisher {
         })
     }
 
-    /// Takes no more records, and waits until everything sent has been answered, as [`flush`](Self::flush) does.
+    /// Accepts no more records, and waits for the outcome of all sent ones, as [`flush`](Self::flush) does.
     pub async fn close(self) -> Result<(), PublishError> {
         self.begin_close();
         self.flush().await
     }
 
-    /// Takes no more records, and returns at once. What was sent is still delivered, and [`flush`](Self::flush) tells its outcome.
+    /// Accepts no more records, and returns at once. Records that were sent are still delivered, and [`flush`](Self::flush)
+    /// reports their outcome.
     pub fn begin_close(&self) {
         for shard in &self.inner.shards {
             shard.close();
         }
     }
 
-    /// Keys may belong to other shards where another publisher has made the batch.
+    /// The shard of a batch. A batch of another publisher is refused, because that one may map keys to other shards.
     fn shard_of_batch(&self, batch: &Batch) -> Result<&ShardPublisher, PublishError> {
         let shard = self.inner.shards.get(batch.shard.0 as usize);
         let shard = shard.filter(|_| batch.producer == self.inner.producer);
@@ -341,9 +344,9 @@ impl Publisher {
         shard.map(|shard| &**shard).ok_or(PublishError::Closed)
     }
 
-    /// The next shard in turn whose owner is not away, if there is one.
+    /// The next shard round-robin, skipping those whose leader is unavailable if there are others.
     ///
-    /// The counter orders nothing; that two senders pick the same shard would do no harm either.
+    /// The counter guards no other data, and it is harmless if two senders pick the same shard.
     fn next_shard(&self) -> Option<&Arc<ShardPublisher>> {
         let shards = &self.inner.shards;
         if shards.len() <= 1 {
@@ -359,7 +362,7 @@ impl Publisher {
 }
 
 impl Batch {
-    /// Appends a record. One that is refused leaves no trace.
+    /// Appends a record. After an error the batch is unchanged.
     #[inline]
     pub fn push(&mut self, record: &Record<'_>) -> Result<(), PushBatchError> {
         let (bytes, limit) = (record.size(), self.record_bytes);
@@ -390,25 +393,25 @@ impl Batch {
         })
     }
 
-    /// Records in it.
+    /// The number of records in the batch.
     pub fn records(&self) -> u32 {
         self.builder.as_ref().map_or(0, BatchBuilder::records)
     }
 
-    /// Whether there is none.
+    /// Whether the batch has no records.
     pub fn is_empty(&self) -> bool {
         self.records() == 0
     }
 }
 
-/// Why a record was not taken into a [`Batch`].
+/// Why a record was not added to a [`Batch`].
 #[derive(Clone, Copy, thiserror::Error)]
 #[non_exhaustive]
 pub enum PushBatchError {
-    /// It does not fit into what room is left.
+    /// The record does not fit into the remaining space.
     #[error("the batch is full: send it, and put the record into the next one")]
     Full,
-    /// It is larger than the broker takes.
+    /// The record is larger than the broker accepts.
     #[error("the record has {bytes} bytes; the broker takes {limit}")]
     RecordTooLarge {
         /// The record's size in bytes.
@@ -416,17 +419,17 @@ pub enum PushBatchError {
         /// The limit in bytes.
         limit: usize,
     },
-    /// It cannot be encoded.
+    /// The record cannot be encoded.
     #[error(transparent)]
     Record(PushError),
-    /// Its key belongs to another shard than the batch.
+    /// The record's key belongs to another shard than the batch.
     #[error(
         "the key belongs to shard {key_shard} and the batch goes to shard {batch_shard}; give records with different keys to Publisher::send, which makes batches for every shard"
     )]
     OtherShard {
-        /// Where the key belongs.
+        /// The shard of the key.
         key_shard: u32,
-        /// Where the batch goes.
+        /// The shard of the batch.
         batch_shard: u32,
     },
 }
@@ -447,7 +450,7 @@ impl From<PushBatchError> for PublishError {
 }
 
 impl Inner {
-    /// Waits until a shard is open. Those whose owners are away learn from it what sizes the stream takes.
+    /// Waits until one shard is open. The shards whose leaders are unavailable adopt its size limits.
     async fn any_open(&self, until: tokio::time::Instant) -> Result<(), PublishError> {
         let mut pauses = Backoff::default();
         loop {

@@ -1,4 +1,5 @@
-//! A delivered batch, and the walk over those of its records that are meant. Pure; nothing is allocated for a record.
+//! A delivered batch, and the iteration over those of its records that belong to the delivery. It is pure, and allocates nothing
+//! for a record.
 
 use std::sync::Arc;
 
@@ -17,47 +18,47 @@ pub enum BatchDelivery {
     Gap(Gap),
 }
 
-/// Records that came in one piece. Cloning shares their bytes.
+/// Records that arrived in one batch. Clones share the bytes.
 #[derive(Clone, Debug)]
 pub struct ReceivedBatch {
     selection: SelectedRecords,
-    /// Before the first record that was not taken by itself.
+    /// Points to the first record that was not yet yielded individually.
     state: ReadState,
 }
 
-/// A batch and which of its records are meant.
+/// A batch, and the range of its offsets that belongs to the delivery.
 #[derive(Clone, Debug)]
 struct SelectedRecords {
     shard: ShardId,
     batch: Batch,
     base: Offset,
-    /// Only those of these offsets.
+    /// Only the records from `from` up to `to` are delivered.
     from: Offset,
     to: Offset,
 }
 
-/// How far a walk has come.
+/// The state of an iteration over a batch.
 #[derive(Clone, Debug)]
 struct ReadState {
     records: RecordCursor,
-    /// Rising indices of the records that are meant, and how many of these are passed; `None` for all.
+    /// The ascending indexes of the selected records, and how many of them were passed; `None` if all are selected.
     selected: Option<(Arc<[u32]>, usize)>,
 }
 
-/// A delivered record that borrows from the batch it came in. [`to_received`](Self::to_received) is for keeping.
+/// A delivered record that borrows from its batch. Use [`to_received`](Self::to_received) to keep it.
 #[derive(Clone, Copy, Debug)]
 pub struct ReceivedRef<'a> {
     /// The shard it is in.
     pub shard: u32,
-    /// Its place there.
+    /// Its offset in the shard.
     pub offset: u64,
-    /// When it was made, by its publisher's clock.
+    /// When it was created, by its publisher's clock.
     pub timestamp: Nanos,
     /// Its key.
     pub key: Option<&'a [u8]>,
     /// Its value.
     pub value: &'a [u8],
-    /// It has no value, not even an empty one: it says that its key is deleted.
+    /// Whether it is a tombstone, which deletes its key. A tombstone has no value, not even an empty one.
     pub deletes: bool,
     /// Its headers, in order.
     pub headers: Headers<'a>,
@@ -65,7 +66,7 @@ pub struct ReceivedRef<'a> {
 }
 
 impl ReceivedBatch {
-    /// The records of a frame.
+    /// Wraps the batch of a deliver frame.
     pub(crate) fn new(shard: ShardId, batch: Batch, deliver: &Deliver) -> Self {
         let selected = match &deliver.selection {
             Selection::All => None,
@@ -91,13 +92,13 @@ impl ReceivedBatch {
         self.selection.shard.0
     }
 
-    /// Its records in the order of their offsets. An error means that the batch is damaged, and is the last that comes.
+    /// Its records in the order of their offsets. An error means that the batch is damaged, and is the last item.
     pub fn records(&self) -> impl Iterator<Item = Result<ReceivedRef<'_>, SubscribeError>> {
         let mut state = self.state.clone();
         std::iter::from_fn(move || self.selection.read(&mut state).transpose())
     }
 
-    /// Takes the next record out, for keeping.
+    /// Returns the next record as an owned value, and advances past it.
     pub(crate) fn take(&mut self) -> Result<Option<Received>, SubscribeError> {
         let record = self.selection.read(&mut self.state)?;
         Ok(record.map(|record| record.to_received()))
@@ -113,7 +114,7 @@ impl SelectedRecords {
             };
             let record = record.map_err(SubscribeError::damaged)?;
             let offset = record.offset(self.base);
-            // Asked for each record: those outside of the range are passed as well.
+            // Call this for every record, because the selection also has to advance over records outside of the range.
             let selected = state.selects(index);
             if selected && offset >= self.from && offset < self.to {
                 return Ok(Some(ReceivedRef {
@@ -132,7 +133,7 @@ impl SelectedRecords {
 }
 
 impl ReadState {
-    /// Whether the record of this index is meant. Indices rise, so each is looked for once.
+    /// Whether the record with this index is selected. It must be called with ascending indexes.
     fn selects(&mut self, index: u32) -> bool {
         let Some((indices, passed)) = &mut self.selected else {
             return true;
@@ -144,8 +145,8 @@ impl ReadState {
 }
 
 impl ReceivedRef<'_> {
-    /// The record for keeping: slices of its batch, which is kept with it, and with a batch below 4 KiB up to 64 KiB of
-    /// others. Of what is kept for long, [`Bytes::copy_from_slice`] keeps nothing else.
+    /// Converts to an owned record, whose fields are slices of the batch. That keeps the batch in memory, and for a batch below 4
+    /// KiB up to 64 KiB of others. For data that is kept for long, use [`Bytes::copy_from_slice`], which keeps nothing else.
     pub fn to_received(&self) -> Received {
         let (batch, headers) = (self.batch, self.headers);
         Received {

@@ -1,4 +1,5 @@
-//! Records as users see them: what is sent borrows or owns its bytes; what is received are slices of the batch it came in.
+//! The public types for records. A record to send borrows or owns its bytes, and a received record consists of slices of its
+//! batch.
 
 use std::fmt;
 use std::ops::Deref;
@@ -7,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use felix_wire::{BatchBuilder, GapReason, Header, Headers, Lost, Nanos, PushError, Reached};
 
-/// Bytes of a record to send, borrowed or owned. Made by `into()` from slices, arrays, texts, `Vec<u8>` and [`Bytes`].
+/// Bytes of a record to send, borrowed or owned. Created with `into()` from slices, arrays, strings, `Vec<u8>` and [`Bytes`].
 #[derive(Clone, Debug)]
 pub enum Payload<'a> {
     /// Borrowed from the caller.
@@ -82,17 +83,17 @@ impl From<Bytes> for Payload<'_> {
 #[derive(Clone, Debug)]
 pub struct Record<'a> {
     value: Payload<'a>,
-    /// There is no value, and there is a key.
+    /// Whether it is a tombstone: a record with a key and without a value.
     deletes: bool,
     key: Option<Payload<'a>>,
-    /// Those that were given one by one; they come after the listed ones.
+    /// The headers that were added one by one. They come after those in `listed`.
     headers: Vec<(&'a str, Payload<'a>)>,
     listed: &'a [Header<'a>],
     timestamp: Option<Nanos>,
 }
 
 impl<'a> Record<'a> {
-    /// A record with a value alone.
+    /// A record with only a value.
     pub fn new(value: impl Into<Payload<'a>>) -> Self {
         Self {
             value: value.into(),
@@ -104,8 +105,8 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// A record without a value, which is not one with an empty value: it says that its key is deleted. It goes to the key's
-    /// shard, behind what was sent for the key before; subscribers get it with [`Received::deletes`] set.
+    /// A tombstone: a record without a value, which deletes its key. That differs from a record with an empty value. It goes to
+    /// the key's shard, after the records that were sent for the key before. Subscribers get it with [`Received::deletes`] set.
     pub fn deletion(key: impl Into<Payload<'a>>) -> Self {
         Self {
             deletes: true,
@@ -113,7 +114,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Gives it a key: records of one key keep their order, whatever the number of shards.
+    /// Sets the key. Records with the same key keep their order, whatever the number of shards.
     #[must_use]
     pub fn key(mut self, key: impl Into<Payload<'a>>) -> Self {
         self.key = Some(key.into());
@@ -127,15 +128,15 @@ impl<'a> Record<'a> {
         self
     }
 
-    /// Sets a list of headers, which takes no allocation; those added one by one come after it.
+    /// Sets a list of headers, which needs no allocation. Headers that are added one by one come after it.
     #[must_use]
     pub fn headers(mut self, headers: &'a [Header<'a>]) -> Self {
         self.listed = headers;
         self
     }
 
-    /// Sets the time it was made. Without it, the time of sending is taken; records in a [`Batch`](crate::Batch) have the
-    /// time at which the first of them was put there.
+    /// Sets the creation time. The default is the time of sending; in a [`Batch`](crate::Batch) it is the time at which the first
+    /// record without a timestamp was added.
     #[must_use]
     pub fn timestamp(mut self, timestamp: Nanos) -> Self {
         self.timestamp = Some(timestamp);
@@ -147,7 +148,7 @@ impl<'a> Record<'a> {
         self.key.as_deref()
     }
 
-    /// Appends it to a batch, with the time that `now` says where it has none; its index there.
+    /// Appends the record to a batch, and returns its index there. `now` is called if the record has no timestamp.
     #[inline]
     pub(crate) fn push_to(
         &self,
@@ -169,7 +170,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Bytes of key, headers and value: what limits and budgets are about.
+    /// The bytes of key, headers and value. This is the size that limits and budgets count.
     #[inline]
     pub(crate) fn size(&self) -> usize {
         let headers: usize = self
@@ -180,7 +181,7 @@ impl<'a> Record<'a> {
     }
 }
 
-/// All headers of a record to send.
+/// An iterator over all headers of a record to send.
 #[derive(Clone)]
 struct WireHeaders<'a> {
     listed: std::slice::Iter<'a, Header<'a>>,
@@ -213,18 +214,18 @@ pub(crate) fn now() -> Nanos {
     Nanos(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }
 
-/// Where a record was stored, and how safely.
+/// Where a record was stored, and how durably.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Receipt {
-    /// The shard that took it.
+    /// The shard that has stored it.
     pub shard: u32,
-    /// Its offset there; of a batch, that of its first record.
+    /// Its offset in the shard. For a batch, it is that of the first record.
     pub offset: u64,
-    /// What the acknowledgement promises.
+    /// What the acknowledgement guarantees.
     pub reached: Reached,
 }
 
-/// What a subscription yields: each offset is answered for by a record or a gap, and there will be nothing else.
+/// What a subscription yields. Every offset is covered by a record or a gap, and no further variants will be added.
 #[derive(Clone, Debug)]
 pub enum Delivery {
     /// A record.
@@ -233,28 +234,28 @@ pub enum Delivery {
     Gap(Gap),
 }
 
-/// A delivered record. Key, value and headers are slices of the batch it came in: keeping one keeps the whole batch. A batch
-/// below 4 KiB shares its memory with others: there, one kept record of 10 bytes keeps up to 64 KiB. A copy keeps nothing
-/// but itself: [`Bytes::copy_from_slice`] is for what is kept for long.
+/// A delivered record. Key, value and headers are slices of its batch, so keeping one of them keeps the whole batch in memory. A
+/// batch below 4 KiB shares its buffer with others, so one record of 10 bytes can keep up to 64 KiB. For data that is kept for
+/// long, use [`Bytes::copy_from_slice`], which keeps nothing else.
 #[derive(Clone, Debug)]
 pub struct Received {
     /// The shard it is in.
     pub shard: u32,
-    /// Its place there.
+    /// Its offset in the shard.
     pub offset: u64,
-    /// When it was made, by its publisher's clock.
+    /// When it was created, by its publisher's clock.
     pub timestamp: Nanos,
     /// Its key.
     pub key: Option<Bytes>,
     /// Its value.
     pub value: Bytes,
-    /// It has no value, not even an empty one: it says that its key is deleted.
+    /// Whether it is a tombstone, which deletes its key. A tombstone has no value, not even an empty one.
     pub deletes: bool,
     /// Its headers, in order.
     pub headers: ReceivedHeaders,
 }
 
-/// The headers of a delivered record, a slice of the batch it came in like the rest of it.
+/// The headers of a delivered record. Like its key and value, they are a slice of its batch.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct ReceivedHeaders {
     count: usize,
@@ -262,17 +263,17 @@ pub struct ReceivedHeaders {
 }
 
 impl ReceivedHeaders {
-    /// Headers that were checked when their record was read.
+    /// Wraps headers that were validated when their record was read.
     pub(crate) fn new(count: usize, encoded: Bytes) -> Self {
         Self { count, encoded }
     }
 
-    /// How many there are.
+    /// The number of headers.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether there is none.
+    /// Whether there are no headers.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -290,16 +291,16 @@ impl ReceivedHeaders {
     }
 }
 
-/// Records that a subscription was not given.
+/// A range of records that were not delivered to a subscription.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Gap {
     /// The shard.
     pub shard: u32,
     /// The first offset of the gap.
     pub from: u64,
-    /// The offset behind it. `None` where it ends with a former life of the stream: offsets begin anew after it.
+    /// The offset after the gap. `None` if the gap ends a former incarnation of the stream; offsets then restart after it.
     pub to: Option<u64>,
-    /// Why.
+    /// Why the records were not delivered.
     pub reason: GapReason,
     /// How many records, exactly or at most.
     pub lost: Lost,
@@ -320,7 +321,7 @@ impl fmt::Display for Gap {
 }
 
 impl Gap {
-    /// The number of records lost: exact, or the most that it can be; `None` where nobody knows.
+    /// The number of lost records, exactly or as an upper bound; `None` if it is unknown.
     pub fn records(&self) -> Option<u64> {
         match self.lost {
             Lost::Exactly(records) | Lost::AtMost(records) => Some(records),

@@ -1,6 +1,7 @@
-//! Over which connection a shard is opened, and when it should be opened elsewhere.
+//! Decides on which connection a shard is opened, and when it should move to another one. A *shortcut* is a direct connection to
+//! the shard's leader, which avoids forwarding.
 //!
-//! Any broker serves any shard, so all of this may be out of date without harm.
+//! Any broker forwards requests for any shard, so routes are only hints, and may be out of date without harm.
 
 mod table;
 
@@ -18,35 +19,35 @@ use crate::link::{Link, Links};
 pub(crate) use table::{Followed, RouteTable};
 use table::{RouteWatch, ShardRoute};
 
-/// How long an opening may take while there is another way to the shard.
+/// Timeout for opening a shard while there is another route to it.
 pub(crate) const SHORTCUT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a shard stays where it is after its owner has not opened it.
+/// How long a shard stays on its current connection after opening it at its leader has failed.
 const STAY_TIME: Duration = Duration::from_secs(5);
 
-/// Where a shard of a cluster is open.
+/// The route on which a shard of a cluster is open.
 #[derive(Clone)]
 pub(crate) struct OpenRoute {
     leader: Owner,
     link: Weak<Link>,
     is_direct: bool,
-    /// Whether a [`Change::Shortcut`] is of interest.
+    /// Whether a [`Change::Shortcut`] should be reported.
     pub(crate) seeks_shortcut: bool,
     suspicion: watch::Receiver<bool>,
 }
 
 /// Why a shard should be opened again.
 pub(crate) enum Change {
-    /// There is a better connection: to its owner if it is forwarded, or else to that owner's own address.
+    /// There is a better connection: one to the leader if the shard is forwarded, or else one to the leader's own address.
     Shortcut,
-    /// Another broker is said to own it.
+    /// Another broker is reported to lead the shard.
     Leader,
-    /// A quorum shard has another leader, or the broker that passes it on is said to be dead or does not hear the leader. Nothing is
-    /// lost by leaving at once.
+    /// A quorum shard has another leader, or the forwarding broker is reported dead or does not reach the leader. Nothing is lost
+    /// by leaving at once.
     Failover,
 }
 
-/// Waits for a [`Change`].
+/// A future that waits for a [`Change`].
 pub(crate) type Changing = Pin<Box<dyn Future<Output = Change> + Send + Sync>>;
 
 /// The route of one publisher or subscription to one shard.
@@ -56,12 +57,12 @@ pub(crate) struct Route {
     attempts: Mutex<Attempts>,
 }
 
-/// What the openings so far have shown.
+/// What the attempts to open the shard have shown so far.
 #[derive(Default)]
 struct Attempts {
-    /// Until then the connection to this owner is not used.
+    /// Until this time, the direct connection to this leader is not used.
     stays: Option<(Instant, Option<Owner>)>,
-    /// The term that was known when the latest one began.
+    /// The term that was known when the latest attempt began.
     term: Term,
     has_opened: bool,
 }
@@ -83,12 +84,13 @@ impl Route {
         self.watched.borrow().quorum.is_some()
     }
 
-    /// A broker that is cut off from its peers still serves the shards of which it has the only copy.
+    /// A suspected link is avoided only for quorum shards. A broker that is cut off from its peers still serves the shards of
+    /// which it has the only replica.
     fn may_use(&self, link: &Link) -> bool {
         !(link.is_suspected() && self.is_quorum())
     }
 
-    /// The connection that was made to the owner, if it can be used.
+    /// The direct connection to the leader, if it can be used.
     fn shortcut(&self) -> Option<Arc<Link>> {
         if self.stays_until().is_some() {
             return None;
@@ -111,7 +113,7 @@ impl Route {
         }
     }
 
-    /// Makes a request that may be repeated, if possible at the owner.
+    /// Makes an idempotent request, at the leader if possible.
     pub(crate) async fn ask<F: Future>(
         &self,
         request: impl Fn(Arc<Link>) -> F,
@@ -129,7 +131,7 @@ impl Route {
         }
     }
 
-    /// Lets the shard stay where it is for a while, unless it gets another owner.
+    /// Keeps the shard on its current connection for a while, unless it gets another leader.
     pub(crate) fn stay(&self) {
         self.stay_away_from(self.leader());
     }
@@ -143,7 +145,7 @@ impl Route {
         (Instant::now() < until && leader == self.leader()).then_some(until)
     }
 
-    /// Waits before the next opening. An election since the last one ends the wait.
+    /// Waits before the next attempt to open. An election since the last attempt ends the wait.
     pub(crate) async fn pause(&self, time: Duration) {
         if !time.is_zero() {
             let (mut watched, tried) = (self.watched.subscribe(), lock(&self.attempts).term);
@@ -153,8 +155,8 @@ impl Route {
         }
     }
 
-    /// Opens the shard at its owner, or else at any broker, whose refusal then counts. `attempt` also returns the owner that the
-    /// answer has named.
+    /// Opens the shard at its leader, or else at any broker. Only a refusal in the second case is returned. `attempt` also
+    /// returns the leader that the response has named.
     pub(crate) async fn open<T, E, F>(
         &self,
         attempt: impl Fn(Arc<Link>) -> F,
@@ -179,7 +181,8 @@ impl Route {
             match outcome {
                 Some(Ok((opened, leader))) => return Ok((opened, self.opened(&link, &before, leader))),
                 Some(Err(error)) if !is_shortcut => {
-                    // This broker may be unable to pass the shard on. One poll begins an attempt at the owner, if one is due.
+                    // This broker may be unable to forward to the shard. Polling `reach` once starts a connection attempt to the
+                    // leader, if one is due.
                     if let Some(leader) = self.leader() {
                         self.links.reach(&leader).now_or_never();
                     }
@@ -190,7 +193,7 @@ impl Route {
         }
     }
 
-    /// Ends when the opening of a quorum shard had better be made on another connection.
+    /// Returns when an attempt to open a quorum shard should be repeated on another connection.
     async fn until_outdated(&self, link: &Arc<Link>, before: &ShardRoute) {
         let elected = async {
             let is_elsewhere =
@@ -201,7 +204,8 @@ impl Route {
                 .await
                 .ok();
         };
-        // A first opening may take a name. It is not given up at a living broker, where it could overtake its repetition.
+        // The first attempt may take over a named subscription. So it is not abandoned at a live broker, where it could take
+        // effect after its own retry.
         let (has_opened, used) = (lock(&self.attempts).has_opened, Arc::downgrade(link));
         tokio::select! {
             () = elected, if has_opened => {}
@@ -213,7 +217,7 @@ impl Route {
     fn opened(&self, link: &Arc<Link>, before: &ShardRoute, leader: Option<Owner>) -> Option<OpenRoute> {
         lock(&self.attempts).has_opened = true;
         self.watched.send_if_modified(|route| {
-            // What was pushed during the opening may be newer than its answer.
+            // A leader that was pushed during the attempt may be newer than the one in the response.
             let has_changed =
                 (&route.leader, route.term) == (&before.leader, before.term) && route.leader != leader;
             if has_changed {
@@ -231,7 +235,7 @@ impl Route {
         })
     }
 
-    /// Waits until there is a better way. Meanwhile the client tries to connect to the own address of the shard's owner.
+    /// Waits until there is a better route. Meanwhile the client tries to connect to the own address of the shard's leader.
     pub(crate) fn change(&self, open_route: OpenRoute) -> Changing {
         let (links, mut watched) = (self.links.clone(), self.watched.subscribe());
         let (stays_until, is_quorum) = (self.stays_until(), self.is_quorum());
@@ -241,7 +245,8 @@ impl Route {
                     sleep_until(until).await;
                 }
             };
-            // Brokers tell of the successor of a leader that they have named. Until then it may only be cut off from one of them.
+            // Do not leave a suspected leader that brokers have announced, because they will also announce its successor. Until
+            // then it may only be cut off from one of them.
             let mut elected = watched.clone();
             let dead = async {
                 let is_announced = |route: &ShardRoute| open_route.is_direct && route.is_elected;

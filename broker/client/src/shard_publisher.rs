@@ -1,8 +1,8 @@
 //! The part of a publisher that serves one shard: an outbox behind a lock, and a task that owns the QUIC stream.
 //!
-//! A record passes no queue. The sender's own call appends it to the open batch. If no batch is in flight, the same call seals the
-//! batch and hands it to QUIC. Otherwise it wakes the task, which first lets all other tasks run once and then seals what they have
-//! appended. So concurrent senders share batches without a timer.
+//! A record passes through no queue. The sender's own call appends it to the open batch. If no batch is in flight, the same call
+//! seals the batch and writes it to QUIC. Otherwise it wakes the task, which first lets all other tasks run once and then seals
+//! what they have appended. So concurrent senders share batches without a timer.
 
 mod task;
 
@@ -26,59 +26,59 @@ use crate::record::Record;
 use crate::route::Route;
 use task::{StreamEnd, ended_by};
 
-/// The shard that is published to, and by whom.
+/// The shard that is published to, and the producer id.
 pub(crate) struct Destination {
     pub(crate) stream: StreamName,
-    /// The life of the stream in which it had this number of shards.
+    /// The incarnation in which the stream had `shards` shards.
     pub(crate) incarnation: Incarnation,
     pub(crate) shards: u32,
     pub(crate) shard: ShardId,
     pub(crate) producer: ProducerId,
 }
 
-/// See the module.
+/// The publisher of one shard.
 pub(crate) struct ShardPublisher {
     destination: Destination,
     links: Arc<Links>,
     route: Route,
-    /// Whether the state has a reason in `unavailable`. Senders read this without the lock.
+    /// Whether `State::unavailable` is set. Senders read this without the lock.
     is_unavailable: AtomicBool,
-    /// How long a record may wait for its answer.
+    /// Timeout for a record's acknowledgement.
     delivery_timeout: Duration,
     state: Mutex<State>,
-    /// Wakes senders that wait for room.
+    /// Wakes the senders that wait for space in the outbox.
     capacity_freed: Notify,
-    /// Wakes those who wait until batches are answered or given up.
+    /// Wakes the flushes that wait until batches are answered or given up.
     completed: Notify,
 }
 
 struct State {
     outbox: Outbox,
-    /// The stream on which batches are sent; `None` while the publisher is not open at the broker.
+    /// The QUIC stream on which batches are sent; `None` while the publisher is not open at the broker.
     stream: Option<SendStream>,
-    /// The publisher moves to the shard's owner, so no further batch is begun on this stream.
+    /// Whether the publisher is moving to the shard's leader. No further batch is then begun on this QUIC stream.
     moving: bool,
-    /// What the broker has said about the shard's owner, while that is away.
+    /// The broker's message about the shard's leader, while that is unavailable.
     unavailable: Option<String>,
-    /// The largest batch and record that the broker has named, in bytes; `None` until the publisher was open.
+    /// The broker's maximum sizes of a batch and a record, in bytes; `None` until the publisher has been open.
     sizes: Option<(u32, u32)>,
-    /// The stream has begun a new life, and its number of shards there is not known yet.
+    /// Whether the stream has a new incarnation whose number of shards is not yet checked.
     is_recreated: bool,
     /// Wakes the task, if it sleeps.
     task: Option<Waker>,
-    /// Whether senders wait for room.
+    /// Whether senders wait for space in the outbox.
     has_waiting_senders: bool,
-    /// Has one permit. The first sender that waits for room holds it, the others wait for it in order.
+    /// Has one permit. The first sender that waits for space holds it, and the others wait for it in order.
     wait_queue: Arc<Semaphore>,
-    /// Whether a flush waits for answers.
+    /// Whether a flush waits for acknowledgements.
     flushing: bool,
-    /// Whether the task has let other tasks run before it seals the open batch.
+    /// Whether the task has already yielded to other tasks before sealing the open batch.
     yielded: bool,
-    /// How many more times the task lets others run before it writes what QUIC had no room for.
+    /// How many more times the task yields before it retries a write that flow control has blocked.
     steps_back: Option<u8>,
-    /// The publisher was dropped or closed, so the task ends once the outbox is empty.
+    /// Whether the publisher was dropped or closed. The task then ends once the outbox is empty.
     closing: bool,
-    /// Why the broker has ended or refused the publisher last, if it may be opened again.
+    /// The broker's last reason for ending or refusing the publisher, if it may be opened again.
     refused: Option<PublishError>,
     /// Why the publisher is finished, if it is.
     stopped: Option<PublishError>,
@@ -130,7 +130,7 @@ impl ShardPublisher {
         self.destination.shard
     }
 
-    /// Whether the shard's owner is known to be away.
+    /// Whether the shard's leader is known to be unavailable.
     pub(crate) fn is_unavailable(&self) -> bool {
         self.is_unavailable.load(Ordering::Relaxed)
     }
@@ -138,17 +138,17 @@ impl ShardPublisher {
     fn set_unavailable(&self, reason: Option<String>) {
         let was_unavailable = self.is_unavailable.swap(reason.is_some(), Ordering::Relaxed);
         if !was_unavailable && reason.is_some() {
-            tracing::warn!(reason, "the publisher waits for the owner of a shard");
+            tracing::warn!(reason, "the publisher waits for the leader of a shard");
         }
         self.lock().unavailable = reason;
     }
 
-    /// The largest batch and record that the broker takes, once the publisher was open.
+    /// The broker's maximum sizes of a batch and a record, once the publisher has been open.
     pub(crate) fn sizes(&self) -> Option<(u32, u32)> {
         self.lock().sizes
     }
 
-    /// Takes the sizes of another shard, unless it knows its own.
+    /// Adopts the size limits of another shard, unless this one knows its own.
     pub(crate) fn assume_sizes(&self, (batch_bytes, record_bytes): (u32, u32)) {
         let mut state = self.lock();
         if state.sizes.is_none() {
@@ -160,7 +160,7 @@ impl ShardPublisher {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a record if there is room. A sender that is not `has_permit` gets room only while nobody waits for it.
+    /// Accepts a record if the outbox has space. Without `has_permit`, the record is accepted only while no other sender waits.
     pub(crate) fn try_send(&self, record: &Record<'_>, has_permit: bool) -> Result<Ack, NotAccepted> {
         let mut state = self.lock();
         state.check(has_permit)?;
@@ -177,7 +177,7 @@ impl ShardPublisher {
         Ok(ack)
     }
 
-    /// Takes a whole batch in the same way. If there is no room, it stays in `batch`.
+    /// Accepts a whole batch in the same way. If the outbox has no space, the batch stays in `batch`.
     pub(crate) fn try_send_batch(
         &self,
         batch: &mut Option<BatchBuilder>,
@@ -193,13 +193,13 @@ impl ShardPublisher {
         Ok(ack)
     }
 
-    /// An empty batch for [`try_send_batch`](Self::try_send_batch), and the largest record that the broker takes, in bytes.
+    /// An empty batch for [`try_send_batch`](Self::try_send_batch), and the broker's maximum size of a record in bytes.
     pub(crate) fn builder(&self) -> (BatchBuilder, usize) {
         let state = self.lock();
         (state.outbox.builder(), state.outbox.record_bytes())
     }
 
-    /// Repeats `attempt` until there is room for what it sends. Senders are served in the order in which they came.
+    /// Repeats `attempt` until the outbox has space for what it sends. Senders are served in the order of their arrival.
     pub(crate) async fn when_capacity<T>(
         &self,
         mut attempt: impl FnMut() -> Result<T, NotAccepted>,
@@ -211,7 +211,7 @@ impl ShardPublisher {
             match attempt() {
                 Ok(sent) => return Ok(sent),
                 Err(NotAccepted::Never(error)) => {
-                    // The next sender would otherwise wait for an answer that may never come.
+                    // Wake the next sender, which would otherwise wait for an acknowledgement that may never come.
                     self.wake_waiting();
                     return Err(error);
                 }
@@ -220,7 +220,7 @@ impl ShardPublisher {
         }
     }
 
-    /// Waits for the turn. A sender whose semaphore was replaced meanwhile gets in line again.
+    /// Waits for the permit of `wait_queue`. A sender whose semaphore was replaced meanwhile queues again.
     async fn acquire_permit(&self) -> OwnedSemaphorePermit {
         loop {
             let wait_queue = self.lock().wait_queue.clone();
@@ -230,14 +230,14 @@ impl ShardPublisher {
         }
     }
 
-    /// Takes no more records, and lets the task end once everything is answered.
+    /// Accepts no more records, and lets the task end once everything is answered.
     pub(crate) fn close(&self) {
         let mut state = self.lock();
         state.closing = true;
         state.wake_task();
     }
 
-    /// What the count of settled batches will be when everything that is held now has been answered or given up.
+    /// The number of completed batches that is reached when all current batches have been answered or given up.
     pub(crate) fn completed_with_all(&self) -> u64 {
         self.lock().outbox.completed_with_all()
     }
@@ -258,28 +258,28 @@ impl ShardPublisher {
         }
     }
 
-    /// The failed records of which no [`Ack`] has told its user.
+    /// The failed records that no [`Ack`] has reported to its user.
     pub(crate) fn unreported(&self) -> Arc<UnreportedFailures> {
         self.lock().outbox.unreported()
     }
 
-    /// Why the publisher could not be opened within the delivery time-out.
+    /// The error to report when the publisher was not opened within the delivery timeout.
     pub(crate) fn not_opened(&self) -> PublishError {
         let refused = self.lock().refused.clone();
         refused.unwrap_or_else(|| self.links.not_opened(self.delivery_timeout).into())
     }
 
-    /// Wakes those who wait for room, and those who wait for answers.
+    /// Wakes the senders that wait for space, and the flushes that wait for acknowledgements.
     fn wake_waiting(&self) {
         self.unlock_and_wake(self.lock());
     }
 
-    /// The same for a caller that has changed the state and still holds the lock.
+    /// Like [`Self::wake_waiting`], for a caller that has changed the state and still holds the lock.
     fn unlock_and_wake(&self, mut state: MutexGuard<'_, State>) {
         let has_waiting_senders = std::mem::take(&mut state.has_waiting_senders);
         let flushing = std::mem::take(&mut state.flushing);
-        // With an empty outbox, no further answer will wake the sender whose turn it is. That sender may be a future that is kept
-        // without being polled, so its turn ends here and the others go on.
+        // With an empty outbox, no further acknowledgement will wake the sender that holds the permit. That sender may be a
+        // future that is kept without being polled. So replace the semaphore, which lets the others continue.
         if state.outbox.is_idle() && state.wait_queue.available_permits() == 0 {
             std::mem::replace(&mut state.wait_queue, Arc::new(Semaphore::new(1))).close();
         }
@@ -292,7 +292,7 @@ impl ShardPublisher {
         }
     }
 
-    /// Ends the publisher. Everything that is held fails.
+    /// Ends the publisher. All batches in the outbox fail.
     fn stop(&self, error: PublishError) {
         let mut state = self.lock();
         state.outbox.fail_all(&error);
@@ -300,7 +300,7 @@ impl ShardPublisher {
         self.unlock_and_wake(state);
     }
 
-    /// Fails everything that is held. The publisher goes on: what is sent later may be stored.
+    /// Fails all batches in the outbox. The publisher continues, and later records may be stored.
     fn give_up_all(&self, error: PublishError) {
         let mut state = self.lock();
         state.outbox.fail_all(&error);
@@ -316,7 +316,8 @@ impl Waiting for ShardPublisher {
     }
 }
 
-/// Ends the publisher if its task ends too early, with the runtime or by a panic. Nobody else would answer what is held.
+/// A guard that ends the publisher if its task ends early, with the runtime or by a panic. Otherwise the batches in the outbox
+/// would never complete.
 struct Task<'a>(&'a ShardPublisher);
 
 impl Drop for Task<'_> {
@@ -336,13 +337,13 @@ impl State {
         match &self.stopped {
             Some(error) => Err(NotAccepted::Never(error.clone())),
             None if self.closing => Err(NotAccepted::Never(PublishError::Closed)),
-            // Otherwise a sender that never pauses would take all the room that others wait for.
+            // Otherwise a sender that never pauses would take all the space that others wait for.
             None if !has_permit && self.wait_queue.available_permits() == 0 => Err(NotAccepted::Full),
             None => Ok(()),
         }
     }
 
-    /// When the next batch is given up: one that is held, or one that would begin now.
+    /// When the next batch times out: the oldest one in the outbox, or else one that would begin now.
     fn deadline(&self, now: Instant, delivery_timeout: Duration) -> Instant {
         self.outbox
             .deadline(delivery_timeout)
@@ -355,7 +356,7 @@ impl State {
         }
     }
 
-    /// Seals the open batch if it is to leave. If other batches are in flight, the task first lets all other tasks run once: an answer
+    /// Seals the open batch if it should be sent. If other batches are in flight, the task first yields once. An acknowledgement
     /// wakes many senders, and the first of them wakes this task, which would otherwise seal a batch of one record.
     fn seal_gathered(&mut self, cx: &Context<'_>) -> bool {
         let due = self.outbox.is_due();
@@ -368,9 +369,9 @@ impl State {
         due && self.outbox.seal_due()
     }
 
-    /// Writes what QUIC has room for. Then it seals the open batch if that is to leave, and writes it as well.
+    /// Writes as much as flow control allows. Then it seals the open batch if that should be sent, and writes it too.
     fn advance(&mut self, cx: &mut Context<'_>) -> Result<(), StreamEnd> {
-        // The rest of a batch goes ahead of everything else, since the broker holds memory for the whole batch already.
+        // Finish a partly written batch before anything else, because the broker already holds memory for the whole batch.
         while self.outbox.is_within_frame() {
             if self.write_some(1, cx)?.is_pending() {
                 return Ok(());
@@ -387,10 +388,11 @@ impl State {
         }
     }
 
-    /// Lets all other tasks write first, and returns whether it did: once for those that are within a frame, and by chance once more.
+    /// Yields, so that all other tasks can write first, and returns whether it did. It yields once for the tasks that are within
+    /// a frame, and at random once more.
     ///
-    /// When there is room on the connection again, QUIC wakes the last of the waiting streams first, and the first to write may take all
-    /// the room. Without this, two streams would take turns and the others would get nothing.
+    /// When the connection's window opens again, QUIC wakes the last of the waiting streams first, and the first to write may use
+    /// the whole window. Without yielding, two streams would alternate and the others would starve.
     fn step_back(&mut self, cx: &Context<'_>) -> bool {
         if self.outbox.unwritten().is_empty() {
             self.steps_back = None;
@@ -406,7 +408,7 @@ impl State {
         left > 0
     }
 
-    /// Writes what QUIC has room for now, and leaves the rest to the task.
+    /// Writes as much as flow control allows now, and leaves the rest to the task.
     fn write_now(&mut self) {
         let done = self.write(&mut Context::from_waker(Waker::noop()));
         if done.is_err() || !self.outbox.unwritten().is_empty() {
@@ -414,7 +416,7 @@ impl State {
         }
     }
 
-    /// Writes what QUIC has room for. The task is woken when there is more room.
+    /// Writes as much as flow control allows. The task is woken when more can be written.
     fn write(&mut self, cx: &mut Context<'_>) -> Result<(), StreamEnd> {
         if self.stream.is_none() {
             return Err(StreamEnd::Later(None));
@@ -426,7 +428,7 @@ impl State {
         Ok(())
     }
 
-    /// Writes what QUIC has room for, of this number of frames.
+    /// Writes up to `frames` frames, as far as flow control allows.
     fn write_some(&mut self, frames: usize, cx: &mut Context<'_>) -> Result<Poll<()>, StreamEnd> {
         let Some(stream) = &mut self.stream else {
             return Err(StreamEnd::Later(None));
@@ -439,7 +441,8 @@ impl State {
                 self.outbox.written(written.chunks);
                 Ok(Poll::Ready(()))
             }
-            // The last answers may still be on their way, and say what is stored. The task leaves the stream when it has read them.
+            // The last acknowledgements may still be in flight, and they say what is stored. The task leaves the QUIC stream when
+            // it has read them.
             Poll::Ready(Err(WriteError::Stopped(code))) if code_of(code) == ErrorCode::Forbidden => {
                 Ok(Poll::Pending)
             }

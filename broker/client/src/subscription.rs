@@ -1,5 +1,5 @@
-//! Subscribing: one QUIC stream per shard, read directly by whoever calls `next`. There is no task and no queue behind it,
-//! so not calling `next` is the back-pressure.
+//! [`Subscription`]: the public interface for reading. It has one QUIC stream for each shard, which the caller of `next` reads
+//! directly. There is no task and no queue behind it, so not calling `next` is the back-pressure.
 
 mod named;
 mod opening;
@@ -29,9 +29,9 @@ use reader::{ShardReader, open_together};
 pub enum Start {
     /// With the next record that is published.
     Latest,
-    /// With the oldest record that is kept.
+    /// With the oldest record that is retained.
     Earliest,
-    /// With this offset in every shard, or the oldest one that is kept after a gap.
+    /// With this offset in every shard. If it is no longer retained, with a gap and then the oldest record.
     Offset(u64),
     /// With the records that the broker stored at this time or later.
     Time(Nanos),
@@ -48,7 +48,7 @@ impl From<Start> for felix_wire::Start {
     }
 }
 
-/// Prepares a [`Subscription`].
+/// A builder for a [`Subscription`].
 #[derive(Clone, Debug)]
 pub struct SubscribeBuilder {
     client: Client,
@@ -82,8 +82,9 @@ impl SubscribeBuilder {
         self
     }
 
-    /// Goes on where the last subscription of this name has [committed](Subscription::commit), and ends that one if it is still open.
-    /// [`start`](Self::start) counts only if the name is new. The stream must be durable.
+    /// Makes this a named subscription. It resumes at the offsets that the last subscription of this name has
+    /// [committed](Subscription::commit), and ends that one if it is still open. [`start`](Self::start) applies only if the name
+    /// is new. The stream must be durable.
     ///
     /// A name has 1 to 63 ASCII letters, digits, `.`, `_` and `-`, and begins and ends with a letter or a digit.
     #[must_use]
@@ -99,22 +100,24 @@ impl SubscribeBuilder {
         self
     }
 
-    /// Goes on where a former subscription stood, whatever [`start`](Self::start) says. What is no longer kept since then comes
-    /// as a gap; so does the end of the stream's former life, and then the present one from its beginning.
+    /// Resumes at the position of an earlier subscription, and ignores [`start`](Self::start). Records that are no longer
+    /// retained are reported as a gap. So is the end of a former incarnation of the stream, after which the current one is read
+    /// from its beginning.
     #[must_use]
     pub fn resume(mut self, position: Position) -> Self {
         self.position = Some(position);
         self
     }
 
-    /// What happens when this subscription is slower than the publishers. Without it, what the stream says. Durable streams refuse it.
+    /// What happens when this subscription is slower than the publishers. The default is the stream's policy. Durable streams
+    /// refuse it.
     #[must_use]
     pub fn policy(mut self, policy: SlowPolicy) -> Self {
         self.policy = Some(policy);
         self
     }
 
-    /// How far this subscription may fall behind before the policy acts, in bytes. Without it, what the stream says.
+    /// How far this subscription may fall behind before the policy acts, in bytes. The default is the stream's window.
     #[must_use]
     pub fn window_bytes(mut self, bytes: u64) -> Self {
         self.window = bytes;
@@ -124,7 +127,8 @@ impl SubscribeBuilder {
     /// Opens the subscription on every shard that it reads, within the delivery time-out. Once this returns, the broker answers for every
     /// record from here on. See [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does not exist yet.
     ///
-    /// With [`Start::Earliest`] or [`resume`](Self::resume), shards whose broker is away are opened later. Other starts wait for them.
+    /// With [`Start::Earliest`] or [`resume`](Self::resume), shards whose leader is unavailable are opened later. With other
+    /// starts, this waits for them.
     pub async fn open(self) -> Result<Subscription, SubscribeError> {
         self.client.when_ready(|| self.open_once()).await
     }
@@ -183,7 +187,7 @@ impl SubscribeBuilder {
         })
     }
 
-    /// Opens all shards. While it waits for the owner of one, `unavailable` has the broker's words.
+    /// Opens all shards. While it waits for the leader of one, `unavailable` holds the broker's error.
     async fn open_shards(
         &self,
         params: &Arc<SubscribeParams>,
@@ -192,7 +196,7 @@ impl SubscribeBuilder {
         let reader = |shard: u32| {
             let cursor = match &self.position {
                 None => Cursor::new(self.start.into()),
-                // A shard that there was not has nothing that was read.
+                // A shard that the position does not know is read from its beginning.
                 Some(position) => {
                     Cursor::at(position.of(shard as usize).unwrap_or_else(|| params.beginning()))
                 }
@@ -201,10 +205,10 @@ impl SubscribeBuilder {
         };
         let numbers = self.shard.map_or(0..params.shards, |shard| shard..shard + 1);
         let mut shards: Vec<_> = numbers.map(reader).collect();
-        // Shard 0 comes first for a named subscription, which gets its generation there.
+        // A named subscription opens shard 0 first, because it gets its generation there.
         let (first, others) = shards.split_at_mut(usize::from(params.named.is_some()));
         open_together(first, false, unavailable).await?;
-        // With these starts, a later opening can tell what was missed.
+        // With these starts, a shard that is opened later can still report what was missed.
         let may_be_late = self.position.is_some() || self.start == Start::Earliest;
         open_together(others, may_be_late, unavailable).await?;
         Ok(shards)
@@ -216,39 +220,39 @@ type Take<T> = fn(&mut Inbox) -> Result<Option<T>, SubscribeError>;
 
 /// Yields the records of a stream, and gaps where records were not delivered.
 ///
-/// Within a shard, records come in the order of their offsets. After a lost connection it goes on where it was; what was no
-/// longer kept, or belonged to a former life of the stream, comes as a gap.
+/// Within a shard, records come in the order of their offsets. After a lost connection the subscription resumes where it was.
+/// Records that are no longer retained, or belonged to a former incarnation of the stream, are reported as a gap.
 pub struct Subscription {
     params: Arc<SubscribeParams>,
     /// All shards in their order, or the only one that is read.
     shards: Vec<ShardReader>,
-    /// Where the shards stand that are not read.
+    /// The positions of the shards that are not read.
     resumed_from: Option<Position>,
-    /// The shard that was read last. What is left of its frame comes first, then a frame of the next shard that has one:
-    /// so a busy shard does not starve the others.
+    /// The shard that was read last. The rest of its frame is yielded first, and then a frame of the next shard that has one. So
+    /// a busy shard does not starve the others.
     current_shard: usize,
-    /// An error that `next` has not told yet.
+    /// An error that `next` has not returned yet.
     failed: Option<SubscribeError>,
-    /// An error that is final was told.
+    /// Whether a final error was returned.
     ended: bool,
 }
 
 impl Subscription {
-    /// The next record or gap. `None` after the client was closed, or after an error that is final. Dropping the future
-    /// loses nothing.
+    /// The next record or gap. Returns `None` after the client was closed, or after a final error. Dropping the future loses
+    /// nothing.
     pub async fn next(&mut self) -> Result<Option<Delivery>, SubscribeError> {
         poll_fn(|cx| self.poll_with(cx, Inbox::next_record)).await
     }
 
-    /// The next record or gap that this process holds already: after `next` has waited, the rest of what came with it.
-    /// `None` also where `next` has an error to tell first.
+    /// The next record or gap that is already buffered, such as the rest of what arrived with the result of `next`. Also returns
+    /// `None` if `next` has to report an error first.
     pub fn next_buffered(&mut self) -> Option<Delivery> {
         self.buffered_with(Inbox::next_record)
     }
 
-    /// Like [`next`](Self::next), with all records of a batch at once: the cheapest way to read many small records, since
-    /// nothing is counted or kept for each of them. The batches are those that were published; of one that `next` has
-    /// begun comes the rest.
+    /// Like [`next`](Self::next), with all records of a batch at once. This is the cheapest way to read many small records,
+    /// because it needs no reference count for each of them. The batches are those that were published. If `next` has begun a
+    /// batch, the rest of that is returned.
     ///
     /// ```no_run
     /// # use felix_client::{BatchDelivery, SubscribeError, Subscription};
@@ -270,21 +274,20 @@ impl Subscription {
         poll_fn(|cx| self.poll_with(cx, Inbox::next_batch)).await
     }
 
-    /// The next batch or gap that this process holds already.
+    /// The next batch or gap that is already buffered.
     pub fn next_batch_buffered(&mut self) -> Option<BatchDelivery> {
         self.buffered_with(Inbox::next_batch)
     }
 
-    /// The policy and window in force at the broker, of the first shard, where this version knows the policy. Durable streams
-    /// have none.
+    /// The policy and window that the broker applies to the first shard, if this version knows the policy. Durable streams have
+    /// none.
     pub fn terms(&self) -> Option<(SlowPolicy, u64)> {
         let subscribed = self.shards.first()?.subscribed.as_ref()?;
         Some((subscribed.policy?, subscribed.window))
     }
 
-    /// Where it stands: behind the last record, batch or gap that it has yielded, in each shard. A program that saves this when
-    /// it is done with what was yielded misses nothing after its own restart; see [`Position::save`] and
-    /// [`SubscribeBuilder::resume`].
+    /// The position after the last record, batch or gap that was yielded, in each shard. A program that saves this after it has
+    /// processed those records misses nothing after a restart; see [`Position::save`] and [`SubscribeBuilder::resume`].
     ///
     /// If it reads [one shard](SubscribeBuilder::shard), the others stay at the position that it has resumed from, or else at offset 0.
     pub fn position(&self) -> Position {
@@ -301,11 +304,12 @@ impl Subscription {
         }))
     }
 
-    /// Says that everything that it has yielded is done, so that the next subscription of its [name](SubscribeBuilder::name) begins
-    /// behind it. This waits for the broker's answer, through a lost connection for up to the delivery time-out. If it has not moved
-    /// since the last commit, nothing is sent. The future may be dropped.
+    /// Commits the offsets of everything that was yielded, so that the next subscription of this [name](SubscribeBuilder::name)
+    /// begins after it. This waits for the broker's response, and retries through a lost connection until the delivery timeout.
+    /// If no offset has changed since the last commit, nothing is sent. The future may be dropped.
     ///
-    /// The broker syncs positions once a second. So after its crash some records may come again; none is skipped.
+    /// The broker syncs committed offsets once a second. So after it has crashed, some records may be delivered again; none is
+    /// skipped.
     pub async fn commit(&mut self) -> Result<(), SubscribeError> {
         let named = self.params.named.as_ref().ok_or(SubscribeError::NotNamed)?;
         let position = |reader: &ShardReader| Some((reader.shard, reader.position()?.next));
@@ -315,7 +319,7 @@ impl Subscription {
             && error.kind() == ErrorKind::DoNotRetry
             && !self.ended
         {
-            // What has arrived and was not yielded is now the work of whoever has the name.
+            // Yield nothing more: the buffered records are now the work of the subscription that has taken over the name.
             self.failed = Some(error.clone());
         }
         committed
@@ -373,13 +377,13 @@ impl Subscription {
         Poll::Pending
     }
 
-    /// The next of the frame that was read last.
+    /// The next item of the frame that was read last.
     fn take_rest<T>(&mut self, take: Take<T>) -> Result<Option<T>, SubscribeError> {
         let shard = self.shards.get_mut(self.current_shard);
         shard.map_or(Ok(None), |shard| take(&mut shard.inbox))
     }
 
-    /// Passes the turn on.
+    /// Advances to the next shard, round-robin.
     fn next_shard(&mut self) -> Option<&mut ShardReader> {
         self.current_shard += 1;
         if self.current_shard >= self.shards.len() {

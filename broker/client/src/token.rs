@@ -1,4 +1,4 @@
-//! Where the client's token comes from: a file or a function of the user's. No message or log line made here holds a token.
+//! Fetches the client's token from a file or from a function of the user's. No error or log line from here contains a token.
 
 use std::fmt;
 use std::future::Future;
@@ -15,25 +15,26 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::ConnectError;
 
-/// How often a connected client looks for a new token. Kubernetes replaces one at least two minutes before it expires.
+/// How often a connected client checks for a new token. Kubernetes replaces a token at least two minutes before it expires.
 pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How long a source may take: less than the first connection may, so that its error names the source.
+/// Timeout for fetching a token. It is shorter than the connect timeout, so that the user gets an error that names the source.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Most bytes that are read of a file: the longest token, and room for white space around it.
+/// Maximum bytes that are read from a file: the longest token, and some white space around it.
 const FILE_BYTES: usize = MAX_TOKEN_BYTES + 1024;
 
 type Fetching = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
 
-/// What the user has named as the source of tokens.
+/// The source of tokens that the user has configured.
 #[derive(Clone)]
 pub(crate) enum Source {
     File(PathBuf),
     Function(Arc<dyn Fn() -> Fetching + Send + Sync>),
 }
 
-// A `Builder` may cross `catch_unwind`, as it could before it held a function. That runs in a task, which catches its panics.
+// `Builder` must stay unwind-safe, as it was before it held a function. That is sound, because the function runs in a task, which
+// catches its panics.
 impl std::panic::UnwindSafe for Source {}
 impl std::panic::RefUnwindSafe for Source {}
 
@@ -46,7 +47,7 @@ impl Source {
     }
 
     async fn fetch_in_time(&self) -> Result<Bytes, ConnectError> {
-        // In a task of its own, a function that panics does not end the task that connects.
+        // Use a separate task, so that a function that panics does not end the connecting task.
         let fetching = AbortOnDropHandle::new(tokio::spawn(self.clone().fetch()));
         let reason = match tokio::time::timeout(SOURCE_TIMEOUT, fetching).await {
             Ok(Ok(Ok(token))) => return Ok(token),
@@ -68,13 +69,13 @@ impl fmt::Debug for Source {
     }
 }
 
-/// A source, and the last token that it gave.
+/// A source, and the last token that it has supplied.
 pub(crate) struct Tokens {
     source: Source,
     last: Mutex<Option<Bytes>>,
-    /// The time between two looks for a new token.
+    /// The interval between two checks for a new token.
     pub(crate) interval: Duration,
-    /// Whether the user waits for a first token that is not there yet.
+    /// Whether the client waits for a first token that does not exist yet.
     pub(crate) is_awaited: bool,
 }
 
@@ -88,7 +89,8 @@ impl Tokens {
         }
     }
 
-    /// Asks the source. While that fails, the last token is returned: it may well outlast a fault of the identity provider.
+    /// Fetches a token. While that fails, the last token is returned, because it may stay valid through an outage of the identity
+    /// provider.
     pub(crate) async fn newest(&self) -> Result<Bytes, ConnectError> {
         let fetched = self.source.fetch_in_time().await;
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
@@ -102,7 +104,7 @@ impl Tokens {
         }
     }
 
-    /// Whether the last token says that it has expired.
+    /// Whether the last token has expired, according to its own claim.
     pub(crate) fn has_expired(&self, now: SystemTime) -> bool {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         last.as_deref()
@@ -127,7 +129,8 @@ async fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     Ok(text)
 }
 
-/// The token without what editors and shells put around it. Other text is refused, so that a wrong file is not sent to the broker.
+/// Extracts the token, without the white space and byte order mark that editors and shells add. Other text is refused, so that a
+/// wrong file is not sent to the broker.
 fn token_in(text: &[u8]) -> Result<Bytes, String> {
     let decoded = felix_text::decode(text);
     let token = decoded.trim_ascii();

@@ -1,4 +1,4 @@
-//! What a broker sends behind something damaged is not yielded, whichever way a subscription is read.
+//! Tests that nothing after a damaged batch is yielded, whichever way a subscription is read.
 
 use crate::support::{Broker, STREAM};
 use felix_client::{Delivery, Record, Start, SubscribeError};
@@ -17,7 +17,7 @@ async fn nothing_is_yielded_behind_a_damaged_batch() {
         let mut subscription = subscribe.open().await.unwrap();
         let first = subscription.next().await.unwrap();
         assert!(matches!(first, Some(Delivery::Record(record)) if record.offset == 0));
-        // The other batches are in this process: they came with the first.
+        // The other batches are already buffered, because they arrived with the first.
         let mut buffered = || {
             if batches {
                 subscription.next_batch_buffered().is_some()

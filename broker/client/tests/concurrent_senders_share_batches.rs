@@ -1,4 +1,4 @@
-//! Batches form by themselves: one sender alone sends at once, many together fill batches, without a timer.
+//! Tests of automatic batching: a single sender sends at once, and many senders fill batches together, without a timer.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Refusals and silence are tried again; wrong certificates and wrong names are not. Errors say which.
+//! Tests of connecting: refusals and timeouts are retried, wrong certificates and wrong names are not, and the errors say which
+//! case it is.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use felix_client::{
     Client, ConnectError, ErrorCode, ErrorKind, MetadataError, PublishError, Record, SubscribeError,
 };
 
-/// How long something may take that would otherwise never come.
+/// Timeout for an event that never comes if the test fails.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test]

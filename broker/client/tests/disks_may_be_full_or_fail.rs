@@ -1,4 +1,5 @@
-//! The disk of a broker is full, or its log has failed: the client goes on by itself when that ends, and otherwise names the cause.
+//! Tests with a broker whose disk is full or whose log has failed: the client resumes when that ends, and otherwise reports the
+//! cause.
 
 use std::time::Duration;
 

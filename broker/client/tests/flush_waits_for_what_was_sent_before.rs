@@ -1,5 +1,5 @@
-//! `flush` returns once all that was sent before it is answered, though others send without a pause. It says `Ok` only where nothing
-//! has failed in silence.
+//! Tests of `flush`. It returns once everything that was sent before it is answered, even if others keep sending. It returns `Ok`
+//! only if no record has failed unreported.
 
 use std::pin::pin;
 use std::task::{Context, Waker};
@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::support::{Broker, STREAM};
 use felix_client::{ErrorKind, PublishError, Publisher, Record};
 
-/// How long something may take that would otherwise never come.
+/// Timeout for an event that never comes if the test fails.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test]
@@ -21,7 +21,7 @@ async fn what_comes_later_to_another_shard_is_not_waited_for() {
     comes_later(2).await;
 }
 
-/// Without keys, records go to one shard after the other.
+/// Records without keys go to the shards round-robin.
 async fn comes_later(shards: usize) {
     let broker = Broker::start(shards).await;
     let publisher = broker.client().await.publisher(STREAM).open().await.unwrap();
@@ -41,7 +41,7 @@ async fn comes_later(shards: usize) {
     assert!(later.try_take().is_some());
 }
 
-/// A publisher whose broker has gone for good, and that gives up soon.
+/// A publisher whose broker is gone for good, with a short delivery timeout.
 async fn without_a_broker(shards: usize) -> Publisher {
     let broker = Broker::start(shards).await;
     let builder = broker.builder().delivery_timeout(Duration::from_millis(300));

@@ -1,5 +1,5 @@
-//! Dropped futures lose nothing that was sent before, wedge nothing, and leave no hole. Those that are kept and not polled hold up
-//! nobody.
+//! Tests of cancellation safety: dropped futures lose nothing that was sent, cause no deadlock, and skip no record. Futures that
+//! are kept and not polled block nobody.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -10,17 +10,17 @@ use crate::support::{Broker, STREAM};
 use felix_client::{Client, Delivery, PublishError, Record, Start};
 use quinn::TransportConfig;
 
-/// How long something may take that would otherwise never come.
+/// Timeout for an event that never comes if the test fails.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Polls once and drops.
+/// Polls a future once and drops it.
 fn poll_and_drop(future: impl Future) -> bool {
     pin!(future)
         .poll(&mut Context::from_waker(Waker::noop()))
         .is_ready()
 }
 
-/// Polls so many times, and drops it when it is woken once more.
+/// Polls a future `polls` times, and drops it when it is woken once more.
 async fn drop_after<F: Future>(mut polls: u32, future: F) -> Option<F::Output> {
     let mut future = pin!(future);
     poll_fn(|cx| {
@@ -154,7 +154,7 @@ async fn next_loses_nothing_when_its_future_is_dropped() {
             .unwrap()
             .await
             .unwrap();
-        // What a dropped future had seen comes all the same.
+        // A record that a dropped future has seen is still delivered.
         assert_eq!(next_value(&mut subscription).await, round.to_le_bytes());
     }
 }
@@ -192,7 +192,7 @@ async fn a_dropped_connect_does_not_stop_the_next() {
 #[tokio::test]
 async fn an_opening_that_is_dropped_at_any_point_does_not_cost_the_connection() {
     let mut transport = TransportConfig::default();
-    // A first frame takes several round trips.
+    // With this tiny window, a first frame takes several round trips.
     transport.stream_receive_window(16_u32.into());
     let broker = Broker::start_with(1, transport);
     let client = broker.client().await;

@@ -1,10 +1,10 @@
-//! Records that do not fit into one batch together go into several, in their order; one that no batch takes is refused by
-//! itself.
+//! Tests of large records. Records that do not fit into one batch go into several, in order. A record that fits into no batch is
+//! refused without affecting the others.
 
 use crate::support::{Broker, MAX_BATCH_BYTES, MAX_RECORD_BYTES, STREAM};
 use felix_client::{PublishError, PushBatchError, Record};
 
-/// What a batch takes beside the values in it: its header, and of each record the time, the value's length.
+/// The overhead of a batch: its header, and for each record the timestamp and the value's length.
 const HEADER_BYTES: usize = 140;
 const RECORD_BYTES: usize = 5;
 
@@ -18,7 +18,7 @@ fn value(n: u8, length: usize) -> Vec<u8> {
 }
 
 fn record(value: &[u8]) -> Record<'_> {
-    // One time for all, so that each record takes the same.
+    // All records get the same timestamp, so that their encodings have the same size.
     Record::new(value).timestamp(felix_wire::Nanos(1))
 }
 
@@ -56,7 +56,7 @@ async fn a_batch_by_hand_goes_on_in_the_next() {
     for (offset, ack) in (0..).step_by(3).zip(acks) {
         assert_eq!(ack.await.unwrap().offset, offset);
     }
-    // The broker takes 4 MiB with the header.
+    // The broker accepts batches of 4 MiB, including the header.
     assert_eq!(broker.batch_sizes(0), [[3; 21].as_slice(), &[1]].concat());
     let stored = broker.stored(0);
     assert!((0..).zip(stored).all(|(n, stored)| stored == value(n, LARGEST)));

@@ -1,12 +1,12 @@
-//! A broker opens no publishers and subscriptions, or takes its time: records, and whoever opens one, get an answer all the same,
-//! within the delivery time-out.
+//! Tests with a broker that refuses to open publishers and subscriptions, or is slow to. Records and calls of `open` still get a
+//! result within the delivery timeout.
 
 use std::time::Duration;
 
 use crate::support::{Broker, STREAM};
 use felix_client::{Client, ConnectError, ErrorCode, ErrorKind, PublishError, Record, SubscribeError};
 
-/// How long something may take that would otherwise never come.
+/// Timeout for an event that never comes if the test fails.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn within<T>(awaited: impl Future<Output = T>) -> T {
@@ -39,7 +39,7 @@ async fn a_record_is_given_up_while_its_publisher_is_refused() {
     assert!(matches!(error, PublishError::NotSent { .. }), "{error}");
     broker.silent(false);
     broker.close_to_publishers(None);
-    // The next attempt to open may come too late for the first of them.
+    // The first of these records may time out before the next attempt to open.
     while within(publisher.send(Record::new("next")).await.unwrap())
         .await
         .is_err()
@@ -89,7 +89,7 @@ async fn a_connection_that_has_no_stream_left_is_named_as_the_reason() {
         match within(client.subscribe(STREAM).open()).await {
             Ok(subscription) => subscriptions.push(subscription),
             Err(SubscribeError::Connect(ConnectError::NoStreamLeft { .. })) => break,
-            // The machine is busy.
+            // This happens on a busy machine.
             Err(SubscribeError::Connect(ConnectError::TimedOut { .. })) => {}
             Err(error) => panic!("{error}"),
         }
@@ -110,7 +110,7 @@ async fn a_dropped_publisher_that_is_refused_ends() {
     broker.drop_connections();
     broker.openings(3).await;
     drop((publisher, client));
-    // The connection is closed with the last that uses it.
+    // The connection is closed when its last user is dropped.
     within(broker.until_all_closed()).await;
 }
 

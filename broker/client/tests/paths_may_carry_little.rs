@@ -1,11 +1,11 @@
-//! The way to a broker on this machine carries smaller packets than the loopback interface usually does, as in a network namespace or
-//! behind a Service: clients connect and everything arrives.
+//! Tests with a local path whose MTU is smaller than that of the loopback interface, as in a network namespace or behind a
+//! Service. Clients connect, and everything arrives.
 
 use crate::support::{Broker, STREAM};
 use felix_client::{Client, Delivery, Record, Start};
 use felix_lossy_proxy::{Faults, Path};
 
-/// Headers of IPv4 and UDP.
+/// The size of the IPv4 and UDP headers.
 const HEADERS: usize = 28;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

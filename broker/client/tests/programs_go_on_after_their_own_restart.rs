@@ -1,11 +1,12 @@
-//! A program saves where its subscription stands, ends, and goes on there: nothing is missed, and what is gone is told.
+//! Tests of a program that saves its subscription's position, ends, and resumes there: it misses nothing, and gets a gap for
+//! records that are gone.
 
 use std::collections::BTreeSet;
 
 use crate::support::{Broker, STREAM};
 use felix_client::{Client, Delivery, GapReason, Position, Record, Start, Subscription};
 
-/// In batches, of which a program may have read a part.
+/// Publishes in batches, so that a program can end in the middle of one.
 async fn publish(client: &Client, values: std::ops::Range<u8>) {
     let publisher = client.publisher(STREAM).open().await.unwrap();
     for values in values.collect::<Vec<_>>().chunks(5) {
@@ -24,7 +25,7 @@ async fn value(subscription: &mut Subscription) -> u8 {
     }
 }
 
-/// What a program finds after its restart.
+/// The position as a program would load it after its restart.
 fn saved(subscription: &Subscription) -> Position {
     subscription.position().to_string().parse().unwrap()
 }

@@ -1,4 +1,4 @@
-//! Sending and reading records allocates per batch at most, not per record.
+//! Tests that sending and reading allocate at most for each batch, and never for each record.
 
 use crate::support::{Broker, STREAM};
 use allocation_counter::measure;
@@ -11,7 +11,7 @@ const HEADERS: &[Header<'_>] = &[Header {
     value: &[1; 16],
 }];
 
-/// A batch costs its buffer (which grows while it fills), its shared acknowledgement and what QUIC takes for the write.
+/// The allocations of a batch: its buffer (which grows while it fills), its shared acknowledgement, and those of QUIC's write.
 const PER_BATCH: u64 = 40;
 
 #[tokio::test]
@@ -19,7 +19,7 @@ async fn sending() {
     let broker = Broker::start(1).await;
     let publisher = broker.client().await.publisher(STREAM).open().await.unwrap();
     let value = [7; 100];
-    // The first leaves at once; what follows gathers behind it, because nothing else runs on this thread meanwhile.
+    // The first record is sent at once. The others gather in the next batch, because nothing else runs on this thread meanwhile.
     let mut acks = Vec::with_capacity(RECORDS as usize + 1);
     acks.push(publisher.try_send(&Record::new(&value)).unwrap());
     let sending = measure(|| {

@@ -1,4 +1,5 @@
-//! Connections break at every point of publishing: every record is stored once, in order, and acknowledged.
+//! Tests of idempotent publishing: connections break at every point, and every record is stored once, in order, and is
+//! acknowledged.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! A runtime ends, as where `main` returns, and nobody has closed the client: the broker is told at once, and handles that are used
-//! in other runtimes go on.
+//! Tests in which a runtime ends, as when `main` returns, while the client is still open. The broker is notified at once, and
+//! handles that are used in other runtimes keep working.
 
 use std::time::Duration;
 
@@ -7,10 +7,11 @@ use crate::support::{Broker, STREAM};
 use felix_client::{Builder, Client, Publisher, Record, Subscription};
 use tokio::runtime::{self, Runtime};
 
-/// How long something may take that would otherwise never come. The broker takes as long to notice a client that left in silence.
+/// Timeout for an event that never comes if the test fails. The broker needs as long to notice a client that vanished without
+/// closing.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
-/// Which thread drops which task first is left to chance.
+/// The tests repeat, because the order in which threads drop the tasks is random.
 const TIMES: usize = 10;
 
 async fn within<T>(awaited: impl Future<Output = T>) -> T {
@@ -39,7 +40,7 @@ async fn program(builder: Builder) -> (Client, Publisher, Subscription) {
     (client, publisher, subscription)
 }
 
-/// Runs a short program and ends its runtime: before its handles are dropped, or after.
+/// Runs a short program and ends its runtime. If `keep` is set, the program's handles outlive the runtime.
 async fn run(builder: Builder, runtime: Runtime, keep: bool) {
     let ended = tokio::task::spawn_blocking(move || {
         let mut handles = Some(runtime.block_on(program(builder)));

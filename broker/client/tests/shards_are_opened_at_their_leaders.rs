@@ -1,4 +1,5 @@
-//! In a cluster, publishers and subscriptions move to the owners of their shards, and stay where they are if they cannot.
+//! Tests of routing in a cluster: publishers and subscriptions move to the leaders of their shards, and stay where they are if
+//! they cannot.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -28,7 +29,7 @@ async fn read(subscription: &mut Subscription, numbers: Range<usize>) {
     }
 }
 
-/// Waits for an event beside a subscription that must yield nothing.
+/// Waits for an event while polling a subscription that must yield nothing.
 async fn idle_until(subscription: &mut Subscription, event: impl Future<Output = ()>) {
     tokio::select! {
         delivery = subscription.next() => panic!("{delivery:?}"),
@@ -121,7 +122,7 @@ async fn another_broker_at_the_leaders_address_is_left() {
         .builder()
         .token_from(|| async { Ok::<_, String>("token".into()) });
     let _open = open(&builder.connect().await.unwrap()).await;
-    // The third hello is the second attempt at the owner.
+    // The third hello is the second attempt to connect to the leader.
     broker.tokens(3).await;
     broker.open_at([2, 0, 0]).await;
 }
@@ -195,7 +196,7 @@ async fn each_connection_gets_the_new_token() {
     assert_eq!(broker.tokens(4).await, ["first", "first", "second", "second"]);
 }
 
-/// A client whose address is that of a load balancer before member 0.
+/// A client whose address is that of a load balancer in front of member 0.
 async fn behind_balancer(broker: &Broker) -> (Client, Path) {
     let balancer = Path::before(broker.address, Faults::NONE, 1).unwrap();
     let builder = Client::builder(&balancer.address().to_string()).ca_pem(&broker.ca_pem);
@@ -237,7 +238,7 @@ async fn another_broker_answers_while_the_first_is_silent() {
     let broker = Broker::start(1).await;
     let (client, publisher, subscription) = moved(&broker).await;
     broker.mute(0);
-    // Without a route that names the owner, only the answer to the metadata request can lead there.
+    // Without a route that names the leader, only the response to the metadata request can lead there.
     publisher.close().await.unwrap();
     drop(subscription);
     broker.open_at([0, 0, 0]).await;
@@ -340,7 +341,7 @@ async fn a_second_broker_reports_the_successor_of_a_silent_leader() {
     let client = broker.client().await;
     let (publisher, mut subscription) = open(&client).await;
     broker.asked(1).await;
-    // The first record is stored, and its answer never comes.
+    // The first record is stored, and its acknowledgement never comes.
     broker.answer(0);
     send(&publisher, 0..20).await;
     read(&mut subscription, 0..1).await;
@@ -386,7 +387,7 @@ async fn a_thousand_shards_fail_over_at_once() {
     broker.elect(2, &[two]);
     publisher.flush().await.unwrap();
     assert!((0..1000).all(|shard| broker.stored(shard).len() == 1));
-    // While the second connection is slow to come, the first address is tried for it too.
+    // There may be extra connections: while the standby connection is slow to come, the configured address is tried for it too.
     assert!(broker.connections() < 10);
 }
 

@@ -1,16 +1,16 @@
-//! A shard that always has something to read does not keep a subscription from reading the others.
+//! Tests that a shard which always has records does not starve the other shards of a subscription.
 
 use crate::support::{Broker, STREAM};
 use felix_client::{BatchDelivery, Client, Delivery, Record, Start, Subscription};
 
-/// Which shards get a batch, of two records.
+/// The shard of each batch. A batch has two records.
 const BATCHES: [u32; 6] = [0, 0, 0, 0, 1, 1];
 
 async fn fill(client: &Client) {
     let publisher = client.publisher(STREAM).open().await.unwrap();
     let (mut left, mut shard) = (BATCHES.to_vec(), 0);
     while !left.is_empty() {
-        // They are for the shards in turn. One that is not sent is passed.
+        // New batches go to the shards round-robin, so dropping one unsent skips its shard.
         let mut batch = publisher.batch();
         if let Some(at) = left.iter().position(|&due| due == shard) {
             batch.push(&Record::new("1")).unwrap();
@@ -23,7 +23,7 @@ async fn fill(client: &Client) {
     }
 }
 
-/// All that the broker holds comes with the answer to the subscription.
+/// Opens a subscription. All stored batches arrive together with the broker's response.
 async fn subscribed(client: &Client) -> Subscription {
     let subscribe = client.subscribe(STREAM).start(Start::Earliest);
     subscribe.open().await.unwrap()

@@ -1,5 +1,5 @@
-//! A stream is deleted and made anew: publishers and subscriptions go on. Where it has another number of shards, they end with an
-//! error that says so: going on they would mix up keys, or leave records unread without a word.
+//! Tests in which a stream is deleted and created again. Publishers and subscriptions continue. If the number of shards has
+//! changed, they end with an error, because they would otherwise send keys to the wrong shards or silently leave records unread.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use felix_client::{
     Delivery, ErrorCode, ErrorKind, GapReason, PublishError, Publisher, Record, SubscribeError,
 };
 
-/// How long something may take that would otherwise never come.
+/// Timeout for an event that never comes if the test fails.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Sends until that makes no sense any more.
+/// Sends records until an error is final, and returns that error.
 async fn last_error(publisher: &Publisher) -> PublishError {
     loop {
         let error = match publisher.send(Record::new("x")).await {
@@ -97,7 +97,7 @@ async fn a_subscription_outlives_its_stream() {
     broker.close_to_subscribers(Some(ErrorCode::UnknownStream));
     broker.drop_connections();
     let recreate = async {
-        // It was refused once, and asks again.
+        // The subscription was refused once, and tries again.
         broker.openings(3).await;
         broker.new_incarnation();
         broker.close_to_subscribers(None);

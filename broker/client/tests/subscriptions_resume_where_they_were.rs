@@ -1,4 +1,4 @@
-//! A subscription survives lost connections and restarts, and says what it was not given.
+//! Tests that a subscription survives lost connections and restarts, and reports what it has missed as a gap.
 
 use crate::support::{Broker, STREAM};
 use felix_client::{

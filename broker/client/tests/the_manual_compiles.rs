@@ -1,5 +1,5 @@
-//! The programs on the manual's page Clients are compiled here, and are the same there and here. The one that saves its position is
-//! killed many times while it does so, and misses nothing.
+//! Compiles the programs on the manual's page Clients, and checks that the page has the same text. The program that saves its
+//! position is killed many times while it does so, and must miss nothing.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader};
@@ -15,7 +15,7 @@ const HERE: &str = include_str!("the_manual_compiles.rs");
 /// How often the program is killed.
 const KILLS: usize = 20;
 
-/// Names the broker to the program that is killed.
+/// The environment variable that passes the broker's address to the program that is killed.
 const ADDRESS: &str = "FELIX_TEST_ADDRESS";
 
 type Done = Result<(), Box<dyn Error>>;
@@ -133,7 +133,7 @@ async fn consumer() -> Done {
     consume(builder.connect().await?, handle).await
 }
 
-/// The offsets in what the program prints.
+/// Parses the offset from a line that the program prints.
 fn handled(line: std::io::Result<String>) -> Option<u64> {
     line.unwrap().split_once("handled ")?.1.parse().ok()
 }
@@ -167,7 +167,7 @@ async fn a_consumer_that_is_killed_misses_nothing() {
         let first = offsets.next().expect("the program did not start again");
         assert!(first <= next, "nobody has handled {next} to {first}");
         assert_eq!(first > 0, saved.is_some(), "it goes on where it was");
-        // It is killed at another point of its work each time, but never before it has saved something.
+        // Kill it at another point of its work each time, but never before it has saved a position.
         while position() == saved {
             offsets.next().unwrap();
         }

@@ -1,4 +1,5 @@
-//! The client presents a token, renews it, and says truly what became of its records when a right is taken away.
+//! Tests of authentication: the client presents a token, renews it, and reports the outcome of its records correctly when a right
+//! is revoked.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -12,7 +13,7 @@ use tokio::sync::watch;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const OFTEN: Duration = Duration::from_millis(5);
 
-/// A client whose function gives these answers, and then the last one for ever. The receiver counts the calls.
+/// A client whose token function returns these results, and then the last one for ever. The receiver counts the calls.
 fn giving(broker: &Broker, answers: &'static [Result<&str, &str>]) -> (Builder, watch::Receiver<usize>) {
     let (count, calls) = watch::channel(0);
     let next = AtomicUsize::new(0);
@@ -174,7 +175,7 @@ async fn a_publisher_that_loses_its_right_knows_what_is_stored_and_goes_on_later
     let taken = publisher.send(Record::new("taken")).await.unwrap();
     let sent = publisher.send(Record::new("sent")).await.unwrap();
     broker.received(1).await;
-    // After a round trip the client has heard that it is to stop sending, and has not got its answer yet.
+    // After a round trip the client has received STOP_SENDING, but not yet its acknowledgement.
     client.metadata(STREAM).await.unwrap();
     let held = publisher.send(Record::new("held")).await.unwrap();
     client.metadata(STREAM).await.unwrap();

@@ -1,4 +1,4 @@
-//! A broker vanishes with its machine or its network: nobody says goodbye, and the client notices all the same.
+//! Tests in which a broker vanishes with its machine or its network, without closing the connection. The client must notice that.
 
 use std::time::{Duration, Instant};
 
@@ -6,10 +6,10 @@ use crate::support::{Broker, STREAM};
 use felix_client::{Client, Record};
 use felix_lossy_proxy::{Faults, Path};
 
-/// What a client promises that publishes.
+/// The documented detection time for a client that publishes.
 const NOTICED: Duration = Duration::from_secs(9);
 
-/// What a client promises that waits for records: its next ping comes up to 15 s later.
+/// The documented detection time for a client that only waits for records. Its next ping comes up to 15 s later.
 const NOTICED_IN_QUIET: Duration = Duration::from_secs(24);
 
 async fn client_through(path: &Path, broker: &Broker) -> Client {
@@ -17,7 +17,7 @@ async fn client_through(path: &Path, broker: &Broker) -> Client {
     builder.server_name("localhost").connect().await.unwrap()
 }
 
-/// Cuts the path, and says how long the client took to notice.
+/// Cuts the path, and returns how long the client took to notice.
 async fn noticed(path: &Path, client: &Client) -> Duration {
     let cut = Instant::now();
     path.cut();
@@ -32,7 +32,7 @@ async fn by_a_client_that_publishes_without_pause() {
     let broker = Broker::start(1).await;
     let path = Path::before(broker.address, Faults::NONE, 1).unwrap();
     let client = client_through(&path, &broker).await;
-    // All of this may be under way at once, so nothing is left to send when the path is cut.
+    // This much may be in flight at once, so nothing is left to send when the path is cut.
     let publisher = client
         .publisher(STREAM)
         .buffer_bytes(64 << 10)
@@ -69,7 +69,7 @@ async fn by_a_client_that_waits_for_an_acknowledgement() {
     broker.silent(true);
     let _ack = publisher.send(Record::new("x")).await.unwrap();
     broker.received(1).await;
-    // With this answer the client knows that the record has arrived, so QUIC has nothing to repeat.
+    // After this response the client knows that the record has arrived, so QUIC has nothing to retransmit.
     client.metadata(STREAM).await.unwrap();
     let noticed = noticed(&path, &client).await;
     assert!(noticed <= NOTICED, "{noticed:?}");

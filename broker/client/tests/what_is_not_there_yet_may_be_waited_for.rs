@@ -1,12 +1,12 @@
-//! A program starts before the file of the certificate authority, before the broker and before the stream, as where one manifest
-//! creates all: it waits for them if it says so.
+//! Tests of `ready_timeout`: a program starts before the CA file, the broker and the stream exist, as when one manifest creates
+//! everything, and waits for them.
 
 use std::time::Duration;
 
 use crate::support::{Broker, STREAM};
 use felix_client::{Client, ErrorCode, ErrorKind, MetadataError, Record, Start};
 
-/// How long something may take that would otherwise never come.
+/// Timeout for an event that never comes if the test fails.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
@@ -39,7 +39,7 @@ async fn everything_comes_later_than_the_program() {
     tokio::task::yield_now().await;
     std::fs::write(&ca_file, ca_pem).unwrap();
     let broker = broker.restart().await;
-    // Each of the three has asked in vain.
+    // Each of the three calls has been refused at least once.
     broker.metadata_requests(6).await;
     assert!(!program.is_finished());
     broker.missing(false);

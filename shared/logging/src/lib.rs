@@ -1,8 +1,9 @@
-//! How Felix's programs write log lines and messages. The work goes on where nobody can take them: on a full disk, into a pipe
-//! whose reader has gone, or into one whose reader has stopped.
+//! Writes the log lines and messages of Felix's programs. A program keeps working when its output cannot be written: on a full
+//! disk, or into a pipe whose reader has exited or stopped reading.
 //!
-//! [`println!`](crate::println), [`eprintln!`](crate::eprintln) and [`eprint!`](crate::eprint) here do not panic, as those of
-//! the standard library do. Who writes results to standard output, and nowhere else, should use the latter.
+//! Unlike those of the standard library, [`println!`](crate::println), [`eprintln!`](crate::eprintln) and
+//! [`eprint!`](crate::eprint) here do not panic. A program whose results go only to standard output should use the standard ones,
+//! so that a failed write is noticed.
 
 mod lines;
 
@@ -16,13 +17,13 @@ use std::{
 
 use lines::Lines;
 
-/// Longest wait for the last lines when a program ends.
+/// Timeout for writing the last lines when a program ends.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 static LINES: Lines = Lines::new();
 
-/// Runs a server. Meanwhile a thread of its own writes to standard error, so that no other ever waits for who reads it. Lines
-/// that come faster than they are taken are dropped and counted, and the count is written.
+/// Runs `server` while a separate thread writes to standard error, so that no other thread ever blocks on the reader of the log.
+/// Lines that come faster than they can be written are dropped and counted, and the count is logged.
 pub fn in_background(server: impl FnOnce() -> ExitCode) -> ExitCode {
     let writer = thread::Builder::new().name("felix-logging".to_owned());
     if writer
@@ -36,7 +37,7 @@ pub fn in_background(server: impl FnOnce() -> ExitCode) -> ExitCode {
     code
 }
 
-/// Waits up to a second until the lines so far are written, as a program does before it ends.
+/// Waits up to a second until all queued lines are written. A program calls this before it ends.
 pub fn flush() {
     LINES.wait_until_written(FLUSH_TIMEOUT);
 }
@@ -55,7 +56,7 @@ pub fn stderr() -> Stderr {
 pub struct Stderr;
 
 impl Write for Stderr {
-    /// Takes all bytes at once, and never fails.
+    /// Accepts all bytes at once, and never fails.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if !LINES.add(bytes) {
             io::stderr().write_all(bytes).ok();
@@ -77,7 +78,7 @@ pub fn to_stdout(text: fmt::Arguments<'_>) {
 /// For the macros of this crate.
 #[doc(hidden)]
 pub fn to_stderr(text: fmt::Arguments<'_>) {
-    // In one piece, so that lines of several threads do not mix.
+    // Write the text with one call, so that the lines of several threads do not mix.
     Stderr.write_all(text.to_string().as_bytes()).ok();
 }
 

@@ -1,4 +1,4 @@
-//! Lines that wait for the thread that writes them.
+//! The queue of log lines that wait for the writer thread.
 
 use std::{
     collections::VecDeque,
@@ -7,10 +7,10 @@ use std::{
     time::Duration,
 };
 
-/// Bytes that may wait. At some 200 bytes a line these are 5,000 lines.
+/// Maximum bytes in the queue. At about 200 bytes a line, that is 5,000 lines.
 const MAX_BYTES: usize = 1 << 20;
 
-/// A queue with a bound on its bytes. Nobody who adds to it ever waits.
+/// A queue with a bound on its bytes. Adding to it never blocks.
 #[derive(Debug)]
 pub(crate) struct Lines {
     queue: Mutex<Queue>,
@@ -19,9 +19,9 @@ pub(crate) struct Lines {
 
 #[derive(Debug)]
 struct Queue {
-    /// Somebody writes what is added.
+    /// Whether the writer thread runs.
     is_open: bool,
-    /// A piece has left the queue and is not written yet.
+    /// Whether a line has left the queue and is not yet written.
     is_writing: bool,
     pieces: VecDeque<Vec<u8>>,
     bytes: usize,
@@ -42,12 +42,12 @@ impl Lines {
         }
     }
 
-    /// From now on lines are taken.
+    /// Makes the queue accept lines.
     pub(crate) fn open(&self) {
         self.lock().is_open = true;
     }
 
-    /// Takes a line, or drops it where too much waits already. Says no before the queue is open.
+    /// Queues a line, or drops it if the queue is full. Returns false if the queue is not yet open.
     pub(crate) fn add(&self, line: &[u8]) -> bool {
         let mut queue = self.lock();
         if !queue.is_open {
@@ -63,8 +63,8 @@ impl Lines {
         true
     }
 
-    /// Writes what is added, for ever, and tells how many lines were dropped since it last told. What cannot be written is
-    /// forgotten.
+    /// Writes the queued lines for ever, and calls `report` with the number of lines that were dropped since the last call. Write
+    /// errors are ignored.
     pub(crate) fn write_to(&self, out: &mut impl Write, report: impl Fn(u64)) {
         loop {
             let piece = self.next();
@@ -111,7 +111,7 @@ mod tests {
 
     use super::*;
 
-    /// Takes each piece only when somebody asks for it.
+    /// A writer that blocks until the test receives each line.
     struct Slow(mpsc::SyncSender<Vec<u8>>);
 
     impl Write for Slow {
@@ -125,7 +125,7 @@ mod tests {
         }
     }
 
-    /// What is written, and how many lines were dropped.
+    /// Starts the writer thread. Returns channels with the written lines, and with the counts of dropped lines.
     fn written_by(lines: &Arc<Lines>) -> (mpsc::Receiver<Vec<u8>>, mpsc::Receiver<u64>) {
         let (sender, receiver) = mpsc::sync_channel(0);
         let (report, reported) = mpsc::channel();

@@ -1,5 +1,6 @@
-//! A path between clients and a broker on this machine that does what networks do: it loses datagrams, lets others overtake
-//! them, doubles them, and gives clients other addresses or another broker. [`Line`] decides, without IO; [`Path`] forwards.
+//! A UDP proxy between clients and a broker on this machine, which simulates a bad network path. It drops, reorders and
+//! duplicates datagrams, and can change a client's address or redirect it to another broker. [`Line`] makes the decisions,
+//! without IO; [`Path`] forwards.
 
 mod line;
 mod path;

@@ -1,32 +1,32 @@
-//! One direction of a path: what becomes of each datagram, decided by the seed and the datagram's number alone, so that a seed
-//! repeats it. Pure.
+//! [`Line`]: one direction of a path. It decides the fate of each datagram from the seed and the datagram's number alone, so that
+//! a seed reproduces the decisions. It is pure.
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-/// A datagram that is late comes behind at most so many that were sent after it. QUIC takes a packet for lost once one that
-/// was sent three later is acknowledged, so both sides of that are met.
+/// Maximum number of later datagrams that overtake a delayed one. QUIC declares a packet lost when one that was sent three later
+/// is acknowledged, so this covers both sides of that threshold.
 pub const REACH: u64 = 8;
 
-/// How often a path does what, as shares of all datagrams from 0 to 1; the three together are at most 1.
+/// The probability of each fault for a datagram, from 0 to 1. The three add up to at most 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Faults {
-    /// Datagrams that vanish.
+    /// The share of datagrams that are dropped.
     pub lost: f64,
-    /// Datagrams that come behind later ones.
+    /// The share of datagrams that are reordered.
     pub late: f64,
-    /// Datagrams that come twice.
+    /// The share of datagrams that are duplicated.
     pub twice: f64,
 }
 
 impl Faults {
-    /// A path that does nothing to anyone.
+    /// No faults.
     pub const NONE: Self = Self {
         lost: 0.0,
         late: 0.0,
         twice: 0.0,
     };
 
-    /// All three faults, each in this many of a hundred datagrams.
+    /// All three faults, each with this probability in percent.
     pub const fn of_each(percent: f64) -> Self {
         let share = percent / 100.0;
         Self {
@@ -50,24 +50,24 @@ impl Faults {
     }
 }
 
-/// What becomes of a datagram.
+/// What happens to a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It goes on.
+    /// It is forwarded.
     Passes,
-    /// It vanishes.
+    /// It is dropped.
     Lost,
-    /// It goes on after so many that came later, 1 to [`REACH`].
+    /// It is forwarded after some later datagrams.
     Late {
-        /// How many.
+        /// The number of datagrams that overtake it, 1 to [`REACH`].
         behind: u64,
     },
-    /// It goes on two times.
+    /// It is forwarded twice.
     Twice,
 }
 
 impl Fate {
-    /// How many times the datagram goes on at once.
+    /// How many times the datagram is forwarded immediately.
     pub const fn times(self) -> usize {
         match self {
             Self::Passes => 1,
@@ -77,16 +77,17 @@ impl Fate {
     }
 }
 
-/// What is to be done when a datagram has come.
+/// What to do when a datagram has arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// With this datagram.
+    /// The fate of this datagram.
     pub fate: Fate,
-    /// Datagrams that were held back and go on behind it.
+    /// Delayed datagrams that are to be forwarded after it.
     pub held: Vec<Vec<u8>>,
 }
 
-/// One direction. It holds at most [`REACH`] datagrams, since each leaves when so many came later.
+/// One direction of a path. It holds at most [`REACH`] datagrams, because each is released when that many later ones have
+/// arrived.
 #[derive(Debug)]
 pub struct Line {
     faults: Faults,
@@ -98,12 +99,12 @@ pub struct Line {
 #[derive(Debug)]
 struct Held {
     datagram: Vec<u8>,
-    /// It leaves when so many have come in all.
+    /// It is released when this many datagrams have arrived in total.
     until: u64,
 }
 
 impl Line {
-    /// A direction on which nothing has come yet.
+    /// Creates a direction on which no datagram has arrived yet.
     pub fn new(faults: Faults, seed: u64) -> Self {
         Self {
             faults,
@@ -113,10 +114,10 @@ impl Line {
         }
     }
 
-    /// A datagram has come.
+    /// Handles the arrival of a datagram.
     pub fn take(&mut self, datagram: &[u8]) -> Step {
         self.taken += 1;
-        // Both are drawn for each, so that what becomes of a datagram does not depend on what became of others.
+        // Draw both numbers for every datagram, so that its fate does not depend on the fates of others.
         let (sample, behind) = (self.random.random(), self.random.random_range(1..=REACH));
         let fate = self.faults.fate(sample, behind);
         let taken = self.taken;
@@ -131,12 +132,12 @@ impl Line {
         Step { fate, held }
     }
 
-    /// Whether something is held back.
+    /// Whether any datagram is being delayed.
     pub const fn holds(&self) -> bool {
         !self.held.is_empty()
     }
 
-    /// Gives back what is held: nothing more comes that it could be behind.
+    /// Releases all delayed datagrams. Call it when no later datagram arrives to overtake them.
     pub fn release(&mut self) -> impl Iterator<Item = Vec<u8>> {
         self.held.drain(..).map(|held| held.datagram)
     }
@@ -149,7 +150,7 @@ mod tests {
 
     use super::*;
 
-    /// The numbers of the datagrams that come out, in order, when so many go in.
+    /// Sends `count` numbered datagrams. Returns the numbers that come out, in order, and the fates.
     fn out(faults: Faults, seed: u64, count: u64) -> (Vec<u64>, Vec<Fate>) {
         let mut line = Line::new(faults, seed);
         let number = |datagram: Vec<u8>| u64::from_le_bytes(datagram.try_into().unwrap());
@@ -184,7 +185,7 @@ mod tests {
             }
             for (position, n) in out.iter().enumerate() {
                 let later = out[..position].iter().filter(|other| *other > n);
-                // Each of those that overtook it may have come twice.
+                // Each datagram that overtook it may have been duplicated.
                 prop_assert!(later.count() as u64 <= 2 * REACH);
             }
         }

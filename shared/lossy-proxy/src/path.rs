@@ -1,5 +1,6 @@
-//! Forwards datagrams between clients and a broker. Each is read and sent by itself: the kernel may join datagrams for speed, and
-//! the path's faults are to meet them one by one. Besides the kernel's buffers only a few late datagrams wait here.
+//! [`Path`]: the proxy that forwards datagrams between clients and a broker. It reads and sends each datagram individually,
+//! without GRO or GSO, so that faults hit single datagrams. Apart from the kernel's buffers, only a few delayed datagrams are
+//! held here.
 
 use std::{
     collections::HashMap,
@@ -22,16 +23,16 @@ use tokio::{
 
 use crate::line::{Fate, Faults, Line};
 
-/// The largest datagram there is.
+/// Maximum size of a UDP datagram.
 const DATAGRAM_BYTES: usize = 65_535;
-/// Buffers asked of the kernel, in bytes: as much as the ends ask for.
+/// The requested size of the socket buffers, in bytes. Client and broker request the same.
 const BUFFER_BYTES: usize = 8 << 20;
-/// The most clients that a path serves. Datagrams of further ones are dropped.
+/// Maximum number of clients. Datagrams of further ones are dropped.
 const MAX_CLIENTS: usize = 4096;
-/// How long a late datagram waits at most for others to overtake it.
+/// Maximum time that a delayed datagram waits for others to overtake it.
 const HOLD: Duration = Duration::from_millis(2);
 
-/// A path before a broker. It ends when this is dropped.
+/// A proxy in front of a broker. It stops when this is dropped.
 #[derive(Debug)]
 pub struct Path {
     address: SocketAddr,
@@ -39,16 +40,16 @@ pub struct Path {
     task: JoinHandle<()>,
 }
 
-/// What a path has done so far, both directions and all clients together, in datagrams.
+/// The numbers of datagrams that a path has handled, in both directions and for all clients together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// All that arrived at the path.
     pub taken: u64,
     /// Those that it dropped.
     pub lost: u64,
-    /// Those that it let others overtake.
+    /// Those that it reordered.
     pub late: u64,
-    /// Those that it sent twice.
+    /// Those that it duplicated.
     pub twice: u64,
 }
 
@@ -57,7 +58,7 @@ struct Shared {
     broker: Mutex<SocketAddr>,
     faults: Faults,
     seed: u64,
-    /// The largest datagram that does not vanish, in bytes.
+    /// The size in bytes of the largest datagram that is not dropped.
     largest: AtomicUsize,
     /// A socket to the broker for each client.
     broker_sockets: Mutex<Vec<watch::Sender<Arc<UdpSocket>>>>,
@@ -72,7 +73,7 @@ impl Path {
     /// at which datagrams arrive differ from run to run.
     ///
     /// # Errors
-    /// What the system says when it refuses a socket.
+    /// The system refuses to create a socket.
     pub fn before(broker: SocketAddr, faults: Faults, seed: u64) -> io::Result<Self> {
         let client_socket = socket()?;
         let address = client_socket.local_addr()?;
@@ -95,15 +96,16 @@ impl Path {
         })
     }
 
-    /// Where clients connect to.
+    /// The address that clients connect to.
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Gives all clients new addresses, as a router does that has forgotten the old ones. Datagrams to the old ones are lost.
+    /// Gives all clients new source addresses, like a NAT router that has lost its mappings. Datagrams to the old addresses are
+    /// lost.
     ///
     /// # Errors
-    /// What the system says when it refuses a socket.
+    /// The system refuses to create a socket.
     pub fn rebind(&self) -> io::Result<()> {
         let broker_sockets = self
             .shared
@@ -119,30 +121,29 @@ impl Path {
     /// Moves all flows to another broker, as a load balancer does whose backends have changed.
     ///
     /// # Errors
-    /// What the system says when it refuses a socket.
+    /// The system refuses to create a socket.
     pub fn redirect(&self, broker: SocketAddr) -> io::Result<()> {
         *self.shared.broker.lock().unwrap_or_else(PoisonError::into_inner) = broker;
         self.rebind()
     }
 
-    /// Lets every datagram vanish from now on, in both directions, as where a machine has lost its power: neither end is told.
+    /// Drops every datagram from now on, in both directions, as if a machine had lost power. Neither end is notified.
     pub fn cut(&self) {
         self.narrow(0);
     }
 
-    /// Lets datagrams of more than so many bytes vanish from now on, in both directions, as where an interface on the way carries
-    /// smaller packets than those at the ends.
+    /// Drops datagrams of more than `bytes` from now on, in both directions, like a hop with a smaller MTU than the ends.
     pub fn narrow(&self, bytes: usize) {
         self.shared.largest.store(bytes, Relaxed);
     }
 
-    /// From how many addresses clients have sent so far.
+    /// The number of addresses from which clients have sent so far.
     pub fn clients(&self) -> usize {
         let broker_sockets = self.shared.broker_sockets.lock();
         broker_sockets.unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// What it has done so far.
+    /// The counts so far.
     pub fn counts(&self) -> Counts {
         let Shared {
             taken,
@@ -182,7 +183,7 @@ impl Shared {
         is_lost
     }
 
-    /// A direction of its own for a client.
+    /// Creates the [`Line`] for one direction of one client, with its own seed.
     fn line(&self, client: usize, to_client: bool) -> Line {
         let number = 2 * client as u64 + u64::from(to_client);
         Line::new(self.faults, self.seed.wrapping_add(number))
@@ -223,7 +224,7 @@ impl Client {
         let step = self.line.take(datagram);
         shared.count(step.fate);
         let broker_socket = Arc::clone(&self.broker_socket.borrow());
-        // What cannot be sent is lost, as anything may be.
+        // Send errors are ignored, because any datagram may be lost.
         for _ in 0..step.fate.times() {
             broker_socket.send(datagram).await.ok();
         }
@@ -240,7 +241,7 @@ impl Client {
     }
 }
 
-/// Forwards what all clients send. For each new client it starts the way back.
+/// Forwards what all clients send. For each new client it starts a task for the opposite direction.
 async fn forward_to_broker(client_socket: Arc<UdpSocket>, shared: Arc<Shared>) {
     let mut clients: HashMap<SocketAddr, Client> = HashMap::new();
     let mut to_client = JoinSet::new();
@@ -287,7 +288,7 @@ async fn forward_to_broker(client_socket: Arc<UdpSocket>, shared: Arc<Shared>) {
     }
 }
 
-/// Connects a socket to the broker for a new client, if there is room for one more.
+/// Connects a socket to the broker for a new client, unless the limit of clients is reached.
 fn add_client(number: usize, shared: &Shared) -> Option<watch::Receiver<Arc<UdpSocket>>> {
     if number == MAX_CLIENTS {
         return None;

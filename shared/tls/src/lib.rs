@@ -1,12 +1,12 @@
-//! The cryptography of every TLS connection, QUIC's included. Whoever needs a provider takes it from here.
+//! The cryptography provider for every TLS connection, including QUIC's. All crates take their provider from here.
 
 use std::sync::Arc;
 
 use rustls::{CipherSuite, NamedGroup, crypto::CryptoProvider};
 
-/// ring, with the fastest of its algorithms first: AES-128-GCM moves the most bytes for each cycle on processors with AES
-/// instructions, and X25519 makes the shortest handshakes. P-384 is left out: where a client offers it, servers with a newer rustls ask
-/// for it, which costs a round trip more and several times the work.
+/// The provider for clients: ring, with its fastest algorithms first. AES-128-GCM has the highest throughput on processors with
+/// AES instructions, and X25519 the fastest handshake. P-384 is left out: if a client offers it, servers with a newer rustls ask
+/// for it, which costs an extra round trip and several times the work.
 pub fn provider() -> Arc<CryptoProvider> {
     let mut provider = with_all_groups();
     provider
@@ -15,7 +15,7 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-/// The same for servers, with P-384: a client may be allowed nothing else.
+/// The provider for servers. It includes P-384, because a client's policy may allow nothing else.
 pub fn server_provider() -> Arc<CryptoProvider> {
     Arc::new(with_all_groups())
 }

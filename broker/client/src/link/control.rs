@@ -1,5 +1,5 @@
-//! The control stream of a connection: it carries requests and their answers, and the broker says there that it leaves, or that
-//! shards have moved.
+//! The control stream of a connection. It carries requests and their responses, and the broker's notifications that it is
+//! shutting down or that shards have moved.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,13 +13,13 @@ use super::Connector;
 use crate::connect::encoded;
 use crate::frames::FrameReader;
 
-/// Requests that may wait for the broker at a time.
+/// Maximum number of requests that wait for the broker at a time.
 pub(super) const CONTROL_QUEUE: usize = 16;
 
-/// What the broker answers to a request.
+/// The broker's response to a request.
 pub(super) type Response = Result<Frame, ErrorFrame>;
 
-/// A request, and where its answer goes.
+/// A request, and the channel for its response.
 pub(super) struct Request {
     frame: Frame,
     answer: oneshot::Sender<Response>,
@@ -36,14 +36,15 @@ impl Request {
     }
 }
 
-/// Owns the control stream: writes requests, hands answers out in their order, notes that the broker leaves.
+/// The task that owns the control stream. It writes requests, dispatches the responses in order, and handles notifications.
 pub(super) struct Control {
     send: SendStream,
     reader: FrameReader,
     queue: mpsc::Receiver<Request>,
-    /// Who waits for an answer, in the order of the requests. No request is taken while this is as long as the queue.
+    /// The channels for the pending responses, in the order of the requests. No request is sent while this holds
+    /// [`CONTROL_QUEUE`] entries.
     waiting: VecDeque<oneshot::Sender<Response>>,
-    /// Set once the broker has said that it leaves.
+    /// Set when the broker has announced its shutdown.
     leaving: Arc<AtomicBool>,
     suspected: watch::Sender<bool>,
     alive_brokers: watch::Sender<Vec<Owner>>,
@@ -71,7 +72,8 @@ impl Control {
         }
     }
 
-    /// Runs until the stream ends. Then it closes the connection, so that everything that is open there moves to the next one.
+    /// Runs until the control stream ends. Then it closes the connection, so that all publishers and subscriptions on it move to
+    /// the next one.
     pub(super) async fn run(mut self, connection: felix_quic::Connection, broker_id: String) {
         loop {
             tokio::select! {
@@ -94,15 +96,15 @@ impl Control {
         self.notify(|client| client.changed.notify_waiters());
     }
 
-    /// Passes news on to the client; `false` if that is gone.
+    /// Calls `callback` with the client. Returns false if the client is gone.
     fn notify(&self, callback: impl FnOnce(&Connector)) -> bool {
         self.connector.upgrade().map(|client| callback(&client)).is_some()
     }
 
-    /// Handles a frame; `false` where it has no place here.
+    /// Handles a frame. Returns false if the frame is not allowed on the control stream.
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "every other frame is equally out of place"
+        reason = "every other frame is equally unexpected"
     )]
     fn take(&mut self, frame: Frame, broker_id: &str) -> bool {
         let answer = match frame {
@@ -120,12 +122,12 @@ impl Control {
                 return self.notify(|client| client.record_leaving(broker_id));
             }
             other => {
-                tracing::warn!(kind = ?other.kind(), "a frame that has no place on the control stream");
+                tracing::warn!(kind = ?other.kind(), "unexpected frame on the control stream");
                 return false;
             }
         };
         match self.waiting.pop_front() {
-            // Whoever asked may have stopped waiting.
+            // The caller may have stopped waiting.
             Some(waiting) => {
                 waiting.send(answer).ok();
                 true

@@ -1,4 +1,5 @@
-//! Asks one broker about the quorum streams in use, since it tells of leaders and of living brokers only after such a question.
+//! Requests the metadata of the quorum streams in use from one broker. A broker pushes updates about leaders and live brokers
+//! only after such a request.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -11,9 +12,9 @@ use super::control::Request;
 use crate::backoff::Backoff;
 use crate::route::Followed;
 
-/// Pauses between questions are so many times the usual ones: at most 0.2 s at first, and 20 s in the end.
+/// The pauses between requests are the usual backoff times this factor: at most 0.2 s at first, and 20 s in the end.
 const BACKOFF_FACTOR: u32 = 10;
-/// After so long without a doubt, the pauses begin anew.
+/// The backoff is reset when the connection has not been suspected for this long.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(2);
 
 /// Runs until the control stream ends.
@@ -63,7 +64,8 @@ async fn request_all(
     }
 }
 
-/// A living broker answers with whom it hears. If it is dead, the open question makes the watch close the connection.
+/// Probes a suspected broker. A live one responds with the brokers that it reaches. If it is dead, the unanswered request makes
+/// `liveness` close the connection.
 async fn request_while_suspected(
     followed: watch::Receiver<Followed>,
     mut suspected: watch::Receiver<bool>,
@@ -88,7 +90,7 @@ async fn request_while_suspected(
     }
 }
 
-/// Whether the broker has given the metadata; `None` if the connection is lost.
+/// Requests a stream's metadata. Returns whether the broker has sent it, or `None` if the connection is lost.
 async fn ask(stream: StreamName, requests: &mpsc::Sender<Request>) -> Option<bool> {
     let (request, answered) = Request::for_metadata(stream);
     requests.send(request).await.ok()?;

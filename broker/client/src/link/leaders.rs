@@ -1,8 +1,8 @@
-//! The connections to the owners of shards, beside the one to the address that the user gave. They only shorten the way, so they are
-//! made in the background, and no failure here reaches the user.
+//! The direct connections to the leaders of shards, in addition to the first link. They only save a hop, so they are made in the
+//! background, and no failure here reaches the user.
 //!
-//! The broker behind the user's address gets one too, unless that address is its own. A load balancer may move a flow to another
-//! broker at any time, and the connection is then silent.
+//! The broker behind the configured address gets a direct connection too, unless that address is its own. A load balancer may
+//! move a flow to another broker at any time, and the connection then falls silent.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -17,16 +17,18 @@ use super::{Connected, Connector, Link, Links, Slot};
 use crate::backoff::Backoff;
 use crate::error::ConnectError;
 
-/// Owners that a client has a connection to or tries to reach. A cluster has at most nine brokers, but their addresses may change.
+/// Maximum number of leaders that a client is connected to or tries to reach. A cluster has at most nine brokers, but their
+/// addresses may change.
 const MAX_LEADER_LINKS: usize = 16;
 
-/// Pauses between attempts are so many times the usual ones, up to a minute: a client outside the cluster never succeeds.
+/// The pauses between attempts are the usual backoff times this factor, up to a minute. A client outside the cluster never
+/// succeeds.
 const BACKOFF_FACTOR: u32 = 30;
 
-/// Longer than any attempt takes. One that has not ended by then was dropped with its runtime.
+/// Longer than any attempt takes. An attempt that has not ended by then was dropped with its runtime.
 const LONGEST_ATTEMPT: Duration = Duration::from_secs(60);
 
-/// The connections, and when the next attempts are due. Pure: the time comes in.
+/// The direct connections, and when the next attempts are due. It is pure: the caller passes in the time.
 #[derive(Default)]
 pub(super) struct LeaderLinks(HashMap<Owner, Entry>);
 
@@ -59,7 +61,7 @@ impl LeaderLinks {
         self.0.drain().filter_map(|(_, entry)| entry.link).collect()
     }
 
-    /// Lets the caller make an attempt, or says when to ask again.
+    /// Allows the caller to make an attempt, or returns when to ask again.
     pub(super) fn begin_attempt(&mut self, leader: &Owner, now: Instant) -> Result<(), Instant> {
         if self.0.len() >= MAX_LEADER_LINKS && !self.0.contains_key(leader) {
             self.0
@@ -85,7 +87,7 @@ impl LeaderLinks {
         }
         entry.next_attempt = now + entry.failures.next_pause(random) * BACKOFF_FACTOR;
         if let Some(link) = link {
-            // An attempt at whichever broker answers has had no id.
+            // Store the link under the id from the welcome, because an attempt at whichever broker responds had no id.
             let reached = Owner {
                 broker_id: link.welcome.broker_id.clone(),
                 ..leader.clone()
@@ -96,7 +98,7 @@ impl LeaderLinks {
 }
 
 impl Slot {
-    /// The connection to the own address of the broker that the user's address has led to, if it stands.
+    /// The direct connection to the broker that the first link leads to, if it is established.
     pub(super) fn own_of_first(&self) -> Option<&Arc<Link>> {
         let first = self.link.as_ref()?;
         let mut entries = self.leaders.0.iter();
@@ -107,7 +109,7 @@ impl Slot {
         })
     }
 
-    /// The trusted connection that requests go to.
+    /// The connection for requests. It is never a suspected one.
     pub(super) fn preferred(&self) -> Option<&Arc<Link>> {
         self.trusted()
             .find(|link| Arc::as_ptr(link) == self.responsive.as_ptr())
@@ -117,23 +119,23 @@ impl Slot {
 }
 
 impl Links {
-    /// A connection that was made to this owner, if it stands.
+    /// The direct connection to this leader, if it is established.
     pub(crate) fn to_leader(&self, leader: &Owner) -> Option<Arc<Link>> {
         self.connector.to_leader(leader)
     }
 
-    /// The connection to the user's address, if it stands and leads to this owner.
+    /// The first link, if it is established and leads to this leader.
     pub(crate) fn first_to(&self, leader: &Owner) -> Option<Arc<Link>> {
         self.connector.first_to(leader)
     }
 
-    /// Waits until a trusted connection leads to this owner. Attempts are made only while somebody waits here.
+    /// Waits until a connection that is not suspected leads to this leader. Attempts are made only while somebody waits here.
     pub(crate) async fn reach(&self, leader: &Owner) {
         let find = || self.to_leader(leader).or_else(|| self.first_to(leader));
         self.connector.connect_until(leader, find).await;
     }
 
-    /// The same for a connection to the owner's own address.
+    /// Like [`Self::reach`], for a connection to the leader's own address.
     pub(crate) async fn reach_own_address(&self, leader: &Owner) {
         self.connector.reach_own_address(leader).await;
     }
@@ -159,7 +161,8 @@ impl Connector {
         self.connect_until(leader, find).await;
     }
 
-    /// A broker has said that it leaves. Its other connections may not hear that, if their flow was moved.
+    /// Marks all connections to a broker that has announced its shutdown. Those whose flow was moved may not receive the
+    /// announcement.
     pub(super) fn record_leaving(&self, broker_id: &str) {
         for link in self.lock().usable() {
             if link.welcome.broker_id == broker_id {
@@ -169,7 +172,7 @@ impl Connector {
         self.changed.notify_waiters();
     }
 
-    /// Tries the owner's address until `find` gives a trusted connection.
+    /// Tries the leader's address until `find` returns a connection that is not suspected.
     async fn connect_until(self: &Arc<Self>, leader: &Owner, find: impl Fn() -> Option<Arc<Link>>) {
         while !self.closed.is_cancelled() {
             let mut changed = pin!(self.changed.notified());
@@ -197,7 +200,7 @@ impl Connector {
         if let Err(error) = &connected {
             tracing::debug!(%error, "a broker is not reached at its own address; its shards stay on another connection");
         }
-        // A client that was closed meanwhile has no entry, so the connection is dropped.
+        // If the client was closed meanwhile, there is no entry, and the connection is dropped.
         self.lock()
             .leaders
             .end_attempt(&leader, connected.ok(), Instant::now(), rand::random());
@@ -222,7 +225,7 @@ impl Connector {
         } else {
             link.leads_to(leader)
         };
-        // In the client's network, the address may be somebody else's.
+        // Check the cluster id: in the client's network, the address may belong to somebody else.
         let is_of_cluster = |first: &Arc<Link>| first.welcome.cluster_id == link.welcome.cluster_id;
         if is_wanted && self.lock().link.as_ref().is_some_and(is_of_cluster) {
             return Ok(link);

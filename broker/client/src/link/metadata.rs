@@ -1,7 +1,7 @@
-//! Asks for a stream's metadata, on whichever connection answers.
+//! Requests a stream's metadata, on whichever connection responds.
 //!
-//! A connection is silent for seconds before the watch closes it, such as one whose flow a load balancer has moved. Every publisher and
-//! subscription begins with this request, so it also finds the connection on which they are opened.
+//! A dead connection, such as one whose flow a load balancer has moved, is silent for seconds before `liveness` closes it. Every
+//! publisher and subscription begins with this request, so the request also finds a working connection for them.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use super::{Link, Links};
 use crate::backoff::Backoff;
 use crate::error::MetadataError;
 
-/// How long a metadata request may take, reconnecting included.
+/// Timeout for a metadata request, including reconnects.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long one connection is asked alone.
+/// How long the request waits for one connection before it is sent on the others too.
 const HEAD_START: Duration = Duration::from_millis(500);
 
 impl Links {
-    /// Asks for a stream's metadata. If the connection is lost meanwhile, this asks again on the next one.
+    /// Requests a stream's metadata. If the connection is lost meanwhile, the request is repeated on the next one.
     pub(crate) async fn metadata(&self, stream: &StreamName) -> Result<Metadata, MetadataError> {
         let asked = async {
             let mut failures = Backoff::default();
@@ -36,7 +36,7 @@ impl Links {
                     metadata = self.request_from_others(&link, stream) => Ok(metadata),
                 };
                 match answered {
-                    // The connection was lost before the answer came.
+                    // The connection was lost before the response came.
                     Err(MetadataError::Connect(_)) => sleep(failures.next_pause(rand::random())).await,
                     answered => return answered.inspect(|metadata| self.follow(metadata)),
                 }
@@ -48,7 +48,7 @@ impl Links {
         }
     }
 
-    /// Repeats the request on the other connections if `first` is slow. Never ends unless one of them gives the metadata.
+    /// Repeats the request on the other connections if `first` is slow. Never returns unless one of them delivers the metadata.
     async fn request_from_others(&self, first: &Arc<Link>, stream: &StreamName) -> Metadata {
         sleep(HEAD_START).await;
         let mut requests: FuturesUnordered<_> = self

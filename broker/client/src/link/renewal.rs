@@ -1,4 +1,4 @@
-//! Gives the broker each new token over the living connection, so that the connection outlives the token of its hello.
+//! Sends each new token to the broker over the existing connection, so that the connection outlives the token of its hello.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ async fn renew(tokens: &Tokens, mut in_force: Bytes, requests: &mpsc::Sender<Req
         requests.send(request).await.ok()?;
         match answered.await.ok()? {
             Ok(_) => in_force = token,
-            // It is offered again next time, when the broker may have its key.
+            // The token is sent again at the next interval, when the broker may have its key.
             Err(error) => tracing::warn!(
                 code = %error.code,
                 reason = error.message,

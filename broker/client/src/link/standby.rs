@@ -1,7 +1,8 @@
-//! While quorum streams are in use, the client keeps connections to two brokers, so that one of them can tell of the other's death.
+//! The standby connection for failovers. While quorum streams are in use, the client keeps connections to two brokers, so that
+//! one of them can report the other's death.
 //!
-//! A connection to a broker that others no longer hear is doubted. It is avoided, but stays open for the shards that only this broker
-//! has, and is trusted again when its broker says that it hears a majority.
+//! A connection is *suspected* when other brokers no longer report its broker as alive. It is then avoided, but stays open for
+//! the shards that only this broker has. It is trusted again when its broker reports that it reaches a majority.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,11 +14,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{Connector, Link, Links, Slot};
 
-/// While the second connection is missing, one more way to it is tried at this interval.
+/// While the second connection is missing, one more address is tried at this interval.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Links {
-    /// Notes the metadata of a stream whose routes exist. For a quorum stream, the client begins to prepare for failovers.
+    /// Records the metadata of a stream whose routes have been created. For a quorum stream, this starts the task that keeps the
+    /// standby connection.
     pub(crate) fn follow(&self, metadata: &Metadata) {
         if !self.routes().describe(metadata) {
             return;
@@ -34,7 +36,7 @@ impl Links {
         }
     }
 
-    /// Ends when the connection with this [`Link::suspicion`] is doubted while another one is trusted.
+    /// Returns when the connection with this [`Link::suspicion`] is suspected while another one is trusted.
     pub(crate) async fn until_avoided(&self, mut suspected: watch::Receiver<bool>) {
         while suspected.wait_for(|suspected| *suspected).await.is_ok() {
             let changed = self.connector.changed.notified();
@@ -46,7 +48,7 @@ impl Links {
         std::future::pending().await
     }
 
-    /// A connection whose broker hears this leader, if the broker of `link` does not and so cannot pass its shards on.
+    /// A connection whose broker reaches this leader, if the broker of `link` does not, and so cannot forward to it.
     pub(crate) fn detour(&self, link: &Link, leader: &Owner) -> Option<Arc<Link>> {
         let reaches = |link: &Link| {
             link.leads_to(leader)
@@ -63,7 +65,7 @@ impl Links {
         slot.trusted().find(|other| reaches(other)).cloned()
     }
 
-    /// Ends when there is a [`detour`](Self::detour).
+    /// Returns when there is a [`detour`](Self::detour).
     pub(crate) async fn until_detour(&self, link: &Weak<Link>, leader: Option<&Owner>) {
         loop {
             let changed = self.connector.changed.notified();
@@ -80,7 +82,7 @@ impl Links {
 }
 
 impl Slot {
-    /// The connections that stand, first the one to the user's address.
+    /// The established connections, beginning with the first link.
     pub(super) fn usable(&self) -> impl Iterator<Item = &Arc<Link>> {
         self.link
             .iter()
@@ -99,7 +101,7 @@ impl Slot {
 }
 
 impl Connector {
-    /// Takes what a broker says about who is alive. `suspected` belongs to the connection on which it has said so.
+    /// Handles a broker's list of live brokers. `suspected` belongs to the connection on which the list has arrived.
     pub(super) fn record_alive_brokers(&self, suspected: &watch::Sender<bool>, Brokers { living }: Brokers) {
         let mut slot = self.lock();
         suspected.send_replace(living.is_empty());
@@ -138,8 +140,8 @@ impl Connector {
         }
     }
 
-    /// Connects to a broker that is reached only through a load balancer, which may move the flow just when another broker fails. Never
-    /// ends if there is none.
+    /// Connects directly to a broker that is reached only through a load balancer, which may move the flow just when another
+    /// broker fails. Never returns if there is no such broker.
     async fn bypass_balancer(self: &Arc<Self>) {
         let balanced = {
             let slot = self.lock();
@@ -155,8 +157,8 @@ impl Connector {
         }
     }
 
-    /// Begins an attempt at a broker that is due. The user's address comes last: a balancer there may lead to another broker, and
-    /// is the only way from outside the cluster.
+    /// Chooses a broker for which an attempt is due. The configured address comes last: a load balancer there may lead to another
+    /// broker, and is the only way in from outside the cluster.
     fn next_to_try(&self) -> Option<Owner> {
         let mut slot = self.lock();
         let mut brokers = slot.living.clone();
@@ -169,7 +171,7 @@ impl Connector {
             .find(|broker| slot.leaders.begin_attempt(broker, Instant::now()).is_ok())
     }
 
-    /// Names a broker that is reached through the user's address. With an empty id it is whichever answers there.
+    /// Describes a broker that is reached through the configured address. An empty id stands for whichever broker responds there.
     pub(super) fn behind_own_address(&self, id: &str) -> Owner {
         Owner {
             broker_id: id.into(),

@@ -1,35 +1,35 @@
-//! What becomes of a batch that the broker has refused: one table for all codes.
+//! Decides what happens to a batch that the broker has refused, with one table for all error codes.
 
 use felix_wire::{ErrorCode, ErrorKind};
 
-/// How far a sealed batch has come.
+/// How far a sealed batch has been sent.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Progress {
-    /// The broker cannot have it: QUIC has not taken all of it, or the broker has refused every try.
+    /// The broker cannot have stored it: it was not completely written to QUIC, or the broker has refused every attempt.
     Held,
-    /// It was sent on the stream that is open now.
+    /// It was sent on the current QUIC stream.
     Sent,
-    /// It was sent on an earlier stream too. The broker may have stored it then, whatever it answers now.
+    /// It was also sent on an earlier QUIC stream. The broker may have stored it then, whatever it answers now.
     SentBefore,
 }
 
-/// What becomes of the oldest batch when the broker refuses it.
+/// What happens to the oldest batch when the broker refuses it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum RetryDecision {
-    /// Another publisher has taken over, so this one is finished.
+    /// Another publisher has fenced this one, which is finished.
     Stop,
-    /// The broker has forgotten this publisher. What was sent on earlier streams fails, because it may be stored. The rest is sent again
-    /// in a new epoch.
+    /// The broker has forgotten this producer. Batches that were sent on earlier QUIC streams fail, because they may be stored.
+    /// The others are sent again in a new epoch.
     NextEpoch,
-    /// It is sent again on a new stream, byte for byte. The broker recognises it if it is stored already.
+    /// The batch is sent again on a new QUIC stream, byte for byte. The broker deduplicates it if it is already stored.
     SendAgain,
-    /// It is not stored, and is sent again on a new stream until the disk has room.
+    /// The batch is not stored, and is sent again on a new QUIC stream until the disk has space.
     Hold,
-    /// It fails with everything behind it, and may be stored. What follows belongs to a new epoch.
+    /// The batch and all later ones fail with an unknown outcome. New batches belong to a new epoch.
     FailAllUnknown,
-    /// It alone fails and is not stored. The next batch takes its number.
+    /// Only this batch fails, and it is not stored. The next batch reuses its sequence number.
     Fail,
-    /// It alone fails. It was stored long ago, so its number stays taken.
+    /// Only this batch fails. It was stored long ago, so its sequence number is not reused.
     FailStored,
 }
 
@@ -42,8 +42,9 @@ impl RetryDecision {
             (_, ErrorKind::Unknown) => Self::SendAgain,
             (ErrorCode::StorageFull, _) if progress != Progress::SentBefore => Self::Hold,
             (_, _) if progress != Progress::SentBefore => Self::Fail,
-            // From here on, an earlier try may have been stored: a broker may refuse a batch before it looks whether it has it, and may
-            // still read the batch from the earlier stream. A deposed leader of 0.2.0 tells a gap although its successor has the batch.
+            // In the remaining cases an earlier attempt may have been stored. A broker may refuse a batch before it checks for a
+            // duplicate, and may still read the batch from the earlier QUIC stream. A deposed leader of 0.2.0 reports a sequence
+            // gap although its successor has the batch.
             (ErrorCode::SequenceGap, _) | (_, ErrorKind::DoNotRetry) => Self::FailAllUnknown,
             (_, ErrorKind::Retry) => Self::SendAgain,
         }
@@ -57,7 +58,7 @@ mod tests {
     #[test]
     fn every_refusal_has_its_decision() {
         use ErrorCode as Code;
-        // What becomes of a batch that was sent once, and of one that was sent before.
+        // The decisions for a batch that was sent once, and for one that was also sent before.
         for (code, sent, sent_before) in [
             (Code::Fenced, RetryDecision::Stop, RetryDecision::Stop),
             (

@@ -1,4 +1,5 @@
-//! What becomes of batches that the broker has answered, refused, or not answered in time, and how they are sent again.
+//! Handles the outbox's batches that the broker has acknowledged, refused, or not answered in time, and sends them again if
+//! necessary.
 
 use std::time::{Duration, Instant};
 
@@ -11,32 +12,32 @@ use super::decision::{Progress, RetryDecision};
 use super::{Open, Outbox, Sealed};
 use crate::error::PublishError;
 
-/// While nothing can be sent, a batch takes records for this part of the delivery time-out: all its records are given up together
-/// with its first one.
+/// While nothing can be sent, a batch accepts records for the delivery timeout divided by this. The time is short, because all
+/// records of a batch time out together with its first one.
 pub(crate) const LINGER_DIVISOR: u32 = 32;
 
-/// Batches that gather for a whole delivery time-out leave half of the room to others.
+/// The batches that are sealed during one delivery timeout may use at most half of the limit of unacknowledged batches.
 const _: () = assert!(LINGER_DIVISOR as usize * 2 <= MAX_UNACKED_BATCHES);
 
-/// Why a record was given up that never left.
-const NOT_IN_TIME: &str = "the broker took nothing of it within the delivery time-out";
+/// The reason for giving up a record that was never sent.
+const NOT_IN_TIME: &str = "the broker did not accept it within the delivery timeout";
 
 /// What the publisher has to do after an answer.
 #[derive(Debug)]
 pub(crate) enum Next {
-    /// Go on.
+    /// Continue on the same QUIC stream.
     Continue,
-    /// Open a new stream, in the present epoch.
+    /// Open a new QUIC stream, in the current epoch.
     Reopen,
-    /// End: the publisher is finished.
+    /// Stop: the publisher is finished.
     Stop(PublishError),
 }
 
 impl Outbox {
-    /// Takes the broker's answer to the oldest batch.
+    /// Handles the broker's answer to the oldest batch.
     pub(crate) fn answer(&mut self, entry: AckEntry) -> Next {
         if self.sealed.len() <= self.unwritten.len() {
-            // The broker has answered a batch that it cannot have.
+            // The broker has answered a batch that was not sent yet.
             return Next::Stop(refused(ErrorCode::ProtocolViolation.into()));
         }
         match entry {
@@ -51,7 +52,7 @@ impl Outbox {
         }
     }
 
-    /// Notes why the broker has refused a batch or the publisher.
+    /// Records why the broker has refused a batch or the publisher.
     pub(crate) fn record_refusal(&mut self, code: ErrorCode) {
         self.shard_error = matches!(
             code,
@@ -60,8 +61,8 @@ impl Outbox {
         .then_some(code);
     }
 
-    /// Notes that the broker has ended the stream with `Forbidden`. It has answered all that it took, so the rest is not stored, unless
-    /// it was sent on an earlier stream too.
+    /// Records that the broker has ended the QUIC stream with `Forbidden`. It has answered all batches that it accepted, so the
+    /// others are not stored, unless they were also sent on an earlier QUIC stream.
     pub(crate) fn revoked(&mut self) -> Next {
         for sealed in &mut self.sealed {
             if sealed.progress == Progress::Sent {
@@ -83,14 +84,15 @@ impl Outbox {
             RetryDecision::NextEpoch => self.restart_epoch(Progress::SentBefore, &error),
             RetryDecision::SendAgain => {}
             RetryDecision::Hold => {
-                // Those behind it stay sent: once it is stored, the broker may still read them from this stream.
+                // Later batches still count as sent: once this one is stored, the broker may still read them from this QUIC
+                // stream.
                 if let Some(oldest) = self.sealed.front_mut() {
                     oldest.progress = Progress::Held;
                 }
             }
             RetryDecision::FailAllUnknown => self.end_epoch(&outcome_unknown(&error)),
-            // No batch was refused before, so the broker lacks acknowledged ones, as after a restored backup. It would refuse every
-            // further number of this epoch.
+            // No earlier batch was refused, so the broker has lost acknowledged batches, as after a restore from a backup. It
+            // would refuse every further sequence number of this epoch.
             RetryDecision::Fail if refusal.code == ErrorCode::SequenceGap && self.rewind.is_none() => {
                 self.end_epoch(&error)
             }
@@ -106,8 +108,8 @@ impl Outbox {
         Next::Reopen
     }
 
-    /// Fails the oldest batch alone. With `rewinds`, a later batch takes its number, once the broker has refused all that was sent
-    /// behind it.
+    /// Fails only the oldest batch. If `rewinds` is set, a later batch reuses its sequence number, once the broker has refused
+    /// all batches that were sent after it.
     fn fail_oldest(&mut self, error: PublishError, rewinds: bool) {
         let Some(sealed) = self.pop() else { return };
         if rewinds {
@@ -119,7 +121,7 @@ impl Outbox {
         }
     }
 
-    /// Takes the oldest batch out, because it is answered or given up.
+    /// Removes the oldest batch, because it is answered or given up.
     fn pop(&mut self) -> Option<Sealed> {
         let sealed = self.sealed.pop_front()?;
         self.sealed_bytes -= sealed.batch.frame().len();
@@ -133,10 +135,11 @@ impl Outbox {
         }
     }
 
-    /// Notes that the broker has opened the publisher on a new stream, so that all unanswered batches are sent again, byte for byte.
+    /// Records that the broker has opened the publisher on a new QUIC stream. All unanswered batches are then sent again, byte
+    /// for byte.
     ///
-    /// If the stream has begun a new life, nobody knows what became of batches that were sent. The rest belongs to a new epoch, for which
-    /// the publisher must be opened again.
+    /// If the stream has a new incarnation, the outcome of the batches that were sent is unknown. The others belong to a new
+    /// epoch, for which the publisher must be opened again.
     pub(crate) fn opened(&mut self, incarnation: Incarnation) -> Next {
         if incarnation != self.incarnation {
             self.incarnation = incarnation;
@@ -148,8 +151,8 @@ impl Outbox {
             return Next::Reopen;
         }
         if self.rewind.is_some() {
-            // The broker stores nothing that was sent behind a refused batch. But it may still read these batches from the former stream,
-            // and would take them for new ones with the same numbers. So the numbers are not used again.
+            // The broker stores nothing that was sent after a refused batch. But it may still read those batches from the former
+            // QUIC stream, and would mistake them for new ones with the same sequence numbers. So the numbers are not reused.
             self.end_epoch(&refused(ErrorCode::SequenceGap.into()));
             return Next::Continue;
         }
@@ -172,10 +175,12 @@ impl Outbox {
         sealed.into_iter().chain(open).min()
     }
 
-    /// Gives up batches that have waited longer than `delivery_timeout`. Batches that were sent behind them are given up too, because their
-    /// numbers follow. Returns whether that happened: then the publisher must be opened again, for a new epoch.
+    /// Gives up batches that have waited longer than `delivery_timeout`. Batches that were sent after them are given up too,
+    /// because their sequence numbers depend on them. Returns whether any was given up; the publisher must then be opened again,
+    /// for a new epoch.
     ///
-    /// Also seals the open batch when it has taken records for long enough. `connect_error` says what keeps the broker away, if it is known.
+    /// Also seals the open batch when it has accepted records for long enough. `connect_error` returns why the broker is
+    /// unreachable, if that is known.
     pub(crate) fn expire(
         &mut self,
         now: Instant,
@@ -184,7 +189,7 @@ impl Outbox {
     ) -> bool {
         let has_lingered = |open: &Open| open.since + delivery_timeout / LINGER_DIVISOR <= now;
         if self.open.as_ref().is_some_and(has_lingered) {
-            // Where there is no room for another sealed batch, older ones have to be answered or given up first.
+            // If no further batch may be sealed, older ones have to be answered or given up first.
             self.seal().ok();
         }
         let is_late = |since: Instant| since + delivery_timeout <= now;
@@ -192,7 +197,7 @@ impl Outbox {
             return false;
         }
         let (not_stored, unanswered) = self.errors_of_late(delivery_timeout, connect_error());
-        // The broker stores nothing behind a batch that it does not have.
+        // The broker stores no batch after one that it does not have.
         let none_is_stored = self
             .sealed
             .front()
@@ -216,7 +221,7 @@ impl Outbox {
         true
     }
 
-    /// Why late records are given up: those that are not stored, and those that may be.
+    /// The errors for records that have timed out: one for those that are not stored, and one for those that may be.
     fn errors_of_late(
         &self,
         delivery_timeout: Duration,
@@ -237,12 +242,12 @@ impl Outbox {
         )
     }
 
-    /// Fails everything that is held: with `error` what never left, and as unknown what was sent.
+    /// Fails all batches: those that were never sent with `error`, and the others with an unknown outcome.
     pub(crate) fn fail_all(&mut self, error: &PublishError) {
         let code = ErrorCode::Fenced;
         let is_fenced = matches!(error, PublishError::Refused { code: actual, .. } if *actual == code);
         let of_sent = |progress| {
-            // A broker that fences the publisher has refused what it was sent last, but says nothing of earlier tries.
+            // A broker that fences the publisher has refused the last attempt, but that says nothing about earlier attempts.
             if is_fenced && progress == Progress::Sent {
                 error.clone()
             } else {
@@ -250,7 +255,7 @@ impl Outbox {
             }
         };
         self.fail_sealed(of_sent, error);
-        // If the publisher goes on, the shard must not wait for the numbers of these batches.
+        // Begin a new epoch. If the publisher continues, the shard must not wait for the sequence numbers of these batches.
         self.begin_epoch();
         if let Some(open) = self.open.take() {
             self.completed += 1;
@@ -258,7 +263,7 @@ impl Outbox {
         }
     }
 
-    /// Fails all sealed batches: those that were sent with `of_sent`, and those that never left with `of_held`.
+    /// Fails all sealed batches: those that were sent with `of_sent`, and those that were never sent with `of_held`.
     fn fail_sealed(&mut self, of_sent: impl Fn(Progress) -> PublishError, of_held: &PublishError) {
         while let Some(sealed) = self.pop() {
             sealed.fail(match sealed.progress {
@@ -270,14 +275,14 @@ impl Outbox {
         self.take_up_rewind();
     }
 
-    /// Fails all sealed batches, those that were sent with `error`, and begins the next epoch.
+    /// Fails all sealed batches, and begins the next epoch. Those that were sent fail with `error`.
     fn end_epoch(&mut self, error: &PublishError) {
         self.fail_sealed(|_| error.clone(), &not_sent(&error.to_string()));
         self.begin_epoch();
     }
 
-    /// Begins the next epoch, in which batches are numbered from 0. An epoch in which nothing was sent goes on instead, so that a
-    /// publisher that is just being opened for it stays of use.
+    /// Begins the next epoch, in which sequence numbers start at 0. An epoch in which nothing was sent is kept instead, so that a
+    /// QUIC stream that is just being opened for it can still be used.
     fn begin_epoch(&mut self) {
         self.epoch = ProducerEpoch(self.epoch.0 + u32::from(self.has_sent));
         self.has_sent = false;
@@ -285,7 +290,8 @@ impl Outbox {
         self.rewind = None;
     }
 
-    /// Fails the batches that have come as far as `may_be_stored` with `error`. The others go on in the next epoch, in the same order.
+    /// Fails with `error` the batches whose progress is at least `may_be_stored`. The others continue in the next epoch, in the
+    /// same order.
     fn restart_epoch(&mut self, may_be_stored: Progress, error: &PublishError) {
         while self
             .sealed
@@ -299,7 +305,7 @@ impl Outbox {
         self.renumber();
     }
 
-    /// Begins the next epoch with the batches that are held.
+    /// Begins the next epoch, and gives the remaining batches new sequence numbers.
     fn renumber(&mut self) {
         self.begin_epoch();
         for sealed in &mut self.sealed {
@@ -311,7 +317,7 @@ impl Outbox {
             sealed.progress = Progress::Held;
             self.next_sequence = self.next_sequence.plus(sealed.batch.records().into());
         }
-        // All of them are written once the next stream is open.
+        // All batches are written when the next QUIC stream is open.
         self.unwritten.clear();
     }
 }
@@ -323,7 +329,7 @@ pub(super) fn refused(refusal: Refusal) -> PublishError {
     }
 }
 
-/// What `error` means for a record that the broker may have.
+/// The error for a record that failed with `error` and may be stored.
 fn outcome_unknown(error: &PublishError) -> PublishError {
     PublishError::OutcomeUnknown {
         reason: error.to_string(),

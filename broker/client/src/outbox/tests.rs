@@ -1,4 +1,4 @@
-//! Tests of the outbox: when batches leave, and what becomes of them.
+//! Tests of the outbox: when batches are sent, and how they are acknowledged, retried or given up.
 
 use std::future::Future;
 use std::task::{Context, Poll, Waker};
@@ -77,7 +77,7 @@ fn a_batch_leaves_at_once_while_little_is_unacknowledged_and_grows_afterwards() 
     );
     write_all(&mut outbox);
     outbox.answer(stored(0));
-    assert!(outbox.seal_due(), "an answer made room");
+    assert!(outbox.seal_due(), "an ack freed space");
     assert_eq!(outbox.sealed.back().unwrap().batch.records(), 3);
     drop(acks);
 }
@@ -126,7 +126,7 @@ fn what_is_held_is_completed_whatever_comes_behind_it() {
     assert_eq!(outbox.completed(), all);
     let all = outbox.completed_with_all();
     assert!(outbox.expire(Instant::now() + TIMEOUT, TIMEOUT, || None));
-    assert_eq!(outbox.completed(), all, "given up is settled, too");
+    assert_eq!(outbox.completed(), all, "given up is completed, too");
     let _open = push(&mut outbox, b"open").unwrap();
     let all = outbox.completed_with_all();
     outbox.fail_all(&PublishError::Closed);
@@ -169,7 +169,7 @@ fn a_new_incarnation_makes_what_was_sent_unknown_and_begins_an_epoch() {
     outbox.seal().unwrap();
     assert!(matches!(outbox.opened(Incarnation(2)), Next::Reopen));
     assert_eq!(sent.try_take().unwrap().unwrap_err().kind(), ErrorKind::Unknown);
-    assert!(unsent.try_take().is_none(), "it goes into the new life");
+    assert!(unsent.try_take().is_none(), "it goes into the new incarnation");
     assert_eq!(outbox.epoch(), ProducerEpoch(1));
     let _next = push(&mut outbox, b"z").unwrap();
     outbox.seal().unwrap();
@@ -232,7 +232,7 @@ fn sequences_behind_a_refused_batch_are_not_used_again_on_another_stream() {
     let mut outbox = outbox(limits());
     let (_refused, behind) = (send_one(&mut outbox), send_one(&mut outbox));
     outbox.answer(Err(ErrorCode::Overloaded.into()));
-    // The broker may still read what was sent on the first stream.
+    // The broker may still read what was sent on the first QUIC stream.
     outbox.opened(INCARNATION);
     assert_eq!(behind.try_take().unwrap().unwrap_err().kind(), ErrorKind::Retry);
     assert!(outbox.unwritten().is_empty());
@@ -500,7 +500,7 @@ fn bytes_and_batches_held_are_bounded() {
     drop(sent);
 }
 
-/// The header of the batch that is open.
+/// An allowance for the header of the open batch.
 const HEADROOM: usize = 256;
 
 #[test]

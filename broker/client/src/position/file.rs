@@ -1,4 +1,4 @@
-//! Positions in files, which stay whole whatever happens to the program or the machine.
+//! Saves positions to files atomically, so that a file stays intact if the program or the machine crashes.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -8,7 +8,7 @@ use std::path::Path;
 use super::Position;
 
 impl Position {
-    /// Reads what [`save`](Self::save) has written; `None` where there is no such file, as before the first run.
+    /// Reads what [`save`](Self::save) has written; `None` if there is no such file, as before the first run.
     pub fn load(path: impl AsRef<Path>) -> io::Result<Option<Self>> {
         let path = path.as_ref();
         let text = match felix_text::read_to_string(path) {
@@ -17,16 +17,16 @@ impl Position {
             Err(error) => return Err(named(path, error)),
         };
         let position = text.parse().map_err(|_| {
-            let reason = "the file holds no position; delete it to begin anew";
+            let reason = "the file holds no position; delete it to start over";
             named(path, io::Error::new(ErrorKind::InvalidData, reason))
         })?;
         Ok(Some(position))
     }
 
-    /// Writes the position to a file. Should the program be killed or the machine lose its power meanwhile, the file holds this
-    /// position or the one before. Nothing else may write the file `PATH.new` beside it.
+    /// Writes the position to a file. If the program is killed or the machine loses power meanwhile, the file holds either this
+    /// position or the previous one. Nothing else may write the temporary file `PATH.new`.
     ///
-    /// This waits for the disk, so save when all that has arrived is handled rather than after each record:
+    /// This waits for the disk, so save when all buffered records are handled, and not after each record:
     ///
     /// ```no_run
     /// # use felix_client::{Client, Delivery, Position, Start};
@@ -52,7 +52,7 @@ impl Position {
         new.push(".new");
         let written = File::create(&new).and_then(|mut file| {
             writeln!(file, "{self}")?;
-            // Otherwise the new name might be on the disk before what it names.
+            // Sync before the rename, or the new name might reach the disk before the contents.
             file.sync_data()
         });
         written.map_err(|error| named(Path::new(&new), error))?;
@@ -62,20 +62,20 @@ impl Position {
     }
 }
 
-/// Writes to the disk which file a name stands for.
+/// Syncs the folder of a file, which makes a rename durable.
 #[cfg(unix)]
 fn sync_folder_of(path: &Path) -> io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     File::open(folder.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }
 
-/// Other systems cannot open folders, and keep their names safe by themselves.
+/// Other systems cannot open folders, and make renames durable by themselves.
 #[cfg(not(unix))]
 fn sync_folder_of(_: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// An error that says which file it is about.
+/// Adds the file's path to an error.
 fn named(path: &Path, error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }

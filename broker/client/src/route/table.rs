@@ -1,4 +1,4 @@
-//! The owners of the shards that a client's publishers and subscriptions use, as brokers have named them.
+//! The routing table: the leaders of the shards that a client's publishers and subscriptions use, as brokers have reported them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -8,16 +8,16 @@ use tokio::sync::watch;
 
 use super::lock;
 
-/// What is known of one shard.
+/// What is known about the leader of one shard.
 #[derive(Clone, Default)]
 pub(super) struct ShardRoute {
-    /// The owner that was named last.
+    /// The leader that was reported last.
     pub(super) leader: Option<Owner>,
-    /// The life of its stream, if that is a quorum stream.
+    /// The incarnation of its stream, if that is a quorum stream.
     pub(super) quorum: Option<Incarnation>,
-    /// The highest term that was named in that life.
+    /// The highest term that was reported in that incarnation.
     pub(super) term: Term,
-    /// Whether the owner is the leader of that term. One that an answer has named since may be newer or older.
+    /// Whether `leader` is the leader of that term. A leader that a response has named since may be newer or older.
     pub(super) is_elected: bool,
 }
 
@@ -29,7 +29,8 @@ pub(crate) struct RouteTable {
     followed: watch::Sender<Followed>,
 }
 
-/// The quorum streams whose leaders all brokers are to tell. They are numbered as they are added.
+/// The quorum streams for which the client requests leader updates from all brokers. They are numbered in the order in which they
+/// were added.
 #[derive(Default)]
 pub(crate) struct Followed {
     /// A stream is in use for as long as its first shard is.
@@ -63,7 +64,8 @@ impl RouteTable {
         lock(&self.shards).get(&(stream.clone(), shard))?.upgrade()
     }
 
-    /// Notes the class and life of a stream for its shards that are in use. Returns whether it is followed from now on.
+    /// Records the class and incarnation of a stream for its shards that are in use. Returns whether the stream is newly
+    /// followed.
     pub(crate) fn describe(&self, metadata: &Metadata) -> bool {
         let Some(first) = self.get(&metadata.stream, ShardId(0)) else {
             return false;
@@ -96,7 +98,7 @@ impl RouteTable {
         self.followed.subscribe()
     }
 
-    /// Takes what a broker has pushed, for the shards that are in use.
+    /// Applies a `routes` frame to the shards that are in use.
     pub(crate) fn update(&self, routes: &Routes) {
         for watched in routes
             .shards
@@ -107,7 +109,8 @@ impl RouteTable {
         }
     }
 
-    /// Takes the leaders that are newer than the known ones. A broker that is cut off may go on naming former ones.
+    /// Applies the leaders of a `leaders` frame that are newer than the known ones. A broker that is cut off may keep reporting
+    /// former leaders.
     pub(crate) fn update_leaders(&self, leaders: &Leaders) {
         for &(shard, term) in &leaders.shards {
             let Some(watched) = self.get(&leaders.stream, shard) else {

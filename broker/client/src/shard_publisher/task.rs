@@ -1,5 +1,5 @@
-//! The task of a shard's publisher: it opens the publisher at the broker, writes what senders could not write themselves, and takes
-//! the answers. When a stream ends, it opens the next one.
+//! The task of a shard's publisher. It opens the publisher at the broker, writes what senders could not write themselves, and
+//! reads the acknowledgements. When a QUIC stream ends, it opens the next one.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -23,21 +23,21 @@ use crate::link::Link;
 use crate::outbox::{LINGER_DIVISOR, Next};
 use crate::route::{Change, Changing, OpenRoute};
 
-/// Shortest pause after the broker has ended or refused a stream, before the next one is opened on the same connection.
+/// Minimum pause after the broker has ended or refused a QUIC stream, before the next one is opened on the same connection.
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
 
-/// While the publisher is not open, the task looks this often what has been sent, and whether the publisher was closed.
+/// While the publisher is not open, the task checks at this interval for new records, and whether the publisher was closed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Why the task leaves a stream, and what it does then.
+/// Why the task leaves a QUIC stream, and what it does next.
 pub(super) enum StreamEnd {
-    /// Opens the next one at once: the connection has ended, a new epoch has begun, or there is a better way.
+    /// Open the next one at once: the connection has ended, a new epoch has begun, or there is a better route.
     Reopen,
-    /// Opens the next one after a pause: the broker has ended or refused this one for now, and may have said why.
+    /// Open the next one after a pause: the broker has ended or refused this one for now, perhaps with a reason.
     Later(Option<PublishError>),
-    /// Ends: the publisher was closed and everything is answered.
+    /// End: the publisher was closed and everything is answered.
     Done,
-    /// Ends: the publisher cannot go on.
+    /// End: the publisher cannot continue.
     Stopped(PublishError),
 }
 
@@ -47,7 +47,7 @@ impl From<ConnectError> for StreamEnd {
     }
 }
 
-/// A stream on which a broker has opened the publisher.
+/// A QUIC stream on which a broker has opened the publisher.
 struct OpenedStream {
     opened: PublishOpened,
     epoch: ProducerEpoch,
@@ -56,7 +56,7 @@ struct OpenedStream {
 }
 
 impl ShardPublisher {
-    /// Opens the publisher, if possible at the shard's owner.
+    /// Opens the publisher, at the shard's leader if possible.
     async fn open(&self) -> Result<(FrameReader, Option<OpenRoute>), StreamEnd> {
         if self.lock().is_recreated {
             self.count_shards().await?;
@@ -67,10 +67,10 @@ impl ShardPublisher {
         Ok((stream.reader, open_route))
     }
 
-    /// Asks one broker to open the publisher, and waits for the answer.
+    /// Asks one broker to open the publisher, and waits for the response.
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "every other frame is equally out of place"
+        reason = "every other frame is equally unexpected"
     )]
     async fn open_at(&self, link: Arc<Link>) -> Result<(OpenedStream, Option<Owner>), StreamEnd> {
         let (epoch, sent_before) = {
@@ -110,7 +110,7 @@ impl ShardPublisher {
         }
     }
 
-    /// Takes the stream on which the broker has opened the publisher for `epoch`.
+    /// Begins to use the QUIC stream on which the broker has opened the publisher for `epoch`.
     fn opened(
         &self,
         opened: &PublishOpened,
@@ -128,7 +128,7 @@ impl ShardPublisher {
                 state.moving = false;
                 Ok(())
             }
-            // Batches were given up meanwhile, which has begun another epoch than the one that this stream is for.
+            // Batches were given up meanwhile, so the current epoch is no longer the one that this QUIC stream was opened for.
             Next::Continue => Err(StreamEnd::Reopen),
             Next::Reopen => {
                 state.is_recreated = true;
@@ -145,7 +145,8 @@ impl ShardPublisher {
         let shards = metadata.shards;
         let mut state = self.lock();
         if shards != self.destination.shards {
-            // This lets batches that were sent fail as unknown: the former life may have stored them.
+            // This makes the batches that were sent fail with an unknown outcome, because the former incarnation may have stored
+            // them.
             state.outbox.opened(metadata.incarnation);
             return Err(StreamEnd::Stopped(PublishError::ShardsChanged { shards }));
         }
@@ -153,8 +154,9 @@ impl ShardPublisher {
         Ok(())
     }
 
-    /// Runs until the publisher is closed and everything is answered, or until it cannot go on. `opened` is called once: when the
-    /// publisher is open for the first time or the shard's owner is found to be away, or with the reason why it cannot be opened.
+    /// Runs until the publisher is closed and everything is answered, or until it cannot continue. `opened` is called once: when
+    /// the publisher is first open, when the shard's leader turns out to be unavailable, or with the reason why it cannot be
+    /// opened.
     pub(crate) async fn run(self: Arc<Self>, opened: impl FnOnce(Result<(), PublishError>)) {
         let _task = Task(&self);
         let mut opened = Some(opened);
@@ -169,7 +171,8 @@ impl ShardPublisher {
                     let before = self.lock().outbox.completed();
                     let stream_end = self.serve(reader, open_route).await;
                     let state = self.lock();
-                    // A broker that opens the publisher but refuses its batches counts as one that refuses.
+                    // Reset the backoff only after progress. A broker that opens the publisher but refuses its batches counts as
+                    // refusing.
                     if state.outbox.nothing_in_flight() || state.outbox.completed() != before {
                         refusals.reset();
                     }
@@ -191,11 +194,12 @@ impl ShardPublisher {
                         opened(Ok(()));
                     }
                     let pause = refusals.next_pause(rand::random());
-                    // Records that are sent during the pause must have a chance before their time is over.
+                    // Cap the pause, so that records which are sent during it get an attempt before they time out.
                     pause.min(self.delivery_timeout / 4).max(REOPEN_PAUSE)
                 }
                 StreamEnd::Done => return,
-                // The stream or its rule was deleted and may come back. What is sent until then fails, and the publisher goes on.
+                // The stream or its access rule was deleted, and may come back. Records fail until then, and the publisher
+                // continues.
                 StreamEnd::Stopped(error @ PublishError::Refused { code, .. })
                     if opened.is_none() && is_missing(code) =>
                 {
@@ -213,7 +217,7 @@ impl ShardPublisher {
         }
     }
 
-    /// Waits until something was sent, or the publisher is closed.
+    /// Waits until a record was sent, or the publisher is closed.
     async fn until_needed(&self) {
         poll_fn(|cx| {
             let mut state = self.lock();
@@ -226,7 +230,7 @@ impl ShardPublisher {
         .await;
     }
 
-    /// Opens the publisher after a pause. Meanwhile it gives up batches that have waited too long.
+    /// Opens the publisher after a pause. Meanwhile it gives up batches that have timed out.
     async fn open_while_expiring(
         &self,
         pause: Duration,
@@ -244,8 +248,8 @@ impl ShardPublisher {
         }
     }
 
-    /// Gives up batches that have waited too long, and seals the open batch when it has taken records for long enough. Returns when to
-    /// do so again.
+    /// Gives up batches that have timed out, and seals the open batch when it has accepted records for long enough. Returns when
+    /// to call this again.
     fn expire_late(&self) -> Result<Instant, StreamEnd> {
         let now = Instant::now();
         let mut state = self.lock();
@@ -261,7 +265,7 @@ impl ShardPublisher {
         Ok(next.min(now + POLL_INTERVAL.min(self.delivery_timeout / LINGER_DIVISOR)))
     }
 
-    /// Writes batches and takes answers until the stream ends.
+    /// Writes batches and reads acknowledgements until the QUIC stream ends.
     async fn serve(&self, mut reader: FrameReader, open_route: Option<OpenRoute>) -> StreamEnd {
         let first = self.lock().deadline(Instant::now(), self.delivery_timeout);
         let mut timer = pin!(tokio::time::sleep_until(first.into()));
@@ -273,7 +277,7 @@ impl ShardPublisher {
         .await
     }
 
-    /// Begins to leave the stream when there is a better way to the shard.
+    /// Begins to leave the QUIC stream when there is a better route to the shard.
     fn poll_change(
         &self,
         changing: &mut Option<(Changing, OpenRoute)>,
@@ -283,9 +287,10 @@ impl ShardPublisher {
             return Poll::Pending;
         };
         match ready!(change.as_mut().poll(cx)) {
-            // The former owner may never answer.
+            // Leave at once, because the former leader may never respond.
             Change::Leader | Change::Failover => Poll::Ready(StreamEnd::Reopen),
-            // Waiting for the answers spares sending batches twice, after which a refusal would leave their outcome unknown.
+            // Wait for the acknowledgements first. Otherwise batches would be sent twice, and a refusal would then leave their
+            // outcome unknown.
             Change::Shortcut => {
                 open_route.seeks_shortcut = false;
                 *change = self.route.change(open_route.clone());
@@ -331,9 +336,10 @@ impl ShardPublisher {
         Poll::Pending
     }
 
-    /// Gives up batches whose time is over, and sets the alarm to the next deadline. Returns whether the stream must be left.
+    /// Gives up batches that have timed out, and sets the timer to the next deadline. Returns whether the QUIC stream must be
+    /// left.
     fn poll_expired(&self, state: &mut State, mut timer: Pin<&mut Sleep>, cx: &mut Context<'_>) -> bool {
-        // An open batch that began after the alarm was set may have an earlier deadline.
+        // An open batch that began after the timer was set may have an earlier deadline.
         if let Some(next) = state.outbox.deadline(self.delivery_timeout)
             && timer.deadline() > next.into()
         {
@@ -342,7 +348,7 @@ impl ShardPublisher {
         while timer.as_mut().poll(cx).is_ready() {
             let now = Instant::now();
             if state.outbox.expire(now, self.delivery_timeout, || None) {
-                // Later batches belong to the next epoch, and this stream is not for that.
+                // Later batches belong to the next epoch, which this QUIC stream was not opened for.
                 state.stream = None;
                 return true;
             }
@@ -354,7 +360,7 @@ impl ShardPublisher {
         false
     }
 
-    /// Takes all answers that have arrived.
+    /// Handles all acknowledgements that have arrived.
     fn poll_acks(&self, reader: &mut FrameReader, cx: &mut Context<'_>) -> Poll<StreamEnd> {
         loop {
             let (kind, body) = match reader.poll(cx) {
@@ -404,7 +410,7 @@ impl ShardPublisher {
     }
 }
 
-/// What the publisher does when there are no more answers on a stream.
+/// What the publisher does when the receive side of its QUIC stream has ended.
 fn stream_end(end: ReadEnd) -> StreamEnd {
     match end {
         ReadEnd::Reset(code) => ended_by(code, 0),
@@ -414,12 +420,12 @@ fn stream_end(end: ReadEnd) -> StreamEnd {
     }
 }
 
-/// What the publisher does about an error code of the broker.
+/// What the publisher does about an error code from the broker.
 pub(super) fn ended_by(code: ErrorCode, detail: u64) -> StreamEnd {
     failed(PublishError::Refused { code, detail })
 }
 
-/// Errors that may pass lead to another attempt. The others are final.
+/// Transient errors lead to another attempt. The others are final.
 fn failed(error: PublishError) -> StreamEnd {
     match error.kind() {
         ErrorKind::Retry | ErrorKind::Unknown => StreamEnd::Later(Some(error)),

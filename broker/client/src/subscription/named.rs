@@ -1,4 +1,4 @@
-//! What a named subscription has beyond others: its generation, and the positions that it has committed.
+//! The additional state of a named subscription: its generation, and its committed offsets.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,7 +16,7 @@ use crate::error::SubscribeError;
 use crate::link::Link;
 use crate::route::Route;
 
-/// The name of a subscription, shared by the readers of its shards.
+/// The state of a named subscription, shared by the readers of its shards.
 pub(super) struct Named {
     name: SubscriptionName,
     confirmed: Mutex<Confirmed>,
@@ -25,7 +25,7 @@ pub(super) struct Named {
 /// What the broker has confirmed.
 struct Confirmed {
     generation: Generation,
-    /// The position in each shard, once that was open.
+    /// The committed offset of each shard, once that has been open.
     positions: Vec<Option<Offset>>,
 }
 
@@ -50,14 +50,15 @@ impl Named {
         }))
     }
 
-    /// Notes that the broker has opened a shard.
+    /// Records that the broker has opened a shard.
     pub(super) fn opened(&self, shard: ShardId, answer: &SubscribedNamed) {
         let mut confirmed = self.lock();
         confirmed.generation = answer.generation;
         confirmed.positions[shard.0 as usize].get_or_insert(answer.subscribed.from);
     }
 
-    /// Commits the positions that have moved. Each owner gets its own commit, so that one that is away does not keep the others from theirs.
+    /// Commits the offsets that have advanced. Each leader gets its own commit, so that an unavailable one does not block the
+    /// others.
     pub(super) async fn commit(
         &self,
         params: &SubscribeParams,
@@ -117,7 +118,7 @@ impl Named {
     }
 }
 
-/// Sends a commit until the broker takes it, an error will not pass, or the delivery time-out is over.
+/// Retries a commit until the broker accepts it, an error is final, or the delivery timeout expires.
 async fn send(params: &SubscribeParams, route: &Route, commit: &Commit) -> Result<(), SubscribeError> {
     let mut last = None;
     let attempts = async {

@@ -1,4 +1,4 @@
-//! Opening a subscription of one shard, for the first time or again.
+//! Opens a subscription on one shard, for the first time or after its QUIC stream has ended.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,10 +18,11 @@ use crate::link::{Link, Links};
 use crate::position::ShardPosition;
 use crate::route::{OpenRoute, Route, SHORTCUT_TIMEOUT};
 
-/// A subscription that has lasted so long is opened again at once when it ends.
+/// A subscription that has been open for this long is reopened without a pause when it ends.
 const STABLE_AFTER: Duration = Duration::from_secs(2);
 
-/// When a subscription was opened last, and how many in a row did not last. Pure: time and randomness come in.
+/// The backoff for a subscription that keeps ending soon after it was opened. It is pure: the caller passes in time and
+/// randomness.
 pub(super) struct ReopenBackoff {
     begun: Instant,
     short: Backoff,
@@ -39,7 +40,8 @@ impl ReopenBackoff {
         self.begun = now;
     }
 
-    /// The pause before it is opened again. What it has delivered does not count: a broker may let it in for a batch each time.
+    /// Returns the pause before the subscription is reopened. Deliveries do not reset the backoff, because a broker may end it
+    /// after one batch each time.
     pub(super) fn end(&mut self, now: Instant, random: f64) -> Duration {
         if now.duration_since(self.begun) < STABLE_AFTER {
             return self.short.next_pause(random);
@@ -49,16 +51,16 @@ impl ReopenBackoff {
     }
 }
 
-/// What a subscription asks of the broker, in every shard and at every reconnect.
+/// The parameters of a subscription, which are the same for every shard and every reconnect.
 pub(super) struct SubscribeParams {
     pub(super) stream: StreamName,
-    /// The life of the stream in which it had so many shards.
+    /// The incarnation in which the stream had `shards` shards.
     pub(super) incarnation: Incarnation,
     pub(super) shards: u32,
     pub(super) named: Option<Named>,
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
-    /// How long the stream or the right to it may be missing while the subscription lasts.
+    /// How long the stream or the right to it may be missing before the subscription ends.
     pub(super) delivery_timeout: Duration,
     pub(super) links: Arc<Links>,
     /// One for each shard.
@@ -66,7 +68,7 @@ pub(super) struct SubscribeParams {
 }
 
 impl SubscribeParams {
-    /// The place of a shard of which nothing was read.
+    /// The position in a shard of which nothing was read.
     pub(super) fn beginning(&self) -> ShardPosition {
         ShardPosition {
             incarnation: self.incarnation,
@@ -99,12 +101,13 @@ impl SubscribeParams {
         let Some(named) = &self.named else {
             return Ok(Frame::Subscribe(subscribe));
         };
-        // A generation means nothing in another life of the stream.
+        // A generation is valid only within one incarnation of the stream.
         subscribe.incarnation = self.incarnation;
         named.first_frame(link, subscribe)
     }
 
-    /// Looks whether a stream that was made anew has as many shards as before. Otherwise this would not read all of it.
+    /// Checks that a stream that was created again has as many shards as before. Otherwise the subscription would not read all of
+    /// it.
     async fn count_shards(&self) -> Result<(), OpenFailure> {
         let asked = self.links.metadata(&self.stream).await;
         let shards = asked.map_err(failure_of_metadata)?.shards;
@@ -116,7 +119,7 @@ impl SubscribeParams {
     }
 }
 
-/// A subscription that the broker has registered.
+/// A subscription that the broker has opened.
 pub(super) struct Opened {
     pub(super) reader: FrameReader,
     pub(super) credit: CreditLine,
@@ -124,7 +127,7 @@ pub(super) struct Opened {
     pub(super) open_route: Option<OpenRoute>,
 }
 
-/// Opens a subscription for the first time: refusals are the user's to handle.
+/// Opens a subscription for the first time. The broker's refusals are returned to the user.
 pub(super) async fn open_once(
     params: Arc<SubscribeParams>,
     shard: ShardId,
@@ -146,7 +149,7 @@ pub(super) async fn open_once(
     }
 }
 
-/// Opens a subscription that was open before, after a pause: what may pass is tried until it does.
+/// Reopens a subscription after a pause. Transient errors are retried until the attempt succeeds.
 pub(super) async fn open_again(
     params: Arc<SubscribeParams>,
     shard: ShardId,
@@ -158,12 +161,12 @@ pub(super) async fn open_again(
     loop {
         let failure = match try_open(&params, shard, cursor).await {
             Ok(opened) => return Ok(opened),
-            // Only an administrator can end this, so the user has to know why the shard yields nothing.
+            // Only an administrator can fix a failed log, so the user has to learn why the shard yields nothing.
             Err(OpenFailure::Broker {
                 code: code @ ErrorCode::LogFailed,
                 message,
             }) => return Err(SubscribeError::Refused { code, message }),
-            // A restart of the owner passes without an error. If it stays away, the user has to know.
+            // A restart of the leader causes no error. If it stays unavailable, the user has to learn of that.
             Err(OpenFailure::Broker {
                 code: code @ ErrorCode::NotLeader,
                 message,
@@ -171,7 +174,7 @@ pub(super) async fn open_again(
                 if unavailable.is_none() {
                     tracing::warn!(
                         reason = message,
-                        "the subscription waits for the owner of a shard"
+                        "the subscription waits for the leader of a shard"
                     );
                 }
                 if unavailable.get_or_insert_with(Instant::now).elapsed() >= params.delivery_timeout {
@@ -179,7 +182,7 @@ pub(super) async fn open_again(
                 }
                 OpenFailure::Transient
             }
-            // The stream or its rule was deleted, perhaps to be made again.
+            // The stream or its access rule was deleted, and may be created again.
             Err(OpenFailure::Broker { code, .. })
                 if is_missing(code)
                     && missing.get_or_insert_with(Instant::now).elapsed() < params.delivery_timeout =>
@@ -195,7 +198,7 @@ pub(super) async fn open_again(
     }
 }
 
-/// Tries once to open a shard that is open already, and can stay so.
+/// Makes one attempt to open a second QUIC stream for a shard. The first one stays open meanwhile.
 pub(super) async fn open_beside(
     params: Arc<SubscribeParams>,
     shard: ShardId,
@@ -207,11 +210,11 @@ pub(super) async fn open_beside(
 
 /// Why an attempt to open failed.
 enum OpenFailure {
-    /// The connection or the stream broke.
+    /// The connection or the QUIC stream broke.
     Transient,
-    /// The broker said no.
+    /// The broker refused.
     Broker { code: ErrorCode, message: String },
-    /// There is no sense in another attempt.
+    /// Another attempt would fail too.
     Final(SubscribeError),
 }
 
@@ -222,8 +225,8 @@ impl From<ConnectError> for OpenFailure {
 }
 
 impl OpenFailure {
-    /// The pause before the next attempt, or why there is none. A broker that has too many subscriptions must not be asked
-    /// by all of them in step.
+    /// The pause before the next attempt, or the error if there is none. The pause has jitter, so that the subscriptions that an
+    /// overloaded broker has refused do not all retry at once.
     fn pause(self, failures: &mut Backoff, random: f64) -> Result<Duration, SubscribeError> {
         match self {
             Self::Broker { code, message } if code.kind() == ErrorKind::DoNotRetry => {

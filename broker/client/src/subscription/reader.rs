@@ -1,4 +1,4 @@
-//! One shard's part of a subscription: it reads the shard's stream, and opens the next one when that ends.
+//! [`ShardReader`]: one shard's part of a subscription. It reads the shard's QUIC stream, and opens the next one when that ends.
 
 mod moving;
 
@@ -26,12 +26,12 @@ use moving::Move;
 type Opening = Pin<Box<dyn Future<Output = Result<Opened, SubscribeError>> + Send + Sync>>;
 
 enum State {
-    /// Boxed and kept here, so that whoever stops waiting does not start it over.
+    /// The future is stored here, so that it does not start over when a caller stops waiting.
     Opening(Opening),
     Open(Box<Halves>),
 }
 
-/// The broker's half of a stream is read, ours renews the credit.
+/// The two sides of a QUIC stream: the receive side has the records, and the send side renews the credit.
 struct Halves {
     reader: FrameReader,
     credit: CreditLine,
@@ -66,8 +66,8 @@ impl ShardReader {
         }
     }
 
-    /// Waits until the broker has registered the subscription. After an error, the next attempt is prepared: for the next call of this,
-    /// or for reading if the shard `may_be_late`.
+    /// Waits until the broker has opened the subscription. After an error the next attempt is prepared: for the next call of this
+    /// method, or for the next read if the shard `may_be_late`.
     async fn open(&mut self, may_be_late: bool) -> Result<(), SubscribeError> {
         let State::Opening(opening) = &mut self.state else {
             return Ok(());
@@ -85,10 +85,11 @@ impl ShardReader {
         Ok(())
     }
 
-    /// Where a shard begins that is opened late. Its earliest record by then would hide what was lost since the subscription was opened.
+    /// The cursor for a shard that is opened late. Starting at its earliest record by then would hide what was lost since the
+    /// subscription was opened.
     fn late_cursor(&self) -> Cursor {
         let position = self.cursor.position().unwrap_or_else(|| self.params.beginning());
-        // The position of a name goes before its start, and only the broker knows it.
+        // A named subscription's committed offset takes precedence over its start, and only the broker knows it.
         if self.params.named.is_some() {
             Cursor::new(felix_wire::Start::Offset(position.next))
         } else {
@@ -96,7 +97,7 @@ impl ShardReader {
         }
     }
 
-    /// The first that was not yielded yet. Always known once the shard was open.
+    /// The position of the first record that was not yet yielded. It is always known once the shard has been open.
     pub(super) fn position(&self) -> Option<ShardPosition> {
         self.inbox.position().or_else(|| self.cursor.position())
     }
@@ -178,7 +179,7 @@ impl ShardReader {
         }
     }
 
-    /// The stream ended without a word, or with a code.
+    /// Handles the end of the QUIC stream without an error frame. A reset may carry an error code.
     fn ended(&mut self, end: ReadEnd) -> Result<(), SubscribeError> {
         match end {
             ReadEnd::Reset(code) => self.refused(code, code.meaning().trim_start().to_owned()),
@@ -192,7 +193,8 @@ impl ShardReader {
         }
     }
 
-    /// What may pass is tried again by itself. Its user must know that the subscription was too slow, or that the log has failed.
+    /// Handles an error from the broker. Transient errors are retried automatically, but the user must learn that the
+    /// subscription was too slow or that the log has failed.
     fn refused(&mut self, code: ErrorCode, message: String) -> Result<(), SubscribeError> {
         if code == ErrorCode::Forbidden {
             tracing::warn!(
@@ -217,15 +219,16 @@ impl ShardReader {
 
     fn resume_after(&mut self, pause: Duration) {
         let moving = std::mem::replace(&mut self.moving, Move::None);
-        // A memory shard keeps records for a successor, which may be all that holds them until the next stream is open.
+        // Keep the successor until the next QUIC stream is open. A memory shard retains records for it, and perhaps for nothing
+        // else.
         let successor = matches!(moving, Move::Ready(_)).then_some(moving);
         let opening = open_again(self.params.clone(), self.shard, self.cursor, pause);
         self.state = State::Opening(Box::pin(opening.inspect(|_| drop(successor))));
     }
 }
 
-/// Opens shards for the first time, all at once, since a broker may take seconds to say that an owner is away. Such shards are left
-/// for later if they `may_be_late`. Otherwise they are waited for, and `unavailable` says why.
+/// Opens shards for the first time, concurrently, because a broker may take seconds to report that a leader is unavailable. Such
+/// shards are left for later if they `may_be_late`. Otherwise this waits for them, and `unavailable` holds the reason.
 pub(super) async fn open_together(
     readers: &mut [ShardReader],
     may_be_late: bool,

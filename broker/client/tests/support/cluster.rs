@@ -1,4 +1,4 @@
-//! Lets the broker play a cluster: it listens at several addresses, and names one of them as the owner of each shard.
+//! Lets the scripted broker act as a cluster: it listens at several addresses, and names one of them as the leader of each shard.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -12,24 +12,24 @@ use tokio::sync::watch;
 
 use super::{Broker, Frames, STREAM, Shared, World, endpoint, error, publisher, subscriber, write};
 
-/// The number of a broker. Clients are given the address of 0.
+/// The number of a broker. Clients are given the address of member 0.
 pub(super) type Member = usize;
 
 #[derive(Default)]
 pub(super) struct Cluster {
     leader_of: HashMap<ShardId, Owner>,
-    /// The shard whose owner is away.
+    /// The shard whose leader is unavailable.
     away: Option<ShardId>,
-    /// The member that refuses every opening.
+    /// The member that refuses to open any shard.
     refusing: Option<Member>,
     refusals: usize,
     /// Publishers and subscriptions that are open at each member.
     open: [usize; 3],
-    /// The members that are said to be alive. With any, the stream is a quorum stream.
+    /// The members that are reported as alive. If there are any, the stream is a quorum stream.
     living: Vec<Owner>,
     cut_from_leader: Option<Member>,
     term: Term,
-    /// Which members have given metadata.
+    /// Which members have answered a metadata request.
     pub(super) asked: [bool; 3],
     /// The member that new connections to the first address lead to.
     pub(super) behind_first: Member,
@@ -66,7 +66,7 @@ fn owner(member: Member, address: SocketAddr) -> Owner {
     }
 }
 
-/// What a member says about a quorum stream.
+/// The frames that a member pushes about a quorum stream.
 pub(super) fn leaders(world: &World, at: Member) -> Vec<Frame> {
     let Cluster { living, term, .. } = &world.cluster;
     let Some(leader) = living.first() else {
@@ -89,7 +89,7 @@ pub(super) fn leaders(world: &World, at: Member) -> Vec<Frame> {
 }
 
 impl Broker {
-    /// Starts a further member that takes many streams.
+    /// Starts a further member, which accepts many QUIC streams.
     pub(crate) fn new_member(&self, member: Member) -> SocketAddr {
         let mut transport = TransportConfig::default();
         transport.max_concurrent_bidi_streams(4096_u32.into());
@@ -104,7 +104,7 @@ impl Broker {
         endpoint.local_addr().unwrap()
     }
 
-    /// Makes the stream a quorum stream whose shards are led by the first of the living members, and tells all clients.
+    /// Makes the stream a quorum stream whose shards are led by the first of the `living` members, and notifies all clients.
     pub(crate) fn elect(&self, term: u64, living: &[(Member, SocketAddr)]) {
         self.change(|world| {
             world.features |= FEATURE_LEADERS;
@@ -121,7 +121,7 @@ impl Broker {
         });
     }
 
-    /// A member no longer names the leader among the living.
+    /// Makes a member stop reporting the leader as alive.
     pub(crate) fn cut_from_leader(&self, member: Member) {
         self.change(|world| {
             world.cluster.cut_from_leader = Some(member);
@@ -129,7 +129,7 @@ impl Broker {
         });
     }
 
-    /// A member says nothing from now on. Its QUIC still answers, so no time-out of a connection helps the client.
+    /// Makes a member stop sending frames. Its QUIC layer still responds, so no connection timeout helps the client.
     pub(crate) fn mute(&self, member: Member) {
         self.world
             .lock()
@@ -139,7 +139,7 @@ impl Broker {
             .send_replace(Some(member));
     }
 
-    /// Names the owner of a shard in the answers to openings alone.
+    /// Names the leader of a shard only in the responses to requests to open it.
     pub(crate) fn name_in_answers(&self, shard: u32, (member, address): (Member, SocketAddr)) {
         self.change(|world| {
             drop(
@@ -151,17 +151,17 @@ impl Broker {
         });
     }
 
-    /// Plays a balancer at the first address.
+    /// Simulates a load balancer at the first address, which sends new connections to `member`.
     pub(crate) fn balance_to(&self, member: Member) {
         self.change(|world| world.cluster.behind_first = member);
     }
 
-    /// Waits until a member has given metadata.
+    /// Waits until a member has answered a metadata request.
     pub(crate) async fn asked(&self, member: Member) {
         self.until(|world| world.cluster.asked[member]).await;
     }
 
-    /// Makes a new member the owner of a shard. It answers once it is told to [`accept`](Self::accept).
+    /// Makes a new member the leader of a shard. It responds only after a call of [`accept`](Self::accept).
     pub(crate) fn new_leader(&self, shard: u32, member: Member) -> Endpoint {
         let any = "127.0.0.1:0".parse().unwrap();
         let endpoint = endpoint(any, &self.certificate, &self.key, TransportConfig::default()).unwrap();
@@ -169,7 +169,7 @@ impl Broker {
         endpoint
     }
 
-    /// Names the owner of a shard from now on, and tells all clients.
+    /// Changes the leader of a shard, and notifies all clients.
     pub(crate) fn place(&self, shard: u32, member: Member, address: SocketAddr) {
         let owner = owner(member, address);
         self.change(|world| {
@@ -183,7 +183,7 @@ impl Broker {
         });
     }
 
-    /// Stops member 0 alone.
+    /// Stops only member 0.
     pub(crate) async fn stop_first(&self) {
         self.endpoint.close(0_u32.into(), b"stopped by the test");
         self.endpoint.wait_idle().await;
@@ -197,17 +197,17 @@ impl Broker {
         self.change(|world| world.cluster.refusing = Some(member));
     }
 
-    /// Waits until so many openings were refused because of [`away`](Self::away) or [`refuse_at`](Self::refuse_at).
+    /// Waits until this many requests were refused because of [`away`](Self::away) or [`refuse_at`](Self::refuse_at).
     pub(crate) async fn refusals(&self, refusals: usize) {
         self.until(|world| world.cluster.refusals >= refusals).await;
     }
 
-    /// Waits until so many publishers and subscriptions are open at each member.
+    /// Waits until the given numbers of publishers and subscriptions are open at the members.
     pub(crate) async fn open_at(&self, open: [usize; 3]) {
         self.until(|world| world.cluster.open == open).await;
     }
 
-    /// Waits until clients have made so many connections.
+    /// Waits until clients have made this many connections.
     pub(crate) async fn connected(&self, connections: usize) {
         self.until(|world| world.connections.len() >= connections).await;
     }
@@ -217,7 +217,7 @@ impl Broker {
     }
 }
 
-/// Pushes routes and `news` until the client asks for something.
+/// Pushes routes and `news` until the client sends a request.
 pub(super) async fn next_request(
     frames: &mut Frames,
     send: &mut SendStream,

@@ -1,5 +1,5 @@
-//! A broker that does what a test tells it: it speaks the protocol truly, keeps everything, and refuses, forgets, stays
-//! silent or drops connections on command. The real broker would do so rarely and never when asked.
+//! A scripted broker for tests. It implements the protocol and stores everything. On command it refuses, forgets producers, stays
+//! silent or drops connections, which the real broker does rarely and never on demand.
 
 mod cluster;
 
@@ -23,7 +23,7 @@ pub(crate) const STREAM: &str = "orders";
 pub(crate) const MAX_RECORD_BYTES: u32 = 1 << 20;
 pub(crate) const MAX_BATCH_BYTES: u32 = 4 << 20;
 
-/// The broker. Dropping it closes it.
+/// The scripted broker. Dropping it closes it.
 pub(crate) struct Broker {
     pub(crate) address: SocketAddr,
     pub(crate) ca_pem: String,
@@ -36,34 +36,34 @@ pub(crate) struct Broker {
 
 type Shared = Arc<Mutex<World>>;
 
-/// What it knows and what it was told to do.
+/// The broker's data, and the faults that the test has ordered.
 struct World {
     incarnation: Incarnation,
     shards: Vec<Shard>,
     connections: Vec<Connection>,
-    /// Refuse so many batches with this code.
+    /// Refuse this many batches with this code.
     refuse: Option<(ErrorCode, usize)>,
-    /// Take batches and say nothing.
+    /// Store batches without acknowledging them.
     silent: bool,
-    /// Answer so many batches at most, and let the others wait.
+    /// Acknowledge at most this many batches, and let the others wait.
     answers: usize,
-    /// Answer so many questions for metadata with what cannot be read.
+    /// Answer this many metadata requests with an invalid frame.
     garbled: usize,
     /// The stream does not exist yet.
     missing: bool,
-    /// Number of questions for metadata.
+    /// Number of metadata requests.
     metadata_requests: usize,
     /// Number of batches received, duplicates and refused ones included.
     received: usize,
     /// Number of publishers and subscriptions that asked to be opened.
     openings: usize,
-    /// Let new publishers and subscriptions wait for their answer.
+    /// Delay the responses to new publishers and subscriptions.
     slow_to_open: bool,
-    /// Answer to every new publisher.
+    /// The error for every new publisher.
     closed_to_publishers: Option<ErrorCode>,
-    /// Answer to every new subscription.
+    /// The error for every new subscription.
     closed_to_subscribers: Option<ErrorCode>,
-    /// The batch of this offset is delivered with a bit changed.
+    /// The batch at this offset is delivered with a flipped bit.
     damaged: Option<Offset>,
     /// The feature bits that it offers.
     features: u64,
@@ -71,7 +71,7 @@ struct World {
     tokens: Vec<Bytes>,
     /// Refuse this token with this code.
     bad_token: Option<(&'static str, ErrorCode)>,
-    /// Publishers lose their right when so many batches have been received.
+    /// Publishers lose their right when this many batches have been received.
     revoke_after: Option<usize>,
     cluster: Cluster,
 }
@@ -160,7 +160,7 @@ impl Broker {
         self.changed.send_modify(|n| *n += 1);
     }
 
-    /// Breaks every connection as a network would: without a word that ends streams.
+    /// Breaks every connection as a network would, without ending its QUIC streams.
     pub(crate) fn drop_connections(&self) {
         for connection in self.world.lock().unwrap().connections.drain(..) {
             connection.close(0_u32.into(), b"dropped by the test");
@@ -182,12 +182,12 @@ impl Broker {
         self.change(|world| world.bad_token = Some((token, code)));
     }
 
-    /// Takes the right to publish away when so many batches have been received in all.
+    /// Revokes the right to publish when this many batches have been received in total.
     pub(crate) fn revoke_after(&self, batches: usize) {
         self.change(|world| world.revoke_after = Some(batches));
     }
 
-    /// Waits until so many tokens have come, and returns all.
+    /// Waits until this many tokens have arrived, and returns all of them.
     pub(crate) async fn tokens(&self, tokens: usize) -> Vec<Bytes> {
         self.until(|world| world.tokens.len() >= tokens).await;
         self.world.lock().unwrap().tokens.clone()
@@ -200,7 +200,7 @@ impl Broker {
         self.endpoint.wait_idle().await;
     }
 
-    /// Listens again at the same address, with everything it knew, as soon as the old socket is gone.
+    /// Listens again at the same address and with the same data, as soon as the old socket is gone.
     pub(crate) async fn restart(self) -> Self {
         let Self {
             address,
@@ -232,13 +232,13 @@ impl Broker {
         broker
     }
 
-    /// The stream begins a new life: empty, nobody known.
+    /// Gives the stream a new incarnation, without records and without known producers.
     pub(crate) fn new_incarnation(&self) {
         let shards = self.world.lock().unwrap().shards.len();
         self.new_incarnation_with(shards);
     }
 
-    /// The same with another number of shards.
+    /// Like [`Self::new_incarnation`], with another number of shards.
     pub(crate) fn new_incarnation_with(&self, shards: usize) {
         self.change(|world| {
             world.incarnation = Incarnation(rand::random());
@@ -268,28 +268,28 @@ impl Broker {
         self.change(|world| world.closed_to_subscribers = code);
     }
 
-    /// Answers so many batches in all, and lets the others wait until it is told otherwise.
+    /// Acknowledges this many batches in total, and lets the others wait until the next call.
     pub(crate) fn answer(&self, batches: usize) {
         self.change(|world| world.answers = batches);
     }
 
-    /// Answers so many questions for metadata with what cannot be read.
+    /// Answers this many metadata requests with an invalid frame.
     pub(crate) fn garble(&self, answers: usize) {
         self.change(|world| world.garbled = answers);
     }
 
-    /// Knows no stream until it is told otherwise.
+    /// Makes the stream appear not to exist.
     pub(crate) fn missing(&self, missing: bool) {
         self.change(|world| world.missing = missing);
     }
 
-    /// Waits until clients have asked for metadata so many times in all.
+    /// Waits until clients have sent this many metadata requests in total.
     pub(crate) async fn metadata_requests(&self, metadata_requests: usize) {
         self.until(|world| world.metadata_requests >= metadata_requests)
             .await;
     }
 
-    /// Lets new publishers and subscriptions wait until it is told otherwise.
+    /// Makes new publishers and subscriptions wait while `slow` is set.
     pub(crate) fn slow_to_open(&self, slow: bool) {
         self.change(|world| world.slow_to_open = slow);
     }
@@ -299,12 +299,12 @@ impl Broker {
         self.change(|world| world.closed_to_publishers = code);
     }
 
-    /// Delivers the batch of this offset with a bit changed.
+    /// Delivers the batch at this offset with a flipped bit.
     pub(crate) fn damage(&self, offset: u64) {
         self.change(|world| world.damaged = Some(Offset(offset)));
     }
 
-    /// Keeps only the newest so many batches of each shard.
+    /// Keeps only the newest `keep` batches of each shard.
     pub(crate) fn trim(&self, keep: usize) {
         self.change(|world| {
             for shard in &mut world.shards {
@@ -314,12 +314,12 @@ impl Broker {
         });
     }
 
-    /// Waits until so many batches have been received in all.
+    /// Waits until this many batches have been received in total.
     pub(crate) async fn received(&self, batches: usize) {
         self.until(|world| world.received >= batches).await;
     }
 
-    /// Waits until publishers and subscriptions have asked so many times in all to be opened.
+    /// Waits until this many requests to open a publisher or subscription have arrived in total.
     pub(crate) async fn openings(&self, openings: usize) {
         self.until(|world| world.openings >= openings).await;
     }
@@ -328,12 +328,12 @@ impl Broker {
         until(&self.world, &self.changed, reached).await;
     }
 
-    /// Number of connections that were made since they were dropped last.
+    /// Number of connections that were made since they were last dropped.
     pub(crate) fn connections(&self) -> usize {
         self.world.lock().unwrap().connections.len()
     }
 
-    /// Waits until clients have closed all connections, and says whether each has told so.
+    /// Waits until all connections are closed, and returns whether the client has closed each explicitly.
     pub(crate) async fn until_all_closed(&self) -> bool {
         let connections = self.world.lock().unwrap().connections.clone();
         let mut told = true;
@@ -423,7 +423,7 @@ async fn serve(connection: Connection, at: Member, world: Shared, changed: watch
     }
 }
 
-/// Notes a token, and says why it is refused if it is.
+/// Records a token, and returns an error code if it is refused.
 fn check_token(token: &Bytes, world: &Shared, changed: &watch::Sender<u64>) -> Option<ErrorCode> {
     world.lock().unwrap().tokens.push(token.clone());
     changed.send_modify(|n| *n += 1);
@@ -435,7 +435,7 @@ fn close(connection: &Connection, code: ErrorCode) {
     connection.close(code.to_wire().into(), b"told to by the test");
 }
 
-/// The connection may break at any point: then the stream is simply over.
+/// Serves one QUIC stream. The connection may break at any point, which just ends the function.
 async fn serve_stream(
     (first, at): (Frame, Member),
     mut send: SendStream,
@@ -486,7 +486,7 @@ async fn serve_stream(
                     let mut world = world.lock().unwrap();
                     let garbled = world.garbled > 0;
                     world.garbled -= usize::from(garbled);
-                    // No stream has so many.
+                    // No stream has this many shards, so the frame cannot be decoded.
                     let shards = if garbled {
                         u32::MAX
                     } else {
@@ -520,7 +520,7 @@ async fn until(world: &Shared, changed: &watch::Sender<u64>, reached: impl Fn(&W
     }
 }
 
-/// Counts who asks to be opened, and lets it wait if it is to.
+/// Counts a request to open a shard, and delays it if the test has ordered that.
 async fn asked_to_open(world: &Shared, changed: &watch::Sender<u64>) {
     world.lock().unwrap().openings += 1;
     changed.send_modify(|n| *n += 1);
@@ -639,10 +639,7 @@ impl World {
     }
 }
 
-#[allow(
-    clippy::too_many_lines,
-    reason = "the whole life of a subscription, told once in order"
-)]
+#[allow(clippy::too_many_lines, reason = "all steps of a subscription, in order")]
 async fn subscriber(
     subscribe: Subscribe,
     send: &mut SendStream,
@@ -682,7 +679,7 @@ async fn subscriber(
         (world.incarnation, next, gap)
     };
     let (policy, window) = (SlowPolicy::DropNew, 1 << 20);
-    // All that is due leaves in one write: what a subscription finds in the log comes with the answer to it.
+    // Everything that is due is sent with one write, so the stored batches arrive together with the response.
     let mut out = BytesMut::new();
     Frame::Subscribed(Subscribed {
         incarnation,
@@ -760,7 +757,7 @@ async fn write(send: &mut SendStream, frame: &Frame) -> Option<()> {
 struct Frames {
     recv: RecvStream,
     buffer: BytesMut,
-    /// The stream has ended within a frame.
+    /// Whether the QUIC stream has ended within a frame.
     cut: bool,
 }
 

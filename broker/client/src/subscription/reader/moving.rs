@@ -1,11 +1,11 @@
-//! Moves an open subscription of one shard to the shard's owner.
+//! Moves an open subscription of one shard to the shard's leader, by opening a second QUIC stream there: the *successor*.
 //!
-//! A memory shard keeps records only for the subscriptions that it has, so closing and opening again could lose some. The successor
-//! therefore begins at the shard's end, and takes over when the present stream has been read up to there. In a durable shard it
-//! begins where the subscription stands, and takes over at once.
+//! A memory shard retains records only for its open subscriptions, so closing and reopening could lose some. The successor
+//! therefore begins at the shard's end, and takes over when the current QUIC stream has been read up to there. In a durable shard
+//! it begins at the subscription's position, and takes over at once.
 //!
-//! What a subscription lags behind when its successor begins has to come over the old connection. So a task opens the successor in a
-//! memory shard as early as it can, also while the program does not read.
+//! The subscription's backlog from before the successor's start has to come over the old connection. So for a memory shard, a
+//! task opens the successor as early as it can, even while the program does not read.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use crate::cursor::Cursor;
 use crate::route::{Change, Changing};
 use crate::subscription::opening::{Opened, open_beside};
 
-/// How far a move has come.
+/// The state of a move.
 pub(super) enum Move {
     /// The broker has no peers, or the shard is not open.
     None,
-    /// There is no better way yet.
+    /// There is no better route yet.
     Awaited(Changing),
-    /// A task waits for a better way, and then opens the successor. From then on this is like `Opening`.
+    /// A task waits for a better route, and then opens the successor. From then on this behaves like `Opening`.
     Background {
         task: AbortOnDropHandle<Option<Opened>>,
         is_opening: Arc<AtomicBool>,
@@ -40,7 +40,7 @@ pub(super) enum Move {
 }
 
 impl ShardReader {
-    /// Begins to wait for a better way.
+    /// Begins to wait for a better route.
     pub(super) fn await_move(&mut self) {
         let Some(open_route) = self.open_route.clone() else {
             self.moving = Move::None;
@@ -48,7 +48,7 @@ impl ShardReader {
         };
         let is_urgent = open_route.seeks_shortcut && self.in_current_incarnation().is_some_and(is_memory);
         let changing = self.params.route(self.shard).change(open_route);
-        // Buffered records may be taken outside of a runtime.
+        // There may be no runtime, because buffered records can be taken outside of one.
         self.moving = match Handle::try_current() {
             Ok(runtime) if is_urgent => self.in_background(changing, &runtime),
             Ok(_) | Err(_) => Move::Awaited(changing),
@@ -67,15 +67,17 @@ impl ShardReader {
         Move::Background { task, is_opening }
     }
 
-    /// The broker's answer, once the gap that ends a former life of the shard was read. No move begins before.
+    /// The broker's response to the subscription, once the gap that ends a former incarnation has been read. No move begins
+    /// before that.
     fn in_current_incarnation(&self) -> Option<&Subscribed> {
         let subscribed = self.subscribed.as_ref();
         subscribed.filter(|at| self.cursor.incarnation() == Some(at.incarnation))
     }
 
-    /// Takes the outcome of opening the successor.
+    /// Handles the result of opening the successor.
     fn take_successor(&mut self, successor: Option<Opened>) {
-        // A read on another thread may have overtaken the task. The present stream then stays, and loses nothing.
+        // A read on another thread may have passed the successor's start. The current QUIC stream is then kept, and nothing is
+        // lost.
         let is_passed = |start: &Subscribed| {
             let position = self.cursor.position().filter(|_| is_memory(start));
             position.is_some_and(|position| {
@@ -90,7 +92,7 @@ impl ShardReader {
         }
     }
 
-    /// Brings a move forward between two frames. Ready when the next frame may be read.
+    /// Advances a move, between two frames. It is ready when the next frame may be read.
     pub(super) fn poll_move(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             let in_memory = self.in_current_incarnation().map(is_memory);
@@ -134,7 +136,7 @@ impl ShardReader {
         Poll::Ready(())
     }
 
-    /// Leaves the present stream if it has been read far enough, and returns whether it did.
+    /// Leaves the current QUIC stream if it has been read far enough, and returns whether it did.
     pub(super) fn switch_to_successor(&mut self) -> bool {
         let Move::Ready(successor) = &self.moving else {
             return false;
@@ -153,7 +155,8 @@ impl ShardReader {
         {
             self.opened(*successor);
         } else {
-            // The shard has a new life, or a gap has led beyond the successor's start. The broker tells what is lost from here.
+            // The shard has a new incarnation, or a gap has led beyond the successor's start. Reopen here, so that the broker
+            // reports what is lost.
             self.resume();
         }
         true
