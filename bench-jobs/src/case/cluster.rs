@@ -15,18 +15,18 @@ use super::servers::BrokerProcess;
 use crate::broker::stream_spec;
 use crate::cli::Class;
 
-/// How long a broker may take to join, and a shard to find its leader.
-const JOINING: Duration = Duration::from_secs(60);
+/// Timeout for a broker to join, and for a shard to get a leader.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Time between two questions to a broker that is waited for.
-const LOOK: Duration = Duration::from_millis(20);
+/// Interval at which a broker is polled meanwhile.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How clients reach the shard.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Way {
-    /// They find its owner and move there.
+    /// They find its leader and connect to it.
     Direct,
-    /// They cannot connect to its owner, so another broker passes everything on.
+    /// They cannot connect to its leader, so another broker forwards everything.
     PassedOn,
 }
 
@@ -127,15 +127,15 @@ impl Cluster {
         self.brokers.iter().filter_map(BrokerProcess::pid).collect()
     }
 
-    /// Fails if the clients, which must still be there, have taken the other way.
+    /// Fails if the clients, which must still be connected, were forwarded although they should not be, or the reverse.
     pub(super) async fn check_way(&self, way: Way) -> anyhow::Result<()> {
-        let mut passed_on = 0;
+        let mut forwarded = 0;
         for broker in &self.brokers {
-            passed_on += broker.counter("felix_forwarded_streams_open").await?;
+            forwarded += broker.counter("felix_forwarded_streams_open").await?;
         }
         ensure!(
-            (passed_on == 0) == (way == Way::Direct),
-            "{passed_on} streams were passed on at the end, which is not what --cluster asks for: measure for longer"
+            (forwarded == 0) == (way == Way::Direct),
+            "{forwarded} streams were forwarded at the end, which is not what --cluster asks for: measure for longer"
         );
         Ok(())
     }
@@ -182,7 +182,7 @@ async fn member(
     Ok((broker, view))
 }
 
-/// Asks the admin API until its answer is the wanted one.
+/// Polls the admin API until its response is the wanted one.
 async fn wait_for<T: DeserializeOwned>(
     broker: &BrokerProcess,
     path: &str,
@@ -196,10 +196,12 @@ async fn wait_for<T: DeserializeOwned>(
             if is_wanted(&view) {
                 return Ok(view);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(JOINING, asking).await.context(failure)?
+    tokio::time::timeout(JOIN_TIMEOUT, asking)
+        .await
+        .context(failure)?
 }
 
 fn leader_of(shard: &Shard) -> Option<&String> {

@@ -23,8 +23,8 @@ use super::processes::Server;
 use crate::broker::stream_spec;
 use crate::cli::Class;
 
-/// Longest answer of a broker that is read, in bytes.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of a broker's response, in bytes.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// Timeout for a request to the admin API.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -162,13 +162,15 @@ fn listening(line: &str) -> Option<Listening> {
     serde_json::from_str::<LogLine>(line).ok().map(|line| line.fields)
 }
 
-/// Sends one request and returns the text of its answer. Fails unless that reports success.
+/// Sends one request and returns the body of its response. Fails unless that reports success.
 async fn exchange(socket: TcpStream, request: Request<Full<Bytes>>) -> anyhow::Result<String> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
     let driver = tokio::spawn(connection);
     let answer = sender.send_request(request).await?;
     let status = answer.status();
-    let text = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
+    let text = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX)
+        .collect()
+        .await;
     driver.abort();
     let text = text.map(|text| text.to_bytes()).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);

@@ -24,7 +24,7 @@ const CHUNK_BYTES: usize = 900 << 10;
 const ATTEMPTS: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// Where a pod finds its token and the API server's certificate authority.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -217,7 +217,9 @@ impl InCluster {
             .body(Full::new(body))?;
         let answer = sender.send_request(request).await?;
         let status = answer.status();
-        let text = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
+        let text = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX)
+            .collect()
+            .await;
         if !status.is_success()
             && let Ok(text) = text
         {
