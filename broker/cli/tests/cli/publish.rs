@@ -95,9 +95,10 @@ async fn after_ctrl_c_answers_are_awaited_until_a_second_one() {
         (BOTH[1], true),
     ] {
         let broker = Broker::start().await;
-        let log = broker.0.log_late();
-        broker.stream("late", json!({})).await;
-        log.hold();
+        broker
+            .stream("late", json!({ "slowSubscriber": { "allowBlock": true } }))
+            .await;
+        let blocker = broker.block_publishers("late").await;
         // The note about the gap shows that the record before it was sent.
         let mut publish = run(&broker, r#"publish late -J --from-json {"value":""} {"gap":{}}"#);
         publish.await_note("gap").await;
@@ -107,10 +108,9 @@ async fn after_ctrl_c_answers_are_awaited_until_a_second_one() {
             publish.ctrl_c();
             publish.ends(4).await;
         } else {
-            log.go_on();
+            drop(blocker);
             assert_eq!(publish.ends(0).await.json()[0]["acknowledged"], 1);
         }
-        log.go_on();
     }
 }
 
@@ -221,19 +221,20 @@ async fn a_dash_is_standard_input_unless_it_is_marked_as_a_value() {
 #[tokio::test]
 async fn a_partial_failure_names_the_lines_to_send_again() {
     let broker = Broker::start().await;
-    let log = broker.0.log_late();
-    broker.stream("late", json!({})).await;
+    broker
+        .stream("late", json!({ "slowSubscriber": { "allowBlock": true } }))
+        .await;
     let mut publish = broker.felix("publish late -J --from-json");
     publish.write("{\"value\":\"a\"}\n\n").await;
     broker.felix("tail late -o earliest -c 1").ends(0).await;
-    log.hold();
+    let blocker = broker.block_publishers("late").await;
     publish.write("{\"value\":\"b\"}\n{\"gap\":{}}\n").await;
     publish.await_note("gap at line 4").await;
     publish.ctrl_c();
     publish.await_note("Ctrl-C again").await;
     publish.ctrl_c();
     let result = &publish.ends(4).await.json()[0];
-    log.go_on();
+    drop(blocker);
     assert_eq!(result["linesUnknown"], json!([{ "from": 3, "to": 3 }]));
     assert_eq!(result["linesNotStored"], json!([{ "from": 5, "to": null }]));
 

@@ -2,8 +2,8 @@
 
 use std::{path::Path, process::Stdio, time::Duration};
 
-use felix_broker::{EmbeddedBroker, EmbeddedConfig, embedded};
-use felix_client::{Builder, Client};
+use felix_broker::{EmbeddedBroker, EmbeddedConfig, embedded, settings::Millis};
+use felix_client::{Builder, Client, Record, SlowPolicy, Subscription};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 use tokio::{
@@ -23,7 +23,10 @@ pub(crate) struct Broker(pub(crate) EmbeddedBroker);
 
 impl Broker {
     pub(crate) async fn start() -> Self {
-        let broker = Self(embedded(EmbeddedConfig::default()).await.unwrap());
+        let mut config = EmbeddedConfig::default();
+        // The longest that the broker allows, for `block_publishers`.
+        config.settings.block_timeout_ms = Millis(Duration::from_secs(30));
+        let broker = Self(embedded(config).await.unwrap());
         broker.stream("orders", json!({})).await;
         broker.stream("payments", json!({ "class": "durable" })).await;
         broker
@@ -38,6 +41,24 @@ impl Broker {
 
     pub(crate) fn client(&self) -> Builder {
         Client::builder(&self.0.addr().to_string()).ca_pem(self.0.ca_pem())
+    }
+
+    /// Makes the broker take no further batch of a stream with `allowBlock`, until the result is dropped.
+    pub(crate) async fn block_publishers(&self, stream: &str) -> Subscription {
+        let client = in_time(self.client().unread_bytes(64 << 10).connect())
+            .await
+            .unwrap();
+        let subscription = client.subscribe(stream).policy(SlowPolicy::Block).window_bytes(1);
+        let unread = in_time(subscription.open()).await.unwrap();
+        let publisher = in_time(client.publisher(stream).open()).await.unwrap();
+        // The first record uses up the subscription's credit, and the second one fills its window.
+        for _ in 0..2 {
+            let ack = in_time(publisher.send(Record::new(vec![0; 128 << 10])))
+                .await
+                .unwrap();
+            in_time(ack).await.unwrap();
+        }
+        unread
     }
 
     pub(crate) fn felix(&self, line: &str) -> Running {
