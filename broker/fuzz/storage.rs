@@ -200,12 +200,15 @@ impl Recovering {
             shard,
             placement: Placement {
                 id,
+                brokers: [(id, 1)].into(),
                 wanted: [id].into(),
                 preferred: id,
+                preferred_is_draining: false,
                 highest: id,
                 forced: None,
             },
             budget: ReplicationBudget::new(felix_replication::Limits::new(1 << 20)),
+            floor: Offset::ZERO,
             seed: 0,
             now: Nanos(0),
         };

@@ -71,5 +71,6 @@ pub use named_subscriptions::{
     Claim, MAX_NAMED_SUBSCRIPTIONS, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NamedSubscriptions,
 };
 pub use shard::{
-    Admission, LogStart, Publish, ReplicatedState, Shard, ShardConfig, Source, StateUpdate, leader_batch,
+    Admission, ClientAccess, LogStart, Publish, ReplicatedState, Shard, ShardConfig, Source, StateUpdate,
+    leader_batch,
 };

@@ -1,5 +1,6 @@
 //! One shard as its leader sees it: accepts batches, assigns offsets, releases acks, and serves cursors from the ring.
 
+mod client_access;
 mod control;
 mod read;
 mod recovery;
@@ -22,6 +23,7 @@ use crate::history::History;
 use crate::limits::Limits;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
+pub use client_access::ClientAccess;
 pub use read::{LogStart, Source};
 pub use replicated::{ReplicatedState, StateUpdate};
 

@@ -19,10 +19,9 @@ use raft::{
 };
 
 use crate::{
-    Message, Output, Placement, ReplicaId, ReplicationBudget, Role,
+    Message, Output, PeerStatus, Placement, ReplicaId, ReplicationBudget, Role,
     budget::BudgetShare,
     log_state::LogState,
-    placement::Peers,
     raft_storage::{RaftStorage, entry},
     status::Health,
     writes::Writes,
@@ -136,7 +135,13 @@ impl Group {
     }
 
     /// Like every input, it is followed by [`Self::advance`].
-    pub(crate) fn tick(&mut self, peers: Peers<'_>, local: &mut Local, out: &mut Output) {
+    pub(crate) fn tick(
+        &mut self,
+        peer: impl Fn(u64) -> Option<PeerStatus>,
+        local: &mut Local,
+        out: &mut Output,
+    ) {
+        let peers = &|id| peer(local.placement.broker_of(id)?);
         self.ticks += 1;
         if self.leader_state.is_some() {
             self.tick_leader(peers, local, out);

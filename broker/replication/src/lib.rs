@@ -11,12 +11,14 @@
 //! - No bytes reach the protobuf parser of the library.
 
 mod budget;
+mod driver;
 mod group;
 mod log_state;
 mod members;
 mod message;
 mod output;
 mod placement;
+mod publish;
 mod raft_storage;
 mod read;
 mod replica;
@@ -24,13 +26,17 @@ mod status;
 mod writes;
 
 pub use budget::{Limits, ReplicationBudget};
+pub use driver::{Driver, Host, Tick, TickSchedule};
 pub use members::Members;
 pub use message::{MAX_MESSAGE_BYTES, Message, MessageError};
-pub use output::{Cause, Event, Output};
+use output::Output;
+pub use output::{Cause, Event};
 pub use placement::{PeerStatus, Placement, ReplicaId};
+pub use publish::reserve_and_publish;
 pub use read::{FinishedRead, LogRead};
 pub use replica::{
     Replica, ReplicaConfig,
     lifecycle::{floor_after_restores, offset_beyond_lost_replicas},
+    log_events::LogEvent,
 };
 pub use status::{Progress, Role, Status};

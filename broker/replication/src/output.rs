@@ -5,17 +5,15 @@ use felix_wire::Term;
 
 use crate::{LogRead, Message, ReplicaId};
 
-/// The caller empties these lists, in this order, and uses them again.
+/// The output of one input, which the [`Driver`](crate::Driver) carries out.
 #[derive(Debug, Default)]
-pub struct Output {
+pub(crate) struct Output {
     /// What the core asks for, without writes.
-    pub effects: Vec<Effect>,
-    /// They may be sent at once. They may be lost, doubled or overtaken.
-    pub messages: Vec<Message>,
-    /// Each has to be run, and given back to [`Replica::finish_read`](crate::Replica::finish_read).
-    pub reads: Vec<LogRead>,
-    /// What has become of the copy.
-    pub events: Vec<Event>,
+    pub(crate) effects: Vec<Effect>,
+    /// These may be sent at once.
+    pub(crate) messages: Vec<Message>,
+    pub(crate) reads: Vec<LogRead>,
+    pub(crate) events: Vec<Event>,
 }
 
 /// A change that the broker has to act on.

@@ -1,6 +1,9 @@
 //! What a broker tells a copy about the other copies of its shard.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use felix_wire::Term;
 
@@ -13,10 +16,14 @@ pub struct ReplicaId(pub u64);
 pub struct Placement {
     /// The copy on this broker.
     pub id: ReplicaId,
+    /// The broker of each replica, including those that are leaving the group.
+    pub brokers: BTreeMap<ReplicaId, u64>,
     /// The voters that a leader works towards.
     pub wanted: BTreeSet<ReplicaId>,
     /// The copy that stands for election first.
     pub preferred: ReplicaId,
+    /// Whether the broker of the preferred replica is being drained. Otherwise other leaders transfer the shard back to it.
+    pub preferred_is_draining: bool,
     /// No higher id has been given out. A leader that has one in its group knows that its catalogue is old.
     pub highest: ReplicaId,
     /// The copy that takes over the files on its broker and founds the group anew, because a person has said so.
@@ -24,6 +31,15 @@ pub struct Placement {
 }
 
 impl Placement {
+    pub(crate) fn broker_of(&self, id: ReplicaId) -> Option<u64> {
+        self.brokers.get(&id).copied()
+    }
+
+    /// The other replica that should lead in place of this one.
+    pub(crate) fn transfer_target(&self) -> Option<ReplicaId> {
+        (self.preferred != self.id && !self.preferred_is_draining).then_some(self.preferred)
+    }
+
     /// Of two copies with equal logs, the one with the higher rank is to lead.
     pub(crate) fn rank(&self, id: ReplicaId) -> impl Ord + use<> {
         (self.wanted.contains(&id), id == self.preferred, Reverse(id))

@@ -1,7 +1,7 @@
 //! One copy of a quorum shard, as its broker drives it.
 
 pub(crate) mod lifecycle;
-mod log_events;
+pub(crate) mod log_events;
 mod serve;
 
 use std::{fmt, sync::Arc};
@@ -12,7 +12,7 @@ use felix_wire::{Nanos, Offset, Reached, Term};
 use raft::eraftpb::MessageType;
 
 use crate::{
-    FinishedRead, Message, Output, PeerStatus, Placement, ReplicaId, ReplicationBudget, Role, Status,
+    FinishedRead, Message, Output, PeerStatus, Placement, ReplicationBudget, Role, Status,
     group::{Group, Local},
     log_state::LogState,
     status::Health,
@@ -28,6 +28,8 @@ pub struct ReplicaConfig {
     pub placement: Placement,
     /// What it shares with the other copies on its broker.
     pub budget: Arc<ReplicationBudget>,
+    /// As a leader it skips the offsets below this one before it serves. See [`crate::floor_after_restores`].
+    pub floor: Offset,
     /// Its time-outs follow from this.
     pub seed: u64,
     /// The time, until the first tick.
@@ -48,7 +50,7 @@ pub struct Replica {
     log_health: Health,
     disk_hangs: bool,
     is_retired: bool,
-    /// See [`Self::set_floor`].
+    /// See [`ReplicaConfig::floor`].
     floor: Offset,
 }
 
@@ -64,6 +66,7 @@ impl Replica {
             shard,
             placement,
             budget,
+            floor,
             seed,
             now,
         } = config;
@@ -91,17 +94,17 @@ impl Replica {
             log_health: Health::Healthy,
             disk_hangs: false,
             is_retired: false,
-            floor: Offset::ZERO,
+            floor,
         }
     }
 
-    /// As a leader it skips the offsets below `floor` before it serves. See [`crate::floor_after_restores`].
-    pub const fn set_floor(&mut self, floor: Offset) {
-        self.floor = floor;
+    /// What the catalogue has last said.
+    pub const fn placement(&self) -> &Placement {
+        &self.local.placement
     }
 
     /// Takes what the catalogue says now.
-    pub fn place(&mut self, placement: Placement, out: &mut Output) {
+    pub(crate) fn place(&mut self, placement: Placement, out: &mut Output) {
         if placement.id != self.local.placement.id {
             self.leave(Role::Opening);
         }
@@ -110,14 +113,14 @@ impl Replica {
     }
 
     /// To be called each 100 ms. `peer` gives nothing for a copy whose broker is silent or unknown.
-    pub fn tick(&mut self, now: Nanos, peer: impl Fn(ReplicaId) -> Option<PeerStatus>, out: &mut Output) {
+    pub(crate) fn tick(&mut self, now: Nanos, peer: impl Fn(u64) -> Option<PeerStatus>, out: &mut Output) {
         self.local.now = now;
         let Stage::Member(group) = &mut self.stage else {
             return;
         };
         self.disk_hangs = self.local.writes.tick(&self.local.budget);
         let was_transferring = group.is_transferring();
-        group.tick(&peer, &mut self.local, out);
+        group.tick(peer, &mut self.local, out);
         if was_transferring && !group.is_transferring() {
             out.effects.push(felix_core::Effect::WakePublishers);
         }
@@ -126,7 +129,7 @@ impl Replica {
     }
 
     /// Takes a message of another copy. One that is not for this copy is dropped.
-    pub fn receive(&mut self, message: Message, out: &mut Output) {
+    pub(crate) fn receive(&mut self, message: Message, out: &mut Output) {
         if (message.group, message.receiver()) != (self.local.key, self.local.placement.id) {
             return;
         }
@@ -142,7 +145,7 @@ impl Replica {
     }
 
     /// Takes back one of [`Output::reads`].
-    pub fn finish_read(&mut self, read: FinishedRead, out: &mut Output) {
+    pub(crate) fn finish_read(&mut self, read: FinishedRead, out: &mut Output) {
         if let Stage::Member(group) = &mut self.stage {
             group.finish_read(read, &mut self.local, out);
             self.advance(out);
@@ -150,9 +153,16 @@ impl Replica {
     }
 
     /// The broker is about to stop. The copy hands over as soon as it can and leaves elections to the others, but follows and votes.
-    pub fn retire(&mut self, out: &mut Output) {
+    pub(crate) fn retire(&mut self, out: &mut Output) {
         self.is_retired = true;
         self.advance(out);
+    }
+
+    /// Leaves the Raft group for good, and ends the term if it serves.
+    pub(crate) fn close(&mut self, out: &mut Output) {
+        self.leave(Role::Failed);
+        self.local.writes.drop_waiting();
+        self.advance_service(out);
     }
 
     /// Whether a tick has found it idle. After a second of that it can do with one tick a second, until it gets another input or a
@@ -205,7 +215,7 @@ impl Replica {
     }
 
     /// See [`Shard::forget_producers`].
-    pub fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
+    pub(crate) fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
         self.core.forget_producers(gone_before, bytes);
         // The tables cannot tell who is still connected, so they forget only when anybody may be forgotten.
         if gone_before == Nanos(u64::MAX) {

@@ -36,6 +36,3 @@ pub use felix_catalogue::{
 };
 pub use net::{lanes::LaneThreads, transport::ConfigError, udp::BindError};
 pub use shards::catalogue::CatalogueError;
-#[cfg(feature = "late-log")]
-#[doc(hidden)]
-pub use shards::log::late::LateLog;

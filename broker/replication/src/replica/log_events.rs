@@ -1,4 +1,4 @@
-//! What a copy hears from its log. The broker's [`LogListener`](felix_log::Owner) passes each call on to the method of the same name.
+//! How a replica takes the events of its log, and answers the log's queries.
 
 use bytes::Buf;
 use felix_core::Effect;
@@ -8,7 +8,45 @@ use felix_wire::Offset;
 use super::{Replica, Stage, lifecycle::LOST};
 use crate::{Output, Role, log_state::LogState, status::Health};
 
+/// A call of [`felix_log::LogListener`] that needs no result. That trait says what each means.
+#[derive(Clone, Copy, Debug)]
+pub enum LogEvent<'a> {
+    /// Recovery has found a part of the shard's past.
+    Replayed(Replayed<'a>),
+    /// Recovery is done.
+    Opened(End),
+    /// The log is synced up to this offset.
+    Synced(Offset),
+    /// The hard state with this serial number is synced.
+    HardStateSynced(u64),
+    /// The log takes no more batches.
+    Failed,
+    /// The log has reserved more space, or found none.
+    CapacityChanged,
+    /// Retention has removed the batches below this offset.
+    RemovedBelow(Offset),
+}
+
 impl Replica {
+    pub(crate) fn on_log_event(&mut self, event: LogEvent<'_>, out: &mut Output) {
+        let writes = &mut self.local.writes;
+        match event {
+            LogEvent::Replayed(replayed) => return self.replay(replayed),
+            LogEvent::RemovedBelow(offset) => return self.core.remove_below(offset),
+            LogEvent::Opened(end) => self.opened(end),
+            LogEvent::Synced(offset) => writes.synced = offset,
+            LogEvent::HardStateSynced(serial) => writes.synced_serial = writes.synced_serial.max(serial),
+            LogEvent::Failed => self.log_health = Health::Failed,
+            LogEvent::CapacityChanged => {
+                if self.log_health != Health::Failed {
+                    self.log_health = writes.health();
+                }
+                out.effects.push(Effect::WakePublishers);
+            }
+        }
+        self.advance(out);
+    }
+
     /// Recovery has found a part of the shard's past.
     pub fn replay(&mut self, replayed: Replayed<'_>) {
         match replayed {
@@ -51,42 +89,13 @@ impl Replica {
         }
     }
 
-    /// Recovery is done.
-    pub fn opened(&mut self, end: End, out: &mut Output) {
+    fn opened(&mut self, end: End) {
         self.has_hole |= !self.local.writes.opened(end.offset);
         if self.has_hole {
             self.leave(Role::Opening);
             self.local.writes.drop_waiting();
             self.log_state_mut().jump_to(end);
         }
-        self.advance(out);
-    }
-
-    /// The log is safe up to `offset`.
-    pub fn synced_to(&mut self, offset: Offset, out: &mut Output) {
-        self.local.writes.synced = offset;
-        self.advance(out);
-    }
-
-    /// A note is safe.
-    pub fn hard_state_synced(&mut self, serial: u64, out: &mut Output) {
-        self.local.writes.synced_serial = self.local.writes.synced_serial.max(serial);
-        self.advance(out);
-    }
-
-    /// The log takes no more.
-    pub fn failed(&mut self, out: &mut Output) {
-        self.log_health = Health::Failed;
-        self.advance(out);
-    }
-
-    /// The log has made room, or found none.
-    pub fn capacity_changed(&mut self, out: &mut Output) {
-        if self.log_health != Health::Failed {
-            self.log_health = self.local.writes.health();
-        }
-        out.effects.push(Effect::WakePublishers);
-        self.advance(out);
     }
 
     /// What the safe batches say, once they are committed.
@@ -102,15 +111,10 @@ impl Replica {
     }
 
     /// Whether retention may remove what is below `offset`. The log itself waits until its state file has names and members.
-    pub fn may_remove_below(&mut self, offset: Offset) -> bool {
+    pub(crate) fn may_remove_below(&mut self, offset: Offset) -> bool {
         match &mut self.stage {
             Stage::Member(group) => !group.retains(offset),
             Stage::Outside(..) => true,
         }
-    }
-
-    /// Retention has removed what is below `offset`.
-    pub fn removed_below(&mut self, offset: Offset) {
-        self.core.remove_below(offset);
     }
 }

@@ -1,11 +1,11 @@
 //! The leader's core. Each term has its own, so nothing that was not committed outlives its leader in memory.
 
-use felix_core::{Effect, Publish, PublisherId, Shard, ShardConfig};
+use felix_core::{ClientAccess, Publish, PublisherId, Shard, ShardConfig};
 use felix_log::{BatchKind, ReserveError};
-use felix_wire::{Batch, ErrorCode, IncomingBatch, Nanos, Term};
+use felix_wire::{Batch, IncomingBatch, Nanos, Term};
 
 use super::{Replica, Stage};
-use crate::{Event, Output, ReplicaId, group::Group};
+use crate::{Event, Output, ReplicaId, group::Group, reserve_and_publish};
 
 impl Replica {
     /// The term in which it takes clients, if it does.
@@ -18,36 +18,26 @@ impl Replica {
         &self.core
     }
 
-    /// The same, for all that appends no batch.
-    pub const fn core_mut(&mut self) -> &mut Shard {
-        &mut self.core
+    pub(crate) const fn client_access<'a>(&'a mut self, out: &'a mut Output) -> ClientAccess<'a> {
+        ClientAccess::new(&mut self.core, &mut out.effects)
     }
 
     /// Offers a batch to the core once the log has room for it. It also has to wait during a hand-over.
-    pub fn publish(
+    pub(crate) fn publish(
         &mut self,
         publisher: PublisherId,
         batch: IncomingBatch,
         now: Nanos,
         out: &mut Output,
     ) -> Publish {
-        match self.check_capacity(batch.len(), BatchKind::Records) {
-            Ok(()) => {}
-            Err(ReserveError::Pending | ReserveError::Failed) => return Publish::Wait(batch),
-            Err(ReserveError::Full) => {
-                let unread = (batch.header().origin, batch.header().offsets());
-                self.core
-                    .refuse_unread(publisher, unread, ErrorCode::StorageFull.into(), &mut out.effects);
-                // If the answer is an ack, it is for an earlier try.
-                return Publish::Known;
-            }
-        }
-        let published = self.core.publish(publisher, batch, now, &mut out.effects);
-        let write = out
-            .effects
-            .extract_if(.., |effect| matches!(effect, Effect::Write(_)))
-            .next();
-        if let Some(Effect::Write(batch)) = write {
+        let capacity = self.check_capacity(batch.len(), BatchKind::Records);
+        let (published, write) = reserve_and_publish(
+            &mut self.core,
+            (publisher, batch, now),
+            &mut out.effects,
+            capacity,
+        );
+        if let Some(((), batch)) = write {
             self.propose(batch, out);
             self.local.writes.advance();
         }
@@ -55,7 +45,7 @@ impl Replica {
     }
 
     /// Appends a control batch that the core's names have just prepared.
-    pub fn append_control(
+    pub(crate) fn append_control(
         &mut self,
         batch: IncomingBatch,
         now: Nanos,
@@ -71,13 +61,13 @@ impl Replica {
     }
 
     /// Begins to make this copy, or any, the leader. Says whether one has caught up. It gives up after 3 s.
-    pub fn transfer_leadership(&mut self, to: Option<ReplicaId>, out: &mut Output) -> bool {
+    pub(crate) fn transfer_leadership(&mut self, to: Option<ReplicaId>, out: &mut Output) -> bool {
         let has_begun = self.begin_transfer(to, out);
         self.advance(out);
         has_begun
     }
 
-    /// Whether a hand-over is under way. It has written the positions of names, and writes no later ones.
+    /// Whether a hand-over is under way. It has written the offsets of names, and writes no later ones.
     pub fn is_transferring(&self) -> bool {
         self.group().is_some_and(Group::is_transferring)
     }
@@ -92,8 +82,8 @@ impl Replica {
             return group.is_transferring();
         }
         group.begin_transfer(to);
-        if let Some(positions) = self.core.due_control_batch(self.local.now) {
-            self.propose_control(positions, self.local.now, out);
+        if let Some(offsets) = self.core.due_control_batch(self.local.now) {
+            self.propose_control(offsets, self.local.now, out);
         }
         true
     }
@@ -108,7 +98,7 @@ impl Replica {
             Err(ReserveError::Full) if self.local.health.can_write() => Err(ReserveError::Pending),
             Err(ReserveError::Failed) => Err(ReserveError::Pending),
             Ok(()) if kind == BatchKind::Records && group.lacks_space() => Err(ReserveError::Full),
-            response => response,
+            reserved => reserved,
         }
     }
 

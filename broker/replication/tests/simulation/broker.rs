@@ -7,8 +7,8 @@ use std::{
 
 use felix_core::ShardConfig;
 use felix_log::{Sizes, Volume, VolumeConfig, is_resource_exhausted};
-use felix_replication::{Limits, PeerStatus, ReplicaConfig, ReplicationBudget};
-use felix_wire::{Nanos, Reached, Term};
+use felix_replication::{Driver, Limits, PeerStatus, ReplicaConfig, ReplicationBudget, TickSchedule};
+use felix_wire::{Nanos, Offset, Reached, Term};
 
 use crate::{machine::FakeMachine, model::Shard, replica::SimReplica};
 
@@ -33,6 +33,9 @@ pub(crate) struct Process {
     pub(crate) heartbeats: BTreeMap<usize, Heartbeat>,
     /// The living processes and their claims at the last tick.
     known: Vec<(u64, Arc<BTreeMap<usize, Term>>)>,
+    /// Rises whenever that changes.
+    peers_version: u64,
+    schedule: TickSchedule,
     /// The shards whose folders are being removed, or cannot be before a restart.
     removing: Folders,
 }
@@ -54,6 +57,8 @@ impl Process {
             replicas: BTreeMap::new(),
             heartbeats: BTreeMap::new(),
             known: Vec::new(),
+            peers_version: 0,
+            schedule: TickSchedule::default(),
             removing: Folders::default(),
         })
     }
@@ -63,7 +68,9 @@ impl Process {
         let (key, number) = (shard.key(), shard.number);
         let has_folder = folders.lock().unwrap().contains(&number);
         let Some(placement) = shard.placement(broker) else {
-            self.replicas.remove(&number);
+            if let Some(removed) = self.replicas.remove(&number) {
+                removed.drive(Driver::close);
+            }
             if has_folder && self.removing.lock().unwrap().insert(number) {
                 let (folders, removing) = (folders.clone(), self.removing.clone());
                 self.volume.remove_shard(key, move |result| {
@@ -79,8 +86,8 @@ impl Process {
             return;
         };
         if let Some(replica) = self.replicas.get(&number) {
-            if std::mem::replace(&mut replica.state().placement, placement.clone()) != placement {
-                replica.drive(|replica, out| replica.place(placement, out));
+            if *replica.state().replica().placement() != placement {
+                replica.drive(|driver| driver.place(placement));
             }
         } else if has_folder || self.volume.create(key.incarnation, [key.shard.0]).is_ok() {
             folders.lock().unwrap().insert(number);
@@ -96,6 +103,7 @@ impl Process {
                 },
                 placement,
                 budget: self.budget.clone(),
+                floor: Offset::ZERO,
                 seed: self.id ^ number as u64,
                 now: Nanos(1),
             };
@@ -108,7 +116,7 @@ impl Process {
         let claims = self
             .replicas
             .iter()
-            .filter_map(|(shard, replica)| Some((*shard, replica.state().replica.serving_term()?)));
+            .filter_map(|(shard, replica)| Some((*shard, replica.state().driver.host().claim?)));
         Heartbeat {
             process: self.id,
             claims: Arc::new(claims.collect()),
@@ -116,7 +124,7 @@ impl Process {
         }
     }
 
-    pub(crate) fn tick(&mut self, now: Nanos, shards: &[Shard]) {
+    pub(crate) fn tick(&mut self, now: Nanos) {
         self.heartbeats.retain(|_, heartbeat| {
             heartbeat.age += 1;
             heartbeat.age <= SILENT_TICKS
@@ -126,16 +134,20 @@ impl Process {
             .values()
             .map(|heartbeat| (heartbeat.process, heartbeat.claims.clone()))
             .collect();
-        let peers_changed = std::mem::replace(&mut self.known, known) != self.known;
+        self.peers_version += u64::from(std::mem::replace(&mut self.known, known) != self.known);
+        let mut tick = self.schedule.next(now, self.peers_version);
         for (number, replica) in &self.replicas {
-            let contact = |id| {
-                let heartbeat = self.heartbeats.get(shards[*number].placed.get(&id)?)?;
+            let peer = |broker| {
+                let heartbeat = self.heartbeats.get(&(broker as usize))?;
                 Some(PeerStatus {
                     boot_id: heartbeat.process,
                     leader_term: heartbeat.claims.get(number).copied(),
                 })
             };
-            replica.tick(now, peers_changed, contact);
+            let driver = &mut replica.state().driver;
+            if tick.includes_quiescent() || !driver.host().is_quiescent {
+                driver.tick(&mut tick, peer);
+            }
         }
     }
 }

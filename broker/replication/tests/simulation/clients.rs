@@ -1,10 +1,10 @@
 //! The readers of a shard: a subscriber of the ring, and one with a name.
 
 use felix_core::Delivery;
-use felix_replication::{Output, Replica};
+use felix_replication::{Driver, Replica};
 use felix_wire::{Nanos, Offset, SubscriptionName, Term};
 
-use crate::model::Shard;
+use crate::{model::Shard, replica::SimHost};
 
 pub(crate) fn name() -> SubscriptionName {
     SubscriptionName::new("reader").unwrap()
@@ -35,20 +35,29 @@ pub(crate) fn subscribe(replica: &Replica, term: Term, shard: &mut Shard) {
     }
 }
 
+/// Commits the tail as the offset of the named subscription, if that exists.
+pub(crate) fn commit_tail(driver: &mut Driver<SimHost>) -> Option<Offset> {
+    let core = driver.replica().core();
+    let (claim, tail) = (core.names().claim(&name())?, core.tail());
+    driver
+        .client_access()
+        .commit_offset(&name(), claim.generation, tail)
+        .unwrap();
+    Some(tail)
+}
+
 /// Takes the name, or moves it to the tail.
-pub(crate) fn use_named_subscription(replica: &mut Replica, out: &mut Output) {
-    let core = replica.core_mut();
-    let batch = if let Some(claim) = core.names().claim(&name()) {
-        core.commit_offset(&name(), claim.generation, core.tail())
-            .unwrap();
-        core.due_control_batch(Nanos(1))
+pub(crate) fn use_named_subscription(driver: &mut Driver<SimHost>) {
+    let batch = if commit_tail(driver).is_some() {
+        driver.replica().core().due_control_batch(Nanos(1))
     } else {
+        let core = driver.replica().core();
         core.names()
             .prepare_takeover(&name(), core.end(), Offset::ZERO, Nanos(1))
             .unwrap()
             .1
     };
     if let Some(batch) = batch {
-        replica.append_control(batch, Nanos(1), out).ok();
+        driver.append_control(batch, Nanos(1)).ok();
     }
 }

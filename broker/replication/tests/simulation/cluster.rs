@@ -40,6 +40,11 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
+    /// Gives the broker an empty disk, on which the catalogue knows no folder.
+    pub(crate) fn replace_disk(&mut self, seed: u64) {
+        (self.machine, self.folders) = (FakeMachine::new(seed), Folders::default());
+    }
+
     pub(crate) fn needs_restart(&self) -> bool {
         let mut replicas = self.process.iter().flat_map(|process| process.replicas.values());
         replicas.any(|replica| replica.state().is_retired) || self.machine.state().failures > 0
@@ -113,7 +118,7 @@ impl Cluster {
                 producer.tick(self.now, &mut shard.outcomes);
             }
         }
-        for (to, mut bytes) in self.network.arrivals() {
+        for ((from, to), mut bytes) in self.network.arrivals() {
             let Ok(message) = Message::decode(&mut bytes) else {
                 self.counts.refused_messages += 1;
                 continue;
@@ -121,7 +126,7 @@ impl Cluster {
             if self.brokers[to].sleeps_until.max(self.brokers[to].deaf_until) <= self.now
                 && let Some(replica) = self.replica(to, message.group().shard.0 as usize)
             {
-                replica.drive(|replica, out| replica.receive(message, out));
+                replica.drive(|driver| driver.receive(from as u64, message));
             }
         }
         (0..self.brokers.len()).for_each(|number| self.work(number));
@@ -146,7 +151,7 @@ impl Cluster {
             for shard in self.shards.iter().filter(|_| broker.stale_until <= self.now) {
                 process.follow_catalogue(number, shard, &broker.folders);
             }
-            process.tick(broker.machine.wall_time(), &self.shards);
+            process.tick(broker.machine.wall_time());
         }
         if self.now.is_multiple_of(10 * STEPS_PER_TICK) {
             process.volume.tick();
@@ -178,7 +183,7 @@ impl Cluster {
             self.serve(&replica, shard);
             if ticks {
                 if self.traces {
-                    println!("{} broker {number}: {:?}", self.now, replica.state().replica);
+                    println!("{} broker {number}: {:?}", self.now, replica.state().replica());
                 }
                 let may_fail = self.brokers[number].machine.state().failures > 0;
                 assert!(
@@ -197,19 +202,19 @@ impl Cluster {
         let (state, shard) = (&mut *replica.state(), &mut self.shards[shard]);
         if self.brokers[broker].disk_hangs_until <= self.now
             && self.dice.one_in(2)
-            && let Some(read) = state.out.reads.pop()
+            && let Some(read) = state.driver.host_mut().reads.pop()
         {
-            state.replica.finish_read(read.run(), &mut state.out);
+            state.driver.finish_read(read.run());
             self.counts.reads += 1;
         }
-        for effect in state.out.effects.drain(..) {
+        for effect in state.driver.effects().drain(..) {
             if let Effect::Ack { publisher, entry } = effect {
                 for producer in &mut shard.producers {
                     producer.on_ack(publisher, entry, &mut shard.outcomes);
                 }
             }
         }
-        for message in state.out.messages.drain(..) {
+        for (to, message) in state.driver.host_mut().messages.drain(..) {
             if self.traces {
                 println!("{} {:.400}", self.now, format!("{message:?}"));
             }
@@ -217,18 +222,16 @@ impl Cluster {
                 shard.voted(message.sender(), vote);
                 self.brokers[broker].has_voted = true;
             }
-            if let Some(&to) = shard.placed.get(&message.receiver()) {
-                self.network.send((broker, to), &message, &mut self.dice);
-            }
+            self.network.send((broker, to as usize), &message, &mut self.dice);
         }
-        for event in state.out.events.drain(..) {
+        for (own, event) in state.driver.host_mut().events.drain(..) {
             match event {
                 Event::StartedServing { cause, .. } => {
                     shard.causes.push(cause);
                     self.counts.transfers += usize::from(cause == Cause::Transfer);
                 }
-                Event::Lost if shard.placed.contains_key(&state.placement.id) => {
-                    shard.report_loss(state.placement.id, state.is_invalidated);
+                Event::Lost if shard.placed.contains_key(&own) => {
+                    shard.report_loss(own, state.is_invalidated);
                     self.counts.lost_replicas += 1;
                 }
                 Event::Diverged { replica } => {
@@ -241,15 +244,15 @@ impl Cluster {
                 Event::Lost | Event::SteppedDown { .. } => {}
             }
         }
-        if let Some(term) = state.replica.leader_term() {
-            shard.leader_term(state.placement.id, term);
+        if let Some(term) = state.replica().leader_term() {
+            shard.leader_term(state.replica().placement().id, term);
         }
         self.counts.truncations += mem::take(&mut state.truncations);
         self.counts.snapshots += mem::take(&mut state.snapshots);
     }
 
     fn serve(&mut self, replica: &Arc<SimReplica>, shard: usize) {
-        let Some(term) = replica.state().replica.serving_term() else {
+        let Some(term) = replica.state().replica().serving_term() else {
             return;
         };
         let shard = &mut self.shards[shard];
@@ -257,11 +260,11 @@ impl Cluster {
             .producers
             .iter_mut()
             .for_each(|producer| producer.meet(replica, term, &mut self.dice));
-        clients::subscribe(&replica.state().replica, term, shard);
+        clients::subscribe(replica.state().replica(), term, shard);
     }
 
     fn repair(&mut self, replica: &SimReplica, broker: usize, shard: usize) {
-        let applied = |replica: &SimReplica| replica.state().replica.applied_offset();
+        let applied = |replica: &SimReplica| replica.state().replica().applied_offset();
         let Ok(Some(mut hole)) = Hole::find(&replica.log, Offset::ZERO, applied(replica)) else {
             return;
         };
@@ -287,19 +290,21 @@ impl Cluster {
     fn end_move(&mut self, replica: &SimReplica, broker: usize, shard: usize) {
         let (state, shard) = (replica.state(), &mut self.shards[shard]);
         if !matches!(
-            state.replica.status().role,
+            state.replica().status().role,
             Role::Opening | Role::Failed | Role::Lost
         ) {
-            shard.successor.take_if(|id| *id == state.placement.id);
+            shard
+                .successor
+                .take_if(|id| *id == state.replica().placement().id);
         }
-        if shard.is_steady() || shard.placement(broker).as_ref() != Some(&state.placement) {
+        if shard.is_steady() || shard.placement(broker).as_ref() != Some(state.replica().placement()) {
             return;
         }
         // A log that is not open yet may still turn out to be damaged, also if nothing was ever published.
-        if state.read_to == shard.end() && state.replica.status().role != Role::Opening {
-            shard.harmed.take_if(|id| *id == state.placement.id);
+        if state.read_to == shard.end() && state.replica().status().role != Role::Opening {
+            shard.harmed.take_if(|id| *id == state.replica().placement().id);
         }
-        if state.replica.status().is_membership_final {
+        if state.replica().status().is_membership_final {
             self.counts.moves += shard.placed.len() - shard.wanted.len();
             shard.placed.retain(|id, _| shard.wanted.contains(id));
             shard.harmed.take_if(|id| !shard.wanted.contains(id));
@@ -357,7 +362,7 @@ impl Cluster {
                 .values()
                 .filter_map(|broker| self.replica(*broker, shard.number))
             {
-                println!("  {:?}, {:?}", replica.state().replica, replica.log.status());
+                println!("  {:?}, {:?}", replica.state().replica(), replica.log.status());
             }
         }
         panic!("the cluster waits for ever for {what}");

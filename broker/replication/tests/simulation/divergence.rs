@@ -6,10 +6,8 @@ use felix_replication::{Message, ReplicaId, Role};
 use felix_wire::Offset;
 
 use crate::{
-    broker::Folders,
     cluster::Cluster,
     machine::FakeMachine,
-    producer::Producer,
     scenarios::{SECOND, pass, three},
 };
 
@@ -23,23 +21,31 @@ fn after_a_silent_loss(further: usize) -> Cluster {
     cluster.isolate(0);
     pass(&mut cluster, 2 * SECOND);
     cluster.kill(1, None, 0);
-    (cluster.brokers[1].machine, cluster.brokers[1].folders) = (FakeMachine::new(1), Folders::default());
+    cluster.brokers[1].replace_disk(1);
     cluster.network.cut.clear();
     cluster.isolate(0);
-    let shard = &mut cluster.shards[0];
-    shard.shown.retain(|offset, _| *offset < kept);
-    shard.outcomes.acks.retain(|offset, _| *offset < kept);
-    (shard.may_diverge, shard.producers) = (true, [3, 4].map(Producer::new));
+    cluster.shards[0].give_up_from(kept);
+    cluster.shards[0].may_diverge = true;
     (0..further).for_each(|_| cluster.get_ack(0));
     assert_eq!(cluster.leader(0), Some(2));
     cluster
 }
 
-/// The third copy dies, and a batch is published.
-fn leave_leader_alone(cluster: &mut Cluster) {
+/// The third replica dies and a batch is published, so an ack would need the diverged replica. `meanwhile` runs next.
+fn assert_diverged_replica_does_not_count(cluster: &mut Cluster, meanwhile: impl FnOnce()) {
+    let acks = cluster.shards[0].outcomes.acks.len();
     cluster.kill(1, None, u64::MAX);
     cluster.publish(0);
     cluster.step();
+    meanwhile();
+    pass(cluster, 10 * SECOND);
+    let shard = &cluster.shards[0];
+    assert_eq!(
+        shard.outcomes.acks.len(),
+        acks,
+        "one disk has acknowledged a batch"
+    );
+    assert_eq!(shard.diverged, [ReplicaId(1)]);
 }
 
 #[test]
@@ -48,24 +54,13 @@ fn a_diverged_copy_leaves_its_group_and_keeps_its_files() {
     for further in [1, 20] {
         let mut cluster = after_a_silent_loss(further);
         let replica = cluster.replica(0, 0).unwrap();
-        let (offsets, acks) = (
-            replica.log.status().offsets,
-            cluster.shards[0].outcomes.acks.len(),
-        );
+        let offsets = replica.log.status().offsets;
         cluster.network.cut.clear();
         pass(&mut cluster, 3 * SECOND);
-        leave_leader_alone(&mut cluster);
-        pass(&mut cluster, 10 * SECOND);
-        let shard = &cluster.shards[0];
-        assert_eq!(
-            shard.outcomes.acks.len(),
-            acks,
-            "one disk has acknowledged a batch"
-        );
-        assert_eq!(shard.diverged, [ReplicaId(1)]);
+        assert_diverged_replica_does_not_count(&mut cluster, || {});
         let state = replica.state();
         assert_eq!(
-            (state.replica.status().role, state.replica.applied_offset()),
+            (state.replica().status().role, state.replica().applied_offset()),
             (Role::Diverged, Offset::ZERO)
         );
         assert_eq!(replica.log.status().offsets, offsets);
@@ -102,18 +97,11 @@ fn a_leader_does_not_count_a_diverged_follower_that_does_not_notice() {
     for (beyond, rejects) in [(1, false), (5, false), (0, true)] {
         let mut cluster = after_a_silent_loss(1);
         let (shard, leader) = (&cluster.shards[0], cluster.replica(2, 0).unwrap());
-        let (committed, acks) = (shard.shown.len() as u64, shard.outcomes.acks.len());
-        let term = leader.state().replica.serving_term().unwrap();
-        leave_leader_alone(&mut cluster);
+        let committed = shard.shown.len() as u64;
+        let term = leader.state().replica().serving_term().unwrap();
         let answer = answer_of_0_2(term.0, committed + beyond, rejects);
-        leader.drive(|replica, out| replica.receive(answer, out));
-        pass(&mut cluster, 3 * SECOND);
-        let shard = &cluster.shards[0];
-        assert_eq!(
-            shard.outcomes.acks.len(),
-            acks,
-            "one disk has acknowledged a batch"
-        );
-        assert_eq!(shard.diverged, [ReplicaId(1)]);
+        assert_diverged_replica_does_not_count(&mut cluster, || {
+            leader.drive(|driver| driver.receive(0, answer));
+        });
     }
 }

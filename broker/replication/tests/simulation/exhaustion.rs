@@ -9,6 +9,7 @@ use std::{
 };
 
 use felix_log::{BatchKind, Worker};
+use felix_replication::TickSchedule;
 use felix_wire::Nanos;
 
 use crate::{
@@ -68,8 +69,9 @@ fn a_leader_notices_within_seconds_that_its_reservation_hangs() {
         let (leader, machine) = (leader.clone(), broker.machine.clone());
         move |seconds| {
             machine.state().pass(Duration::from_secs(seconds));
-            leader.tick(Nanos(1), true, |_| None);
-            leader.state().replica.status().can_write
+            let mut tick = TickSchedule::default().next(Nanos(1), 0);
+            leader.drive(|driver| driver.tick(&mut tick, |_| None));
+            leader.state().replica().status().can_write
         }
     };
     assert!(leader.log.reserve(100_000, BatchKind::Records).is_err());
@@ -95,7 +97,7 @@ fn a_learner_leaves_a_second_margin_and_says_that_it_is_full() {
     cluster.shards[0].add_replica(3);
     cluster.run_until("a full learner", |cluster| {
         let learner = cluster.replica(3, 0);
-        learner.is_some_and(|replica| replica.state().replica.status().is_full_learner)
+        learner.is_some_and(|replica| replica.state().replica().status().is_full_learner)
     });
     pass(&mut cluster, 100);
     // Its state file and its note may take a little of the second margin.

@@ -38,6 +38,8 @@ pub(crate) struct Shard {
     pub(crate) wanted: BTreeSet<ReplicaId>,
     /// The brokers of the wanted copies, and of those that are leaving.
     pub(crate) placed: BTreeMap<ReplicaId, usize>,
+    /// If so, no leader transfers the shard back to the preferred replica.
+    pub(crate) preferred_is_draining: bool,
     pub(crate) forced: Option<ReplicaId>,
     /// The copy that may have lost something, until it has read all again or another one votes in its place.
     pub(crate) harmed: Option<ReplicaId>,
@@ -72,6 +74,7 @@ impl Shard {
             may_diverge: false,
             wanted: placed.keys().copied().collect(),
             placed,
+            preferred_is_draining: false,
             forced: None,
             harmed: None,
             successor: None,
@@ -108,8 +111,14 @@ impl Shard {
     pub(crate) fn placement(&self, broker: usize) -> Option<Placement> {
         Some(Placement {
             id: self.replica_on(broker)?,
+            brokers: self
+                .placed
+                .iter()
+                .map(|(id, broker)| (*id, *broker as u64))
+                .collect(),
             wanted: self.wanted.clone(),
             preferred: *self.wanted.first()?,
+            preferred_is_draining: self.preferred_is_draining,
             highest: ReplicaId(self.ids),
             forced: self.forced,
         })
@@ -181,6 +190,13 @@ impl Shard {
             }
             _ => drop(self.shown.insert(batch.base_offset(), batch.clone())),
         }
+    }
+
+    /// Accepts the loss of all batches from `offset` on. New producers go on from there.
+    pub(crate) fn give_up_from(&mut self, offset: Offset) {
+        self.shown.retain(|shown, _| *shown < offset);
+        self.outcomes.acks.retain(|acked, _| *acked < offset);
+        self.producers = [3, 4].map(Producer::new);
     }
 
     pub(crate) fn end(&self) -> Offset {

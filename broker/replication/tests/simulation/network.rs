@@ -14,8 +14,8 @@ pub(crate) struct Network {
     /// One message in so many meets trouble.
     pub(crate) failure: Option<u64>,
     pub(crate) sent: usize,
-    /// The beats that each message still takes, its broker and its bytes.
-    under_way: Vec<(u64, usize, Bytes)>,
+    /// The beats that each message still takes, its sender and receiver, and its bytes.
+    under_way: Vec<(u64, (usize, usize), Bytes)>,
 }
 
 impl Network {
@@ -35,20 +35,20 @@ impl Network {
                 0 => return,
                 1 => self
                     .under_way
-                    .push((1 + dice.below(150), to, bytes.clone().into())),
+                    .push((1 + dice.below(150), (from, to), bytes.clone().into())),
                 2 => bytes[place] ^= 1 << dice.below(8),
                 3 => bytes.truncate(place),
                 _ => steps += dice.below(30),
             }
         }
-        self.under_way.push((steps, to, bytes.into()));
+        self.under_way.push((steps, (from, to), bytes.into()));
     }
 
-    pub(crate) fn arrivals(&mut self) -> Vec<(usize, Bytes)> {
+    pub(crate) fn arrivals(&mut self) -> Vec<((usize, usize), Bytes)> {
         self.under_way.iter_mut().for_each(|(steps, ..)| *steps -= 1);
         self.under_way
             .extract_if(.., |(steps, ..)| *steps == 0)
-            .map(|(_, to, bytes)| (to, bytes))
+            .map(|(_, link, bytes)| (link, bytes))
             .collect()
     }
 }

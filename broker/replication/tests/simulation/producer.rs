@@ -188,8 +188,8 @@ impl Producer {
         let (epoch, sent_before) = (self.outbox.epoch(), self.outbox.has_sent());
         replica
             .state()
-            .replica
-            .core_mut()
+            .driver
+            .client_access()
             .open_publisher(self.id, epoch, sent_before);
         if matches!(self.outbox.opened(INCARNATION), Next::Continue) && self.outbox.epoch() == epoch {
             self.stream = Some(Stream {
@@ -244,7 +244,7 @@ impl Stream {
     fn is_served(&self) -> bool {
         self.replica
             .upgrade()
-            .is_some_and(|replica| replica.state().replica.serving_term() == Some(self.term))
+            .is_some_and(|replica| replica.state().replica().serving_term() == Some(self.term))
     }
 
     /// Does what the broker's task of a publisher does.
@@ -256,12 +256,13 @@ impl Stream {
                     (batch.header().origin, batch.header().offsets()),
                     ErrorCode::Overloaded,
                 );
-                replica.drive(|replica, out| {
-                    let core = replica.core_mut();
-                    core.refuse_unread(self.publisher, unread, refusal.into(), &mut out.effects);
+                replica.drive(|driver| {
+                    driver
+                        .client_access()
+                        .refuse_unread(self.publisher, unread, refusal.into())
                 });
             } else if let Publish::Wait(_) =
-                replica.drive(|replica, out| replica.publish(self.publisher, batch, Nanos(1), out))
+                replica.drive(|driver| driver.publish(self.publisher, batch, Nanos(1)))
             {
                 return;
             }

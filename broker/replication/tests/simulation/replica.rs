@@ -1,10 +1,12 @@
-//! A replica behind a lock, as the owner of its log, with a reader that compares that log with the model.
+//! A replica's driver behind a lock, as the listener of its log, with a reader that compares that log with the model.
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use felix_log::{End, LogListener, Read, Reader, Replayed, ShardLog, ShardState, Volume};
-use felix_replication::{Output, PeerStatus, Placement, Replica, ReplicaConfig, ReplicaId, Role};
-use felix_wire::{GapReason, Nanos, Offset};
+use felix_replication::{
+    Driver, Event, Host, LogEvent, LogRead, Message, Replica, ReplicaConfig, ReplicaId, Role,
+};
+use felix_wire::{GapReason, Offset, Term};
 
 use crate::model::Shard;
 
@@ -14,37 +16,75 @@ pub(crate) struct SimReplica {
 }
 
 pub(crate) struct State {
-    pub(crate) replica: Replica,
-    pub(crate) out: Output,
-    pub(crate) placement: Placement,
+    pub(crate) driver: Driver<SimHost>,
     pub(crate) read_to: Offset,
     reader: Reader,
     is_open: bool,
-    /// Whether the log was opened with a note that tells of damage to the journal or the notes.
+    /// Whether the log was opened with a hard state that reports damage to the journal or to the file of hard states.
     pub(crate) is_invalidated: bool,
     pub(crate) is_retired: bool,
-    /// The ticks since it began to rest.
-    rested: u64,
-    /// How often the log was cut, and how often it began anew behind its end.
+    /// How often the log was truncated, and how often a snapshot restarted it beyond its end.
     pub(crate) truncations: usize,
     pub(crate) snapshots: usize,
 }
 
+impl State {
+    pub(crate) const fn replica(&self) -> &Replica {
+        self.driver.replica()
+    }
+}
+
+/// Keeps what the driver asks for until the cluster's next step carries it out.
+#[derive(Default)]
+pub(crate) struct SimHost {
+    pub(crate) messages: Vec<(u64, Message)>,
+    pub(crate) reads: Vec<LogRead>,
+    pub(crate) events: Vec<(ReplicaId, Event)>,
+    pub(crate) claim: Option<Term>,
+    last_claim: Option<Term>,
+    pub(crate) is_quiescent: bool,
+}
+
+impl Host for SimHost {
+    fn send(&mut self, broker: u64, message: Message) {
+        self.messages.push((broker, message));
+    }
+
+    fn start_read(&mut self, read: LogRead) {
+        self.reads.push(read);
+    }
+
+    fn set_claim(&mut self, term: Option<Term>) {
+        assert_ne!(self.claim.is_some(), term.is_some(), "terms overlap");
+        if term.is_some() {
+            // The server tells the clients of two terms apart by their numbers.
+            assert!(term > self.last_claim, "a replica serves a term twice");
+            self.last_claim = term;
+        }
+        self.claim = term;
+    }
+
+    fn set_quiescent(&mut self, is_quiescent: bool) {
+        self.is_quiescent = is_quiescent;
+    }
+
+    fn report(&mut self, own: ReplicaId, event: Event) {
+        self.events.push((own, event));
+    }
+}
+
 impl SimReplica {
     pub(crate) fn open(volume: &Volume, shard: &Shard, config: ReplicaConfig) -> Arc<Self> {
-        Arc::new_cyclic(|owner: &Weak<Self>| {
-            let log = volume.log(shard.key(), shard.retention, owner.clone());
+        Arc::new_cyclic(|listener: &Weak<Self>| {
+            let log = volume.log(shard.key(), shard.retention, listener.clone());
             volume.open(&log);
             let state = State {
-                placement: config.placement.clone(),
-                replica: Replica::new(config, log.clone()),
-                out: Output::default(),
+                driver: Driver::new(Replica::new(config, log.clone()), SimHost::default()),
                 read_to: Offset::ZERO,
                 reader: Reader::new(log.clone()),
                 is_open: false,
                 is_invalidated: false,
                 is_retired: false,
-                rested: 0,
                 truncations: 0,
                 snapshots: 0,
             };
@@ -59,38 +99,22 @@ impl SimReplica {
         self.state.lock().unwrap()
     }
 
-    pub(crate) fn drive<T>(&self, input: impl FnOnce(&mut Replica, &mut Output) -> T) -> T {
-        let State {
-            replica, out, rested, ..
-        } = &mut *self.state();
-        *rested = 0;
-        input(replica, out)
+    pub(crate) fn drive<T>(&self, input: impl FnOnce(&mut Driver<SimHost>) -> T) -> T {
+        input(&mut self.state().driver)
     }
 
-    /// Leaves out the ticks that [`Replica::is_idle`] says it can do without, as a broker does.
-    pub(crate) fn tick(
-        &self,
-        now: Nanos,
-        peers_changed: bool,
-        contact: impl Fn(ReplicaId) -> Option<PeerStatus>,
-    ) {
-        let State {
-            replica, out, rested, ..
-        } = &mut *self.state();
-        if peers_changed || *rested < 10 || rested.is_multiple_of(10) {
-            replica.tick(now, contact, out);
-        }
-        *rested = if replica.is_idle() { *rested + 1 } else { 0 };
+    fn on_log_event(&self, event: LogEvent<'_>) {
+        self.state().driver.on_log_event(event);
     }
 
     /// Reads from the log what is newly settled.
     pub(crate) fn read(&self, shard: &mut Shard) {
         let state = &mut *self.state();
-        let end = state.replica.applied_offset();
+        let end = state.replica().applied_offset();
         while state.read_to < end
             && matches!(self.log.state(), ShardState::Open | ShardState::Full)
             && matches!(
-                state.replica.status().role,
+                state.replica().status().role,
                 Role::Follower | Role::Candidate | Role::Leader
             )
             && let Ok(read) = state.reader.read(state.read_to, 4000)
@@ -121,8 +145,8 @@ impl SimReplica {
 }
 
 impl LogListener for SimReplica {
-    fn replay(&self, recalled: Replayed<'_>) {
-        self.state().replica.replay(recalled);
+    fn replay(&self, replayed: Replayed<'_>) {
+        self.on_log_event(LogEvent::Replayed(replayed));
     }
 
     fn opened(&self, end: End) {
@@ -137,31 +161,31 @@ impl LogListener for SimReplica {
         }
         (state.reader, state.read_to) = (Reader::new(self.log.clone()), Offset::ZERO);
         state.is_invalidated = self.log.hard_state().is_invalidated();
-        state.replica.opened(end, &mut state.out);
+        state.driver.on_log_event(LogEvent::Opened(end));
     }
 
     fn synced_to(&self, offset: Offset) {
-        self.drive(|replica, out| replica.synced_to(offset, out));
+        self.on_log_event(LogEvent::Synced(offset));
     }
 
     fn failed(&self) {
-        self.drive(Replica::failed);
+        self.on_log_event(LogEvent::Failed);
     }
 
     fn capacity_changed(&self) {
-        self.drive(Replica::capacity_changed);
+        self.on_log_event(LogEvent::CapacityChanged);
     }
 
     fn summary(&self) -> Vec<u8> {
-        self.state().replica.summary()
+        self.state().replica().summary()
     }
 
     fn may_remove_below(&self, offset: Offset) -> bool {
-        self.state().replica.may_remove_below(offset)
+        self.state().driver.may_remove_below(offset)
     }
 
     fn removed_below(&self, offset: Offset) {
-        self.state().replica.removed_below(offset);
+        self.on_log_event(LogEvent::RemovedBelow(offset));
     }
 
     fn is_replicated(&self) -> bool {
@@ -169,10 +193,10 @@ impl LogListener for SimReplica {
     }
 
     fn is_committed(&self, end: End) -> bool {
-        self.state().replica.is_committed(end)
+        self.state().replica().is_committed(end)
     }
 
     fn hard_state_synced(&self, serial: u64) {
-        self.drive(|replica, out| replica.hard_state_synced(serial, out));
+        self.on_log_event(LogEvent::HardStateSynced(serial));
     }
 }

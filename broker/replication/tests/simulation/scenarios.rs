@@ -2,16 +2,15 @@
 
 use felix_core::Delivery;
 use felix_log::Worker;
-use felix_replication::{Cause, Replica, Role};
+use felix_replication::{Cause, Driver, Role};
 use felix_wire::{Nanos, Offset, Term};
 
 use crate::{
-    broker::Folders,
     clients,
     cluster::Cluster,
     dice::Dice,
     file_system::Loss,
-    machine::{FakeMachine, Fault, FaultKind, VOLUME},
+    machine::{Fault, FaultKind, VOLUME},
     producer::Producer,
     seeds::damage_batch,
 };
@@ -98,7 +97,13 @@ fn an_idle_group_says_next_to_nothing_and_holds_nothing() {
 }
 
 fn is_idle(cluster: &Cluster, broker: usize) -> bool {
-    cluster.replica(broker, 0).unwrap().state().replica.is_idle()
+    cluster
+        .replica(broker, 0)
+        .unwrap()
+        .state()
+        .driver
+        .host()
+        .is_quiescent
 }
 
 #[test]
@@ -125,7 +130,10 @@ fn a_resting_leader_that_is_cut_off_steps_down_and_is_replaced() {
         assert!(is_idle(&cluster, 0));
         cluster.isolate(0);
         pass(&mut cluster, SECOND * 5 / 4);
-        assert_eq!(cluster.replica(0, 0).unwrap().state().replica.leader_term(), None);
+        assert_eq!(
+            cluster.replica(0, 0).unwrap().state().replica().leader_term(),
+            None
+        );
         pass(&mut cluster, SECOND);
         assert_eq!(terms(&cluster), [1, 2]);
     }
@@ -169,7 +177,7 @@ fn a_follower_that_hangs_slows_nobody_and_takes_bounded_memory() {
                 .all(|process| process.budget.held_bytes() < 8000)
         );
     }
-    let status = cluster.replica(0, 0).unwrap().state().replica.status();
+    let status = cluster.replica(0, 0).unwrap().state().replica().status();
     assert!(
         status
             .replicas
@@ -241,7 +249,7 @@ fn a_leader_that_cannot_write_hands_over() {
             cluster.replica(cluster.leader(0).unwrap(), 0).unwrap(),
             cluster.shards[0].replica_on(0),
         );
-        assert!(!leader.drive(|replica, out| replica.transfer_leadership(former, out)));
+        assert!(!leader.drive(|driver| driver.transfer_leadership(former)));
     }
 }
 
@@ -288,10 +296,10 @@ fn publishers_do_not_wait_for_a_successor_that_needs_batches_from_the_log() {
     cluster.limits.cached_bytes = 0;
     let mut cluster = started(cluster);
     let (leader, successor) = (cluster.replica(0, 0).unwrap(), cluster.shards[0].replica_on(1));
-    let transfer_leadership = || leader.drive(|replica, out| replica.transfer_leadership(successor, out));
+    let transfer_leadership = || leader.drive(|driver| driver.transfer_leadership(successor));
     cluster.network.cut.insert((0, 1));
     cluster.get_ack(0);
-    let replicas = leader.state().replica.status().replicas;
+    let replicas = leader.state().replica().status().replicas;
     assert!(replicas.iter().all(|replica| replica.has_caught_up) && !transfer_leadership());
     cluster.network.cut.clear();
     cluster.run_until("a hand-over", |_| transfer_leadership());
@@ -306,17 +314,11 @@ fn a_hand_over_finishes_acks_and_stores_positions() {
     cluster.get_ack(0);
     (0..3).for_each(|_| cluster.publish(0));
     cluster.step();
-    let committed_offset = old.drive(|replica, _| {
-        let core = replica.core_mut();
-        let claim = core.names().claim(&clients::name()).unwrap();
-        core.commit_offset(&clients::name(), claim.generation, core.tail())
-            .unwrap();
-        core.tail()
-    });
-    let taken = old.state().replica.core().end();
+    let committed_offset = old.drive(clients::commit_tail).unwrap();
+    let taken = old.state().replica().core().end();
     assert!(taken > committed_offset);
-    old.drive(Replica::retire);
-    cluster.run_until("its end", |_| old.state().replica.serving_term().is_none());
+    old.drive(Driver::retire);
+    cluster.run_until("its end", |_| old.state().replica().serving_term().is_none());
     let (last, (_, records)) = cluster.shards[0].outcomes.acks.last_key_value().unwrap();
     assert_eq!(last.plus(*records), taken);
     cluster.kill(0, None, u64::MAX);
@@ -325,6 +327,37 @@ fn a_hand_over_finishes_acks_and_stores_positions() {
         cluster.shards[0].committed_offset,
         (Term(2), Some(committed_offset))
     );
+}
+
+#[test]
+fn leadership_returns_to_the_preferred_replica_unless_its_broker_is_draining() {
+    let mut cluster = three();
+    cluster.shards[0].preferred_is_draining = true;
+    cluster.kill(0, None, 3 * SECOND);
+    pass(&mut cluster, 20 * SECOND);
+    assert_eq!(cluster.leader(0), Some(1));
+    cluster.shards[0].preferred_is_draining = false;
+    cluster.run_until("the transfer", |cluster| cluster.shards[0].causes.len() == 3);
+    assert_eq!(
+        (cluster.leader(0), cluster.shards[0].causes[2]),
+        (Some(0), Cause::Transfer)
+    );
+}
+
+#[test]
+fn a_closed_leader_gives_up_its_claim_and_ignores_all_input() {
+    let mut cluster = three();
+    let closed = cluster.replica(0, 0).unwrap();
+    closed.drive(Driver::close);
+    assert_eq!(closed.state().driver.host().claim, None);
+    let end = closed.log.status().offsets.end;
+    cluster.get_ack(0);
+    pass(&mut cluster, 5 * SECOND);
+    assert_eq!(
+        (terms(&cluster), closed.log.status().offsets.end),
+        (vec![1, 2], end)
+    );
+    assert!(is_idle(&cluster, 0));
 }
 
 #[test]
@@ -394,9 +427,9 @@ fn a_quiet_producer_is_known_to_the_next_leader_although_memory_was_short() {
     pass(&mut cluster, 3 * SECOND);
     for broker in 1..3 {
         let replica = cluster.replica(broker, 0).unwrap();
-        replica.drive(|replica, _| replica.forget_producers(Nanos(u64::MAX - 1), u64::MAX));
+        replica.drive(|driver| driver.forget_producers(Nanos(u64::MAX - 1), u64::MAX));
     }
-    cluster.replica(0, 0).unwrap().drive(Replica::retire);
+    cluster.replica(0, 0).unwrap().drive(Driver::retire);
     cluster.check_history();
     assert_eq!(terms(&cluster), [1, 2]);
 }
@@ -527,16 +560,14 @@ fn a_forced_group_keeps_what_is_left_and_uses_no_offset_again() {
         (0..4).for_each(|_| cluster.get_ack(0));
         for broker in 0..2 {
             cluster.kill(broker, None, u64::MAX);
-            (cluster.brokers[broker].machine, cluster.brokers[broker].folders) =
-                (FakeMachine::new(seed), Folders::default());
+            cluster.brokers[broker].replace_disk(seed);
         }
         pass(&mut cluster, 5 * SECOND);
         let (shard, used) = (&mut cluster.shards[0], Offset(1000));
-        shard.shown.retain(|offset, _| *offset < kept);
-        shard.outcomes.acks.retain(|offset, _| *offset < kept);
+        shard.give_up_from(kept);
         (shard.wanted, shard.placed) = Default::default();
         (0..3).for_each(|broker| shard.add_replica(broker));
-        (shard.forced, shard.producers) = (shard.replica_on(2), [3, 4].map(Producer::new));
+        shard.forced = shard.replica_on(2);
         pass(&mut cluster, seed);
         cluster.kill(2, Some(Loss::Half), 0);
         pass(&mut cluster, 5 * SECOND);
@@ -544,7 +575,7 @@ fn a_forced_group_keeps_what_is_left_and_uses_no_offset_again() {
             cluster
                 .replica(2, 0)
                 .unwrap()
-                .drive(|replica, _| (replica.status().role, replica.serving_term())),
+                .drive(|driver| (driver.replica().status().role, driver.replica().serving_term())),
             (Role::Leader, None),
             "seed {seed}"
         );

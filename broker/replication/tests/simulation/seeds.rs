@@ -7,18 +7,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use felix_replication::Replica;
+use felix_replication::Driver;
 use felix_wire::{Batch, HEADER_LEN, Nanos};
 use memchr::memmem;
 
 use crate::{
-    broker::Folders,
     clients,
     cluster::Cluster,
     dice::Dice,
     file_system::Loss,
     files::harm_file,
-    machine::{FakeMachine, Fault, FaultKind, Lack, VOLUME},
+    machine::{Fault, FaultKind, Lack, VOLUME},
     model::Counts,
 };
 
@@ -98,6 +97,9 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
     let mut cluster = Cluster::new(dice, brokers, shards);
     if cluster.dice.one_in(2) {
         cluster.shards[0].keep_little();
+    }
+    for shard in &mut cluster.shards {
+        shard.preferred_is_draining = seed.is_multiple_of(3);
     }
     for producer in cluster.shards.iter_mut().flat_map(|shard| &mut shard.producers) {
         producer.timeout = Duration::from_secs(cluster.dice.pick(&[2, 10, 60]));
@@ -248,13 +250,13 @@ fn cut_links(cluster: &mut Cluster, broker: usize, _: usize) {
 fn transfer_leadership(cluster: &mut Cluster, broker: usize, shard: usize) {
     let to = cluster.shards[shard].replica_on(cluster.dice.index(cluster.brokers.len()));
     if let Some(replica) = cluster.replica(broker, shard) {
-        replica.drive(|replica, out| replica.transfer_leadership(to, out));
+        replica.drive(|driver| driver.transfer_leadership(to));
     }
 }
 
 fn retire(cluster: &mut Cluster, broker: usize, shard: usize) {
     if let Some(replica) = cluster.replica(broker, shard) {
-        replica.drive(Replica::retire);
+        replica.drive(Driver::retire);
         replica.state().is_retired = true;
     }
 }
@@ -262,7 +264,7 @@ fn retire(cluster: &mut Cluster, broker: usize, shard: usize) {
 fn use_named_subscription(cluster: &mut Cluster, broker: usize, shard: usize) {
     if let Some(replica) = cluster
         .replica(broker, shard)
-        .filter(|replica| replica.state().replica.serving_term().is_some())
+        .filter(|replica| replica.state().replica().serving_term().is_some())
     {
         replica.drive(clients::use_named_subscription);
     }
@@ -275,7 +277,7 @@ fn suspect(cluster: &mut Cluster, _: usize, _: usize) {
         .iter_mut()
         .filter_map(|broker| broker.process.as_mut())
     {
-        (0..cluster.dice.pick(&[12, 45])).for_each(|_| process.tick(Nanos(1), &cluster.shards));
+        (0..cluster.dice.pick(&[12, 45])).for_each(|_| process.tick(Nanos(1)));
     }
 }
 
@@ -312,8 +314,7 @@ fn wipe(cluster: &mut Cluster, broker: usize, _: usize) {
         return;
     }
     cluster.kill(broker, None, 10);
-    cluster.brokers[broker].machine = FakeMachine::new(cluster.dice.any());
-    cluster.brokers[broker].folders = Folders::default();
+    cluster.brokers[broker].replace_disk(cluster.dice.any());
     cluster.counts.wiped_disks += 1;
     for shard in &mut cluster.shards {
         if let Some(id) = shard.replica_on(broker) {

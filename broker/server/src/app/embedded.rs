@@ -215,16 +215,6 @@ impl EmbeddedBroker {
         time.store(now, std::sync::atomic::Ordering::Relaxed);
     }
 
-    /// Streams that are created from now on have a log that answers late, and as it is told by what is returned.
-    #[cfg(feature = "late-log")]
-    #[doc(hidden)]
-    pub fn log_late(&self) -> crate::LateLog {
-        let log = crate::LateLog::start();
-        let streams = self.server.broker().catalogue.streams();
-        streams.use_log(crate::shards::log::Log::Late(log.clone()));
-        log
-    }
-
     /// The metrics, as `/metrics` answers them.
     pub fn metrics_text(&self) -> String {
         self.server.broker().metrics_source.render()

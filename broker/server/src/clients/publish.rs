@@ -299,7 +299,7 @@ impl Publisher {
         };
         let records = batch.header().record_count;
         loop {
-            let woken = self.shard.publishers.notified();
+            let woken = self.shard.publishers().notified();
             match self
                 .shard
                 .publish(&self.mailbox, batch, self.broker.clock.now(), out)

@@ -197,7 +197,7 @@ impl Subscription {
                 incarnation: request.incarnation,
                 policy,
                 window,
-            })?;
+            })??;
             stream.record_policy(policy);
             (
                 from,
@@ -261,9 +261,9 @@ impl Subscription {
                 // Made before looking, so that it also wakes for what comes between looking and waiting.
                 let woken = if self.credit_left() == 0 {
                     // Without credit nothing can be sent, so a new batch need not wake this subscription. There may be thousands.
-                    shard.over.notified()
+                    shard.ended().notified()
                 } else {
-                    shard.readers.notified()
+                    shard.readers().notified()
                 };
                 if self.deliver(send).await?.is_some() {
                     continue;
@@ -385,7 +385,7 @@ impl Subscription {
         let unsent = (source == Source::Log).then(|| reads.hold(own_bytes));
         let mut held = memory.hold(own_bytes);
         time::sleep(COUNTED_AFTER).await;
-        held.share(&*self.shard, shared);
+        held.share(self.shard.holder(), shared);
         let mut patience = Patience::new(self.broker.block_timeout, BLOCK_FLOOR);
         let others_wait = || memory.keeps_publishers_out() || (unsent.is_some() && reads.are_held_up());
         let look = || (others_wait(), self.taken.load(Relaxed));

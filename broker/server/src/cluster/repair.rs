@@ -53,7 +53,7 @@ pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, metrics: 
                 rests.insert(copy.key, Instant::now() + REST);
             }
             if let Some(shard) = copy.served() {
-                shard.readers.notify_waiters();
+                shard.readers().notify_waiters();
             }
         }
     }

@@ -346,7 +346,7 @@ mod tests {
     fn shards_are_asked_and_subscriptions_woken_only_where_something_can_be_given_up() {
         let memory = MemoryAccount::new(100);
         let (idle, gone) = (shard(&memory), shard(&memory));
-        let woken = pin!(idle.readers.notified());
+        let woken = pin!(idle.readers().notified());
         // Held for subscriptions that lose nothing.
         memory.change(0, 101);
         assert!(!memory.ask_for_room().look());

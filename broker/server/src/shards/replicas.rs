@@ -1,11 +1,9 @@
 //! This broker's copies of quorum shards: it has those that the catalogue names, and gives them messages and ticks.
 
-mod assignment;
+mod active;
 mod context;
-mod homing;
 mod local;
 mod reads;
-mod rest;
 mod stopping;
 
 use std::{
@@ -22,16 +20,18 @@ use std::{
 use bytes::Bytes;
 use felix_catalogue::{Catalogue, ShardRef};
 use felix_log::{ShardKey, Volume};
-use felix_replication::{Limits, Message, ReplicationBudget};
+use felix_replication::{Driver, Limits, Message, ReplicationBudget, TickSchedule};
 use felix_wire::{Incarnation, Offset, ShardId};
 
-use crate::{base::fatal, peers::replication::Listener, shards::storage::parse};
-use assignment::Roster;
+use crate::{
+    base::fatal,
+    peers::replication::Listener,
+    shards::{backend::quorum::Assignment, storage::parse},
+};
+pub(crate) use active::ActiveReplicas;
 pub(crate) use context::ReplicaContext;
-use homing::Turns;
-pub(crate) use local::{LocalReplica, Member};
+pub(crate) use local::LocalReplica;
 pub(crate) use reads::CatchUpReads;
-use rest::{Alarm, Awake};
 
 /// Followers' batches, and those that are kept for slow followers, may take one of so many parts of the shards' memory. They never
 /// wait for it: rings give way, and publishers wait.
@@ -41,28 +41,28 @@ type Table = BTreeMap<ShardKey, Arc<LocalReplica>>;
 
 pub(crate) struct LocalReplicas {
     table: RwLock<Table>,
-    outlets: Arc<ReplicaContext>,
+    context: Arc<ReplicaContext>,
     budget: Arc<ReplicationBudget>,
     /// What the memory account counts for the commons.
     counted: AtomicU64,
-    alarm: Alarm,
-    active: Arc<Awake>,
+    schedule: TickSchedule,
+    active: Arc<ActiveReplicas>,
     is_stopping: AtomicBool,
 }
 
 impl LocalReplicas {
     /// Begins to listen to the peers, without any copies yet.
-    pub(crate) fn start(outlets: ReplicaContext) -> Arc<Self> {
+    pub(crate) fn start(context: ReplicaContext) -> Arc<Self> {
         let copies = Arc::new(Self {
             table: RwLock::default(),
-            budget: ReplicationBudget::new(Limits::new(outlets.memory.budget() / REPLICATION_PART)),
-            outlets: Arc::new(outlets),
+            budget: ReplicationBudget::new(Limits::new(context.memory.budget() / REPLICATION_PART)),
+            context: Arc::new(context),
             counted: AtomicU64::new(0),
-            alarm: Alarm::default(),
+            schedule: TickSchedule::default(),
             active: Arc::default(),
             is_stopping: AtomicBool::new(false),
         });
-        copies.outlets.replication.listen(Arc::<Self>::downgrade(&copies));
+        copies.context.replication.listen(Arc::<Self>::downgrade(&copies));
         copies
     }
 
@@ -94,7 +94,7 @@ impl LocalReplicas {
 
     /// The broker that leads a shard, as far as this one knows.
     pub(crate) fn leader(&self, key: ShardKey) -> Option<u64> {
-        self.outlets
+        self.context
             .replication
             .leaders
             .of(key)
@@ -106,8 +106,8 @@ impl LocalReplicas {
         self.counted.load(Relaxed)
     }
 
-    /// Opens, changes and closes copies. One that was placed after the version `prepared` waits for its folder. `floor` gives what
-    /// [`felix_replication::Replica::set_floor`] takes.
+    /// Opens, changes and closes copies. One that was placed after the version `prepared` waits for its folder. `floor` gives
+    /// [`felix_replication::ReplicaConfig::floor`].
     pub(crate) fn follow(
         &self,
         catalogue: &Catalogue,
@@ -115,13 +115,13 @@ impl LocalReplicas {
         volume: &Volume,
         floor: impl Fn(ShardKey) -> Offset,
     ) {
-        let (broker, mut named) = (self.outlets.broker, BTreeSet::new());
+        let (broker, mut named) = (self.context.broker, BTreeSet::new());
         for (name, stream) in catalogue.durable_streams() {
             let Ok(incarnation) = parse(&stream.incarnation) else {
                 continue;
             };
             for (number, shard) in (0..).zip(&stream.shards) {
-                let Some(roster) = Roster::of(catalogue, shard, broker) else {
+                let Some(assignment) = Assignment::of(catalogue, shard, broker) else {
                     continue;
                 };
                 let key = ShardKey {
@@ -133,10 +133,10 @@ impl LocalReplicas {
                     continue;
                 }
                 match self.get(key) {
-                    Some(copy) => copy.place(roster),
+                    Some(copy) => copy.assign(assignment),
                     None => {
                         let shard = (key, ShardRef::new(name, stream, number), floor(key));
-                        self.add(LocalReplica::open(self, volume, shard, &stream.spec, roster));
+                        self.add(LocalReplica::open(self, volume, shard, &stream.spec, assignment));
                     }
                 }
             }
@@ -145,16 +145,15 @@ impl LocalReplicas {
             .table_mut()
             .extract_if(.., |key, _| !named.contains(key))
             .collect();
-        for (key, copy) in gone {
-            copy.close();
-            self.active.forget(key);
+        for (_, copy) in gone {
+            copy.drive(Driver::close);
         }
     }
 
     fn add(&self, copy: Arc<LocalReplica>) {
         self.table_mut().insert(copy.key, Arc::clone(&copy));
         if self.is_stopping.load(SeqCst) {
-            copy.retire();
+            copy.drive(Driver::retire);
         }
     }
 
@@ -173,7 +172,7 @@ impl Listener for LocalReplicas {
             let message = Message::decode(&mut bytes)?;
             // The sender's catalogue may be ahead or behind. It repeats what matters.
             if let Some(copy) = self.get(message.group()) {
-                copy.receive(from, message);
+                copy.drive(|driver| driver.receive(from, message));
             }
         }
         Ok(())
@@ -185,11 +184,17 @@ impl Listener for LocalReplicas {
             memory,
             replication,
             ..
-        } = &*self.outlets;
-        let (now, mut turns) = (clock.now(), Turns::new());
-        let is_for_all = self.alarm.tick(*replication.leaders.changes().borrow());
-        for copy in if is_for_all { self.all() } else { self.active() } {
-            copy.tick(now, &mut turns);
+        } = &*self.context;
+        let peers_version = *replication.leaders.changes().borrow();
+        let mut tick = self.schedule.next(clock.now(), peers_version);
+        let due = if tick.includes_quiescent() {
+            self.all()
+        } else {
+            self.active()
+        };
+        for copy in due {
+            let peer = |broker| self.context.peer_status(broker, copy.key);
+            copy.drive(|driver| driver.tick(&mut tick, peer));
         }
         let held = self.budget.held_bytes();
         memory.change(self.counted.swap(held, Relaxed), held);

@@ -13,14 +13,13 @@ use felix_wire::{StreamClass, StreamName};
 use crate::{
     base::{fatal, metrics},
     shards::{
-        log::Log,
-        memory_account::{Holder, MemoryAccount},
+        memory_account::MemoryAccount,
         replicas::{LocalReplica, LocalReplicas},
         storage::Storage,
     },
 };
 use stream::Logs;
-pub(crate) use stream::{Place, Stream, retention};
+pub(crate) use stream::{Place, Stream};
 
 /// Series of their own that streams have in the metrics; further ones are counted together as [`OTHERS`].
 pub(crate) const MAX_SERIES: usize = 1000;
@@ -33,8 +32,6 @@ pub(crate) struct LiveStreams {
     live: RwLock<HashMap<StreamName, Arc<Stream>>>,
     /// What former lives dropped.
     former: Mutex<DropSeries>,
-    /// That of the memory streams which are yet to begin.
-    log: Mutex<Log>,
     storage: Arc<Storage>,
     copies: Option<Arc<LocalReplicas>>,
     memory: MemoryAccount,
@@ -48,7 +45,6 @@ impl LiveStreams {
             copies: None,
             live: RwLock::default(),
             former: Mutex::default(),
-            log: Mutex::new(Log::usual()),
             memory,
         }
     }
@@ -70,14 +66,8 @@ impl LiveStreams {
     ) -> Vec<(ShardRef, ReplicaStatus)> {
         let chosen = self.copies.iter().flat_map(|copies| choose(copies));
         chosen
-            .filter_map(|copy| Some((copy.name.clone(), copy.report()?)))
+            .filter_map(|copy| Some((copy.name.clone(), copy.status()?)))
             .collect()
-    }
-
-    /// Streams that begin from now on have this log.
-    #[cfg(feature = "late-log")]
-    pub(crate) fn use_log(&self, log: Log) {
-        *self.log.lock().unwrap_or_else(fatal::poisoned) = log;
     }
 
     /// This broker's key in the catalogue.
@@ -140,7 +130,6 @@ impl LiveStreams {
                 self.bury(&stream);
             }
         }
-        let log = self.log.lock().unwrap_or_else(fatal::poisoned).clone();
         let mut abandoned = 0;
         for (name, entry) in catalogue.streams() {
             let Ok(name) = StreamName::new(name) else {
@@ -153,7 +142,7 @@ impl LiveStreams {
             let logs = |shard: &ShardEntry| match entry.spec.class {
                 _ if shard.broker != self.broker => None,
                 felix_catalogue::StreamClass::Quorum => None,
-                felix_catalogue::StreamClass::Memory => Some(Logs::InMemory(&log)),
+                felix_catalogue::StreamClass::Memory => Some(Logs::InMemory),
                 felix_catalogue::StreamClass::Durable => self
                     .storage
                     .volume()
@@ -202,7 +191,7 @@ impl LiveStreams {
         let live = self.live.read().unwrap_or_else(fatal::poisoned);
         live.values()
             .flat_map(|stream| stream.shards())
-            .map(|(_, shard)| shard.bytes_beside_ring())
+            .map(|(_, shard)| shard.holder().bytes_beside_ring())
             .chain(self.replicas().map(LocalReplicas::held_bytes))
             .sum()
     }

@@ -32,7 +32,7 @@ impl LogCursor {
             return Err(RequestError::new(ErrorCode::PolicyNotAllowed, message));
         }
         let reader = Reader::new(Arc::clone(log));
-        let (next, opening_gap) = match shard.start_in_log(request.start, request.incarnation)? {
+        let (next, opening_gap) = match shard.start_in_log(request.start, request.incarnation)?? {
             LogStart::At(offset) => (offset, None),
             LogStart::AfterFormerIncarnation(gap) => (Offset::ZERO, Some(gap)),
             LogStart::Time(time) => {

@@ -114,7 +114,7 @@ impl Publisher {
         let request = self.broker.memory.ask_for_room();
         loop {
             // These are made before looking, so that they also wake for what comes between looking and waiting.
-            let woken = self.shard.publishers.notified();
+            let woken = self.shard.publishers().notified();
             let freed = self.broker.memory.freed();
             let has_room = request.look();
             if !has_room && sheds {

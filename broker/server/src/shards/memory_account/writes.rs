@@ -105,9 +105,9 @@ mod tests {
         let memory = MemoryAccount::new(100);
         let shard = shard(&memory);
         let mut one = memory.hold(3);
-        one.share(&*shard, vec![(Offset(1), 40), (Offset(2), 50)]);
+        one.share(shard.holder(), vec![(Offset(1), 40), (Offset(2), 50)]);
         let mut other = memory.hold(5);
-        other.share(&*shard, vec![(Offset(2), 50)]);
+        other.share(shard.holder(), vec![(Offset(2), 50)]);
         assert_eq!((memory.used(), memory.held_by_writes()), (98, 98));
         drop(one);
         assert_eq!(memory.used(), 55);

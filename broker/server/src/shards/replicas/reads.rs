@@ -5,10 +5,9 @@ use std::sync::{Arc, Weak};
 use felix_replication::LogRead;
 use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 
-use super::LocalReplica;
 use crate::{
     base::fatal::essential_blocking,
-    shards::{memory_account::MemoryAccount, rate_limiter::RateLimiter},
+    shards::{memory_account::MemoryAccount, rate_limiter::RateLimiter, slot::ShardSlot},
 };
 
 /// So many reads of each kind run at the same time.
@@ -36,11 +35,11 @@ impl CatchUpReads {
     }
 
     /// A copy asks for one read for each follower at a time, which bounds the tasks.
-    pub(super) fn begin(self: &Arc<Self>, read: LogRead, copy: Weak<LocalReplica>) {
-        self.threads.spawn(Arc::clone(self).run(read, copy));
+    pub(crate) fn start(self: &Arc<Self>, read: LogRead, slot: Weak<ShardSlot>) {
+        self.threads.spawn(Arc::clone(self).run(read, slot));
     }
 
-    async fn run(self: Arc<Self>, read: LogRead, copy: Weak<LocalReplica>) -> Option<()> {
+    async fn run(self: Arc<Self>, read: LogRead, slot: Weak<ShardSlot>) -> Option<()> {
         let is_throttled = read.is_throttled();
         let permits = if is_throttled {
             &self.throttled
@@ -55,7 +54,7 @@ impl CatchUpReads {
             let _counted = self.memory.hold(finished.bytes());
             self.pace.take(finished.bytes()).await;
         }
-        copy.upgrade()?
-            .drive(|replica, out| replica.finish_read(finished, out))
+        slot.upgrade()?
+            .with_replica(|quorum| quorum.driver.finish_read(finished))
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 
+use felix_replication::Driver;
 use futures::{StreamExt, future::join_all, stream};
 use tokio::time::timeout;
 
@@ -22,7 +23,9 @@ impl LocalReplicas {
         self.is_stopping.store(true, SeqCst);
         let (leaders, followers): (Vec<_>, Vec<_>) =
             self.all().into_iter().partition(|copy| copy.served().is_some());
-        followers.iter().for_each(|copy| copy.retire());
+        for follower in followers {
+            follower.drive(Driver::retire);
+        }
         let turns = stream::iter(0..leaders.len()).for_each_concurrent(AT_ONCE, async |index| {
             timeout(TURN, self.transfer_leadership(&leaders[index]))
                 .await
@@ -47,14 +50,14 @@ impl LocalReplicas {
 
     /// Waits until another broker serves the shard, unless none can.
     async fn transfer_leadership(&self, copy: &LocalReplica) {
-        copy.retire();
-        if copy
-            .drive(|replica, out| replica.serving_term().is_none() || replica.transfer_leadership(None, out))
-            == Some(true)
-        {
-            let mut leaders = self.outlets.replication.leaders.watch(copy.key);
+        let is_leaving = copy.drive(|driver| {
+            driver.retire();
+            driver.replica().serving_term().is_none() || driver.transfer_leadership(None)
+        });
+        if is_leaving == Some(true) {
+            let mut leaders = self.context.replication.leaders.watch(copy.key);
             leaders
-                .wait_for(|leader| leader.is_some_and(|leader| leader.broker != self.outlets.broker))
+                .wait_for(|leader| leader.is_some_and(|leader| leader.broker != self.context.broker))
                 .await
                 .ok();
         }

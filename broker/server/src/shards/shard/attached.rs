@@ -1,63 +1,71 @@
-//! A subscription's place in a shard.
+//! A subscription's cursor in the ring of a memory shard.
 
 use std::sync::Arc;
 
-use felix_core::{CursorId, Delivery};
+use felix_core::{Attach, AttachError, CursorId, Delivery, Shard};
+use felix_wire::Offset;
 
-use super::{Ended, ShardHandle, State};
+use super::{Ended, ShardHandle};
 
-/// A subscription's place in a shard, given up when this is dropped.
+/// A subscription's cursor, which is detached when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Attached {
-    pub(super) shard: Arc<ShardHandle>,
-    pub(super) cursor: CursorId,
+    shard: Arc<ShardHandle>,
+    cursor: CursorId,
+}
+
+impl ShardHandle {
+    /// Attaches a subscription, and gives the offset at which it starts. The outer error says that the term is over.
+    pub(crate) fn attach(
+        self: &Arc<Self>,
+        attach: Attach,
+    ) -> Result<Result<(Attached, Offset), AttachError>, Ended> {
+        let attached = self
+            .lock()?
+            .update(|backend| backend.client_access().attach(attach));
+        let shard = Arc::clone(self);
+        Ok(attached.map(|(cursor, from)| (Attached { shard, cursor }, from)))
+    }
 }
 
 impl Attached {
-    /// Takes what the subscription is to be told next, at most `credit` bytes of batches. Nothing means: wait for
+    /// Takes the subscription's next deliveries, with at most `credit` bytes of batches. If there are none, the subscription waits for
     /// [`ShardHandle::readers`].
     pub(crate) fn poll(&self, credit: u64, out: &mut Vec<Delivery>) -> Result<(), Ended> {
-        let mut state = self.shard.lock();
+        let locked = self.shard.lock()?;
         self.shard.check_served()?;
-        let State { core, effects, .. } = &mut *state;
-        core.poll(self.cursor, credit, out, effects);
-        self.shard.count(&mut state);
-        self.shard.act(state, None);
+        locked.update(|backend| backend.client_access().poll(self.cursor, credit, out));
         Ok(())
     }
 
-    /// Whether there is something to take, given credit.
+    /// Whether a poll with credit would deliver something.
     pub(crate) fn has_more(&self) -> bool {
-        let state = self.shard.lock();
-        !self.shard.has_ended() && state.core.has_more(self.cursor)
+        self.shard
+            .read_core(|core| !self.shard.has_ended() && core.has_more(self.cursor))
     }
 
     /// Whether publishers have waited because of this subscription since `seen`; see [`Shard::blocks_publishers`].
     pub(crate) fn blocks_publishers(&self, seen: &mut u64) -> bool {
-        let memory_is_short = self.shard.memory.keeps_publishers_out();
+        let memory_is_short = self.shard.slot.memory.keeps_publishers_out();
         self.shard
-            .lock()
-            .core
-            .blocks_publishers(self.cursor, seen, memory_is_short)
+            .read_core(|core| core.blocks_publishers(self.cursor, seen, memory_is_short))
     }
 
-    /// Waits until publishers wait, for this shard or for memory. Until then no subscription is the reason.
+    /// Waits until publishers wait, for this shard or for memory. Until then no subscription can be blocking them.
     pub(crate) async fn publishers_wait(&self) {
-        let shard = &self.shard;
-        // Wakes for all that comes from here on, so nothing falls between looking and waiting.
-        let held_up = shard.held_up.notified();
-        if !shard.lock().core.publishers_wait() && !shard.memory.keeps_publishers_out() {
-            held_up.await;
+        let slot = &self.shard.slot;
+        // This is registered before the check, so no notification is missed.
+        let backpressure = slot.signals.backpressure.notified();
+        if !self.shard.read_core(Shard::publishers_wait) && !slot.memory.keeps_publishers_out() {
+            backpressure.await;
         }
     }
 }
 
 impl Drop for Attached {
     fn drop(&mut self) {
-        let mut state = self.shard.lock();
-        let State { core, effects, .. } = &mut *state;
-        core.detach(self.cursor, effects);
-        self.shard.count(&mut state);
-        self.shard.act(state, None);
+        if let Ok(locked) = self.shard.lock() {
+            locked.update(|backend| backend.client_access().detach(self.cursor));
+        }
     }
 }

@@ -1,12 +1,10 @@
 //! The names of one shard: their changes go through its log, and whoever asked for one waits until it is safe.
 
-use std::sync::MutexGuard;
-
 use felix_core::{Claim, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NamedSubscriptions, Shard};
-use felix_log::{BatchKind, ReserveError, ShardState};
+use felix_log::{ReserveError, ShardState};
 use felix_wire::{ErrorCode, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
-use super::{Core, Ended, ShardHandle, State};
+use super::{Ended, ShardHandle};
 
 /// Why something was not done under a name.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -42,14 +40,26 @@ impl NamesError {
     }
 }
 
+/// What a former leader knows of named subscriptions is out of date, and a client would take its refusal as final.
+impl From<Ended> for NamesError {
+    fn from(ended: Ended) -> Self {
+        match ended {
+            Ended::Life => NameRefusal::Unknown.into(),
+            Ended::Lead => Self::NotLeader,
+        }
+    }
+}
+
 /// The control batch for a change, or `None` if nothing has to change.
 type Prepared = Result<Option<IncomingBatch>, NamesError>;
 
 impl ShardHandle {
     /// Looks at the names, and at the offset below which the log is safe.
     pub(crate) fn with_names<T>(&self, look: impl FnOnce(&NamedSubscriptions, Offset) -> T) -> T {
-        let core = &self.lock().core;
-        look(core.names(), core.tail())
+        match self.lock() {
+            Ok(locked) => look(locked.core().names(), locked.core().tail()),
+            Err(_) => look(&NamedSubscriptions::default(), Offset::ZERO),
+        }
     }
 
     /// The claim on a name, if `generation` holds it.
@@ -58,13 +68,13 @@ impl ShardHandle {
         name: &SubscriptionName,
         generation: Generation,
     ) -> Result<Claim, NamesError> {
-        Ok(self.lock_as_leader()?.core.names().held_by(name, generation)?)
+        Ok(self.lock()?.core().names().held_by(name, generation)?)
     }
 
     /// Waits until `generation` no longer holds a name, and says why.
     pub(crate) async fn name_lost(&self, name: &SubscriptionName, generation: Generation) -> NamesError {
         loop {
-            let changed = self.holders.notified();
+            let changed = self.slot.signals.claims.notified();
             match self.held_by(name, generation) {
                 Ok(_) => changed.await,
                 Err(refusal) => return refusal,
@@ -83,7 +93,7 @@ impl ShardHandle {
         let mut taken = granted;
         let prepare = |core: &Shard| {
             let names = core.names();
-            if names.claim(name).is_none() && !self.memory.has_room_for_names(NAMED_SUBSCRIPTION_BYTES) {
+            if names.claim(name).is_none() && !self.slot.memory.has_room_for_names(NAMED_SUBSCRIPTION_BYTES) {
                 return Err(NamesError::NoMemory);
             }
             if let Some(claim) = granted {
@@ -115,14 +125,14 @@ impl ShardHandle {
         generation: Generation,
         offset: Offset,
     ) -> Result<(), NamesError> {
-        let core = &mut self.lock_as_leader()?.core;
-        core.commit_offset(name, generation, offset)?;
-        let is_transferring = matches!(core, Core::OfCopy(member) if member.replica.is_transferring());
-        // This is asked afterwards, since the positions may have left for another broker a moment before.
-        if is_transferring || self.disk_log().is_some_and(|log| log.is_sealed()) {
-            return Err(NamesError::NotLeader);
-        }
-        Ok(())
+        self.lock()?.update(|backend| {
+            backend.client_access().commit_offset(name, generation, offset)?;
+            // This is checked afterwards, because a move may have sent the offsets to another broker a moment before.
+            if backend.is_transferring() {
+                return Err(NamesError::NotLeader);
+            }
+            Ok(())
+        })
     }
 
     /// Gives the log the positions that it needs. Returns false if it has to make room first.
@@ -138,31 +148,13 @@ impl ShardHandle {
     /// Fails unless the shard has a log that is open and works.
     pub(crate) fn check_log(&self) -> Result<(), NamesError> {
         let log = self.disk_log().ok_or(NamesError::NotDurable)?;
+        self.check_served()?;
         match log.state() {
-            _ if self.check_served() == Err(Ended::Life) => Err(NameRefusal::Unknown.into()),
-            _ if self.has_ended() => Err(NamesError::NotLeader),
             ShardState::Opening => Err(NamesError::Opening),
             ShardState::Open | ShardState::Full => Ok(()),
             // Its copy is about to hand over.
             ShardState::Failed if log.is_replicated() => Err(NamesError::NotLeader),
             ShardState::Failed | ShardState::Unreadable => Err(NamesError::Failed),
-        }
-    }
-
-    /// Tells the memory account what the names take now.
-    pub(super) fn count_names(&self, state: &mut State) {
-        let bytes = state.core.control_bytes();
-        self.memory
-            .change_names(std::mem::replace(&mut state.counted_names, bytes), bytes);
-    }
-
-    /// What a former leader knows of names is out of date, and a client would take its refusal as final.
-    fn lock_as_leader(&self) -> Result<MutexGuard<'_, State>, NamesError> {
-        let state = self.lock();
-        if self.has_stepped_down() {
-            Err(NamesError::NotLeader)
-        } else {
-            Ok(state)
         }
     }
 
@@ -173,34 +165,23 @@ impl ShardHandle {
         now: Nanos,
     ) -> Result<(), NamesError> {
         self.until(|| self.try_append(&mut prepare, now)).await?;
-        self.holders.notify_waiters();
-        let end = self.lock().core.control_written_to();
+        self.slot.signals.claims.notify_waiters();
+        let end = self.lock()?.core().control_written_to();
         // A failed log is cut at its tail, which would look as if the change were safe.
-        self.until(|| self.check_log().map(|()| self.lock().core.tail() >= end))
-            .await
+        self.until(|| self.check_log().map(|()| self.tail() >= end)).await
     }
 
     /// Prepares and appends a control batch under one lock. Returns false if there is no room yet.
     fn try_append(&self, prepare: impl FnOnce(&Shard) -> Prepared, now: Nanos) -> Result<bool, NamesError> {
         self.check_log()?;
-        let log = self.disk_log().ok_or(NamesError::NotDurable)?;
-        let mut state = self.lock_as_leader()?;
-        let Some(batch) = prepare(&state.core)? else {
+        let locked = self.lock()?;
+        let Some(batch) = prepare(locked.core())? else {
             return Ok(true);
         };
-        if !state.core.can_append_control() {
+        if !locked.core().can_append_control() {
             return Ok(false);
         }
-        let appended = match &mut state.core {
-            Core::Own(core) => log
-                .reserve(batch.len(), BatchKind::Control)
-                .map(|slot| slot.append(core.append_control(batch, now))),
-            Core::OfCopy(member) => member.drive(|replica, out| replica.append_control(batch, now, out)),
-        };
-        self.count_names(&mut state);
-        self.count(&mut state);
-        self.act(state, None);
-        match appended {
+        match locked.update(|backend| backend.append_control(batch, now)) {
             Ok(()) => Ok(true),
             Err(ReserveError::Pending) => Ok(false),
             Err(ReserveError::Full) => Err(NamesError::Full),
@@ -211,7 +192,7 @@ impl ShardHandle {
     /// Repeats an attempt whenever the log has news, until it succeeds.
     async fn until(&self, mut attempt: impl FnMut() -> Result<bool, NamesError>) -> Result<(), NamesError> {
         loop {
-            let (synced, room_or_failure) = (self.readers.notified(), self.publishers.notified());
+            let (synced, room_or_failure) = (self.readers().notified(), self.publishers().notified());
             if attempt()? {
                 return Ok(());
             }

@@ -6,15 +6,20 @@ use std::{
 };
 
 use bytes::BytesMut;
-use felix_core::Limits;
+use felix_core::{Attach, Limits, ShardConfig};
+use felix_log::{RealMachine, ShardKey, Sizes, Volume, VolumeConfig, Worker};
 use felix_wire::{
-    BatchBuilder, Incarnation, Origin, ProducerEpoch, Reached, Sequence, ShardId, SlowPolicy, Start,
-    StreamName, Term,
+    BatchBuilder, Generation, Incarnation, Origin, ProducerEpoch, Reached, Sequence, ShardId, SlowPolicy,
+    Start, StreamName, SubscriptionName, Term,
 };
 
 use super::*;
+use crate::{
+    base::fatal,
+    shards::{backend::durable::DurableBackend, memory_account::MemoryAccount},
+};
 
-pub(super) fn config() -> ShardConfig {
+fn config() -> ShardConfig {
     ShardConfig {
         incarnation: Incarnation(1),
         shard: ShardId(0),
@@ -27,9 +32,7 @@ pub(super) fn config() -> ShardConfig {
 
 /// A shard with a publisher.
 pub(crate) fn shard(memory: &MemoryAccount) -> Arc<ShardHandle> {
-    let shard = Arc::new(ShardHandle::new(config(), Log::Memory, memory.clone()));
-    let holder = Arc::downgrade(&shard);
-    memory.register(holder);
+    let shard = ShardHandle::of(&ShardSlot::in_memory(config(), memory)).unwrap();
     shard.enter_publisher(PublisherId(1), &of(1));
     shard
 }
@@ -46,7 +49,7 @@ pub(crate) fn of(producer: u128) -> OpenPublish {
 }
 
 /// Offers the first record of a producer, and gives the answers that come at once.
-pub(super) fn offer(shard: &Arc<ShardHandle>) -> (Publish, Vec<AckEntry>) {
+fn offer(shard: &Arc<ShardHandle>) -> (Publish, Vec<AckEntry>) {
     let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 10);
     builder.push(Nanos(1), None, [].into_iter(), b"value").unwrap();
     let origin = Origin {
@@ -77,7 +80,7 @@ pub(crate) fn unread(memory: &MemoryAccount, policy: SlowPolicy) -> (Arc<ShardHa
         policy,
         window: 1,
     };
-    let (attached, _) = shard.attach(attach).unwrap();
+    let (attached, _) = shard.attach(attach).unwrap().unwrap();
     publish(&shard);
     (shard, attached)
 }
@@ -136,7 +139,7 @@ fn what_is_remembered_of_who_left_is_counted() {
     let memory = MemoryAccount::new(1 << 20);
     let shard = shard(&memory);
     publish(&shard);
-    shard.shrink_ring(1 << 20);
+    shard.holder().shrink_ring(1 << 20);
     assert_eq!(memory.used(), 0);
     shard.leave_publisher(PublisherId(1), ProducerId(1), Nanos(0));
     assert!(memory.used() > 0);
@@ -158,7 +161,7 @@ fn memory_that_no_publisher_wants_is_in_nobodys_way() {
     let memory = MemoryAccount::new(1 << 20);
     let (shard, attached) = unread(&memory, SlowPolicy::Block);
     // Now it is held for the subscription alone.
-    shard.shrink_ring(1 << 20);
+    shard.holder().shrink_ring(1 << 20);
     let _write = memory.hold(1 << 20);
     let mut seen = 0;
     assert!(memory.is_full() && !attached.blocks_publishers(&mut seen));
@@ -180,8 +183,110 @@ fn a_panic_under_the_lock_aborts_before_the_shard_answers_again() {
     fatal::tests::assert_aborts("half changed", || {
         let shard = shard(&MemoryAccount::new(1 << 20));
         let broken = Arc::clone(&shard);
-        let task = std::thread::spawn(move || broken.lock().core.synced_to(Offset(1), &mut Vec::new()));
+        let task = std::thread::spawn(move || {
+            let _locked = broken.lock();
+            panic!("under the lock, as this test wants it");
+        });
         task.join().unwrap_err();
         publish(&shard);
     });
+}
+
+#[test]
+fn no_reader_of_the_log_gets_ahead_of_its_shard() {
+    let memory = MemoryAccount::new(1 << 20);
+    let (has_heard, has_not) = (shard(&memory), shard(&memory));
+    publish(&has_heard);
+    let read = vec![has_heard.lock().unwrap().core().oldest_in_ring().unwrap().clone()];
+    assert_eq!(has_not.deliveries_of(Offset::ZERO, read.clone()).count(), 0);
+    assert_eq!(has_heard.deliveries_of(Offset::ZERO, read).count(), 1);
+}
+
+/// A volume without threads, whose work a test does with [`work`].
+fn volume(directory: &tempfile::TempDir) -> Volume {
+    let config = VolumeConfig {
+        machine: Arc::new(RealMachine),
+        root: directory.path().join("logs"),
+        sizes: Sizes::new(1 << 20, 0),
+        observer: Box::new(drop),
+    };
+    Volume::new(config).unwrap()
+}
+
+fn work(volume: &Volume) {
+    while Worker::ALL.into_iter().any(|worker| volume.step(worker)) {}
+}
+
+/// A durable shard with one batch that is not synced yet, and the mailbox of its publisher.
+fn unsynced(volume: &Volume, memory: &MemoryAccount) -> (Arc<ShardHandle>, Arc<Mailbox>) {
+    let key = ShardKey {
+        incarnation: config().incarnation,
+        shard: config().shard,
+    };
+    volume.create(key.incarnation, [0]).unwrap();
+    let backend = |log, _: &_| Backend::Durable(DurableBackend::new(config(), log));
+    let (slot, _) = ShardSlot::with_log(volume, (key, &StreamSpec::default()), memory, backend);
+    let durable = ShardHandle::of(&slot).unwrap();
+    work(volume);
+    let mailbox = durable.enter_publisher(PublisherId(1), &of(1));
+    while let (Publish::Wait(_), _) = offer(&durable) {
+        work(volume);
+    }
+    (durable, mailbox)
+}
+
+#[test]
+fn a_slow_disk_delays_durable_streams_before_memory_is_full() {
+    let (directory, memory) = (tempfile::tempdir().unwrap(), MemoryAccount::new(1000));
+    let volume = volume(&directory);
+    let (durable, _) = unsynced(&volume, &memory);
+    let woken = pin!(durable.publishers().notified());
+    assert_eq!(
+        (durable.ask_for_room(), shard(&memory).ask_for_room()),
+        (Admission::Wait, Admission::Open)
+    );
+    assert!(!memory.is_full());
+    work(&volume);
+    assert!(woken.enable() && durable.ask_for_room() == Admission::Open);
+}
+
+#[test]
+fn the_end_of_a_term_wakes_all_clients_and_locks_them_out() {
+    let (directory, memory) = (tempfile::tempdir().unwrap(), MemoryAccount::new(1 << 20));
+    let volume = volume(&directory);
+    let (shard, mailbox) = unsynced(&volume, &memory);
+    let signals = [
+        shard.readers(),
+        shard.publishers(),
+        shard.ended(),
+        &shard.slot.signals.claims,
+        &mailbox.woken,
+    ];
+    let mut waiting = signals.map(|signal| Box::pin(signal.notified()));
+    shard.step_down();
+    assert!(waiting.iter_mut().all(|woken| woken.as_mut().enable()));
+    assert!(ShardHandle::of(&shard.slot).is_none());
+
+    // Only the next leader can tell whether a batch is stored, so this one gets no refusal.
+    assert!(matches!(offer(&shard), (Publish::Taken, acks) if acks.is_empty()));
+    let name = SubscriptionName::new("reader").unwrap();
+    let committed = shard.commit(&name, Generation(1), Offset::ZERO);
+    assert!(matches!(committed, Err(NamesError::NotLeader)));
+    assert_eq!(
+        shard.read(Offset::ZERO, 1, &mut Vec::new()).err(),
+        Some(Ended::Lead)
+    );
+    work(&volume);
+    assert_eq!(shard.status().offsets.end, Offset(1));
+}
+
+#[test]
+fn publishers_that_wait_for_memory_go_on_when_the_log_has_synced() {
+    let (directory, memory) = (tempfile::tempdir().unwrap(), MemoryAccount::new(100));
+    let volume = volume(&directory);
+    let _shard = unsynced(&volume, &memory);
+    let (request, freed) = (memory.ask_for_room(), pin!(memory.freed()));
+    assert!(!request.look(), "an unsynced batch has left the ring");
+    work(&volume);
+    assert!(freed.enable() && !memory.is_full());
 }

@@ -1,20 +1,21 @@
 //! One live stream: its settings, where its shards are, and those that this broker serves.
 
-use std::sync::{Arc, Mutex, RwLock, Weak};
+use std::sync::{Arc, Mutex, RwLock};
 
 use arc_swap::ArcSwap;
 use felix_catalogue::{OverloadPolicy, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec};
 use felix_core::{Dropped, Limits, ShardConfig};
-use felix_log::{Retention, ShardKey, Status, Volume};
+use felix_log::{ShardKey, Status, Volume};
 use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
 
 use crate::{
     base::fatal,
     shards::{
-        log::Log,
+        backend::{Backend, durable::DurableBackend},
         memory_account::MemoryAccount,
         replicas::{LocalReplica, LocalReplicas},
         shard::ShardHandle,
+        slot::ShardSlot,
     },
 };
 
@@ -48,43 +49,28 @@ pub(crate) struct Place {
 /// Where the shards of a stream get their logs.
 #[derive(Clone, Copy)]
 pub(super) enum Logs<'a> {
-    InMemory(&'a Log),
+    InMemory,
     On(&'a Volume),
 }
 
 impl Logs<'_> {
     const fn reached(self) -> Reached {
         match self {
-            Self::InMemory(_) => Reached::InMemory,
+            Self::InMemory => Reached::InMemory,
             Self::On(_) => Reached::Synced,
         }
     }
 
-    fn begin_shard(self, config: ShardConfig, spec: &StreamSpec, memory: MemoryAccount) -> Arc<ShardHandle> {
-        let volume = match self {
-            Self::InMemory(log) => return Arc::new(ShardHandle::new(config, log.clone(), memory)),
-            Self::On(volume) => volume,
+    fn open_slot(self, config: ShardConfig, spec: &StreamSpec, memory: &MemoryAccount) -> Arc<ShardSlot> {
+        let Self::On(volume) = self else {
+            return ShardSlot::in_memory(config, memory);
         };
         let key = ShardKey {
             incarnation: config.incarnation,
             shard: config.shard,
         };
-        let shard = Arc::new_cyclic(|owner: &Weak<ShardHandle>| {
-            let log = volume.log(key, retention(spec), owner.clone());
-            ShardHandle::new(config, Log::Disk(log), memory)
-        });
-        if let Some(log) = shard.disk_log() {
-            volume.open(log);
-        }
-        shard
-    }
-}
-
-pub(crate) fn retention(spec: &StreamSpec) -> Retention {
-    let asked = spec.retention.unwrap_or_default();
-    Retention {
-        age: asked.age(),
-        bytes: asked.bytes,
+        let backend = |log, _: &_| Backend::Durable(DurableBackend::new(config, log));
+        ShardSlot::with_log(volume, (key, spec), memory, backend).0
     }
 }
 
@@ -246,10 +232,7 @@ impl Stream {
                     ring_bytes: entry.spec.ring_bytes,
                     limits: Limits::default(),
                 };
-                place
-                    .shard
-                    .insert(logs.begin_shard(config, &entry.spec, memory.clone()))
-                    .register();
+                place.shard = ShardHandle::of(&logs.open_slot(config, &entry.spec, memory));
             }
         }
         abandoned
@@ -274,12 +257,12 @@ impl Stream {
     pub(super) fn change_spec(&self, spec: &StreamSpec) {
         if **self.spec.load() != *spec {
             self.spec.store(Arc::new(spec.clone()));
-            self.replicas().for_each(|copy| copy.change_spec(spec));
-            for (_, shard) in self.shards() {
-                shard.resize(spec.ring_bytes);
-                if let Some(log) = shard.disk_log() {
-                    log.set_retention(retention(spec));
-                }
+            if self.copies.is_some() {
+                self.replicas().for_each(|copy| copy.change_spec(spec));
+            } else {
+                self.shards()
+                    .iter()
+                    .for_each(|(_, shard)| shard.change_spec(spec));
             }
         }
     }

@@ -64,7 +64,6 @@ fn a_broker_that_was_cut_off_counts_what_it_took_meanwhile() {
         now_ms: 0,
     };
     catalogue.put_stream(put).unwrap();
-    streams.use_log(Log::Memory);
     streams.follow(&catalogue);
     let shards = streams.get("prices").unwrap().shards();
     for (_, shard) in &shards {

@@ -1,0 +1,83 @@
+//! The operations on a shard that leave its log as it is.
+
+use alloc::vec::Vec;
+
+use felix_wire::{Generation, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Refusal, SubscriptionName};
+
+use super::{Admission, Shard};
+use crate::{Attach, AttachError, CursorId, Delivery, Effect, NameRefusal, PublisherId};
+
+/// Mutable access to a shard that cannot append a batch, truncate the log or move the tail. A replica hands out only this, so nothing
+/// changes its log past Raft. Each method calls the one of the same name on [`Shard`].
+#[derive(Debug)]
+pub struct ClientAccess<'a> {
+    shard: &'a mut Shard,
+    effects: &'a mut Vec<Effect>,
+}
+
+impl<'a> ClientAccess<'a> {
+    /// What the shard asks for is added to `effects`.
+    pub const fn new(shard: &'a mut Shard, effects: &'a mut Vec<Effect>) -> Self {
+        Self { shard, effects }
+    }
+
+    /// See [`Shard::admit`].
+    pub fn admit(self) -> Admission {
+        self.shard.admit()
+    }
+
+    /// See [`Shard::open_publisher`].
+    pub fn open_publisher(self, producer: ProducerId, epoch: ProducerEpoch, sent_before: bool) {
+        self.shard.open_publisher(producer, epoch, sent_before);
+    }
+
+    /// See [`Shard::close_publisher`].
+    pub fn close_publisher(self, producer: ProducerId, now: Nanos) {
+        self.shard.close_publisher(producer, now);
+    }
+
+    /// See [`Shard::refuse`].
+    pub fn refuse(self, publisher: PublisherId, refusal: Refusal) {
+        self.shard.refuse(publisher, refusal, self.effects);
+    }
+
+    /// See [`Shard::refuse_unread`].
+    pub fn refuse_unread(self, publisher: PublisherId, batch: (Origin, u64), refusal: Refusal) {
+        self.shard.refuse_unread(publisher, batch, refusal, self.effects);
+    }
+
+    /// See [`Shard::attach`].
+    pub fn attach(self, attach: Attach) -> Result<(CursorId, Offset), AttachError> {
+        self.shard.attach(attach)
+    }
+
+    /// See [`Shard::poll`].
+    pub fn poll(self, cursor: CursorId, credit: u64, out: &mut Vec<Delivery>) {
+        self.shard.poll(cursor, credit, out, self.effects);
+    }
+
+    /// See [`Shard::detach`].
+    pub fn detach(self, cursor: CursorId) {
+        self.shard.detach(cursor, self.effects);
+    }
+
+    /// See [`Shard::commit_offset`].
+    pub fn commit_offset(
+        self,
+        name: &SubscriptionName,
+        generation: Generation,
+        offset: Offset,
+    ) -> Result<(), NameRefusal> {
+        self.shard.commit_offset(name, generation, offset)
+    }
+
+    /// See [`Shard::set_ring_bytes`].
+    pub fn set_ring_bytes(self, ring_bytes: u64) {
+        self.shard.set_ring_bytes(ring_bytes);
+    }
+
+    /// See [`Shard::release_memory`].
+    pub fn release_memory(self, bytes: u64) {
+        self.shard.release_memory(bytes);
+    }
+}

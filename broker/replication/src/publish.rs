@@ -1,0 +1,38 @@
+//! The step that durable and quorum shards share: a batch reaches the core only once the log has space for it.
+
+use felix_core::{Effect, Publish, PublisherId, Shard};
+use felix_log::ReserveError;
+use felix_wire::{Batch, ErrorCode, IncomingBatch, Nanos};
+
+/// Offers a batch to the core if the log has given a `reservation` for it. So a full disk is a refusal, and never a failed write.
+///
+/// If the core has appended a batch, that comes back with the reservation, and the caller has to write it. `effects` gets no
+/// [`Effect::Write`].
+pub fn reserve_and_publish<R>(
+    core: &mut Shard,
+    (publisher, batch, now): (PublisherId, IncomingBatch, Nanos),
+    effects: &mut Vec<Effect>,
+    reservation: Result<R, ReserveError>,
+) -> (Publish, Option<(R, Batch)>) {
+    match reservation {
+        Ok(reservation) => {
+            let published = core.publish(publisher, batch, now, effects);
+            let mut writes = effects.extract_if(.., |effect| matches!(effect, Effect::Write(_)));
+            let Some(Effect::Write(appended)) = writes.next() else {
+                return (published, None);
+            };
+            (published, Some((reservation, appended)))
+        }
+        Err(ReserveError::Pending) => (Publish::Wait(batch), None),
+        Err(ReserveError::Full) => {
+            let unread = (batch.header().origin, batch.header().offsets());
+            core.refuse_unread(publisher, unread, ErrorCode::StorageFull.into(), effects);
+            // If the core acknowledges the batch, an earlier try has stored it.
+            (Publish::Known, None)
+        }
+        Err(ReserveError::Failed) => {
+            core.refuse(publisher, ErrorCode::LogFailed.into(), effects);
+            (Publish::Taken, None)
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! A shard's backend: its core, and the way in which its class of stream stores a batch before the batch is acknowledged.
+//!
+//! A backend lives under the lock of a [`ShardSlot`](super::slot::ShardSlot). It hands out its core only to read it, or as a
+//! [`ClientAccess`], so every batch goes through [`Backend::publish`] or [`Backend::append_control`].
+
+pub(super) mod durable;
+pub(super) mod memory;
+pub(super) mod quorum;
+
+use felix_core::{ClientAccess, Effect, Publish, PublisherId, Shard};
+use felix_log::{End, ReserveError};
+use felix_replication::LogEvent;
+use felix_wire::{IncomingBatch, Nanos, Offset, Term};
+
+use durable::DurableBackend;
+use memory::MemoryBackend;
+use quorum::QuorumBackend;
+
+#[derive(Debug)]
+pub(super) enum Backend {
+    Memory(MemoryBackend),
+    Durable(DurableBackend),
+    Quorum(Box<QuorumBackend>),
+}
+
+impl Backend {
+    /// The term in which the backend takes clients, if it does. A term that has ended never comes back.
+    pub(super) const fn serving_term(&self) -> Option<Term> {
+        match self {
+            Self::Memory(memory) => Some(memory.core().config().term),
+            Self::Durable(durable) => durable.serving_term(),
+            Self::Quorum(quorum) => quorum.driver.replica().serving_term(),
+        }
+    }
+
+    pub(super) const fn core(&self) -> &Shard {
+        match self {
+            Self::Memory(memory) => memory.core(),
+            Self::Durable(durable) => durable.core(),
+            Self::Quorum(quorum) => quorum.driver.replica().core(),
+        }
+    }
+
+    pub(super) const fn client_access(&mut self) -> ClientAccess<'_> {
+        match self {
+            Self::Memory(memory) => memory.client_access(),
+            Self::Durable(durable) => durable.client_access(),
+            Self::Quorum(quorum) => quorum.driver.client_access(),
+        }
+    }
+
+    /// The acks and wake-ups that the core has asked for. The slot drains them before it unlocks.
+    pub(super) const fn effects(&mut self) -> &mut Vec<Effect> {
+        match self {
+            Self::Memory(memory) => &mut memory.effects,
+            Self::Durable(durable) => &mut durable.effects,
+            Self::Quorum(quorum) => quorum.driver.effects(),
+        }
+    }
+
+    /// Offers a batch to the core, and stores what the core appends.
+    pub(super) fn publish(&mut self, publisher: PublisherId, batch: IncomingBatch, now: Nanos) -> Publish {
+        match self {
+            Self::Memory(memory) => memory.publish(publisher, batch, now),
+            Self::Durable(durable) => durable.publish(publisher, batch, now),
+            Self::Quorum(quorum) => quorum.driver.publish(publisher, batch, now),
+        }
+    }
+
+    /// Appends a control batch that the core has just prepared. That needs a log.
+    pub(super) fn append_control(&mut self, batch: IncomingBatch, now: Nanos) -> Result<(), ReserveError> {
+        match self {
+            Self::Memory(_) => Err(ReserveError::Failed),
+            Self::Durable(durable) => durable.append_control(batch, now),
+            Self::Quorum(quorum) => quorum.driver.append_control(batch, now),
+        }
+    }
+
+    /// The bytes of memory that the backend holds. A replica remembers producers while it follows, too.
+    pub(super) fn held_bytes(&self) -> u64 {
+        match self {
+            Self::Memory(_) | Self::Durable(_) => self.core().held_bytes(),
+            Self::Quorum(quorum) => quorum.driver.replica().held_bytes(),
+        }
+    }
+
+    /// See [`Shard::forget_producers`].
+    pub(super) fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
+        match self {
+            Self::Memory(memory) => memory.forget_producers(gone_before, bytes),
+            Self::Durable(durable) => durable.forget_producers(gone_before, bytes),
+            Self::Quorum(quorum) => quorum.driver.forget_producers(gone_before, bytes),
+        }
+    }
+
+    /// Whether further batches would only fill the outboxes for all followers, and be dropped there.
+    pub(super) fn links_are_behind(&self) -> bool {
+        matches!(self, Self::Quorum(quorum) if quorum.links_are_behind())
+    }
+
+    /// Whether the next leader has been sent the committed offsets of named subscriptions, and will get no later ones.
+    pub(super) fn is_transferring(&self) -> bool {
+        match self {
+            Self::Memory(_) => false,
+            Self::Durable(durable) => durable.is_sealed(),
+            Self::Quorum(quorum) => quorum.driver.replica().is_transferring(),
+        }
+    }
+
+    pub(super) fn on_log_event(&mut self, event: LogEvent<'_>) {
+        match self {
+            Self::Memory(_) => {}
+            Self::Durable(durable) => durable.on_log_event(event),
+            Self::Quorum(quorum) => quorum.driver.on_log_event(event),
+        }
+    }
+
+    /// See [`felix_log::LogListener::summary`].
+    pub(super) fn summary(&self) -> Vec<u8> {
+        match self {
+            Self::Memory(_) | Self::Durable(_) => self.core().summary(),
+            Self::Quorum(quorum) => quorum.driver.replica().summary(),
+        }
+    }
+
+    /// See [`felix_log::LogListener::may_remove_below`].
+    pub(super) fn may_remove_below(&mut self, offset: Offset) -> bool {
+        match self {
+            Self::Memory(_) => true,
+            Self::Durable(durable) => durable.may_remove_below(offset),
+            Self::Quorum(quorum) => quorum.driver.may_remove_below(offset),
+        }
+    }
+
+    /// See [`felix_log::LogListener::is_committed`].
+    pub(super) fn is_committed(&self, end: End) -> bool {
+        match self {
+            Self::Memory(_) | Self::Durable(_) => true,
+            Self::Quorum(quorum) => quorum.driver.replica().is_committed(end),
+        }
+    }
+}

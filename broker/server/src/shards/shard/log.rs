@@ -1,0 +1,114 @@
+//! The methods of a handle that concern the shard's log: its state, and what a subscription needs to read it.
+
+use std::sync::Arc;
+
+use felix_core::{AttachError, Delivery, LogStart, Source};
+use felix_log::{ShardLog, ShardState, Status};
+use felix_wire::{Batch, Incarnation, Nanos, Offset, Start};
+
+use super::{Ended, ShardHandle};
+
+impl ShardHandle {
+    /// `None` for a memory stream.
+    pub(crate) fn disk_log(&self) -> Option<&Arc<ShardLog>> {
+        self.slot.log.as_ref()
+    }
+
+    /// What the shard keeps: in its log, or else in its ring.
+    pub(crate) fn status(&self) -> Status {
+        let Some(log) = self.disk_log() else {
+            return self.ring_status();
+        };
+        let mut status = log.status();
+        // Its clients only wait, but the admin API and the metrics have to show the problem.
+        if status.state == ShardState::Opening && status.stall_reason.is_some() {
+            status.state = ShardState::Unreadable;
+        }
+        // The log of a replica may have batches that are not committed.
+        if self.slot.is_replicated
+            && let Ok(locked) = self.lock()
+        {
+            status.offsets.end = locked.core().tail().max(status.offsets.start);
+        }
+        status
+    }
+
+    fn ring_status(&self) -> Status {
+        let (offsets, bytes) = self.read_core(|core| {
+            let start = core.oldest_in_ring().map_or(core.tail(), Batch::base_offset);
+            (start..core.tail(), core.ring_bytes())
+        });
+        Status {
+            state: ShardState::Open,
+            failure: None,
+            stall_reason: None,
+            offsets,
+            bytes,
+            damaged: Vec::new(),
+        }
+    }
+
+    /// The append time of the oldest batch in the ring.
+    pub(crate) fn oldest_time_in_ring(&self) -> Option<Nanos> {
+        self.read_core(|core| core.oldest_in_ring().map(Batch::append_time))
+    }
+
+    /// Waits until the log has been recovered. Fails with the reason if it cannot be read.
+    pub(crate) async fn recovered(&self) -> Result<(), String> {
+        let Some(log) = self.disk_log() else { return Ok(()) };
+        loop {
+            let woken = self.publishers().notified();
+            let status = log.status();
+            match status.state {
+                ShardState::Opening | ShardState::Unreadable if self.has_stepped_down() => return Ok(()),
+                ShardState::Opening => woken.await,
+                ShardState::Unreadable => return Err(status.failure.unwrap_or_default()),
+                ShardState::Open | ShardState::Full | ShardState::Failed => return Ok(()),
+            }
+        }
+    }
+
+    /// Whether a move is sending the end of the log to another broker.
+    pub(super) fn is_sealed(&self) -> bool {
+        self.disk_log().is_some_and(|log| log.is_sealed())
+    }
+
+    /// Waits while the log is sealed. Fails if the shard has moved.
+    pub(crate) async fn unsealed(&self) -> Result<(), Ended> {
+        loop {
+            let woken = self.publishers().notified();
+            if !self.is_sealed() {
+                return Ok(());
+            }
+            self.check_served()?;
+            woken.await;
+        }
+    }
+
+    /// See [`felix_core::Shard::start_in_log`]. The outer error says that the term is over.
+    pub(crate) fn start_in_log(
+        &self,
+        start: Start,
+        incarnation: Incarnation,
+    ) -> Result<Result<LogStart, AttachError>, Ended> {
+        let first = self.status().offsets.start;
+        Ok(self.lock()?.core().start_in_log(start, incarnation, first))
+    }
+
+    /// See [`felix_core::Shard::read`].
+    pub(crate) fn read(&self, from: Offset, credit: u64, out: &mut Vec<Delivery>) -> Result<Source, Ended> {
+        let locked = self.lock()?;
+        self.check_served()?;
+        Ok(locked.core().read(from, credit, out))
+    }
+
+    /// The deliveries that a subscription at `from` gets of batches from the log. They end at the core's tail: the log has a batch a
+    /// moment before the core learns of its sync, and until then the core would refuse an offset commit or a start after it for good.
+    pub(crate) fn deliveries_of(&self, from: Offset, batches: Vec<Batch>) -> impl Iterator<Item = Delivery> {
+        let tail = self.tail();
+        let known = batches
+            .into_iter()
+            .take_while(move |batch| batch.next_offset() <= tail);
+        known.map(move |batch| Delivery::from_offset(from, batch))
+    }
+}

@@ -1,0 +1,268 @@
+//! One shard on this broker, leader or follower: its backend behind one lock, and the wake-ups for the tasks that wait for it.
+//!
+//! A slot lives as long as its log, through any number of terms. Clients reach it only through a
+//! [`ShardHandle`](super::shard::ShardHandle), which is good for one term. No task waits while a slot is locked.
+
+mod holder;
+mod listener;
+mod state;
+
+use std::sync::{
+    Arc, Mutex, MutexGuard, OnceLock, Weak,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+use felix_catalogue::StreamSpec;
+use felix_core::{Shard, ShardConfig};
+use felix_log::{Retention, ShardKey, ShardLog, Volume};
+use felix_wire::{AckEntry, Incarnation, Nanos, Term};
+use tokio::sync::Notify;
+
+use crate::{
+    base::fatal,
+    shards::{
+        backend::{Backend, memory::MemoryBackend, quorum::QuorumBackend},
+        mailbox::{Mailbox, wake},
+        memory_account::MemoryAccount,
+    },
+};
+use state::{State, WakeUps};
+
+/// Why this broker no longer serves a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ended {
+    /// The shard's incarnation is over: its stream was deleted, or its records were given up.
+    Life,
+    /// The term is over, and the shard goes on under the next leader.
+    Lead,
+}
+
+/// One term in which this broker serves the shard. The slot and the handles of that term share it.
+#[derive(Debug)]
+pub(super) struct Leadership {
+    term: Term,
+    /// Set under the slot's lock, and also read without it.
+    ended: OnceLock<Ended>,
+}
+
+impl Leadership {
+    pub(super) fn ended(&self) -> Option<Ended> {
+        self.ended.get().copied()
+    }
+}
+
+/// What the tasks of a shard wait for. All terms share these, so a task may be woken without a reason.
+#[derive(Debug, Default)]
+pub(super) struct Signals {
+    /// There is more to read.
+    pub(super) readers: Notify,
+    /// Publishers that had to wait may try again.
+    pub(super) publishers: Notify,
+    /// Publishers have to wait, for this shard or for memory.
+    pub(super) backpressure: Notify,
+    /// A named subscription has got another holder, or was deleted.
+    pub(super) claims: Notify,
+    /// The term or the incarnation has ended. That also wakes the readers, publishers and claims.
+    pub(super) ended: Notify,
+}
+
+#[derive(Debug)]
+pub(crate) struct ShardSlot {
+    state: Mutex<State>,
+    pub(super) incarnation: Incarnation,
+    /// `None` for a memory stream.
+    pub(super) log: Option<Arc<ShardLog>>,
+    /// Whether the backend is a replica. The log asks that while the slot may be locked.
+    pub(super) is_replicated: bool,
+    pub(super) signals: Signals,
+    pub(super) memory: MemoryAccount,
+    /// When the last batch was published, in nanoseconds since 1970.
+    last_published: AtomicU64,
+}
+
+impl ShardSlot {
+    /// The slot of a memory stream's shard. No slot may be locked meanwhile.
+    pub(super) fn in_memory(config: ShardConfig, memory: &MemoryAccount) -> Arc<Self> {
+        let backend = Backend::Memory(MemoryBackend::new(config));
+        let slot = Arc::new(Self::new(backend, None, memory));
+        memory.register(Arc::<Self>::downgrade(&slot));
+        slot
+    }
+
+    /// Makes a slot with its log, and starts to open the log. No slot may be locked meanwhile.
+    pub(super) fn with_log(
+        volume: &Volume,
+        (key, spec): (ShardKey, &StreamSpec),
+        memory: &MemoryAccount,
+        backend: impl FnOnce(Arc<ShardLog>, &Weak<Self>) -> Backend,
+    ) -> (Arc<Self>, Arc<ShardLog>) {
+        let mut made = None;
+        let slot = Arc::new_cyclic(|slot: &Weak<Self>| {
+            let log = made.insert(volume.log(key, retention(spec), slot.clone()));
+            Self::new(backend(Arc::clone(log), slot), Some(Arc::clone(log)), memory)
+        });
+        let log = made.expect("new_cyclic has run the closure");
+        memory.register(Arc::<Self>::downgrade(&slot));
+        volume.open(&log);
+        (slot, log)
+    }
+
+    fn new(backend: Backend, log: Option<Arc<ShardLog>>, memory: &MemoryAccount) -> Self {
+        Self {
+            incarnation: backend.core().incarnation(),
+            is_replicated: matches!(backend, Backend::Quorum(_)),
+            state: Mutex::new(State::new(backend)),
+            log,
+            signals: Signals::default(),
+            memory: memory.clone(),
+            last_published: AtomicU64::new(0),
+        }
+    }
+
+    /// The present term, if this broker serves the shard.
+    pub(super) fn leadership(&self) -> Option<Arc<Leadership>> {
+        self.lock().state.leadership.clone()
+    }
+
+    /// Locks the slot for a client of one term. Fails once that term is over.
+    pub(super) fn lock_for(&self, leadership: &Arc<Leadership>) -> Result<Locked<'_>, Ended> {
+        let locked = self.lock();
+        match &locked.state.leadership {
+            Some(present) if Arc::ptr_eq(present, leadership) => Ok(locked),
+            Some(_) | None => Err(leadership.ended().unwrap_or(Ended::Lead)),
+        }
+    }
+
+    /// Gives the replica of a quorum shard an input, in whichever term. `None` once the replica is closed.
+    pub(super) fn with_replica<T>(&self, input: impl FnOnce(&mut QuorumBackend) -> T) -> Option<T> {
+        self.lock().update(|backend| match backend {
+            Backend::Quorum(quorum) if !quorum.driver.is_closed() => Some(input(quorum)),
+            Backend::Quorum(_) | Backend::Memory(_) | Backend::Durable(_) => None,
+        })
+    }
+
+    /// Applies a changed retention and size of the ring. Publishers are woken, because their largest batch depends on that size.
+    pub(super) fn change_spec(&self, spec: &StreamSpec) {
+        if let Some(log) = &self.log {
+            log.set_retention(retention(spec));
+        }
+        let mut locked = self.lock();
+        locked.state.ring_bytes = spec.ring_bytes;
+        locked
+            .state
+            .backend
+            .client_access()
+            .set_ring_bytes(spec.ring_bytes);
+        let mut wake_ups = WakeUps::default();
+        wake_ups
+            .mailboxes
+            .extend(locked.state.mailboxes.values().cloned());
+        locked.unlock(None, wake_ups);
+    }
+
+    pub(super) fn record_publish(&self, now: Nanos) {
+        // A clock that was set back must not make a busy shard look idle.
+        self.last_published.fetch_max(now.0, Relaxed);
+    }
+
+    fn lock(&self) -> Locked<'_> {
+        Locked {
+            slot: self,
+            state: self.state.lock().unwrap_or_else(fatal::poisoned),
+        }
+    }
+}
+
+impl Drop for ShardSlot {
+    fn drop(&mut self) {
+        self.lock().state.uncount(&self.memory);
+    }
+}
+
+fn retention(spec: &StreamSpec) -> Retention {
+    let asked = spec.retention.unwrap_or_default();
+    Retention {
+        age: asked.age(),
+        bytes: asked.bytes,
+    }
+}
+
+/// The mailbox of the publisher that has locked the slot, and the list to which its acks go directly.
+pub(super) type Caller<'a> = (&'a Mailbox, &'a mut Vec<AckEntry>);
+
+/// A locked slot. Each method that changes the backend consumes it and ends in [`Self::unlock`], so no ack or wake-up is left behind.
+pub(super) struct Locked<'a> {
+    slot: &'a ShardSlot,
+    state: MutexGuard<'a, State>,
+}
+
+impl Locked<'_> {
+    pub(super) fn backend(&self) -> &Backend {
+        &self.state.backend
+    }
+
+    pub(super) fn core(&self) -> &Shard {
+        self.state.backend.core()
+    }
+
+    /// Changes the backend, and unlocks.
+    pub(super) fn update<T>(mut self, change: impl FnOnce(&mut Backend) -> T) -> T {
+        let outcome = change(&mut self.state.backend);
+        self.unlock(None, WakeUps::default());
+        outcome
+    }
+
+    /// Does the same for a publisher, which takes its acks along and need not be woken for them.
+    pub(super) fn update_as<T>(mut self, caller: Caller<'_>, change: impl FnOnce(&mut Backend) -> T) -> T {
+        let outcome = change(&mut self.state.backend);
+        self.unlock(Some(caller), WakeUps::default());
+        outcome
+    }
+
+    /// Acks for the publisher of this mailbox go there until it is removed, or the term ends.
+    pub(super) fn add_mailbox(&mut self, mailbox: Arc<Mailbox>) {
+        self.state.mailboxes.insert(mailbox.publisher, mailbox);
+    }
+
+    pub(super) fn remove_mailbox(&mut self, publisher: felix_core::PublisherId) {
+        self.state.mailboxes.remove(&publisher);
+    }
+
+    /// Ends the incarnation: frees the ring and wakes all clients. The term goes on, so that batches which wait for their sync are
+    /// still acknowledged.
+    pub(super) fn end_incarnation(mut self) {
+        let mut wake_ups = WakeUps::default();
+        self.state.end(Ended::Life, &mut wake_ups);
+        self.state.backend.client_access().set_ring_bytes(0);
+        self.unlock(None, wake_ups);
+    }
+
+    /// Completes a change. Acks are delivered under the lock, so that they keep their order. Tasks are woken afterwards.
+    fn unlock(self, caller: Option<Caller<'_>>, mut wake_ups: WakeUps) {
+        let Self { slot, mut state } = self;
+        // A publisher that sees the end of the term relies on finding the term's last acks in its mailbox.
+        state.deliver_effects(caller, &mut wake_ups);
+        state.follow_term(&mut wake_ups);
+        let has_synced = state.count(&slot.memory);
+        drop(state);
+
+        let signals = &slot.signals;
+        wake(&wake_ups.mailboxes);
+        if wake_ups.readers || wake_ups.has_ended {
+            signals.readers.notify_waiters();
+        }
+        // Publishers may wait because all shards together have too much that is not synced, of which the core knows nothing.
+        if wake_ups.publishers || wake_ups.has_ended || has_synced {
+            signals.publishers.notify_waiters();
+        }
+        if wake_ups.has_ended {
+            signals.ended.notify_waiters();
+            signals.claims.notify_waiters();
+        }
+        if has_synced {
+            // Publishers may wait for memory that the ring could not free until now.
+            slot.memory.expect_more();
+            slot.memory.reclaim();
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! How a slot frees memory when the memory account asks for it.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use felix_wire::Nanos;
+
+use super::{ShardSlot, State};
+use crate::shards::memory_account::Holder;
+
+impl ShardSlot {
+    /// The account is locked meanwhile, so this must not reclaim memory as `Locked::update` may. Freeing memory releases no ack.
+    fn free<T>(&self, free: impl FnOnce(&mut State) -> T) -> T {
+        let state = &mut *self.lock().state;
+        let outcome = free(state);
+        state.count(&self.memory);
+        outcome
+    }
+}
+
+impl Holder for ShardSlot {
+    fn shrink_ring(&self, bytes: u64) {
+        self.free(|state| {
+            let keep = state.backend.core().ring_bytes().saturating_sub(bytes);
+            state.backend.client_access().set_ring_bytes(keep);
+            state.backend.client_access().set_ring_bytes(state.ring_bytes);
+        });
+    }
+
+    fn forget_producers(&self, gone_before: Nanos, bytes: u64) {
+        self.free(|state| state.backend.forget_producers(gone_before, bytes));
+    }
+
+    fn give_way(&self, bytes: u64) {
+        let has_new_gap = self.free(|State { backend, .. }| {
+            let before = backend.core().dropped();
+            backend.client_access().release_memory(bytes);
+            backend.core().dropped() != before
+        });
+        if has_new_gap {
+            self.signals.readers.notify_waiters();
+        }
+    }
+
+    fn last_published(&self) -> Nanos {
+        Nanos(self.last_published.load(Relaxed))
+    }
+
+    fn bytes_beside_ring(&self) -> u64 {
+        let locked = self.lock();
+        locked.backend().held_bytes() - locked.core().ring_bytes()
+    }
+
+    fn hear_that_publishers_wait(&self) {
+        self.signals.backpressure.notify_waiters();
+    }
+}

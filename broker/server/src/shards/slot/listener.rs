@@ -1,0 +1,62 @@
+//! The slot as the only listener of its log. It passes each call on to its backend.
+
+use felix_log::{End, LogListener, Replayed};
+use felix_replication::LogEvent;
+use felix_wire::Offset;
+
+use super::ShardSlot;
+
+impl ShardSlot {
+    fn on_log_event(&self, event: LogEvent<'_>) {
+        self.lock().update(|backend| backend.on_log_event(event));
+    }
+}
+
+impl LogListener for ShardSlot {
+    fn replay(&self, replayed: Replayed<'_>) {
+        self.on_log_event(LogEvent::Replayed(replayed));
+    }
+
+    fn opened(&self, end: End) {
+        self.on_log_event(LogEvent::Opened(end));
+        // The producers that recovery has found may exceed the memory budget.
+        self.memory.expect_more();
+        self.memory.reclaim();
+    }
+
+    fn synced_to(&self, offset: Offset) {
+        self.on_log_event(LogEvent::Synced(offset));
+    }
+
+    fn hard_state_synced(&self, serial: u64) {
+        self.on_log_event(LogEvent::HardStateSynced(serial));
+    }
+
+    fn failed(&self) {
+        self.on_log_event(LogEvent::Failed);
+    }
+
+    fn capacity_changed(&self) {
+        self.on_log_event(LogEvent::CapacityChanged);
+    }
+
+    fn removed_below(&self, offset: Offset) {
+        self.on_log_event(LogEvent::RemovedBelow(offset));
+    }
+
+    fn may_remove_below(&self, offset: Offset) -> bool {
+        self.lock().update(|backend| backend.may_remove_below(offset))
+    }
+
+    fn summary(&self) -> Vec<u8> {
+        self.lock().backend().summary()
+    }
+
+    fn is_committed(&self, end: End) -> bool {
+        self.lock().backend().is_committed(end)
+    }
+
+    fn is_replicated(&self) -> bool {
+        self.is_replicated
+    }
+}

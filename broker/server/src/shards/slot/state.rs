@@ -1,0 +1,138 @@
+//! What a slot's lock protects, and the steps that follow each change of the backend.
+
+use std::{
+    collections::HashMap,
+    mem,
+    sync::{Arc, OnceLock},
+};
+
+use felix_core::{Effect, PublisherId};
+
+use super::{Caller, Ended, Leadership};
+use crate::shards::{backend::Backend, mailbox::Mailbox, memory_account::MemoryAccount};
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) backend: Backend,
+    /// The term that the backend serves, if any.
+    pub(super) leadership: Option<Arc<Leadership>>,
+    /// Those of the publishers of that term.
+    pub(super) mailboxes: HashMap<PublisherId, Arc<Mailbox>>,
+    /// The size of the ring in the stream's spec. The core's own is smaller while memory is reclaimed, and after the end.
+    pub(super) ring_bytes: u64,
+    counted: Counted,
+}
+
+/// The bytes that the memory account has for this shard.
+#[derive(Clone, Copy, Debug, Default)]
+struct Counted {
+    total: u64,
+    /// The part that named subscriptions take.
+    control: u64,
+    /// The part that waits for a sync, or for a Raft commit.
+    unsynced: u64,
+}
+
+/// Who has to be woken once the slot is unlocked.
+#[derive(Default)]
+pub(super) struct WakeUps {
+    pub(super) mailboxes: Vec<Arc<Mailbox>>,
+    pub(super) readers: bool,
+    pub(super) publishers: bool,
+    pub(super) has_ended: bool,
+}
+
+impl State {
+    pub(super) fn new(backend: Backend) -> Self {
+        let mut state = Self {
+            ring_bytes: backend.core().config().ring_bytes,
+            backend,
+            leadership: None,
+            mailboxes: HashMap::new(),
+            counted: Counted::default(),
+        };
+        state.follow_term(&mut WakeUps::default());
+        state
+    }
+
+    /// Passes the core's acks to the caller or to the mailboxes, and notes who has to be woken.
+    pub(super) fn deliver_effects(&mut self, mut caller: Option<Caller<'_>>, wake_ups: &mut WakeUps) {
+        if let Some((mailbox, out)) = &mut caller {
+            // The acks in its mailbox are older.
+            mailbox.empty_into(out);
+        }
+        for effect in self.backend.effects().drain(..) {
+            match effect {
+                Effect::Ack { publisher, entry } => match &mut caller {
+                    Some((mailbox, out)) if mailbox.publisher == publisher => out.push(entry),
+                    Some(_) | None => {
+                        if let Some(mailbox) = self.mailboxes.get(&publisher)
+                            && mailbox.put(entry)
+                        {
+                            wake_ups.mailboxes.push(Arc::clone(mailbox));
+                        }
+                    }
+                },
+                Effect::WakeReaders => wake_ups.readers = true,
+                Effect::WakePublishers => wake_ups.publishers = true,
+                // The backend has taken these.
+                Effect::Write(_) => {}
+            }
+        }
+    }
+
+    /// If the backend's term has changed, locks out the clients of the old term, and admits those of the new one.
+    pub(super) fn follow_term(&mut self, wake_ups: &mut WakeUps) {
+        let term = self.backend.serving_term();
+        if term == self.leadership.as_ref().map(|leadership| leadership.term) {
+            return;
+        }
+        self.end(Ended::Lead, wake_ups);
+        self.mailboxes = HashMap::new();
+        self.leadership = term.map(|term| {
+            self.backend.client_access().set_ring_bytes(self.ring_bytes);
+            let ended = OnceLock::new();
+            Arc::new(Leadership { term, ended })
+        });
+    }
+
+    /// Tells the clients of the present term that the shard has ended for them. The first reason stays.
+    pub(super) fn end(&self, reason: Ended, wake_ups: &mut WakeUps) {
+        if let Some(leadership) = &self.leadership {
+            leadership.ended.get_or_init(|| reason);
+            wake_ups.mailboxes.extend(self.mailboxes.values().cloned());
+            wake_ups.has_ended = true;
+        }
+    }
+
+    /// Tells the memory account what the shard holds now. Returns whether fewer bytes wait for a sync than before.
+    pub(super) fn count(&mut self, memory: &MemoryAccount) -> bool {
+        let core = self.backend.core();
+        let now = Counted {
+            total: self.backend.held_bytes(),
+            control: core.control_bytes(),
+            unsynced: core.unsynced_bytes(),
+        };
+        self.set_counted(now, memory).unsynced > now.unsynced
+    }
+
+    /// Takes all of the shard's bytes out of the memory account.
+    pub(super) fn uncount(&mut self, memory: &MemoryAccount) {
+        self.set_counted(Counted::default(), memory);
+    }
+
+    /// Returns what was counted before. All shards share the account's counters, so only those that change are touched.
+    fn set_counted(&mut self, now: Counted, memory: &MemoryAccount) -> Counted {
+        let before = mem::replace(&mut self.counted, now);
+        if before.total != now.total {
+            memory.change(before.total, now.total);
+        }
+        if before.control != now.control {
+            memory.change_names(before.control, now.control);
+        }
+        if before.unsynced != now.unsynced {
+            memory.change_unsynced(before.unsynced, now.unsynced);
+        }
+        before
+    }
+}
