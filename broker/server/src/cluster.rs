@@ -28,7 +28,6 @@ use std::{
 use felix_catalogue::{Catalogue, Contact};
 use felix_catalogue_raft::SyncCounter;
 use felix_wire::{ErrorCode, Owner};
-use serde::Serialize;
 use tokio::{sync::watch, time};
 use tokio_util::sync::CancellationToken;
 
@@ -84,8 +83,7 @@ struct Refusal {
 }
 
 /// How far a broker is on its way into the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemberState {
     /// It is no member yet.
     Waiting,

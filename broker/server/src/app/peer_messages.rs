@@ -3,18 +3,18 @@
 
 use std::collections::BTreeMap;
 
+use felix_admin::{ClientList, ShardList, Subscription};
 use felix_catalogue::{BrokerStatus, Catalogue, Change};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use crate::{
-    admin::api::{ShardsView, Troubles},
-    auth::report::ClientsReport,
+    admin::api::log_health::Troubles,
     peers::{
         protocol::{Answer, Opening, PeerHello, Request},
         rejection::PeerRejection,
     },
-    subscriptions::{committed_offsets::NameReport, name_recovery::Trace},
+    subscriptions::name_recovery::Trace,
 };
 
 /// Parses a message, and returns it as this version would send it.
@@ -28,10 +28,10 @@ pub(crate) const MESSAGES: &[(&str, Rewrite)] = &[
     ("NumberAnswer", rewrite::<Answer<u64>>),
     ("TracesAnswer", rewrite::<Answer<BTreeMap<usize, Trace>>>),
     ("StatementAnswer", rewrite::<Answer<BrokerStatus>>),
-    ("ClientsAnswer", rewrite::<Answer<ClientsReport>>),
+    ("ClientsAnswer", rewrite::<Answer<ClientList>>),
     ("TroublesAnswer", rewrite::<Answer<Troubles>>),
-    ("ShardsAnswer", rewrite::<Answer<ShardsView>>),
-    ("NamesAnswer", rewrite::<Answer<Vec<NameReport>>>),
+    ("ShardsAnswer", rewrite::<Answer<ShardList>>),
+    ("NamesAnswer", rewrite::<Answer<Vec<Subscription>>>),
     ("DeleteNameAnswer", rewrite::<Answer<(bool, u64)>>),
     ("Catalogue", rewrite::<Catalogue>),
     ("Change", rewrite::<Change>),

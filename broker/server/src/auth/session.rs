@@ -11,6 +11,7 @@ use std::{
 };
 
 use felix_access::{Checked, Mode, TokenRefusal, Verifier, printable};
+use felix_admin::ClientInfo;
 use felix_quic::Connection;
 use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName, VERSION};
 use tokio::sync::oneshot;
@@ -18,7 +19,7 @@ use tokio::sync::oneshot;
 use super::{
     audit::Subject,
     policy::{Action, Policy},
-    report::{ClientReport, Progress},
+    report::{self, Progress},
     sessions::Gate,
 };
 use crate::base::{limiter::Permit, memory::STREAM_BYTES, request_error::RequestError};
@@ -211,11 +212,11 @@ impl Session {
         self.judge_all(&mut state, &policy).ok();
     }
 
-    pub(super) fn report(&self) -> ClientReport {
+    pub(super) fn report(&self) -> ClientInfo {
         let (state, policy) = self.lock_with_policy();
-        let mut report = ClientReport::new(self.subject(&state.token), self.since.elapsed());
+        let mut report = report::describe(self.subject(&state.token), self.since.elapsed());
         for open in state.open.values() {
-            report.add(&open.stream, open.action, open.progress.as_deref());
+            report::add_stream(&mut report, &open.stream, open.action, open.progress.as_deref());
         }
         if policy.mode() == Mode::Audit {
             report.would_be_refused = match state.token.checked.at(policy.now) {

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use felix_admin::{ClusterStatus, Member};
 use felix_catalogue::{Catalogue, StreamClass, StreamEntry};
 use felix_log::ShardKey;
 use felix_wire::ShardId;
-use serde::Serialize;
 
 use super::{Cluster, MemberState};
 use crate::{
@@ -13,120 +13,91 @@ use crate::{
     shards::catalogue::CatalogueService,
 };
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ClusterReport {
-    broker_id: String,
-    state: MemberState,
-    problem: Option<String>,
-    leader: Option<String>,
-    catalogue_version: u64,
-    level: u32,
-    quorum_streams: usize,
-    shards_short_of_copies: usize,
-    shards_without_leader: usize,
-    shards_moving: usize,
-    brokers: Vec<MemberReport>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct MemberReport {
-    id: String,
-    name: String,
-    address: String,
-    peer_address: String,
-    voter: bool,
-    up: bool,
-    shards: usize,
-    durable_shards: usize,
-    copies: usize,
-    leaders: usize,
-    draining: bool,
-    empty: bool,
-}
-
-impl ClusterReport {
-    /// Adds what only the leaders of shards know, and the moves that are about to begin.
-    pub(crate) async fn of(cluster: &Cluster, service: &CatalogueService) -> Self {
-        let has_copies = cluster
-            .catalogue()
-            .shards_of(StreamClass::Quorum)
-            .next()
-            .is_some();
-        let whole = if has_copies {
-            count_whole_shards(cluster, service).await
-        } else {
-            0
-        };
-        let catalogue = cluster.catalogue();
-        let mut report = Self::local(cluster, &catalogue);
-        report.shards_short_of_copies = catalogue
-            .shards_of(StreamClass::Quorum)
-            .count()
-            .saturating_sub(whole);
-        if report.shards_moving == 0 && catalogue.has_logs() {
-            let mut next = Catalogue::clone(&catalogue);
-            next.plan_moves(&cluster.serving());
-            report.shards_moving = next
-                .stored_shards()
-                .filter(|(at, shard)| catalogue.shard(at) != Some(shard))
-                .count();
-        }
-        report
+/// Adds what only the leaders of shards know, and the moves that are about to begin.
+pub(crate) async fn status(cluster: &Cluster, service: &CatalogueService) -> ClusterStatus {
+    let has_copies = cluster
+        .catalogue()
+        .shards_of(StreamClass::Quorum)
+        .next()
+        .is_some();
+    let whole = if has_copies {
+        count_whole_shards(cluster, service).await
+    } else {
+        0
+    };
+    let catalogue = cluster.catalogue();
+    let mut report = local_status(cluster, &catalogue);
+    report.shards_under_replicated = catalogue
+        .shards_of(StreamClass::Quorum)
+        .count()
+        .saturating_sub(whole);
+    if report.shards_moving == 0 && catalogue.has_logs() {
+        let mut next = Catalogue::clone(&catalogue);
+        next.plan_moves(&cluster.serving());
+        report.shards_moving = next
+            .stored_shards()
+            .filter(|(at, shard)| catalogue.shard(at) != Some(shard))
+            .count();
     }
+    report
+}
 
-    fn local(cluster: &Cluster, catalogue: &Catalogue) -> Self {
-        let status = cluster.keeper.status.borrow().clone();
-        let quorum_streams = || {
-            catalogue
-                .streams()
-                .values()
-                .filter(|entry| entry.spec.class == StreamClass::Quorum)
-        };
-        let mut leaders = BTreeMap::<_, usize>::new();
-        for leader in quorum_streams().flat_map(|entry| cluster.leaders_of(entry)) {
-            *leaders.entry(leader).or_default() += 1;
-        }
-        let led_by = |leader| leaders.get(&leader).copied().unwrap_or(0);
-        let held = |class, key| {
-            catalogue
-                .shards_of(class)
-                .filter(|shard| shard.placed_on(key).is_some())
-                .count()
-        };
-        let brokers = catalogue.members().iter().map(|(key, member)| MemberReport {
-            id: member.contact.id.clone(),
-            name: member.contact.name.clone(),
-            address: member.contact.address.clone(),
-            peer_address: member.contact.peer_address.clone(),
-            voter: status.voters.contains(key),
-            up: cluster.serves(*key),
-            shards: held(StreamClass::Memory, *key) + held(StreamClass::Durable, *key) + led_by(Some(*key)),
-            durable_shards: held(StreamClass::Durable, *key),
-            copies: held(StreamClass::Quorum, *key),
-            leaders: led_by(Some(*key)),
-            draining: member.draining,
-            empty: catalogue.is_emptied(*key) && !status.voters.contains(key),
-        });
-        let mut brokers: Vec<_> = brokers.collect();
-        brokers.sort_by(|one, other| one.name.cmp(&other.name));
-        Self {
-            broker_id: cluster.contact.id.clone(),
-            state: cluster.state(),
-            problem: cluster.problem(),
-            leader: status
-                .leader
-                .and_then(|key| catalogue.members().get(&key))
-                .map(|member| member.contact.id.clone()),
-            catalogue_version: catalogue.version(),
-            level: catalogue.level(),
-            quorum_streams: quorum_streams().count(),
-            shards_short_of_copies: 0,
-            shards_without_leader: led_by(None),
-            shards_moving: catalogue.moving_shards(),
-            brokers,
-        }
+fn local_status(cluster: &Cluster, catalogue: &Catalogue) -> ClusterStatus {
+    let status = cluster.keeper.status.borrow().clone();
+    let quorum_streams = || {
+        catalogue
+            .streams()
+            .values()
+            .filter(|entry| entry.spec.class == StreamClass::Quorum)
+    };
+    let mut leaders = BTreeMap::<_, usize>::new();
+    for leader in quorum_streams().flat_map(|entry| cluster.leaders_of(entry)) {
+        *leaders.entry(leader).or_default() += 1;
+    }
+    let led_by = |leader| leaders.get(&leader).copied().unwrap_or(0);
+    let held = |class, key| {
+        catalogue
+            .shards_of(class)
+            .filter(|shard| shard.placed_on(key).is_some())
+            .count()
+    };
+    let brokers = catalogue.members().iter().map(|(key, member)| Member {
+        id: member.contact.id.clone(),
+        name: member.contact.name.clone(),
+        address: member.contact.address.clone(),
+        peer_address: member.contact.peer_address.clone(),
+        voter: status.voters.contains(key),
+        up: cluster.serves(*key),
+        shards: held(StreamClass::Memory, *key) + held(StreamClass::Durable, *key) + led_by(Some(*key)),
+        durable_shards: held(StreamClass::Durable, *key),
+        replicas: held(StreamClass::Quorum, *key),
+        leaders: led_by(Some(*key)),
+        draining: member.draining,
+        empty: catalogue.is_emptied(*key) && !status.voters.contains(key),
+    });
+    let mut brokers: Vec<_> = brokers.collect();
+    brokers.sort_by(|one, other| one.name.cmp(&other.name));
+    ClusterStatus {
+        broker_id: cluster.contact.id.clone(),
+        state: match cluster.state() {
+            MemberState::Waiting => felix_admin::MemberState::Waiting,
+            MemberState::Starting => felix_admin::MemberState::Starting,
+            MemberState::Serving => felix_admin::MemberState::Serving,
+            MemberState::Refused => felix_admin::MemberState::Refused,
+            MemberState::Removed => felix_admin::MemberState::Removed,
+        },
+        problem: cluster.problem(),
+        leader: status
+            .leader
+            .and_then(|key| catalogue.members().get(&key))
+            .map(|member| member.contact.id.clone()),
+        catalogue_version: catalogue.version(),
+        level: catalogue.level(),
+        quorum_streams: quorum_streams().count(),
+        shards_under_replicated: 0,
+        shards_without_leader: led_by(None),
+        shards_moving: catalogue.moving_shards(),
+        brokers,
     }
 }
 
@@ -220,10 +191,7 @@ impl ClusterGauges {
                 ..Self::default()
             };
         };
-        let (report, own) = (
-            ClusterReport::local(cluster, catalogue),
-            own_status(cluster, service),
-        );
+        let (report, own) = (local_status(cluster, catalogue), own_status(cluster, service));
         Self {
             brokers: report.brokers.len(),
             brokers_up: report.brokers.iter().filter(|broker| broker.up).count(),

@@ -2,9 +2,9 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
+use felix_admin::{ShardOffset, Subscription};
 use felix_log::{ShardState, start_of_offset_epoch};
 use felix_wire::{Nanos, SubscriptionName};
-use serde::{Deserialize, Serialize};
 
 use crate::shards::{
     shard::NamesError,
@@ -14,37 +14,22 @@ use crate::shards::{
 /// For so long [`write_positions`] waits for logs that have no room yet.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A name, as the admin API shows it.
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct NameReport {
-    name: String,
-    lag: u64,
-    shards: Vec<ShardPosition>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct ShardPosition {
-    shard: usize,
-    position: u64,
-    lag: u64,
-}
-
 /// The names that this broker's shards of a stream know, in their order.
-pub(crate) fn list(stream: &Stream) -> Vec<NameReport> {
+pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
     let mut reports = BTreeMap::new();
     for (shard, handle) in stream.shards() {
         handle.with_names(|names, tail| {
             for (name, position, lag) in names.list(tail) {
-                let report = reports.entry(name.clone()).or_insert_with(|| NameReport {
+                let report = reports.entry(name.clone()).or_insert_with(|| Subscription {
                     name: name.to_string(),
-                    ..NameReport::default()
+                    ..Subscription::default()
                 });
                 // The offsets that a new life has skipped are no records.
                 let lag = lag.saturating_sub(start_of_offset_epoch(tail).0.saturating_sub(position.0));
                 report.lag += lag;
-                report.shards.push(ShardPosition {
+                report.shards.push(ShardOffset {
                     shard,
-                    position: position.0,
+                    committed_offset: position.0,
                     lag,
                 });
             }
@@ -54,7 +39,7 @@ pub(crate) fn list(stream: &Stream) -> Vec<NameReport> {
 }
 
 /// Fails while the list would lack names, because a log is not open.
-pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<NameReport>, NamesError> {
+pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Subscription>, NamesError> {
     for (_, shard) in stream.shards() {
         match shard.status().state {
             ShardState::Opening => return Err(NamesError::Opening),
@@ -66,7 +51,7 @@ pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<NameReport>, NamesEr
 }
 
 /// Makes one list of the lists of several brokers.
-pub(crate) fn merge(mut reports: Vec<NameReport>) -> Vec<NameReport> {
+pub(crate) fn merge(mut reports: Vec<Subscription>) -> Vec<Subscription> {
     reports.sort_by(|one, other| one.name.cmp(&other.name));
     reports.dedup_by(|part, whole| {
         let is_same = part.name == whole.name;

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use axum::{Json, extract::State};
 use felix_access::{Authentication, Rule};
+use felix_admin::{AuthenticationResponse, ClientList};
 use felix_catalogue::{Catalogue, PutAuthentication};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::{Api, answer::ApiError, body::JsonBody, peers::ask_others};
-use crate::{auth::report::ClientsReport, peers::protocol::AdminRequest};
+use super::{Api, body::JsonBody, error::ApiError, peers::ask_others};
+use crate::{auth::report, peers::protocol::AdminRequest};
 
 /// Largest body of a put, which may have the rules of all streams.
 pub(super) const MAX_BODY_BYTES: usize = 8 << 20;
@@ -21,15 +22,8 @@ pub(super) struct PutBody {
     streams: Option<BTreeMap<String, Vec<Rule>>>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct AuthenticationView {
-    catalogue_version: u64,
-    spec: Authentication,
-}
-
-fn view(catalogue: &Catalogue) -> Json<AuthenticationView> {
-    Json(AuthenticationView {
+fn view(catalogue: &Catalogue) -> Json<AuthenticationResponse<Authentication>> {
+    Json(AuthenticationResponse {
         catalogue_version: catalogue.version(),
         spec: catalogue
             .trust()
@@ -38,14 +32,14 @@ fn view(catalogue: &Catalogue) -> Json<AuthenticationView> {
     })
 }
 
-pub(super) async fn show(State(api): State<Api>) -> Json<AuthenticationView> {
+pub(super) async fn show(State(api): State<Api>) -> Json<AuthenticationResponse<Authentication>> {
     view(&api.broker.catalogue.current())
 }
 
 pub(super) async fn put(
     State(api): State<Api>,
     JsonBody(body): JsonBody<PutBody>,
-) -> Result<Json<AuthenticationView>, ApiError> {
+) -> Result<Json<AuthenticationResponse<Authentication>>, ApiError> {
     let put = PutAuthentication {
         expected_version: body.catalogue_version,
         spec: body.spec,
@@ -59,10 +53,10 @@ pub(super) async fn put(
     Ok(view(&catalogue))
 }
 
-pub(super) async fn list_clients(State(api): State<Api>) -> Json<ClientsReport> {
+pub(super) async fn list_clients(State(api): State<Api>) -> Json<ClientList> {
     let others = ask_others(&api.broker, AdminRequest::Clients).await;
     Json(others.into_iter().fold(
-        ClientsReport::of(&api.broker.gate, api.broker.cluster.as_deref()).await,
-        ClientsReport::merge,
+        report::list_clients(&api.broker.gate, api.broker.cluster.as_deref()).await,
+        report::merge,
     ))
 }

@@ -7,7 +7,7 @@ use axum::{
 };
 use serde::de::DeserializeOwned;
 
-use super::answer::ApiError;
+use super::error::ApiError;
 
 /// Like [`Json`], but it accepts a byte order mark, and rejects with an error of the API.
 pub(super) struct JsonBody<T>(pub(super) T);

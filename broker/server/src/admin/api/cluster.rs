@@ -7,13 +7,14 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
+use felix_admin::{ClusterStatus, MayStop};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time;
 
-use super::{Api, answer::ApiError, body::JsonBody};
+use super::{Api, body::JsonBody, error::ApiError};
 use crate::{
-    cluster::{Cluster, rebalancer, replica_status, report::ClusterReport, trust},
+    cluster::{Cluster, rebalancer, replica_status, report, trust},
     peers::protocol::{SHORT_TIMEOUT, node_id_of},
 };
 
@@ -39,13 +40,11 @@ pub(super) async fn require_serving(State(api): State<Api>, request: Request, ne
     next.run(request).await
 }
 
-pub(super) async fn show(State(api): State<Api>) -> Result<Json<ClusterReport>, ApiError> {
-    Ok(Json(
-        ClusterReport::of(api.cluster()?, &api.broker.catalogue).await,
-    ))
+pub(super) async fn show(State(api): State<Api>) -> Result<Json<ClusterStatus>, ApiError> {
+    Ok(Json(report::status(api.cluster()?, &api.broker.catalogue).await))
 }
 
-pub(super) async fn found(api: State<Api>) -> Result<Json<ClusterReport>, ApiError> {
+pub(super) async fn found(api: State<Api>) -> Result<Json<ClusterStatus>, ApiError> {
     api.cluster()?
         .found()
         .await
@@ -53,7 +52,7 @@ pub(super) async fn found(api: State<Api>) -> Result<Json<ClusterReport>, ApiErr
     show(api).await
 }
 
-pub(super) async fn recover(api: State<Api>) -> Result<Json<ClusterReport>, ApiError> {
+pub(super) async fn recover(api: State<Api>) -> Result<Json<ClusterStatus>, ApiError> {
     api.cluster()?
         .recover()
         .await
@@ -70,9 +69,12 @@ pub(super) async fn trust_volume(api: State<Api>) -> Result<Json<Value>, ApiErro
     ))
 }
 
-pub(super) async fn may_stop(api: State<Api>) -> Result<Json<Value>, ApiError> {
+pub(super) async fn may_stop(api: State<Api>) -> Result<Json<MayStop>, ApiError> {
     let reason = replica_status::reason_not_to_stop(api.cluster()?, &api.broker.catalogue).await;
-    Ok(Json(json!({"mayStop": reason.is_none(), "reason": reason})))
+    Ok(Json(MayStop {
+        may_stop: reason.is_none(),
+        reason,
+    }))
 }
 
 /// A put begins to drain a broker, and a delete takes that back.
@@ -80,7 +82,7 @@ pub(super) async fn drain(
     api: State<Api>,
     method: Method,
     Path(id): Path<String>,
-) -> Result<Json<ClusterReport>, ApiError> {
+) -> Result<Json<ClusterStatus>, ApiError> {
     api.cluster()?;
     api.broker
         .catalogue
@@ -100,7 +102,7 @@ pub(super) async fn remove_broker(
     api: State<Api>,
     Path(id): Path<String>,
     query: Result<Query<RemoveQuery>, QueryRejection>,
-) -> Result<Json<ClusterReport>, ApiError> {
+) -> Result<Json<ClusterStatus>, ApiError> {
     let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
     let (cluster, key) = (api.cluster()?, node_id_of(&id));
     let statuses = if query.volume_lost {

@@ -6,10 +6,10 @@ use felix_wire::{ErrorCode, SubscriptionName};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::storage::{ShardsView, Troubles};
+use super::{log_health::Troubles, shards};
 use crate::{
     admin::context::AdminContext,
-    auth::report::ClientsReport,
+    auth::report,
     base::request_error::RequestError,
     peers::protocol::{AdminRequest, Request},
     subscriptions::committed_offsets,
@@ -33,9 +33,9 @@ pub(crate) async fn answer_peer(
         })
     };
     Ok(match question {
-        AdminRequest::Clients => json!(ClientsReport::of(&broker.gate, broker.cluster.as_deref()).await),
+        AdminRequest::Clients => json!(report::list_clients(&broker.gate, broker.cluster.as_deref()).await),
         AdminRequest::Troubles(stream) => json!(Troubles::here(streams, stream.as_deref())),
-        AdminRequest::Shards(stream) => json!(ShardsView::here(broker, &*find(stream)?).await),
+        AdminRequest::Shards(stream) => json!(shards::local(broker, &*find(stream)?).await),
         AdminRequest::Names(stream) => json!(committed_offsets::list_when_open(&*find(stream)?)?),
         AdminRequest::DeleteName { stream, name, up_to } => {
             let name = SubscriptionName::new(name)

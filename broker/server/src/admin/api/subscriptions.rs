@@ -5,24 +5,16 @@ use axum::{
     extract::{Path, State},
     http::StatusCode,
 };
+use felix_admin::SubscriptionList;
 use felix_wire::SubscriptionName;
-use serde::Serialize;
 
-use super::{Api, answer::ApiError, peers::ask_owner};
-use crate::{
-    peers::protocol::AdminRequest,
-    subscriptions::committed_offsets::{self, NameReport},
-};
-
-#[derive(Serialize)]
-pub(super) struct SubscriptionsView {
-    subscriptions: Vec<NameReport>,
-}
+use super::{Api, error::ApiError, peers::ask_owner};
+use crate::{peers::protocol::AdminRequest, subscriptions::committed_offsets};
 
 pub(super) async fn list(
     State(api): State<Api>,
     Path(stream): Path<String>,
-) -> Result<Json<SubscriptionsView>, ApiError> {
+) -> Result<Json<SubscriptionList>, ApiError> {
     let stream = api.live_stream(&stream)?;
     let mut parts = committed_offsets::list_when_open(&stream)?;
     for owner in stream.owners() {
@@ -30,7 +22,7 @@ pub(super) async fn list(
         parts.append(&mut part.unwrap_or_default());
     }
     let subscriptions = committed_offsets::merge(parts);
-    Ok(Json(SubscriptionsView { subscriptions }))
+    Ok(Json(SubscriptionList { subscriptions }))
 }
 
 pub(super) async fn delete(

@@ -1,0 +1,34 @@
+//! `GET /api/v1/broker`: this broker's identity, version, socket buffers and the health of its logs.
+
+use axum::{Json, extract::State};
+use felix_access::Mode;
+use felix_admin::{BrokerInfo, UdpBuffer, UdpBuffers};
+
+use super::{Api, log_health};
+use crate::net::udp::Buffer;
+
+pub(super) async fn show(State(Api { broker, .. }): State<Api>) -> Json<BrokerInfo> {
+    let (catalogue, buffers) = (broker.catalogue.current(), broker.buffers.load());
+    let buffer = |buffer: Buffer| UdpBuffer {
+        asked_bytes: buffer.asked,
+        granted_bytes: buffer.granted,
+    };
+    Json(BrokerInfo {
+        cluster_id: broker.identity.cluster_id.clone(),
+        broker_id: broker.identity.broker_id.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        uptime_seconds: broker.clock.uptime().as_secs(),
+        catalogue_version: catalogue.version(),
+        authentication: Some(match catalogue.mode() {
+            Mode::None => felix_admin::Mode::None,
+            Mode::Audit => felix_admin::Mode::Audit,
+            Mode::Token => felix_admin::Mode::Token,
+        }),
+        udp_buffers: UdpBuffers {
+            receive: buffer(buffers.receive),
+            send: buffer(buffers.send),
+        },
+        storage: log_health::of_broker(broker.catalogue.streams()),
+        peer_cas: broker.cluster.as_ref().map(|cluster| cluster.port.trusted_cas()),
+    })
+}

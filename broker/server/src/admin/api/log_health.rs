@@ -1,0 +1,78 @@
+//! Collects which logs are full, failed, unreadable or damaged, for the field `storage` of a broker and of a stream.
+
+use std::collections::BTreeMap;
+
+use felix_admin::Storage;
+use felix_log::ShardState;
+use serde::{Deserialize, Serialize};
+
+use super::peers::ask_others;
+use crate::{
+    admin::context::AdminContext,
+    peers::protocol::AdminRequest,
+    shards::{storage_report::StorageReport, streams::LiveStreams},
+};
+
+/// `None` if the broker has never had a durable stream.
+pub(super) fn of_broker(streams: &LiveStreams) -> Option<Storage<u64>> {
+    streams.storage().volume()?;
+    let report = StorageReport::of(streams);
+    Some(Storage {
+        full: report.is_full,
+        failed_shards: report.shards_that_are(ShardState::Failed),
+        unreadable_shards: report.shards_that_are(ShardState::Unreadable),
+        damaged_shards: report.damaged_shards,
+    })
+}
+
+/// The streams with whose logs something is wrong.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Troubles(BTreeMap<String, Storage<Vec<usize>>>);
+
+impl Troubles {
+    /// Looks at this broker's shards of `only` one stream, or of all.
+    pub(super) fn here(streams: &LiveStreams, only: Option<&str>) -> Self {
+        let is_full = streams.storage().is_full();
+        let mut troubles = BTreeMap::new();
+        for stream in only.map_or_else(|| streams.durable(), |name| Vec::from_iter(streams.get(name))) {
+            let mut view = Storage::<Vec<usize>>::default();
+            for (number, status) in stream.stored() {
+                view.full |= is_full || status.state == ShardState::Full;
+                view.failed_shards
+                    .extend((status.state == ShardState::Failed).then_some(number));
+                view.unreadable_shards
+                    .extend((status.state == ShardState::Unreadable).then_some(number));
+                view.damaged_shards
+                    .extend((!status.damaged.is_empty()).then_some(number));
+            }
+            if view != Storage::default() {
+                troubles.insert(stream.name().to_string(), view);
+            }
+        }
+        Self(troubles)
+    }
+
+    /// Does the same on all brokers that answer.
+    pub(super) async fn everywhere(broker: &AdminContext, only: Option<&str>) -> Self {
+        let others: Vec<Self> = ask_others(broker, AdminRequest::Troubles(only.map(str::to_owned))).await;
+        let mut all = Self::here(broker.catalogue.streams(), only);
+        for (name, part) in others.into_iter().flat_map(|other| other.0) {
+            let whole = all.0.entry(name).or_default();
+            whole.full |= part.full;
+            for (shards, more) in [
+                (&mut whole.failed_shards, part.failed_shards),
+                (&mut whole.unreadable_shards, part.unreadable_shards),
+                (&mut whole.damaged_shards, part.damaged_shards),
+            ] {
+                shards.extend(more);
+                shards.sort_unstable();
+                shards.dedup();
+            }
+        }
+        all
+    }
+
+    pub(super) fn take(&mut self, stream: &str) -> Storage<Vec<usize>> {
+        self.0.remove(stream).unwrap_or_default()
+    }
+}

@@ -1,0 +1,113 @@
+//! `GET /api/v1/streams/{name}/shards`: the state, the offsets and the placement of each shard, collected from all brokers.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use axum::{
+    Json,
+    extract::{Path, State},
+};
+use felix_admin::{OffsetRange, Placement, Shard, ShardList};
+use felix_log::Reader;
+use felix_wire::Nanos;
+
+use super::{Api, error::ApiError, peers::ask_others};
+use crate::{
+    admin::context::AdminContext,
+    peers::protocol::AdminRequest,
+    shards::{shard::ShardHandle, streams::Stream},
+};
+
+/// One for each shard. `None` without peers, or if the stream was deleted meanwhile.
+fn placements(broker: &AdminContext, stream: &Stream) -> Option<Vec<Placement>> {
+    let (cluster, catalogue) = (broker.cluster.as_ref()?, broker.catalogue.current());
+    let entry = catalogue.streams().get(stream.name().as_str())?;
+    let contact = |key| catalogue.members().get(&key).map(|member| &member.contact);
+    let id = |key| contact(key).map(|contact| contact.id.clone());
+    let placements = entry
+        .shards
+        .iter()
+        .zip(cluster.leaders_of(entry))
+        .map(|(shard, leader)| Placement {
+            leader: leader.and_then(id),
+            leader_name: leader.and_then(contact).map(|contact| contact.name.clone()),
+            preferred_leader: shard.replicas.as_ref().and_then(|_| id(shard.broker)),
+            replicas: shard.holders().filter_map(id).collect(),
+            moving: shard.is_moving(),
+            incarnation: stream.incarnation_of(shard.incarnation_version).to_string(),
+        });
+    Some(placements.collect())
+}
+
+/// Lists all shards. One is `waiting` if no broker reports it.
+pub(super) async fn list(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+) -> Result<Json<ShardList>, ApiError> {
+    let (broker, stream) = (&api.broker, &api.live_stream(&name)?);
+    let mut parts: Vec<ShardList> = ask_others(broker, AdminRequest::Shards(stream.name().to_string())).await;
+    parts.push(local(broker, stream).await);
+    let mut reported: BTreeMap<_, _> = parts
+        .into_iter()
+        .flat_map(|part| part.shards)
+        .map(|view| (view.shard, view))
+        .collect();
+    let mut placements = placements(broker, stream).into_iter().flatten();
+    let shards = (0..stream.shard_count()).map(|number| {
+        let shard = number as usize;
+        let waiting = || Shard {
+            shard,
+            state: "waiting".to_owned(),
+            ..Shard::default()
+        };
+        Shard {
+            placement: placements.next(),
+            ..reported.remove(&shard).unwrap_or_else(waiting)
+        }
+    });
+    Ok(Json(ShardList {
+        shards: shards.collect(),
+    }))
+}
+
+/// The shards of this broker.
+pub(super) async fn local(broker: &AdminContext, stream: &Stream) -> ShardList {
+    let mut shards = Vec::new();
+    for (number, shard) in stream.shards() {
+        let oldest = oldest_time(broker, &shard)
+            .await
+            .and_then(|time| jiff::Timestamp::from_nanosecond(time.0.into()).ok());
+        let status = shard.status();
+        shards.push(Shard {
+            shard: number,
+            state: status.state.name().to_owned(),
+            placement: None,
+            failure: status.failure.or(status.stall_reason),
+            first_offset: status.offsets.start.0,
+            next_offset: status.offsets.end.0,
+            bytes: status.bytes,
+            oldest_record: oldest.map(|time| time.to_string()),
+            damaged: status
+                .damaged
+                .iter()
+                .map(|range| OffsetRange {
+                    from: range.start.0,
+                    to: range.end.0,
+                })
+                .collect(),
+        });
+    }
+    ShardList { shards }
+}
+
+/// `None` if there is no record, or if the disk does not give it. The rest of the answer is needed most then.
+async fn oldest_time(broker: &AdminContext, shard: &ShardHandle) -> Option<Nanos> {
+    let Some(log) = shard.disk_log() else {
+        return shard.oldest_time_in_ring();
+    };
+    let mut reader = Reader::new(Arc::clone(log));
+    broker
+        .disk_reads
+        .search(move || reader.oldest_time())
+        .await
+        .ok()?
+}

@@ -1,0 +1,161 @@
+//! The routes that list, show, create, change, delete and release streams.
+
+use axum::{
+    Json,
+    extract::{Path, Query, State, rejection::QueryRejection},
+    http::StatusCode,
+};
+use felix_admin::{CatalogueVersion, Stream, StreamList, StreamResponse};
+use felix_catalogue::{Catalogue, PutOutcome, StreamEntry, StreamSpec};
+use felix_wire::StreamName;
+use serde::Deserialize;
+
+use super::{Api, body::JsonBody, error::ApiError, log_health::Troubles};
+use crate::{admin::context::AdminContext, shards::catalogue::NewStream};
+
+pub(super) async fn list(State(api): State<Api>) -> Json<StreamList<StreamSpec>> {
+    let catalogue = api.broker.catalogue.current();
+    let mut troubles = Troubles::everywhere(&api.broker, None).await;
+    let streams = catalogue
+        .streams()
+        .iter()
+        .map(|(name, entry)| describe(&api.broker, name, entry, &mut troubles))
+        .collect();
+    Json(StreamList {
+        catalogue_version: catalogue.version(),
+        streams,
+    })
+}
+
+pub(super) async fn show(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+) -> Result<Json<StreamResponse<StreamSpec>>, ApiError> {
+    let catalogue = api.broker.catalogue.current();
+    response(&api.broker, &catalogue, &name)
+        .await
+        .map(Json)
+        .ok_or_else(ApiError::no_such_stream)
+}
+
+/// The body of a `PUT`. Unlike [`felix_admin::PutStream`], it rejects unknown fields.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct PutBody {
+    owner: String,
+    catalogue_version: Option<u64>,
+    #[serde(default)]
+    spec: StreamSpec,
+}
+
+pub(super) async fn put(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    JsonBody(body): JsonBody<PutBody>,
+) -> Result<(StatusCode, Json<StreamResponse<StreamSpec>>), ApiError> {
+    let name = StreamName::new(&name).map_err(|error| ApiError::invalid("name", error.to_string()))?;
+    let request = NewStream {
+        name: &name,
+        owner: &body.owner,
+        expected_version: body.catalogue_version,
+        spec: body.spec,
+        away: api
+            .broker
+            .cluster
+            .as_ref()
+            .map(|cluster| cluster.without_heartbeat())
+            .unwrap_or_default(),
+    };
+    let (outcome, catalogue) = api.broker.catalogue.put(request).await?;
+    let status = match outcome {
+        PutOutcome::Created => StatusCode::CREATED,
+        PutOutcome::Changed | PutOutcome::Same => StatusCode::OK,
+    };
+    let body = response(&api.broker, &catalogue, name.as_str())
+        .await
+        .ok_or_else(ApiError::no_such_stream)?;
+    Ok((status, Json(body)))
+}
+
+/// The query of both `DELETE` routes.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct DeleteQuery {
+    owner: String,
+    catalogue_version: Option<u64>,
+}
+
+pub(super) async fn delete(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    query: Result<Query<DeleteQuery>, QueryRejection>,
+) -> Result<Json<CatalogueVersion>, ApiError> {
+    let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
+    let catalogue = api
+        .broker
+        .catalogue
+        .delete(&name, &query.owner, query.catalogue_version)
+        .await?;
+    Ok(Json(CatalogueVersion {
+        catalogue_version: catalogue.version(),
+    }))
+}
+
+pub(super) async fn release_owner(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    query: Result<Query<DeleteQuery>, QueryRejection>,
+) -> Result<Json<StreamResponse<StreamSpec>>, ApiError> {
+    let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
+    let catalogue = api
+        .broker
+        .catalogue
+        .release(&name, &query.owner, query.catalogue_version)
+        .await?;
+    response(&api.broker, &catalogue, &name)
+        .await
+        .map(Json)
+        .ok_or_else(ApiError::no_such_stream)
+}
+
+/// `None` if the catalogue has no such stream.
+async fn response(
+    broker: &AdminContext,
+    catalogue: &Catalogue,
+    name: &str,
+) -> Option<StreamResponse<StreamSpec>> {
+    let entry = catalogue.streams().get(name)?;
+    let mut troubles = Troubles::everywhere(broker, Some(name)).await;
+    Some(StreamResponse {
+        catalogue_version: catalogue.version(),
+        stream: describe(broker, name, entry, &mut troubles),
+    })
+}
+
+fn describe(
+    broker: &AdminContext,
+    name: &str,
+    entry: &StreamEntry,
+    troubles: &mut Troubles,
+) -> Stream<StreamSpec> {
+    let waiting = broker.cluster.iter().flat_map(|cluster| {
+        cluster
+            .leaders_of(entry)
+            .enumerate()
+            .filter(|(_, leader)| !leader.is_some_and(|key| cluster.serves(key)))
+    });
+    let millis = i64::try_from(entry.created_at_ms).unwrap_or(i64::MAX);
+    Stream {
+        name: name.to_owned(),
+        incarnation: entry.incarnation.clone(),
+        owner: entry.owner.clone(),
+        spec: entry.spec.clone(),
+        storage: entry.spec.class.has_logs().then(|| troubles.take(name)),
+        waiting_shards: waiting.map(|(number, _)| number).collect(),
+        losses: Some(entry.shards.iter().map(|shard| u64::from(shard.losses)).sum())
+            .filter(|losses| *losses > 0),
+        created_at: jiff::Timestamp::from_millisecond(millis)
+            .unwrap_or_default()
+            .to_string(),
+    }
+}
