@@ -1,4 +1,5 @@
-//! The document that says whether clients need tokens and whose tokens count, with its bounds.
+//! The configuration of authentication, called the document here: whether clients need tokens, and which issuers are trusted. Also its
+//! validation.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,7 +12,7 @@ use crate::{
 
 const MAX_ISSUERS: usize = 4;
 const MAX_NAME_BYTES: usize = 63;
-/// Longest URL, audience, or name of a claim, user or group.
+/// Maximum length of a URL, audience, or name of a claim, user or group.
 pub(crate) const MAX_TEXT_BYTES: usize = 2048;
 /// A bundle of all public CAs fits twice.
 const MAX_CA_BYTES: usize = 512 << 10;
@@ -29,7 +30,7 @@ pub enum Mode {
     Token,
 }
 
-/// How a broker knows its clients.
+/// How a broker authenticates its clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Authentication {
@@ -81,7 +82,7 @@ pub struct Issuer {
     pub ca_pem: Option<String>,
 }
 
-/// A field that cannot be taken.
+/// An invalid field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {message}")]
 pub struct Invalid {
@@ -105,7 +106,7 @@ impl Authentication {
     /// Checks every bound.
     ///
     /// # Errors
-    /// The first field that cannot be taken.
+    /// The first field that is invalid.
     pub fn check(&self) -> Result<(), Invalid> {
         if let Some(kubernetes) = &self.kubernetes {
             kubernetes.check()?;
@@ -140,7 +141,7 @@ impl Kubernetes {
                 return Err(Invalid::new(format!("{field}[{index}]"), message));
             }
         }
-        // One key of another kind must not keep the others out.
+        // A single unusable key must not invalidate the others.
         if !self.keys.is_empty() && self.keys.iter().all(|key| Key::read(key).is_none()) {
             let message = "has no usable key; use RSA from 2,048 bits, ECDSA P-256 or P-384, or Ed25519";
             return Err(Invalid::new(field, message));

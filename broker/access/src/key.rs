@@ -1,4 +1,4 @@
-//! Public keys, and the check of a signature with ring. The key decides which algorithms count, never the token.
+//! Public keys, and the check of a signature with ring. The key decides which algorithms are allowed, never the token.
 //!
 //! This is not installed as the `CryptoProvider` of `jsonwebtoken`. A process has only one of those, and a program that embeds a broker
 //! may need its own.
@@ -11,9 +11,9 @@ use ring::signature::{
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Most keys of one issuer.
+/// Maximum number of keys of one issuer.
 pub(crate) const MAX_KEYS: usize = 128;
-/// Longest JSON of one key.
+/// Maximum size of the JSON of one key.
 pub(crate) const MAX_KEY_BYTES: usize = 8 << 10;
 /// The fields of a JSON Web Key that have to be kept.
 pub(crate) const FIELDS: [&str; 8] = ["kty", "kid", "alg", "crv", "n", "e", "x", "y"];

@@ -1,7 +1,7 @@
 //! Decides who a client is and what it may do. Nothing here reads a clock, a file or a socket; times are passed in, as seconds since
 //! 1970.
 //!
-//! [`Authentication`] is the document that an administrator writes. [`Trust`] adds the keys that the broker remembers, and lies in the
+//! [`Authentication`] is the document that an administrator writes. [`Trust`] adds the keys that the broker remembers, and is stored in the
 //! catalogue. A [`Verifier`] is made from it and turns a token into an [`Identity`], which a [`Rule`] may allow something.
 
 mod document;

@@ -1,4 +1,4 @@
-//! When to ask an identity provider for its keys, and what to make of its answers.
+//! OpenID Connect discovery: when to fetch the keys of an identity provider, and how to parse its responses.
 
 use http::Uri;
 use serde_json::Value;
@@ -12,22 +12,22 @@ use crate::{
 
 /// Seconds after which keys are fetched again.
 const REFRESH: u64 = 10 * 60;
-/// Seconds that lie between two fetches at least, since any stranger can send a token with an unknown key.
-const PAUSE: u64 = 30;
+/// Minimum seconds between two fetches, because anybody can send a token with an unknown key.
+const MIN_INTERVAL: u64 = 30;
 
-/// Why an answer of a provider is of no use.
+/// Why a provider's response is unusable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadAnswer {
+pub enum BadResponse {
     /// It lacks this field.
     #[error("the answer is not JSON with the field `{0}`; check the issuer's url")]
-    Lacks(&'static str),
+    MissingField(&'static str),
     /// The provider has this name, which is not its URL.
     #[error("the provider calls itself `{0}`; use that as the issuer's url")]
     OtherIssuer(String),
     /// The keys would come over a connection that anybody can change.
     #[error("`jwks_uri` is not an https:// URL; correct it at the provider")]
     NotHttps,
-    /// It has so many usable keys.
+    /// The number of its usable keys is out of bounds.
     #[error(
         "the provider has {0} usable keys; it needs 1 to {MAX_KEYS} of RSA from 2,048 bits, ECDSA P-256 or P-384, or Ed25519"
     )]
@@ -55,21 +55,21 @@ impl Discovery {
     /// Reads the document of a provider.
     ///
     /// # Errors
-    /// See [`BadAnswer`].
-    pub fn read(provider: &Issuer, body: &[u8]) -> Result<Self, BadAnswer> {
+    /// See [`BadResponse`].
+    pub fn read(provider: &Issuer, body: &[u8]) -> Result<Self, BadResponse> {
         let document: Value = serde_json::from_slice(body).unwrap_or_default();
         let text = |field| {
             document[field]
                 .as_str()
                 .filter(|text| is_text(text))
                 .map(str::to_owned)
-                .ok_or(BadAnswer::Lacks(field))
+                .ok_or(BadResponse::MissingField(field))
         };
         let (issuer, jwks_uri) = (text("issuer")?, text("jwks_uri")?);
         if !provider.is_at(&issuer) {
-            return Err(BadAnswer::OtherIssuer(printable(&issuer)));
+            return Err(BadResponse::OtherIssuer(printable(&issuer)));
         }
-        https_url(&jwks_uri).ok_or(BadAnswer::NotHttps)?;
+        https_url(&jwks_uri).ok_or(BadResponse::NotHttps)?;
         Ok(Self { issuer, jwks_uri })
     }
 }
@@ -77,8 +77,8 @@ impl Discovery {
 /// Reads the usable keys of a JSON Web Key Set, without certificates and other fields that are not needed.
 ///
 /// # Errors
-/// See [`BadAnswer`].
-pub fn read_keys(body: &[u8]) -> Result<Vec<Value>, BadAnswer> {
+/// See [`BadResponse`].
+pub fn read_keys(body: &[u8]) -> Result<Vec<Value>, BadResponse> {
     let set: Value = serde_json::from_slice(body).unwrap_or_default();
     let needed = |key: &Value| {
         Value::from_iter(
@@ -87,7 +87,7 @@ pub fn read_keys(body: &[u8]) -> Result<Vec<Value>, BadAnswer> {
                 .filter_map(|field| Some((field, key[field].as_str()?))),
         )
     };
-    let all = set["keys"].as_array().ok_or(BadAnswer::Lacks("keys"))?;
+    let all = set["keys"].as_array().ok_or(BadResponse::MissingField("keys"))?;
     let keys: Vec<_> = all
         .iter()
         .filter(|key| Key::read(key).is_some())
@@ -95,7 +95,7 @@ pub fn read_keys(body: &[u8]) -> Result<Vec<Value>, BadAnswer> {
         .filter(|key| key.to_string().len() <= MAX_KEY_BYTES)
         .collect();
     if !(1..=MAX_KEYS).contains(&keys.len()) {
-        return Err(BadAnswer::Keys(keys.len()));
+        return Err(BadResponse::Keys(keys.len()));
     }
     Ok(keys)
 }
@@ -108,7 +108,7 @@ pub(crate) fn https_url(text: &str) -> Option<Uri> {
     (is_text(text) && url.scheme_str() == Some("https") && is_host_and_port).then_some(url)
 }
 
-/// What to ask a provider for.
+/// What to fetch from a provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fetch {
     /// Its discovery document, and then its keys.
@@ -117,10 +117,10 @@ pub enum Fetch {
     Keys(Discovery),
 }
 
-/// When a provider was asked, and with what outcome.
+/// The time and the outcome of the last fetch from a provider.
 #[derive(Debug, Default)]
 pub struct Schedule {
-    asked_at: Option<u64>,
+    fetched_at: Option<u64>,
     discovered_at: u64,
     /// Known while the last fetch was a success.
     discovery: Option<Discovery>,
@@ -131,11 +131,11 @@ impl Schedule {
     pub fn begin(&mut self, now: u64, has_unknown_key: bool) -> Option<Fetch> {
         // Distances count in both directions, so that a clock that is set back does not stop the fetching.
         let is_fresh = self.discovery.is_some() && now.abs_diff(self.discovered_at) < REFRESH;
-        let pauses = self.asked_at.is_some_and(|at| now.abs_diff(at) <= PAUSE);
+        let pauses = self.fetched_at.is_some_and(|at| now.abs_diff(at) <= MIN_INTERVAL);
         if pauses || (is_fresh && !has_unknown_key) {
             return None;
         }
-        self.asked_at = Some(now);
+        self.fetched_at = Some(now);
         if !is_fresh {
             self.discovered_at = now;
         }
@@ -147,7 +147,7 @@ impl Schedule {
         )
     }
 
-    /// Notes that the keys were fetched and stored.
+    /// Records that the keys were fetched and stored.
     pub fn succeed(&mut self, discovery: Discovery) {
         self.discovery = Some(discovery);
     }
@@ -158,11 +158,11 @@ mod tests {
     use super::*;
 
     /// The times at which a provider is asked.
-    fn asked(times: impl IntoIterator<Item = u64>, has_unknown_key: bool, answers: bool) -> Vec<u64> {
+    fn asked(times: impl IntoIterator<Item = u64>, has_unknown_key: bool, responds: bool) -> Vec<u64> {
         let mut schedule = Schedule::default();
         let ask = |now: &u64| {
             let is_asked = schedule.begin(*now, has_unknown_key).is_some();
-            if is_asked && answers {
+            if is_asked && responds {
                 schedule.succeed(Discovery {
                     issuer: String::new(),
                     jwks_uri: String::new(),

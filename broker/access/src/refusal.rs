@@ -1,6 +1,6 @@
-//! What can be wrong with a token, in the words that its owner is told.
+//! The reasons to refuse a token, with the messages that the client gets.
 
-/// Why a token does not count. Text from the token is already cut and escaped.
+/// Why a token is refused. Text from the token is already truncated and escaped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenRefusal {
     /// The client sent none.
@@ -51,10 +51,10 @@ pub enum TokenRefusal {
         /// What it has to be.
         form: &'static str,
     },
-    /// It expired so many seconds ago.
+    /// It expired this number of seconds ago.
     #[error("the token expired {0} s ago; get a new one, and let the client renew it in time")]
     Expired(u64),
-    /// It becomes valid in so many seconds.
+    /// It becomes valid in this number of seconds.
     #[error("the token becomes valid in {0} s; try again then, or correct the clocks of issuer and broker")]
     TooEarly(u64),
     /// Its expiry is too far ahead.

@@ -1,4 +1,4 @@
-//! Who a client is, and the rules that allow it something. No rule forbids anything.
+//! Client identities, and the rules that grant them rights. There are no deny rules.
 
 use std::fmt;
 
@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::document::{Invalid, check_count, is_name, is_text};
 
-/// Most rules in one list.
+/// Maximum number of rules in one list.
 const MAX_RULES: usize = 64;
-/// Longest name of an object in Kubernetes.
+/// Maximum length of the name of an object in Kubernetes.
 const MAX_NAME_BYTES: usize = 253;
 /// About how much memory a rule takes beside its text.
 const RULE_BYTES: usize = 160;
@@ -19,7 +19,7 @@ const RULE_BYTES: usize = 160;
 pub enum Right {
     /// To write records.
     Publish,
-    /// To read records, and to hold and commit names.
+    /// To read records, and to use named subscriptions.
     Subscribe,
 }
 
@@ -40,7 +40,7 @@ pub struct Rule {
     pub may: Vec<Right>,
 }
 
-/// Whom a token with a good signature names. It is displayed as a rule would name it.
+/// The identity in a token with a valid signature. It is displayed as a rule would name it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity(Who);
 
@@ -183,10 +183,10 @@ fn split(name: &Option<String>, at: char) -> Option<(&str, &str)> {
     name.as_ref()?.split_once(at)
 }
 
-/// Checks the list of rules at `path`. Whether the issuers exist that it names is left open.
+/// Checks the list of rules at `path`. It does not check that the issuers which they name exist.
 ///
 /// # Errors
-/// The first field that cannot be taken.
+/// The first field that is invalid.
 pub fn check_rules(path: &str, rules: &[Rule]) -> Result<(), Invalid> {
     check_count(path, rules.len(), MAX_RULES)?;
     rules

@@ -1,9 +1,9 @@
-//! Makes text from strangers fit for a log line or a message.
+//! Sanitizes untrusted text for a log line or an error message.
 
 /// Bytes after which a text is cut.
 const MAX_BYTES: usize = 200;
 
-/// Cuts a text, and escapes what could end a line or steer a terminal.
+/// Truncates a text, and escapes line breaks and terminal control characters.
 pub fn printable(text: &str) -> String {
     let mut shown = String::new();
     for character in text.chars() {

@@ -1,4 +1,4 @@
-//! Checks a token in two steps: once what does not depend on the time, such as its signature, and then its lifetime as often as needed.
+//! Validates a JSON Web Token in two steps: its signature and claims once, and its lifetime as often as needed.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::{Header, TokenData};
@@ -12,12 +12,12 @@ use crate::{
 
 /// By how many seconds the clocks of issuer and broker may differ.
 const SKEW: u64 = 60;
-/// A token cannot be revoked, so it has to expire within so many seconds.
-pub(crate) const MAX_LIFE: u64 = 24 * 60 * 60;
-/// Most keys of an issuer that are tried for a token that names none, since a stranger can ask for this work.
+/// Maximum seconds until a token expires. It is bounded because tokens cannot be revoked.
+pub(crate) const MAX_LIFETIME: u64 = 24 * 60 * 60;
+/// Maximum number of keys that are tried for a token without a key id, because anybody can cause this work.
 const MAX_TRIES: usize = 4;
 
-/// The issuers and keys that count at some time. Equal verifiers say the same about every token. The default trusts nobody.
+/// The issuers and keys that are trusted at one time. Equal verifiers give the same result for every token. The default trusts nobody.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Verifier {
     pub(crate) signers: Vec<Signer>,
@@ -33,7 +33,7 @@ pub(crate) struct Signer {
     pub(crate) provider: Option<Issuer>,
 }
 
-/// What a verifier has found out about a token.
+/// The result of the checks that do not depend on the time.
 #[derive(Clone, Debug)]
 pub struct Checked(Result<Signed, TokenRefusal>);
 
@@ -50,7 +50,7 @@ struct Lifetime {
     expiry: u64,
 }
 
-/// The parts of a token, none of which is to be believed yet.
+/// The parts of a token, before its signature is verified.
 struct Unverified<'a> {
     header: Header,
     claims: Value,
@@ -120,7 +120,7 @@ impl<'a> Unverified<'a> {
 
 impl Signer {
     fn is_called(&self, issuer: &str) -> bool {
-        // Whether a provider's name ends in a slash is only known when it has answered.
+        // Whether a provider's name ends in a slash is only known when it has responded.
         self.issuer == issuer
             || (self.keys.is_empty()
                 && self
@@ -211,16 +211,16 @@ impl Signer {
 }
 
 impl Checked {
-    /// Whom the token proves its holder to be at a time.
+    /// The identity that the token proves at the time `now`.
     ///
     /// # Errors
-    /// Why it proves nothing then.
+    /// Why the token is refused at that time.
     pub fn at(&self, now: u64) -> Result<&Identity, TokenRefusal> {
         let signed = self.0.as_ref().map_err(Clone::clone)?;
         let Lifetime { not_before, expiry } = signed.lifetime.clone()?;
         if now.saturating_sub(expiry) >= SKEW {
             Err(TokenRefusal::Expired(now - expiry))
-        } else if expiry.saturating_sub(now) > MAX_LIFE + SKEW {
+        } else if expiry.saturating_sub(now) > MAX_LIFETIME + SKEW {
             Err(TokenRefusal::TooLong)
         } else if not_before.saturating_sub(now) > SKEW {
             Err(TokenRefusal::TooEarly(not_before - now))
@@ -229,7 +229,7 @@ impl Checked {
         }
     }
 
-    /// Whose token it is, for logs and lists. This is known if the signature is good, even if the token does not count.
+    /// Whose token it is, for logs and lists. This is known if the signature is good, even if the token is refused.
     pub fn owner(&self) -> Option<String> {
         self.0
             .as_ref()

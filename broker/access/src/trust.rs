@@ -1,4 +1,4 @@
-//! The document together with the keys that a broker remembers beyond it. This is what the catalogue stores.
+//! The authentication document together with the retired and fetched keys that the broker remembers. The catalogue stores this.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +8,15 @@ use serde_json::Value;
 use crate::{
     Authentication, Issuer, Kubernetes, Verifier,
     key::{Key, MAX_KEYS},
-    token::{MAX_LIFE, Signer},
+    token::{MAX_LIFETIME, Signer},
 };
 
-/// For so many seconds a key of Kubernetes still counts when it is no longer named. Several API servers change theirs one after the
-/// other.
+/// Seconds for which a Kubernetes key stays trusted after it was removed from the document, because several API servers rotate their keys
+/// one after the other.
 const GRACE: u64 = 10 * 60;
-/// For so many seconds a former name of the issuer counts, with the keys that are still published. No token lives longer, and
-/// Kubernetes replaces none because of the new name.
-const FORMER_NAME: u64 = MAX_LIFE;
+/// Seconds for which a former issuer name stays trusted, with the keys that are still published. No token lives longer, and Kubernetes
+/// does not replace tokens when the name changes.
+const FORMER_NAME: u64 = MAX_LIFETIME;
 
 /// All that a broker needs to check tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ struct RetiredKey {
 pub struct ProviderKeys {
     /// The claim `iss` of its tokens.
     pub issuer: String,
-    /// JSON Web Keys; none until the provider has answered.
+    /// JSON Web Keys; none until the provider has responded.
     pub keys: Vec<Value>,
     /// When they were fetched. Without keys, when the provider was added.
     pub since: u64,
@@ -112,7 +112,7 @@ impl Trust {
         self.retired.iter().filter(move |key| now < key.until)
     }
 
-    /// Takes fetched keys, unless the provider was changed or removed meanwhile. Says whether anything changed.
+    /// Takes fetched keys, unless the provider was changed or removed meanwhile. Returns whether anything changed.
     pub fn set_keys(&mut self, asked: &Issuer, keys: ProviderKeys) -> bool {
         let is_new = self.spec.issuers.contains(asked) && self.providers.get(&asked.name) != Some(&keys);
         if is_new {
@@ -121,12 +121,12 @@ impl Trust {
         is_new
     }
 
-    /// When the verifier of `now` has to be made anew, because a key stops counting.
+    /// When the verifier of `now` has to be rebuilt, because a retired key expires.
     pub fn next_change(&self, now: u64) -> Option<u64> {
         self.retired_at(now).map(|key| key.until).min()
     }
 
-    /// The issuers and keys that count at a time.
+    /// The issuers and keys that are trusted at the time `now`.
     pub fn verifier(&self, now: u64) -> Verifier {
         let mut signers = Vec::new();
         if let Some(kubernetes) = &self.spec.kubernetes {

@@ -1,4 +1,4 @@
-//! What is served over HTTP: the admin API, and probes and metrics on a port of their own.
+//! The broker's HTTP servers: the admin API over TLS, and probes and metrics on a plain port.
 
 pub(crate) mod api;
 pub(crate) mod context;

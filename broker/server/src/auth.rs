@@ -1,5 +1,5 @@
-//! Lets in known clients only. `felix-access` decides; this applies its decisions to connections, and fetches the keys of identity
-//! providers.
+//! Authentication and authorization of clients. `felix-access` makes the decisions. This folder applies them to connections, and fetches
+//! the keys of identity providers.
 
 pub(crate) mod audit;
 pub(crate) mod metrics;

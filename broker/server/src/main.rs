@@ -1,5 +1,5 @@
-//! The process `felix-broker`: settings, one thread for each lane, one for HTTP and files, an orderly end on SIGTERM
-//! and where a lane is lost.
+//! The program `felix-broker`. It reads the settings, starts a thread for each lane and one for HTTP and files, and shuts down gracefully
+//! on SIGTERM or when a lane fails. It also has the commands `check` and `restored`.
 
 use std::{
     io::Write,
@@ -54,7 +54,7 @@ fn main() -> ExitCode {
     })
 }
 
-/// What follows when the broker has shut down in order.
+/// What the process does after a graceful shutdown.
 enum End {
     Stop,
     StartAgain,
@@ -85,7 +85,7 @@ fn restored_command() -> Command {
             "1 for the cluster's first restore, and one more for each further one, also of the same backup. Add one for each time that shards went on after a lost volume since the backup",
         );
     Command::new("restored")
-        .about("Mark a data directory as restored from a backup, so that its offsets leap at the next start")
+        .about("Mark a data directory as restored from a backup, so that its offsets jump at the next start")
         .args([directory_argument(), number])
 }
 
@@ -93,7 +93,7 @@ fn restored(data_dir: &Path, number: u32) -> ExitCode {
     if let Err(error) = felix_broker::mark_restored(data_dir, number) {
         return fail(&error);
     }
-    felix_logging::eprintln!("offsets leap at the next start, and subscribers get a gap");
+    felix_logging::eprintln!("offsets jump at the next start, and subscribers get a gap");
     ExitCode::SUCCESS
 }
 
@@ -150,7 +150,7 @@ fn run(settings: Settings) -> anyhow::Result<End> {
                 Ok(End::Stop)
             }
             () = server.needs_new_start() => Ok(End::StartAgain),
-            () = server.lane_lost() => Err(anyhow!("a lane serves no more, and has to be started anew with the broker")),
+            () = server.lane_lost() => Err(anyhow!("a lane has stopped serving; restart the broker")),
         };
         server.shutdown().await;
         tracing::info!("the broker has stopped");
@@ -189,7 +189,7 @@ fn raise_file_limit() {
     }
 }
 
-/// HTTP, probes and files on one thread of their own: they neither wait for a lane nor hold one up.
+/// A runtime with one thread for HTTP, probes and files, so that they neither wait for a lane nor delay one.
 fn background_runtime() -> anyhow::Result<Runtime> {
     let mut builder = runtime::Builder::new_multi_thread();
     builder.worker_threads(1).thread_name("felix-http").enable_all();

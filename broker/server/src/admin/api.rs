@@ -31,7 +31,7 @@ pub use token::TokenError;
 
 use crate::{admin::context::AdminContext, shards::streams::Stream};
 
-/// Largest body of a request in bytes: a spec has a few hundred.
+/// Maximum size of a request's body in bytes. A spec has a few hundred.
 const MAX_BODY_BYTES: usize = 64 << 10;
 
 /// What the handlers share.
@@ -84,7 +84,7 @@ pub(crate) fn router(broker: Arc<AdminContext>, token: Arc<AdminToken>) -> Route
         .route("/api/v1/broker", get(broker::show))
         .route("/api/v1/cluster", get(cluster::show))
         .route("/api/v1/cluster/may-stop", get(cluster::may_stop))
-        .route("/api/v1/cluster/found", post(cluster::found))
+        .route("/api/v1/cluster/found", post(cluster::bootstrap))
         .route("/api/v1/cluster/recover", post(cluster::recover))
         .route("/api/v1/cluster/trust-volume", post(cluster::trust_volume))
         .fallback(async || ApiError::no_such_path())

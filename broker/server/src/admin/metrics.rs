@@ -1,4 +1,4 @@
-//! The metrics as a scraper reads them: what was counted, and what is read from the broker at that moment.
+//! Renders the text of `/metrics` from the broker's counters and from a snapshot of its state.
 
 mod cluster;
 mod source;
@@ -30,7 +30,7 @@ use crate::{
     subscriptions::committed_offsets::Lag,
 };
 
-/// What is read from the broker when somebody asks.
+/// The state of the broker at the time of a scrape.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) cluster_id: String,
@@ -283,7 +283,7 @@ fn register_dropped(registry: &mut Registry, dropped: &[Dropped]) {
     register(registry, &DROPPED, series);
 }
 
-/// The registry adds the ending of a counter's name itself.
+/// The registry adds the suffix `_total` of a counter's name itself.
 fn register(registry: &mut Registry, row: &Row, metric: impl Metric) {
     registry.register(
         row.name.strip_suffix("_total").unwrap_or(row.name),

@@ -1,4 +1,4 @@
-//! The plain port: is the process alive, may it serve clients, and what does it measure.
+//! The routes of the plain HTTP port: liveness probe, readiness probe and metrics.
 
 use std::sync::Arc;
 

@@ -25,7 +25,7 @@ impl Readiness {
         }
     }
 
-    /// Notes that all ports are open and all tasks run.
+    /// Records that all ports are open and all tasks run.
     pub(crate) fn set_started(&self) {
         self.has_started.store(true, Relaxed);
     }
@@ -35,7 +35,7 @@ impl Readiness {
         self.is_serving() && !self.stopping.has_reached(Phase::HandingOver)
     }
 
-    /// Whether clients are served, if only those that it drains. A probe that sees a change a moment late does no harm.
+    /// Whether clients are served, which includes the drain at shutdown. A probe that sees a change a moment late does no harm.
     pub(crate) fn is_serving(&self) -> bool {
         self.has_started.load(Relaxed) && self.may_serve()
     }

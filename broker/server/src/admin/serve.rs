@@ -1,4 +1,4 @@
-//! Serving HTTP/1.1 for few clients: bounded connections, time-outs on everything, TLS where asked for.
+//! A small HTTP/1.1 server with a limit on connections, timeouts and optional TLS.
 
 use std::{
     cmp::Reverse,
@@ -24,15 +24,15 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::net::udp::BindError;
 
-/// Probes, a scraper or two, the operator and people. For one more an older one is ended, see [`spare`].
+/// Maximum number of connections: enough for probes, scrapers, the operator and people. Beyond it one is evicted, see [`evictee`].
 const MAX_CONNECTIONS: usize = 128;
-/// Longest TLS handshake, and longest wait for the head of a request; also closes idle connections.
+/// Timeout for the TLS handshake and for the head of a request. It also closes idle connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause after a failed accept, which fails again at once while the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Longest wait for requests under way when the server stops.
+/// Timeout for requests in flight when the server stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Largest head of a request, in bytes.
+/// Maximum size of a request's head in bytes.
 const MAX_HEAD_BYTES: usize = 64 << 10;
 
 /// A bound port that does not serve yet.
@@ -55,7 +55,7 @@ impl HttpPort {
         self.address
     }
 
-    /// Serves until `stop`, then finishes requests under way.
+    /// Serves until `stop`, then finishes the requests in flight.
     pub(crate) async fn serve(self, tls: Option<TlsAcceptor>, router: Router, stop: CancellationToken) {
         // Oldest first.
         let mut open: Vec<(IpAddr, AbortHandle)> = Vec::with_capacity(MAX_CONNECTIONS);
@@ -69,11 +69,11 @@ impl HttpPort {
                 Ok((stream, peer)) => {
                     open.retain(|(_, connection)| !connection.is_finished());
                     if open.len() >= MAX_CONNECTIONS {
-                        open.remove(spare(&open)).1.abort();
+                        open.remove(evictee(&open)).1.abort();
                     }
                     let serving = serve_connection(stream, tls.clone(), router.clone(), stop.clone());
                     open.push((peer.ip(), connections.spawn(serving).abort_handle()));
-                    // Lets it answer a request that is there already, before others may take its place.
+                    // Lets the new connection serve a request that has arrived already, before later connections can evict it.
                     task::yield_now().await;
                 }
                 Err(error) => {
@@ -93,13 +93,13 @@ impl HttpPort {
     }
 }
 
-/// Which connection is ended for a new one: the oldest of the address that has the most. So who opens many, whatever it does
-/// with them, takes places from itself and not from the probes, without whose answers the broker would be killed.
-fn spare<T>(open: &[(IpAddr, T)]) -> usize {
+/// The index of the connection to evict: the oldest one of the address that has the most. A client that opens many connections thus
+/// evicts its own, and not the probes, whose failure would get the broker killed.
+fn evictee<T>(open: &[(IpAddr, T)]) -> usize {
     let of = |address| open.iter().filter(|(other, _)| *other == address).count();
-    // Of equal ones this is the first.
+    // Among equal ones, `min_by_key` returns the first, which is the oldest.
     (0..open.len())
-        .min_by_key(|place| Reverse(of(open[*place].0)))
+        .min_by_key(|index| Reverse(of(open[*index].0)))
         .unwrap_or_default()
 }
 
@@ -149,15 +149,15 @@ mod tests {
 
     use super::*;
 
-    /// Of what is to come at once, and well below the time that a silent connection has.
+    /// Timeout for the probe. It is well below [`HEAD_TIMEOUT`], after which the silent connections would close anyway.
     const DEADLINE: Duration = Duration::from_secs(10);
 
     #[test]
-    fn who_has_the_most_connections_loses_its_oldest() {
+    fn the_address_with_the_most_connections_loses_its_oldest() {
         let open = [1, 2, 3, 2, 3, 3].map(|last| (IpAddr::from([10, 0, 0, last]), ()));
-        assert_eq!(spare(&open), 2);
-        assert_eq!(spare(&open[..4]), 1);
-        assert_eq!(spare(&open[..3]), 0);
+        assert_eq!(evictee(&open), 2);
+        assert_eq!(evictee(&open[..4]), 1);
+        assert_eq!(evictee(&open[..3]), 0);
     }
 
     #[tokio::test]
@@ -176,12 +176,12 @@ mod tests {
             let mut stream = TcpStream::connect(address).await.unwrap();
             let request = b"GET /livez HTTP/1.1\r\nhost: broker\r\nconnection: close\r\n\r\n";
             stream.write_all(request).await.unwrap();
-            let mut answer = String::new();
-            stream.read_to_string(&mut answer).await.unwrap();
-            answer
+            let mut response = String::new();
+            stream.read_to_string(&mut response).await.unwrap();
+            response
         };
-        let answer = time::timeout(DEADLINE, probe).await.expect("no answer");
-        assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
+        let response = time::timeout(DEADLINE, probe).await.expect("no answer");
+        assert!(response.starts_with("HTTP/1.1 200 OK"), "{response}");
         drop(silent);
         stop.cancel();
         serving.await.unwrap();

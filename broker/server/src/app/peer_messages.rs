@@ -9,7 +9,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use crate::{
-    admin::api::log_health::Troubles,
+    admin::api::log_health::LogHealth,
     peers::{
         protocol::{Answer, Opening, PeerHello, Request},
         rejection::PeerRejection,
@@ -29,7 +29,7 @@ pub(crate) const MESSAGES: &[(&str, Rewrite)] = &[
     ("TracesAnswer", rewrite::<Answer<BTreeMap<usize, Trace>>>),
     ("StatementAnswer", rewrite::<Answer<BrokerStatus>>),
     ("ClientsAnswer", rewrite::<Answer<ClientList>>),
-    ("TroublesAnswer", rewrite::<Answer<Troubles>>),
+    ("TroublesAnswer", rewrite::<Answer<LogHealth>>),
     ("ShardsAnswer", rewrite::<Answer<ShardList>>),
     ("NamesAnswer", rewrite::<Answer<Vec<Subscription>>>),
     ("DeleteNameAnswer", rewrite::<Answer<(bool, u64)>>),

@@ -1,4 +1,5 @@
-//! Logs and counts who is let in and who is refused. No token is ever passed here, and foreign text is already cut and escaped.
+//! The audit log and its counters: which clients are accepted and which are refused. No token is ever passed here, and text from clients
+//! is already truncated and escaped.
 
 use std::{
     net::SocketAddr,
@@ -13,8 +14,8 @@ use super::policy::Action;
 use crate::auth::metrics::AccessMetrics;
 
 const TARGET: &str = "felix::audit";
-/// Strangers must not be able to fill the log.
-const REFUSALS_A_SECOND: u32 = 10;
+/// Rate limit for log lines, so that unauthenticated clients cannot flood the log.
+const MAX_REFUSALS_PER_SECOND: u32 = 10;
 
 /// The client that a line is about.
 pub(super) struct Subject<'a> {
@@ -36,21 +37,21 @@ impl Audit {
         }
     }
 
-    pub(super) fn note_mode(from: Mode, to: Mode) {
+    pub(super) fn log_mode_change(from: Mode, to: Mode) {
         tracing::info!(target: TARGET, ?from, ?to, "the type of authentication has changed");
     }
 
-    pub(super) fn note_accepted(&self, Subject { who, address, agent }: Subject<'_>) {
+    pub(super) fn record_accepted(&self, Subject { who, address, agent }: Subject<'_>) {
         self.metrics.observe_accepted();
         tracing::info!(target: TARGET, who, %address, agent, "a client is accepted");
     }
 
-    /// A client that was accepted has a new token of the same owner, which is not worth a line.
-    pub(super) fn note_renewed(&self) {
+    /// An accepted client has renewed its token with the same identity. That is counted but not logged.
+    pub(super) fn record_renewed(&self) {
         self.metrics.observe_accepted();
     }
 
-    pub(super) fn note_refused(
+    pub(super) fn record_refused(
         &self,
         mode: Mode,
         Subject { who, address, agent }: Subject<'_>,
@@ -63,7 +64,7 @@ impl Audit {
         }
     }
 
-    pub(super) fn note_forbidden(
+    pub(super) fn record_forbidden(
         &self,
         mode: Mode,
         Subject { who, address, agent }: Subject<'_>,
@@ -77,7 +78,7 @@ impl Audit {
         }
     }
 
-    /// Says how many refusals had no line of their own.
+    /// Logs how many refusals the rate limit has suppressed.
     pub(super) fn flush(&self) {
         let refusals = std::mem::take(&mut self.quota().left_out);
         if refusals > 0 {
@@ -97,7 +98,7 @@ const fn verb(mode: Mode) -> &'static str {
     }
 }
 
-/// The lines of the present second.
+/// The state of the rate limit in the current second.
 #[derive(Default)]
 struct Quota {
     until: Option<Instant>,
@@ -111,7 +112,7 @@ impl Quota {
         if self.until.is_none_or(|until| now >= until) {
             (self.until, self.lines) = (Some(now + Duration::from_secs(1)), 0);
         }
-        let is_left = self.lines < REFUSALS_A_SECOND;
+        let is_left = self.lines < MAX_REFUSALS_PER_SECOND;
         self.lines += u32::from(is_left);
         self.left_out += u64::from(!is_left);
         is_left

@@ -1,4 +1,4 @@
-//! The counters of tokens that were checked and of requests without a right.
+//! The counters of checked tokens and of forbidden requests.
 
 use felix_access::TokenRefusal;
 use prometheus_client::metrics::{counter::Counter, family::Family};
@@ -9,7 +9,7 @@ type Counters = Family<[(&'static str, &'static str); 1], Counter>;
 
 const ACCEPTED: &str = "accepted";
 
-/// Clones count together.
+/// Clones share their counters.
 #[derive(Clone, Debug)]
 pub(crate) struct AccessMetrics {
     pub(crate) authentications: Counters,

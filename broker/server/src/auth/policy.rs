@@ -47,8 +47,8 @@ impl Policy {
         self.catalogue.mode()
     }
 
-    /// Why somebody may not do something, if so. The words do not tell whether the stream exists.
-    pub(super) fn objection(&self, who: &Identity, stream: &StreamName, action: Action) -> Option<String> {
+    /// The reason why a client may not do something, or `None` if it may. The message does not reveal whether the stream exists.
+    pub(super) fn denial(&self, who: &Identity, stream: &StreamName, action: Action) -> Option<String> {
         let may = |right| self.catalogue.allows(who, stream.as_str(), right);
         let (is_allowed, verb) = match action {
             Action::Publish => (may(Right::Publish), "publish to"),

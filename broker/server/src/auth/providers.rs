@@ -1,4 +1,4 @@
-//! Keeps the keys of identity providers fresh in the catalogue. Each provider has a task, so one that hangs holds up no other. No client
+//! Keeps the keys of identity providers fresh in the catalogue. Each provider has a task, so one that hangs delays no other. No client
 //! ever waits for a provider.
 
 mod https;
@@ -27,7 +27,7 @@ pub(super) use https::roots_in;
 pub(super) struct UnknownKeys(Mutex<HashMap<String, watch::Sender<bool>>>);
 
 impl UnknownKeys {
-    pub(super) fn note(&self, provider: &str) {
+    pub(super) fn report(&self, provider: &str) {
         if let Some(flag) = self.lock().get(provider) {
             flag.send_if_modified(|is_set| !std::mem::replace(is_set, true));
         }

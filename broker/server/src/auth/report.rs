@@ -16,10 +16,10 @@ use super::{audit::Subject, policy::Action};
 use crate::{auth::sessions::Gate, cluster::Cluster, shards::shard::ShardHandle};
 
 const MAX_CLIENTS: usize = 100;
-/// Most streams in each of a client's two lists.
+/// Maximum number of streams in each of a client's two lists.
 const MAX_STREAMS: usize = 16;
 
-/// Up to where a subscription was sent its shard.
+/// The offset up to which a subscription has been sent its shard, from which its lag is computed.
 pub(crate) struct Progress {
     shard: Weak<ShardHandle>,
     next: AtomicU64,

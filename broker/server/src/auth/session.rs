@@ -1,7 +1,7 @@
-//! One client after its hello: its newest token, and what it has open by which right.
+//! The session of one client after its `Hello`: its newest token, and its open publishers and subscriptions.
 //!
-//! Token and open streams are kept with every type of authentication, so that living connections can be judged when the type changes.
-//! The policy is always read under the session's lock. So whatever is opened under an old policy is seen by the next review.
+//! Both are kept in every authentication mode, so that open connections can be checked again when the mode changes. The policy is always
+//! read under the session's lock, so the next review sees everything that was opened under an older policy.
 
 use std::{
     collections::HashMap,
@@ -24,11 +24,11 @@ use super::{
 };
 use crate::base::{limiter::Permit, memory::STREAM_BYTES, request_error::RequestError};
 
-/// A client that has said hello.
+/// A client that has sent `Hello`.
 pub(crate) struct Session {
     gate: Arc<Gate>,
     connection: Connection,
-    /// The address of a client that another broker passes on.
+    /// The address of a client that another broker forwards.
     forwarded_for: Option<SocketAddr>,
     agent: String,
     since: Instant,
@@ -37,9 +37,9 @@ pub(crate) struct Session {
 
 struct State {
     token: Token,
-    /// The kind of refusal that the log has last told about this token, or `Ok` for its acceptance.
-    told: Option<Result<(), &'static str>>,
-    /// The version of the catalogue whose rules were last applied to all that is open, for this token.
+    /// The last outcome for this token that was logged: the kind of refusal, or `Ok` for its acceptance.
+    last_logged: Option<Result<(), &'static str>>,
+    /// The version of the catalogue whose rules were last applied to `open` with this token.
     reviewed: Option<u64>,
     open: HashMap<u64, Open>,
     next_id: u64,
@@ -57,12 +57,12 @@ struct Open {
     stream: StreamName,
     action: Action,
     revoke: oneshot::Sender<RequestError>,
-    /// Whether the log has told that it would be refused.
+    /// Whether no rule allows it, which audit mode has logged and tolerates.
     is_tolerated: bool,
     progress: Option<Arc<Progress>>,
 }
 
-/// The right of a publisher or subscription to go on. Its session lists it until this is dropped.
+/// The permission of a publisher or subscription to continue. Its session lists it until this is dropped.
 pub(crate) struct Grant {
     session: Arc<Session>,
     id: u64,
@@ -80,10 +80,10 @@ impl Token {
     }
 }
 
-/// Counts the memory for a token and for the groups that it names. A token below 4 KiB is a part of what every connection may have.
+/// Reserves memory for a token and the groups that it names. A token below 4 KiB is covered by the base allowance of each connection.
 fn reserve(gate: &Gate, bytes: usize) -> Result<Permit, RequestError> {
-    let places = gate.places.enter_many(2 * bytes / STREAM_BYTES as usize);
-    places.ok_or_else(|| {
+    let stream_permits = gate.stream_permits.enter_many(2 * bytes / STREAM_BYTES as usize);
+    stream_permits.ok_or_else(|| {
         RequestError::new(
             ErrorCode::Overloaded,
             "the broker has no memory for so long a token; try again, or raise memory_budget",
@@ -92,7 +92,7 @@ fn reserve(gate: &Gate, bytes: usize) -> Result<Permit, RequestError> {
 }
 
 impl Session {
-    /// Lets a client in, or says why not.
+    /// Authenticates a new client.
     pub(crate) fn begin(
         gate: &Arc<Gate>,
         connection: &Connection,
@@ -111,20 +111,20 @@ impl Session {
             since: Instant::now(),
             state: Mutex::new(State {
                 token: Token::new(gate, token, &gate.policies.current())?,
-                told: None,
+                last_logged: None,
                 reviewed: None,
                 open: HashMap::new(),
                 next_id: 0,
             }),
         });
         let (mut state, policy) = session.lock_with_policy();
-        session.judge_token(&mut state, &policy)?;
+        session.authenticate(&mut state, &policy)?;
         drop(state);
         gate.add(connection.stable_id(), &session);
         Ok(session)
     }
 
-    /// The hello that the client would say now, with its newest token.
+    /// The `Hello` that the client would send now, with its newest token. A forwarding broker sends it to the leader.
     pub(crate) fn hello(&self, features: u64) -> Hello {
         let token = self.lock().token.bytes.clone();
         let auth = if token.is_empty() {
@@ -142,7 +142,7 @@ impl Session {
         }
     }
 
-    /// Counts the memory for a renewal while it is read.
+    /// Reserves memory for a renewal while it is read.
     pub(crate) fn reserve(&self, bytes: usize) -> Result<Permit, RequestError> {
         reserve(&self.gate, bytes)
     }
@@ -154,37 +154,38 @@ impl Session {
         let was_good = state.token.checked.at(policy.now).is_ok();
         match token.checked.at(policy.now) {
             Err(refusal) if was_good || policy.mode() == Mode::Token => {
-                self.note_refused(&token, &policy, &refusal);
+                self.record_refused(&token, &policy, &refusal);
                 return Err(refusal.into());
             }
             Ok(_) if was_good && token.checked.owner() == state.token.checked.owner() => {
-                self.gate.audit.note_renewed()
+                self.gate.audit.record_renewed()
             }
-            Ok(_) | Err(_) => state.told = None,
+            Ok(_) | Err(_) => state.last_logged = None,
         }
         (state.token, state.reviewed) = (token, None);
-        self.judge_all(&mut state, &policy)
+        self.reauthorize_all(&mut state, &policy)
     }
 
-    /// Decides about a request that is answered at once.
+    /// Authorizes a request that gets a single response.
     pub(crate) fn check(&self, stream: &StreamName, action: Action) -> Result<(), RequestError> {
         let (mut state, policy) = self.lock_with_policy();
-        self.judge_request(&mut state, &policy, stream, action).map(drop)
+        self.authorize(&mut state, &policy, stream, action).map(drop)
     }
 
-    /// Refuses early what would be refused later. What is only tolerated is left to the later decision, so that it is counted once.
+    /// Refuses early what the final check would refuse. In audit mode only the final check counts a violation, so that it is counted
+    /// once.
     pub(crate) fn screen(&self, stream: &StreamName, action: Action) -> Result<(), RequestError> {
         let (mut state, policy) = self.lock_with_policy();
         match policy.mode() {
-            Mode::Token => self.judge_request(&mut state, &policy, stream, action).map(drop),
+            Mode::Token => self.authorize(&mut state, &policy, stream, action).map(drop),
             Mode::None | Mode::Audit => Ok(()),
         }
     }
 
-    /// Decides about a publisher or a subscription.
+    /// Authorizes a publisher or a subscription.
     pub(crate) fn open(self: &Arc<Self>, stream: &StreamName, action: Action) -> Result<Grant, RequestError> {
         let (mut state, policy) = self.lock_with_policy();
-        let is_tolerated = self.judge_request(&mut state, &policy, stream, action)?;
+        let is_tolerated = self.authorize(&mut state, &policy, stream, action)?;
         let (revoke, revoked) = oneshot::channel();
         let id = state.next_id;
         state.next_id += 1;
@@ -205,11 +206,11 @@ impl Session {
         })
     }
 
-    /// Applies what holds now to the connection and to all that it has open.
+    /// Applies the current policy to the connection and to all its publishers and subscriptions.
     pub(super) fn review(&self) {
         let (mut state, policy) = self.lock_with_policy();
-        // A refusal has closed the connection, so there is nobody else to tell.
-        self.judge_all(&mut state, &policy).ok();
+        // A refusal has closed the connection already, so the error needs no further handling.
+        self.reauthorize_all(&mut state, &policy).ok();
     }
 
     pub(super) fn report(&self) -> ClientInfo {
@@ -223,51 +224,51 @@ impl Session {
                 Ok(who) => state
                     .open
                     .values()
-                    .find_map(|open| policy.objection(who, &open.stream, open.action)),
+                    .find_map(|open| policy.denial(who, &open.stream, open.action)),
                 Err(refusal) => Some(refusal.to_string()),
             };
         }
         report
     }
 
-    /// Logs what is new about the token, and closes the connection if it needs a better one.
-    fn judge_token(&self, state: &mut State, policy: &Policy) -> Result<(), RequestError> {
+    /// Checks the token, and logs the outcome if it has changed. In the mode `token`, a bad token closes the connection.
+    fn authenticate(&self, state: &mut State, policy: &Policy) -> Result<(), RequestError> {
         if policy.mode() == Mode::None {
             return Ok(());
         }
         let verdict = state.token.checked.at(policy.now);
-        let news = Some(verdict.as_ref().map(|_| ()).map_err(TokenRefusal::kind));
-        let is_new = std::mem::replace(&mut state.told, news) != news;
+        let outcome = Some(verdict.as_ref().map(|_| ()).map_err(TokenRefusal::kind));
+        let is_new = std::mem::replace(&mut state.last_logged, outcome) != outcome;
         match verdict {
             Err(refusal) if policy.mode() == Mode::Token => {
                 if is_new || self.connection.close_reason().is_none() {
-                    self.note_refused(&state.token, policy, &refusal);
+                    self.record_refused(&state.token, policy, &refusal);
                     RequestError::from(refusal.clone()).close(&self.connection);
                 }
                 return Err(refusal.into());
             }
-            Err(refusal) if is_new => self.note_refused(&state.token, policy, &refusal),
-            Ok(_) if is_new => self.gate.audit.note_accepted(self.subject(&state.token)),
+            Err(refusal) if is_new => self.record_refused(&state.token, policy, &refusal),
+            Ok(_) if is_new => self.gate.audit.record_accepted(self.subject(&state.token)),
             Ok(_) | Err(_) => {}
         }
         Ok(())
     }
 
-    /// Refuses a request, or says whether it is only tolerated for want of a rule.
-    fn judge_request(
+    /// Refuses a request, or returns whether it is only tolerated: no rule allows it, but the mode does not enforce rules.
+    fn authorize(
         &self,
         state: &mut State,
         policy: &Policy,
         stream: &StreamName,
         action: Action,
     ) -> Result<bool, RequestError> {
-        self.judge_token(state, policy)?;
+        self.authenticate(state, policy)?;
         // A client without a good token only gets here if the broker lets everybody in.
         let who = state.token.checked.at(policy.now).ok();
-        let Some(reason) = who.and_then(|who| policy.objection(who, stream, action)) else {
+        let Some(reason) = who.and_then(|who| policy.denial(who, stream, action)) else {
             return Ok(false);
         };
-        self.gate.audit.note_forbidden(
+        self.gate.audit.record_forbidden(
             policy.mode(),
             self.subject(&state.token),
             (stream, action),
@@ -279,8 +280,8 @@ impl Session {
         }
     }
 
-    fn judge_all(&self, state: &mut State, policy: &Policy) -> Result<(), RequestError> {
-        self.judge_token(state, policy)?;
+    fn reauthorize_all(&self, state: &mut State, policy: &Policy) -> Result<(), RequestError> {
+        self.authenticate(state, policy)?;
         let Ok(who) = state.token.checked.at(policy.now) else {
             return Ok(());
         };
@@ -291,14 +292,12 @@ impl Session {
         let is_enforced = policy.mode() == Mode::Token;
         let mut lost = Vec::new();
         for (id, open) in &mut state.open {
-            // A deleted stream ends its publishers and subscriptions itself, and tells them the true reason.
+            // A deleted stream ends its publishers and subscriptions itself, with a more accurate error.
             let exists = policy.catalogue.streams().contains_key(open.stream.as_str());
-            let objection = policy
-                .objection(who, &open.stream, open.action)
-                .filter(|_| exists);
-            let was_told = std::mem::replace(&mut open.is_tolerated, objection.is_some());
-            if let Some(reason) = objection.filter(|_| is_enforced || !was_told) {
-                self.gate.audit.note_forbidden(
+            let denial = policy.denial(who, &open.stream, open.action).filter(|_| exists);
+            let was_logged = std::mem::replace(&mut open.is_tolerated, denial.is_some());
+            if let Some(reason) = denial.filter(|_| is_enforced || !was_logged) {
+                self.gate.audit.record_forbidden(
                     policy.mode(),
                     self.subject(&state.token),
                     (&open.stream, open.action),
@@ -317,12 +316,12 @@ impl Session {
         Ok(())
     }
 
-    fn note_refused(&self, token: &Token, policy: &Policy, refusal: &TokenRefusal) {
+    fn record_refused(&self, token: &Token, policy: &Policy, refusal: &TokenRefusal) {
         self.gate
             .audit
-            .note_refused(policy.mode(), self.subject(token), refusal);
+            .record_refused(policy.mode(), self.subject(token), refusal);
         if let TokenRefusal::UnknownKey { provider: Some(name) } = refusal {
-            self.gate.unknown_keys.note(name);
+            self.gate.unknown_keys.report(name);
         }
     }
 
@@ -362,7 +361,7 @@ impl Drop for Session {
 }
 
 impl Grant {
-    /// Waits until the right is taken away. Polling this reads one atomic. It must not be called again after it has returned.
+    /// Waits until the right is revoked. Polling this reads one atomic. It must not be called again after it has returned.
     pub(crate) async fn revoked(&mut self) -> RequestError {
         (&mut self.revoked)
             .await

@@ -1,4 +1,4 @@
-//! Owns the sessions of all clients, and has them reviewed when the catalogue changes and as time passes.
+//! Owns the sessions of all clients, and checks them again when the catalogue changes and as tokens expire.
 
 use std::{
     collections::HashMap,
@@ -25,7 +25,7 @@ use crate::{
 
 /// How often the machine's clock is read. No timer can wait for an expiry, because timers do not follow corrections of that clock.
 pub(super) const TICK: Duration = Duration::from_secs(1);
-/// Least time between two reviews, so that many changes of the catalogue share one.
+/// Minimum time between two reviews, so that many changes of the catalogue share one.
 const REVIEW_PAUSE: Duration = Duration::from_millis(100);
 
 /// What all sessions share.
@@ -33,8 +33,8 @@ pub(crate) struct Gate {
     pub(crate) policies: Policies,
     pub(super) audit: Audit,
     pub(super) unknown_keys: UnknownKeys,
-    /// The places of open streams, which also pay for the memory of long tokens.
-    pub(super) places: Limiter,
+    /// The permits for open QUIC streams. Long tokens take some of them to account for their memory.
+    pub(super) stream_permits: Limiter,
     /// By the ID of the connection.
     sessions: Mutex<HashMap<usize, Weak<Session>>>,
 }
@@ -42,14 +42,14 @@ pub(crate) struct Gate {
 impl Gate {
     pub(crate) fn new(
         catalogue: watch::Receiver<Arc<Catalogue>>,
-        places: Limiter,
+        stream_permits: Limiter,
         metrics: AccessMetrics,
     ) -> Arc<Self> {
         Arc::new(Self {
             policies: Policies::new(catalogue),
             audit: Audit::new(metrics),
             unknown_keys: UnknownKeys::default(),
-            places,
+            stream_permits,
             sessions: Mutex::default(),
         })
     }
@@ -93,7 +93,7 @@ impl Gate {
 }
 
 impl Gate {
-    /// Changes how clients are known. It holds for new requests when the future is done.
+    /// Changes the authentication. The change applies to new requests once the future completes.
     pub(crate) async fn put_authentication(
         &self,
         service: &CatalogueService,
@@ -118,7 +118,7 @@ impl Gate {
         });
         let (former, catalogue) = change.await?;
         if former != catalogue.mode() {
-            Audit::note_mode(former, catalogue.mode());
+            Audit::log_mode_change(former, catalogue.mode());
         }
         Ok(catalogue)
     }

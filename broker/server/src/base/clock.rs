@@ -4,8 +4,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use felix_wire::Nanos;
 
-/// Wall time is read each time, so a clock that was corrected, or a machine that has slept, counts at once. It may go back; shards
-/// see to it that the times of their records do not.
+/// Wall time is read at each call, so a corrected clock or a suspended machine shows at once. It may go backwards; shards keep the times
+/// of their records monotonic themselves.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     started: Instant,
@@ -28,7 +28,7 @@ impl Clock {
         Nanos(u64::try_from(since_1970.as_nanos()).unwrap_or(u64::MAX))
     }
 
-    /// How long the process has run, whatever became of the wall time.
+    /// How long the process has run, by the monotonic clock.
     pub(crate) fn uptime(&self) -> Duration {
         self.started.elapsed()
     }

@@ -1,4 +1,4 @@
-//! The data directory: locked by the live broker, marked with cluster and broker id, keeper of the broker's keys.
+//! The data directory: its lock, the ids of its cluster and broker, and the broker's keys and admin token.
 
 pub(crate) mod damage;
 pub(crate) mod renewal;
@@ -25,14 +25,14 @@ const ADMIN: &str = "admin";
 const TOKEN: &str = "token";
 pub(crate) const CATALOGUE: &str = "catalogue.json";
 const TLS: &str = "tls";
-const RESET_BOOK: &str = "peers";
+const RESET_TABLE: &str = "peers";
 /// The folder with the logs of durable streams.
 pub(crate) const LOGS: &str = "logs";
 /// The folder with the files of a broker with peers.
 pub(crate) const CLUSTER: &str = "cluster";
 /// The file in that folder with the Raft state of the catalogue.
 pub(crate) const GROUP: &str = "group";
-/// What the broker itself puts at the top; the store adds the catalogue.
+/// The entries that the broker itself creates at the top of the directory.
 const KNOWN: [&str; 13] = [
     restores::FILE,
     REMOVED,
@@ -42,13 +42,13 @@ const KNOWN: [&str; 13] = [
     KEYS,
     ADMIN,
     TLS,
-    RESET_BOOK,
+    RESET_TABLE,
     LOGS,
     felix_catalogue::RESERVE_FILE,
     CATALOGUE,
     "catalogue.json.tmp",
 ];
-/// At most so many names of unknown entries are logged.
+/// Maximum number of unknown entries that are logged.
 pub(crate) const NAMES_LOGGED: usize = 16;
 const FORMAT: u32 = 1;
 /// Length of a key file in bytes: the block of SHA-256, longer keys gain nothing.
@@ -63,7 +63,7 @@ pub(crate) struct DataDir {
     _lock: File,
 }
 
-/// Who this broker is; outlives pods and host names.
+/// The broker's identity, which outlives pods and host names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Identity {
@@ -74,7 +74,7 @@ pub(crate) struct Identity {
     pub(crate) broker_id: String,
 }
 
-/// Keys that outlive the process, so that clients of a killed one are answered at once.
+/// Keys that outlive the process, so that a new process can send stateless resets to the clients of a killed one.
 #[derive(Clone)]
 pub(crate) struct QuicKeys {
     /// Makes stateless reset tokens.
@@ -103,7 +103,7 @@ pub enum DataDirError {
     Unusable {
         /// The file or directory.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system's error.
         source: io::Error,
     },
     /// A live broker holds the directory.
@@ -135,14 +135,14 @@ pub enum DataDirError {
 }
 
 impl DataDir {
-    /// Opens a directory for this process alone, and marks it if it is new. Blocks.
+    /// Locks a directory for this process alone, and gives it an identity if it is new. Blocks.
     ///
     /// # Errors
     /// See [`DataDirError`]. Nothing of another cluster or process is changed.
     pub(crate) fn open(path: &Path, cluster_id: Option<&str>) -> Result<Self, DataDirError> {
         files::create_directory(path).map_err(|source| unusable(path, source))?;
         let lock = lock(path)?;
-        let identity = read_or_mark(path, cluster_id)?;
+        let identity = read_or_create_identity(path, cluster_id)?;
         log_unknown_entries(path);
         Ok(Self {
             path: path.to_owned(),
@@ -151,17 +151,17 @@ impl DataDir {
         })
     }
 
-    /// Where it is.
+    /// The path of the directory.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whose it is.
+    /// The cluster and the broker that the directory belongs to.
     pub(crate) fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// The QUIC keys. Missing and damaged ones are made anew. Blocks.
+    /// The QUIC keys. Missing and damaged ones are replaced. Blocks.
     ///
     /// # Errors
     /// [`DataDirError::Unusable`].
@@ -193,9 +193,9 @@ impl DataDir {
         Ok(path)
     }
 
-    /// The file that says who is connected.
+    /// The file of the stateless-reset table, which lists the connected clients.
     pub(crate) fn reset_book_file(&self) -> PathBuf {
-        self.path.join(RESET_BOOK)
+        self.path.join(RESET_TABLE)
     }
 
     /// The directory of the broker's own CA. Blocks.
@@ -254,12 +254,12 @@ pub(crate) fn lock_for_reading(directory: &Path) -> io::Result<Option<File>> {
     }
 }
 
-/// Reads whose a directory is, and changes nothing.
+/// Reads the identity of a directory without changing anything.
 pub(crate) fn read_identity(directory: &Path) -> io::Result<Identity> {
     Ok(serde_json::from_slice(&fs::read(directory.join(IDENTITY))?)?)
 }
 
-fn read_or_mark(directory: &Path, cluster_id: Option<&str>) -> Result<Identity, DataDirError> {
+fn read_or_create_identity(directory: &Path, cluster_id: Option<&str>) -> Result<Identity, DataDirError> {
     let path = directory.join(IDENTITY);
     if path.exists() || damage::is_member(directory) {
         damage::identity(directory)?;
@@ -310,7 +310,7 @@ fn key(path: &Path) -> Result<[u8; KEY_BYTES], DataDirError> {
     Ok(key)
 }
 
-/// A volume's top may hold what the broker did not put there, such as `lost+found`: it is named once and left alone.
+/// A volume's top may hold what the broker did not put there, such as `lost+found`: it is logged once and left alone.
 fn log_unknown_entries(directory: &Path) {
     let Ok(entries) = fs::read_dir(directory) else {
         return;
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_live_owner_and_another_cluster_are_refused() {
+    fn a_locked_directory_and_another_cluster_are_refused() {
         let top = tempfile::tempdir().unwrap();
         let first = DataDir::open(top.path(), Some("c1")).unwrap();
         assert!(matches!(

@@ -26,7 +26,7 @@ pub(crate) fn abort(reason: &str) -> ! {
     process::abort()
 }
 
-/// For the locks of shards, copies, streams and peers. After a panic under such a lock, nobody gets its state.
+/// For the locks of shards, replicas, streams and peers. After a panic under such a lock, nobody gets its state.
 pub(crate) fn poisoned<T>(_: PoisonError<T>) -> T {
     abort("a panic has left shared state half changed")
 }
@@ -74,11 +74,11 @@ pub(crate) mod tests {
             .current_dir(&directory)
             .output()
             .unwrap();
-        let told = String::from_utf8_lossy(&child.stderr);
-        assert_eq!(child.status.signal(), Some(SIGABRT), "{told}");
+        let stderr = String::from_utf8_lossy(&child.stderr);
+        assert_eq!(child.status.signal(), Some(SIGABRT), "{stderr}");
         assert!(
-            told.contains("the broker aborts") && told.contains(words),
-            "{told}"
+            stderr.contains("the broker aborts") && stderr.contains(words),
+            "{stderr}"
         );
     }
 

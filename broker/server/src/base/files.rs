@@ -1,4 +1,4 @@
-//! Small files that must be whole or absent: written beside their place, synced, and renamed into it.
+//! Atomic writes of small files: write a temporary file, sync it, and rename it.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -12,7 +12,7 @@ pub(crate) const PRIVATE: u32 = 0o600;
 /// For files that are handed to others.
 pub(crate) const PUBLIC: u32 = 0o644;
 
-/// Puts `bytes` in the place of `path`. After success the change survives a crash of the machine.
+/// Replaces the file at `path` with `bytes`. After success the change survives a power loss.
 pub(crate) fn write_atomic(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let directory = path.parent().unwrap_or_else(|| Path::new("."));
     let mut temporary = path.as_os_str().to_owned();

@@ -1,18 +1,18 @@
-//! Counting things that come and go, up to a limit, without a chance to forget the going.
+//! A non-blocking counting semaphore: a [`Limiter`] gives out [`Permit`]s up to a limit, and a dropped permit is returned.
 
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-/// How many of something there are, and how many there may be. Clones count together.
+/// The number of permits in use, and their limit. Clones share the count.
 #[derive(Clone, Debug)]
 pub(crate) struct Limiter {
     count: Arc<AtomicUsize>,
     limit: usize,
 }
 
-/// One or several that are there until this is dropped.
+/// One or several permits, which are returned when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Permit {
     count: Arc<AtomicUsize>,
@@ -27,12 +27,12 @@ impl Limiter {
         }
     }
 
-    /// Counts one more, unless there are as many as there may be.
+    /// Takes one permit, unless the limit is reached.
     pub(crate) fn enter(&self) -> Option<Permit> {
         self.enter_many(1)
     }
 
-    /// Counts so many more, all or none.
+    /// Takes `number` permits, all or none.
     pub(crate) fn enter_many(&self, number: usize) -> Option<Permit> {
         let more = |count| (count + number <= self.limit).then_some(count + number);
         self.count.fetch_update(Relaxed, Relaxed, more).ok()?;
@@ -50,7 +50,7 @@ impl Limiter {
 }
 
 impl Permit {
-    /// Gives back all but `number` of them.
+    /// Returns all but `number` of the permits.
     pub(crate) fn shrunk_to(mut self, number: usize) -> Self {
         let spare = self.number.saturating_sub(number);
         self.count.fetch_sub(spare, Relaxed);
@@ -70,14 +70,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_holds_and_places_come_back() {
-        let gauge = Limiter::new(2);
-        let first = gauge.enter().unwrap();
-        let _second = gauge.clone().enter().unwrap();
-        assert!(gauge.enter().is_none());
+    fn the_limit_holds_and_permits_come_back() {
+        let limiter = Limiter::new(2);
+        let first = limiter.enter().unwrap();
+        let _second = limiter.clone().enter().unwrap();
+        assert!(limiter.enter().is_none());
         drop(first);
-        assert_eq!(gauge.count(), 1);
-        assert!(gauge.enter_many(2).is_none());
-        assert!(gauge.enter_many(1).is_some());
+        assert_eq!(limiter.count(), 1);
+        assert!(limiter.enter_many(2).is_none());
+        assert!(limiter.enter_many(1).is_some());
     }
 }

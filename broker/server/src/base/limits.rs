@@ -1,5 +1,5 @@
-//! What happens when a limit is reached, beside the refusal: it is counted, said in the log, and places of clients that are
-//! gone are looked for.
+//! What happens besides the refusal when a limit is reached: it is counted and logged, and a search starts for vanished clients that
+//! still hold permits.
 
 use std::{
     sync::{
@@ -16,17 +16,17 @@ use crate::base::{
     metrics::{Limit, Metrics},
 };
 
-/// How often the log says that a limit is reached, in seconds.
-const SAID_EVERY: u64 = 60;
+/// Minimum time between two log lines about the same limit.
+const LOG_INTERVAL_SECONDS: u64 = 60;
 
-/// What is known of limits that were reached.
+/// Counts and logs the limits that were reached.
 #[derive(Debug)]
 pub(crate) struct Limits {
     metrics: Arc<Metrics>,
     clock: Clock,
-    /// For each limit, from which uptime on the log says so again, in seconds.
+    /// For each limit, the uptime in seconds from which it is logged again.
     silent_until: [AtomicU64; Limit::ALL.len()],
-    /// Somebody wants a place, and few are left or none.
+    /// Notified when a client needs a permit and few or none are left.
     room_wanted: Notify,
 }
 
@@ -43,34 +43,34 @@ impl Limits {
     /// Something was refused because a limit was reached.
     pub(crate) fn note_refusal(&self, limit: Limit) {
         self.metrics.observe_limit(limit);
-        // Strangers must not make the broker question the clients that it has accepted.
+        // Unauthenticated clients must not be able to make the broker probe its accepted clients.
         if !matches!(limit, Limit::Unauthenticated) {
             self.want_room();
         }
-        if self.may_say(limit, self.clock.uptime()) {
+        if self.claim_log_line(limit, self.clock.uptime()) {
             tracing::warn!(limit = limit.name(), "the broker is full: {}", advice(limit));
         }
     }
 
-    /// Has clients looked for that are gone and still have places.
+    /// Triggers the search for vanished clients that still hold permits.
     pub(crate) fn want_room(&self) {
         self.room_wanted.notify_one();
     }
 
-    /// Waits until somebody wants a place.
+    /// Waits until that search is triggered.
     pub(crate) async fn room_wanted(&self) {
         self.room_wanted.notified().await;
     }
 
-    /// Whether the log has not said so for long enough. If not, this counts as said.
-    fn may_say(&self, limit: Limit, uptime: Duration) -> bool {
+    /// Whether a line about this limit is due. If so, the caller must log it, and the next one is due an interval later.
+    fn claim_log_line(&self, limit: Limit, uptime: Duration) -> bool {
         let until = &self.silent_until[limit as usize];
         let now = uptime.as_secs();
         let known = until.load(Relaxed);
-        // Of several that come here at once one says it.
+        // Only one of several concurrent callers wins.
         now >= known
             && until
-                .compare_exchange(known, now + SAID_EVERY, Relaxed, Relaxed)
+                .compare_exchange(known, now + LOG_INTERVAL_SECONDS, Relaxed, Relaxed)
                 .is_ok()
     }
 }
@@ -78,7 +78,7 @@ impl Limits {
 /// What is refused, and what can be done about it.
 const fn advice(limit: Limit) -> &'static str {
     match limit {
-        Limit::Retry => "clients have to show that they receive at their address",
+        Limit::Retry => "clients have to validate their address with a QUIC Retry",
         Limit::Handshakes => {
             "clients that connect have to try again; a larger memory_budget allows more at a time"
         }
@@ -103,11 +103,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_limit_is_said_at_once_and_again_after_a_while() {
+    fn each_limit_is_logged_at_once_and_again_after_a_while() {
         let limits = Limits::new(Arc::default(), Clock::start());
-        let said = |limit, seconds| limits.may_say(limit, Duration::from_secs(seconds));
-        assert!(said(Limit::Connections, 0) && !said(Limit::Connections, 0));
-        assert!(said(Limit::Streams, 1), "one limit does not hide the other");
-        assert!(!said(Limit::Connections, SAID_EVERY - 1) && said(Limit::Connections, SAID_EVERY));
+        let logs = |limit, seconds| limits.claim_log_line(limit, Duration::from_secs(seconds));
+        assert!(logs(Limit::Connections, 0) && !logs(Limit::Connections, 0));
+        assert!(logs(Limit::Streams, 1), "one limit does not hide the other");
+        assert!(
+            !logs(Limit::Connections, LOG_INTERVAL_SECONDS - 1)
+                && logs(Limit::Connections, LOG_INTERVAL_SECONDS)
+        );
     }
 }

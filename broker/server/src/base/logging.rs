@@ -1,4 +1,4 @@
-//! Log lines: for people or as JSON, on standard error.
+//! Sets up the broker's log on standard error, as text or as JSON.
 
 use tracing_subscriber::filter::LevelFilter;
 

@@ -1,4 +1,4 @@
-//! The memory budget: how large it is, its shares, and the permits for requests under way.
+//! The memory budget: how large it is, its shares, and the permits for batches in flight.
 
 use std::{
     fs,
@@ -11,19 +11,18 @@ use std::{
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Without a limit of the control group there is no telling what the machine can spare: enough for a few streams.
+/// The budget without a cgroup limit, when the broker cannot know what the machine can spare. It is enough for a few streams.
 const DEFAULT_BUDGET: u64 = 512 << 20;
-/// A limit above this is none: control groups without one report a number near the largest.
+/// A cgroup without a limit reports a huge number, so anything above this counts as no limit.
 const NO_LIMIT: u64 = 1 << 50;
 
-/// Streams that every connection may have open, whatever others do: who comes while others hold all places can still
-/// publish and subscribe.
+/// Number of QUIC streams that each connection may open without a shared permit, so that a new client can publish and subscribe even when
+/// others hold all permits.
 pub(crate) const OWN_STREAMS: usize = 2;
-/// Bytes that a connection takes, its QUIC and TLS state and its tasks, and its own streams: `tests/small_pod` prints 42,369
-/// without streams.
+/// Memory of one connection: QUIC and TLS state, tasks, and its [`OWN_STREAMS`]. `tests/small_pod` measures 42,369 bytes without QUIC
+/// streams.
 const CONNECTION_BYTES: u64 = (42 << 10) + OWN_STREAMS as u64 * STREAM_BYTES;
-/// Bytes that an open QUIC stream takes: its task, its state in QUIC, a cursor or a place among the publishers and what the
-/// shard knows of the producer.
+/// Memory of one open QUIC stream: its task, its QUIC state, and either a cursor or a publisher with the shard's producer state.
 pub(crate) const STREAM_BYTES: u64 = 8 << 10;
 /// Bytes that a handshake takes beside the connection: TLS messages and keys of its own.
 const HANDSHAKE_BYTES: u64 = 32 << 10;
@@ -36,7 +35,7 @@ const HANDSHAKE_BYTES: u64 = 32 << 10;
 /// | in flight | 1 | batches being read from publishers |
 /// | send | 2 | what QUIC holds until subscribers acknowledge it, and the batches that this pins |
 /// | receive | 2 | what QUIC has received and nobody has read yet |
-/// | connections | 5 | connections, three quarters, and what streams they have open beyond two each |
+/// | connections | 5 | three quarters for connections, and one for their QUIC streams beyond two each |
 /// | handshakes | 1 | connections that are not established yet |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Budget {
@@ -74,37 +73,37 @@ impl Budget {
         }
     }
 
-    /// Most connections that the share for them holds.
+    /// Maximum number of connections that fit into their share.
     pub(crate) fn max_connections(&self) -> usize {
-        whole(self.connections * 3 / 4 / CONNECTION_BYTES)
+        to_usize(self.connections * 3 / 4 / CONNECTION_BYTES)
     }
 
-    /// Most open QUIC streams beyond [`OWN_STREAMS`] of each connection, all connections together.
+    /// Maximum number of open QUIC streams beyond [`OWN_STREAMS`] of each connection, all connections together.
     pub(crate) fn max_streams(&self) -> usize {
-        whole(self.connections / 4 / STREAM_BYTES)
+        to_usize(self.connections / 4 / STREAM_BYTES)
     }
 
-    /// Most handshakes under way.
+    /// Maximum number of concurrent handshakes.
     pub(crate) fn max_handshakes(&self) -> usize {
-        whole(self.handshakes / HANDSHAKE_BYTES)
+        to_usize(self.handshakes / HANDSHAKE_BYTES)
     }
 
-    /// Largest batch that is read: two fit at a time, so that one does not wait for all others.
+    /// Maximum size of a batch. Two such batches fit at a time, so that one need not wait for all others.
     pub(crate) fn max_batch_bytes(&self) -> u64 {
         self.in_flight / 2
     }
 
-    /// What connections, streams and handshakes take, by how many there are.
+    /// The memory of this number of connections and QUIC streams.
     pub(crate) fn connections_used(connections: usize, streams: usize) -> u64 {
         connections as u64 * CONNECTION_BYTES + streams as u64 * STREAM_BYTES
     }
 
-    /// What handshakes take, by how many there are.
+    /// The memory of this number of handshakes.
     pub(crate) fn handshakes_used(handshakes: usize) -> u64 {
         handshakes as u64 * HANDSHAKE_BYTES
     }
 
-    /// The budget for a process that was told none: half of what its control group allows.
+    /// The default budget: half of the cgroup's memory limit.
     pub(crate) fn of_this_process() -> u64 {
         limit().map_or(DEFAULT_BUDGET, |limit| limit / 2)
     }
@@ -116,7 +115,7 @@ pub(crate) fn limit() -> Option<u64> {
     cgroup_limit(Path::new("/sys/fs/cgroup"), &own)
 }
 
-fn whole(number: u64) -> usize {
+fn to_usize(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
@@ -154,7 +153,7 @@ pub(crate) struct InFlight {
 struct Permits {
     semaphore: Arc<Semaphore>,
     total: u64,
-    /// How many wait for permits.
+    /// Number of tasks that wait for permits.
     waiting: AtomicUsize,
 }
 
@@ -191,7 +190,7 @@ pub(crate) struct InFlightPermit {
 impl InFlight {
     pub(crate) fn new(bytes: u64) -> Self {
         Self {
-            all: Permits::new(whole(bytes).min(Semaphore::MAX_PERMITS)),
+            all: Permits::new(to_usize(bytes).min(Semaphore::MAX_PERMITS)),
             own: None,
         }
     }
@@ -200,11 +199,11 @@ impl InFlight {
     pub(crate) fn for_connection(&self) -> Self {
         Self {
             all: Arc::clone(&self.all),
-            own: Some(Permits::new(whole(self.all.total / 2))),
+            own: Some(Permits::new(to_usize(self.all.total / 2))),
         }
     }
 
-    /// Takes the right to hold `bytes` if there is room at once.
+    /// Takes the right to hold `bytes` if that is possible without waiting.
     pub(crate) fn try_take(&self, bytes: u32) -> Option<InFlightPermit> {
         let own = match &self.own {
             Some(own) => Some(own.try_take(bytes)?),
@@ -227,12 +226,12 @@ impl InFlight {
         Some(InFlightPermit { _all: all, _own: own })
     }
 
-    /// Whether somebody waits for what others hold.
+    /// Whether a publisher waits for the shared permits.
     pub(crate) fn is_short(&self) -> bool {
         self.all.are_short()
     }
 
-    /// Whether somebody waits for what others of the same connection hold.
+    /// Whether a publisher waits for this connection's part of the permits.
     pub(crate) fn own_is_short(&self) -> bool {
         self.own.as_ref().is_some_and(|own| own.are_short())
     }
@@ -243,7 +242,7 @@ impl InFlight {
     }
 }
 
-/// Counts one that waits, until it is dropped.
+/// Counts one waiting task until it is dropped.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl<'a> Waiting<'a> {
@@ -276,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_pod_has_room_for_a_thousand_clients() {
+    fn a_small_pod_has_memory_for_a_thousand_clients() {
         // Of a control group of 512 MiB.
         let budget = Budget::new(256 << 20);
         assert!(budget.max_connections() >= 1000, "{}", budget.max_connections());
@@ -321,7 +320,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_connection_takes_all_and_who_waits_is_seen() {
+    async fn no_connection_takes_all_and_waiters_are_visible() {
         let in_flight = InFlight::new(100);
         let (one, other) = (in_flight.for_connection(), in_flight.for_connection());
         let held = one.take(50).await.unwrap();

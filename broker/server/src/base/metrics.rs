@@ -1,4 +1,4 @@
-//! What the broker counts where it happens. Everything that is a state is read when somebody asks.
+//! The broker's counters and histograms, which are updated where events happen. Gauges are read at each scrape instead.
 
 pub(crate) mod cluster;
 mod histogram;
@@ -20,7 +20,7 @@ pub(crate) use log::LogMetrics;
 pub(crate) use table::TABLE;
 pub(crate) use totals::{Dropped, LaneTotals, QuicTotals};
 
-/// What is counted where it happens.
+/// All counters and histograms.
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) log: Arc<LogMetrics>,
@@ -54,12 +54,12 @@ impl Metrics {
             .inc();
     }
 
-    /// An answer was handed to QUIC, so long after its batch had been read.
+    /// An ack was handed to QUIC, `nanoseconds` after its batch was read.
     pub(crate) fn observe_ack(&self, nanoseconds: u64) {
         self.publish_ack.observe(nanoseconds);
     }
 
-    /// Batches were handed to QUIC for a subscription; the oldest had been stored so long before.
+    /// Batches were handed to QUIC for a subscription, `nanoseconds` after the oldest of them was stored.
     pub(crate) fn observe_delivered(&self, records: u64, bytes: u64, nanoseconds: Option<u64>) {
         self.subscribe_records.inc_by(records);
         self.subscribe_bytes.inc_by(bytes);
@@ -73,7 +73,7 @@ impl Metrics {
         self.connections_refused.inc();
     }
 
-    /// Connections were closed whose clients had gone without a word.
+    /// Connections were closed whose clients had vanished without closing them.
     pub(crate) fn observe_lost_clients(&self, number: u64) {
         self.lost_clients.inc_by(number);
     }

@@ -3,7 +3,7 @@
 use felix_quic::{Connection, VarInt};
 use felix_wire::{ErrorCode, ErrorFrame, Frame, Refusal};
 
-/// Why a connection or a stream is not served, as the client is told.
+/// Why a connection or a QUIC stream is not served, as it is sent to the client.
 #[derive(Debug)]
 pub(crate) struct RequestError {
     pub(crate) refusal: Refusal,

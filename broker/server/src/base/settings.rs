@@ -87,7 +87,7 @@ settings! {
     /// 0.2.0 ignores that one. Unset: the broker writes its newest formats.
     hold_formats_at: Option<Release> = None;
     /// Number of the latest restore from a backup, 1 to 100. A start with a higher number than the data directory has
-    /// seen makes all offsets leap, as felix-broker restored does. Unset: the volume was not restored.
+    /// seen makes all offsets jump, as felix-broker restored does. Unset: the volume was not restored.
     restores: Option<u32> = None;
     /// Address and UDP port for clients.
     quic_bind: SocketAddr = Some("0.0.0.0:5000");
@@ -103,7 +103,7 @@ settings! {
     /// File with the bearer token of the admin API. Unset: the broker creates one in data_dir/admin/token.
     admin_token_file: Option<PathBuf> = None;
     /// Peer ports of the cluster's brokers, as host:port with commas between them. The list may include this broker, and a
-    /// name may have several addresses. With it, a broker never founds a cluster by itself.
+    /// name may have several addresses. With it, a broker never bootstraps a cluster by itself.
     join: Option<String> = None;
     /// PEM file with the CAs that sign the certificates of peers. Unset: the broker has no peers.
     peer_ca: Option<PathBuf> = None;
@@ -119,17 +119,17 @@ settings! {
     advertised_tls_name: Option<String> = None;
     /// Name of this broker in the lists and messages of its cluster. Unset: the host name.
     broker_name: Option<String> = None;
-    /// Bytes a second that this broker sends to copies that catch up and to shards that move, beyond what is newly
+    /// Bytes per second that this broker sends to replicas that catch up and to shards that move, beyond what is newly
     /// published.
     catch_up_bytes_per_second: Bytes = Some("64MiB");
     /// Number of threads that serve clients, each with its own socket. Unset: one for each core that the process may
     /// use, at most 16, and fewer if their sockets could use more than a quarter of the memory limit. 1 where the kernel
     /// cannot spread packets over sockets.
     lanes: Option<u32> = None;
-    /// UDP receive buffer to ask for, for each socket; the kernel may use twice as much memory. A metric tells what it
+    /// UDP receive buffer to ask for, for each socket; the kernel may use twice as much memory. A metric shows what it
     /// granted.
     udp_recv_buffer: Bytes = Some("8MiB");
-    /// UDP send buffer to ask for, for each socket; the kernel may use twice as much memory. A metric tells what it
+    /// UDP send buffer to ask for, for each socket; the kernel may use twice as much memory. A metric shows what it
     /// granted.
     udp_send_buffer: Bytes = Some("8MiB");
     /// Size in bytes of the first datagrams to clients on other machines. Unset: what the smallest network interface
@@ -147,7 +147,7 @@ settings! {
     memory_budget: Option<Bytes> = None;
     /// Size of the largest record, with key and headers.
     max_record_bytes: Bytes = Some("1MiB");
-    /// Number of clients that may be connected. A small memory_budget allows fewer.
+    /// Maximum number of connected clients. A small memory_budget allows fewer.
     max_connections: u32 = Some("10000");
     /// Time in milliseconds after which a subscription with policy block is ended if it makes publishers wait and takes
     /// less than 16 KiB/s.
@@ -160,32 +160,32 @@ settings! {
     log_level: LogLevel = Some("info");
 }
 
-/// Smallest memory budget: below it the fixed shares leave no room for a ring.
+/// Smallest memory budget: below it the fixed shares leave no space for a ring.
 pub const MIN_MEMORY_BUDGET: u64 = 32 << 20;
 /// Largest record that may be configured; a batch holds at least one record, and its length is 32 bits on the wire.
 pub const MAX_RECORD_BYTES: u64 = 16 << 20;
-/// Most lanes: more threads than this gain nothing that a second broker would not, and each has buffers of its own.
+/// Maximum number of lanes. More threads gain nothing that a second broker would not, and each has its own buffers.
 pub const MAX_LANES: u8 = 64;
-/// Copies catch up in pieces of about this many bytes, and one piece should not wait for long.
+/// Replicas catch up in pieces of about this many bytes, and one piece should not wait for long.
 const MIN_CATCH_UP_RATE: u64 = 1 << 20;
-/// UDP buffers may be asked for in this range.
+/// The allowed sizes of UDP buffers.
 const UDP_BUFFER_RANGE: std::ops::RangeInclusive<u64> = (64 << 10)..=(1 << 30);
 /// Size of datagrams, in bytes of UDP payload, that every path of QUIC carries.
 pub const SAFE_MTU: u16 = 1200;
-/// Clients of 0.1.0 send trains of ten datagrams, which must fit into 65,507 bytes: above this size, their delivery stalls for good.
+/// Clients of 0.1.0 send GSO batches of ten datagrams, which must fit into 65,507 bytes: above this size, their delivery stalls for good.
 pub const LARGEST_MTU: u16 = 6500;
-/// Packets without an acknowledgement may be in this range: far above, a lost packet is noticed late.
+/// The allowed values of `ack_eliciting_threshold`. Far above them, a lost packet is noticed late.
 const ACK_THRESHOLD_RANGE: std::ops::RangeInclusive<u32> = 0..=1000;
 /// Restores are numbered in this range. Each costs the subscribers of a quorum shard 16 gaps.
 pub(crate) const RESTORE_RANGE: std::ops::RangeInclusive<u32> = 1..=100;
-/// Most that `max_connections` may be.
+/// The highest allowed value of `max_connections`.
 pub(crate) const MAX_CONNECTIONS: u32 = 1_000_000;
-/// Connections may be limited in this range.
+/// The allowed values of `max_connections`.
 const CONNECTION_RANGE: std::ops::RangeInclusive<u32> = 1..=MAX_CONNECTIONS;
-/// A blocking subscription may be given a time in this range. Half as much again may pass before it is ended, which is
-/// less than the minute after which clients give up a publish.
+/// The allowed values of `block_timeout_ms`. A subscription may be ended as late as 1.5 times the timeout, which must stay below the
+/// minute after which clients give up a publish.
 const BLOCK_RANGE: std::ops::RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(30);
-/// The drain may be given a time in this range: an hour is longer than any sensible grace period.
+/// The allowed values of `shutdown_drain_timeout_ms`. An hour is longer than any sensible grace period.
 const DRAIN_RANGE: std::ops::RangeInclusive<Duration> = Duration::ZERO..=Duration::from_secs(3600);
 
 impl Settings {
@@ -212,7 +212,7 @@ impl Settings {
         self.hold_formats_at.unwrap_or(Release::CURRENT)
     }
 
-    /// Bounds, and settings that only make sense together. Gives name and remedy of the first that is wrong.
+    /// Checks bounds, and settings that depend on each other. Returns the name and the expected value of the first wrong one.
     fn check(&self) -> Result<(), (&'static str, String)> {
         self.check_network()?;
         self.check_peers()?;

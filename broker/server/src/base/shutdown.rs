@@ -3,12 +3,12 @@
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
-/// How far a broker is on its way to its end.
+/// The phases of a shutdown, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     /// Clients are served.
     Serving,
-    /// Quorum shards get other leaders. Peers forward no new client.
+    /// The leadership of quorum shards is transferred to other brokers. Peers forward no new client.
     HandingOver,
     /// Clients are asked to leave; publishers are ended, newcomers refused.
     Leaving,

@@ -18,7 +18,7 @@ use rustls::{
 
 pub(crate) use own_ca::{CA_FILE, CA_KEY_FILE, write_own_certificate};
 
-/// How often certificate files are looked at. Kubernetes itself may take a minute to show a changed Secret.
+/// Interval at which certificate files are polled. Kubernetes itself may take a minute to update a mounted Secret.
 pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a certificate cannot be used.
@@ -29,7 +29,7 @@ pub enum TlsError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system's error.
         source: io::Error,
     },
     /// A file holds no usable PEM section.
@@ -62,7 +62,7 @@ pub(crate) struct CertificateFiles {
     pub(crate) key: PathBuf,
 }
 
-/// The certificate in use, exchanged while connections go on.
+/// The certificate in use. It can be replaced while connections stay open.
 #[derive(Debug)]
 pub(crate) struct Certificate {
     files: CertificateFiles,
@@ -88,8 +88,7 @@ impl Certificate {
         }))
     }
 
-    /// Reads the files again and says whether another certificate is in use now. After an error the one before stays.
-    /// Blocks.
+    /// Reads the files again, and returns whether the certificate has changed. After an error the previous one stays in use. Blocks.
     pub(crate) fn reload(&self) -> Result<bool, TlsError> {
         let bytes = read(&self.files)?;
         if bytes == self.current.load().bytes {

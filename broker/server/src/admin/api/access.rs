@@ -1,4 +1,4 @@
-//! The part of the admin API that says how clients are known, and lists those that are connected.
+//! The routes that configure authentication and list the connected clients.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use felix_admin::{AuthenticationResponse, ClientList};
 use felix_catalogue::{Catalogue, PutAuthentication};
 use serde::Deserialize;
 
-use super::{Api, body::JsonBody, error::ApiError, peers::ask_others};
+use super::{Api, body::JsonBody, error::ApiError, peers::request_all_peers};
 use crate::{auth::report, peers::protocol::AdminRequest};
 
-/// Largest body of a put, which may have the rules of all streams.
+/// Maximum size of the body of a `PUT`, which may hold the rules of all streams.
 pub(super) const MAX_BODY_BYTES: usize = 8 << 20;
 
 #[derive(Deserialize)]
@@ -54,7 +54,7 @@ pub(super) async fn put(
 }
 
 pub(super) async fn list_clients(State(api): State<Api>) -> Json<ClientList> {
-    let others = ask_others(&api.broker, AdminRequest::Clients).await;
+    let others = request_all_peers(&api.broker, AdminRequest::Clients).await;
     Json(others.into_iter().fold(
         report::list_clients(&api.broker.gate, api.broker.cluster.as_deref()).await,
         report::merge,

@@ -1,4 +1,4 @@
-//! The part of the admin API that shows, founds, shrinks and repairs a cluster.
+//! The routes that show, bootstrap, shrink and recover a cluster.
 
 use axum::{
     Json,
@@ -24,14 +24,15 @@ impl Api {
     }
 }
 
-/// Keeps a broker that does not serve from answering with an empty or old catalogue, and lets reads see all earlier changes.
+/// Rejects requests while this broker does not serve, because its catalogue may be empty or stale. Before a read it catches up with the
+/// catalogue's leader, so that the read sees all earlier changes.
 pub(super) async fn require_serving(State(api): State<Api>, request: Request, next: Next) -> Response {
     if let Some(cluster) = &api.broker.cluster {
         if let Some(problem) = cluster.problem() {
             return ApiError::not_serving(problem).into_response();
         }
         if request.method() == Method::GET {
-            // Without a majority the answer shows what this broker serves.
+            // Without a majority this times out, and the response shows what this broker serves.
             time::timeout(SHORT_TIMEOUT, api.broker.catalogue.catch_up())
                 .await
                 .ok();
@@ -44,7 +45,7 @@ pub(super) async fn show(State(api): State<Api>) -> Result<Json<ClusterStatus>, 
     Ok(Json(report::status(api.cluster()?, &api.broker.catalogue).await))
 }
 
-pub(super) async fn found(api: State<Api>) -> Result<Json<ClusterStatus>, ApiError> {
+pub(super) async fn bootstrap(api: State<Api>) -> Result<Json<ClusterStatus>, ApiError> {
     api.cluster()?
         .found()
         .await
@@ -77,7 +78,7 @@ pub(super) async fn may_stop(api: State<Api>) -> Result<Json<MayStop>, ApiError>
     }))
 }
 
-/// A put begins to drain a broker, and a delete takes that back.
+/// `PUT` starts to drain a broker, and `DELETE` cancels that.
 pub(super) async fn drain(
     api: State<Api>,
     method: Method,
@@ -120,7 +121,7 @@ pub(super) async fn remove_broker(
     });
     tokio::select! {
         removed = removed => drop(removed?),
-        // Nobody confirms a change to a broker that is no member any more.
+        // A broker that removes itself gets no confirmation, because it is no longer a member.
         _ = cluster.until_removed(), if key == cluster.node_id => {}
     }
     show(api).await

@@ -126,7 +126,7 @@ impl From<NamesError> for ApiError {
     }
 }
 
-/// What this broker or another says about names.
+/// An error about named subscriptions, from this broker or from a peer.
 impl From<RequestError> for ApiError {
     fn from(error: RequestError) -> Self {
         let code = error.refusal.code;
@@ -148,19 +148,19 @@ impl From<ChangeError> for ApiError {
         let conflict = |code, kind| Self::new(StatusCode::CONFLICT, code, kind, message.clone());
         match error {
             ChangeError::OwnedByAnother { owner } => {
-                let mut answer = conflict("OwnedByAnother", ErrorKind::DoNotRetry);
-                answer.body.owner = Some(owner);
-                answer
+                let mut response = conflict("OwnedByAnother", ErrorKind::DoNotRetry);
+                response.body.owner = Some(owner);
+                response
             }
             ChangeError::VersionConflict { actual, .. } => {
-                let mut answer = conflict("VersionConflict", ErrorKind::Retry);
-                answer.body.catalogue_version = Some(actual);
-                answer
+                let mut response = conflict("VersionConflict", ErrorKind::Retry);
+                response.body.catalogue_version = Some(actual);
+                response
             }
             ChangeError::Immutable { field } => {
-                let mut answer = conflict("Immutable", ErrorKind::DoNotRetry);
-                answer.body.field = Some(field.to_owned());
-                answer
+                let mut response = conflict("Immutable", ErrorKind::DoNotRetry);
+                response.body.field = Some(field.to_owned());
+                response
             }
             ChangeError::Full => conflict("Full", ErrorKind::DoNotRetry),
             ChangeError::Invalid(error) => Self::invalid(error.field, error.message),
@@ -175,10 +175,10 @@ impl From<SwapError> for ApiError {
         let message = error.to_string();
         match error {
             SwapError::Conflict { actual, .. } => {
-                let mut answer =
+                let mut response =
                     Self::new(StatusCode::CONFLICT, "VersionConflict", ErrorKind::Retry, message);
-                answer.body.catalogue_version = Some(actual);
-                answer
+                response.body.catalogue_version = Some(actual);
+                response
             }
             SwapError::Failed(_) => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,

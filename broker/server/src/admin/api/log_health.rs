@@ -6,7 +6,7 @@ use felix_admin::Storage;
 use felix_log::ShardState;
 use serde::{Deserialize, Serialize};
 
-use super::peers::ask_others;
+use super::peers::request_all_peers;
 use crate::{
     admin::context::AdminContext,
     peers::protocol::AdminRequest,
@@ -25,15 +25,15 @@ pub(super) fn of_broker(streams: &LiveStreams) -> Option<Storage<u64>> {
     })
 }
 
-/// The streams with whose logs something is wrong.
+/// The streams that have an unhealthy log, by name. Brokers send this to each other in response to `AdminRequest::Troubles`.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Troubles(BTreeMap<String, Storage<Vec<usize>>>);
+pub(crate) struct LogHealth(BTreeMap<String, Storage<Vec<usize>>>);
 
-impl Troubles {
-    /// Looks at this broker's shards of `only` one stream, or of all.
-    pub(super) fn here(streams: &LiveStreams, only: Option<&str>) -> Self {
+impl LogHealth {
+    /// Checks this broker's shards of `only` one stream, or of all streams.
+    pub(super) fn local(streams: &LiveStreams, only: Option<&str>) -> Self {
         let is_full = streams.storage().is_full();
-        let mut troubles = BTreeMap::new();
+        let mut health = BTreeMap::new();
         for stream in only.map_or_else(|| streams.durable(), |name| Vec::from_iter(streams.get(name))) {
             let mut view = Storage::<Vec<usize>>::default();
             for (number, status) in stream.stored() {
@@ -46,16 +46,17 @@ impl Troubles {
                     .extend((!status.damaged.is_empty()).then_some(number));
             }
             if view != Storage::default() {
-                troubles.insert(stream.name().to_string(), view);
+                health.insert(stream.name().to_string(), view);
             }
         }
-        Self(troubles)
+        Self(health)
     }
 
-    /// Does the same on all brokers that answer.
-    pub(super) async fn everywhere(broker: &AdminContext, only: Option<&str>) -> Self {
-        let others: Vec<Self> = ask_others(broker, AdminRequest::Troubles(only.map(str::to_owned))).await;
-        let mut all = Self::here(broker.catalogue.streams(), only);
+    /// Merges the results of this broker and of all peers that respond.
+    pub(super) async fn collect(broker: &AdminContext, only: Option<&str>) -> Self {
+        let others: Vec<Self> =
+            request_all_peers(broker, AdminRequest::Troubles(only.map(str::to_owned))).await;
+        let mut all = Self::local(broker.catalogue.streams(), only);
         for (name, part) in others.into_iter().flat_map(|other| other.0) {
             let whole = all.0.entry(name).or_default();
             whole.full |= part.full;

@@ -1,4 +1,4 @@
-//! What the admin API asks other brokers about their shards and clients, so that any broker can answer for all.
+//! The admin API's requests to other brokers about their shards and clients, so that any broker can respond for the whole cluster.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use felix_wire::{ErrorCode, SubscriptionName};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{log_health::Troubles, shards};
+use super::{log_health::LogHealth, shards};
 use crate::{
     admin::context::AdminContext,
     auth::report,
@@ -15,13 +15,13 @@ use crate::{
     subscriptions::committed_offsets,
 };
 
-/// The longest wait for a broker whose part may be left out. A dead one must not make the caller give up.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Timeout for a peer whose part may be left out. It is short, so that a dead peer does not make the HTTP client time out.
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// This broker's part of the answer.
+/// Handles a peer's request with this broker's part of the response.
 pub(crate) async fn answer_peer(
     broker: &AdminContext,
-    question: &AdminRequest,
+    request: &AdminRequest,
 ) -> Result<Value, RequestError> {
     let streams = broker.catalogue.streams();
     let find = |name: &str| {
@@ -32,9 +32,9 @@ pub(crate) async fn answer_peer(
             )
         })
     };
-    Ok(match question {
+    Ok(match request {
         AdminRequest::Clients => json!(report::list_clients(&broker.gate, broker.cluster.as_deref()).await),
-        AdminRequest::Troubles(stream) => json!(Troubles::here(streams, stream.as_deref())),
+        AdminRequest::Troubles(stream) => json!(LogHealth::local(streams, stream.as_deref())),
         AdminRequest::Shards(stream) => json!(shards::local(broker, &*find(stream)?).await),
         AdminRequest::Names(stream) => json!(committed_offsets::list_when_open(&*find(stream)?)?),
         AdminRequest::DeleteName { stream, name, up_to } => {
@@ -45,31 +45,38 @@ pub(crate) async fn answer_peer(
     })
 }
 
-/// The parts of the other brokers, as far as they answer.
-pub(super) async fn ask_others<T: DeserializeOwned>(broker: &AdminContext, question: AdminRequest) -> Vec<T> {
+/// The parts of all peers that respond in time.
+pub(super) async fn request_all_peers<T: DeserializeOwned>(
+    broker: &AdminContext,
+    request: AdminRequest,
+) -> Vec<T> {
     let Some(cluster) = &broker.cluster else {
         return Vec::new();
     };
     cluster
         .peers
-        .request_all(&Request::Admin(question), PATIENCE)
+        .request_all(&Request::Admin(request), PEER_TIMEOUT)
         .await
         .into_iter()
         .flatten()
         .collect()
 }
 
-/// The part of a broker that has shards of the stream. `None` if that is this broker.
-pub(super) async fn ask_owner<T: DeserializeOwned>(
+/// The part of a broker that leads shards of the stream. `None` if that is this broker.
+pub(super) async fn request_leader<T: DeserializeOwned>(
     broker: &AdminContext,
-    owner: u64,
-    question: AdminRequest,
+    leader: u64,
+    request: AdminRequest,
 ) -> Result<Option<T>, RequestError> {
-    let Some(cluster) = broker.cluster.as_ref().filter(|cluster| cluster.node_id != owner) else {
+    let Some(cluster) = broker
+        .cluster
+        .as_ref()
+        .filter(|cluster| cluster.node_id != leader)
+    else {
         return Ok(None);
     };
-    let answer = cluster.peers.request(owner, &Request::Admin(question)).await;
-    answer
-        .ok_or_else(|| cluster.unreachable_error(owner, "a shard of the stream"))?
+    let response = cluster.peers.request(leader, &Request::Admin(request)).await;
+    response
+        .ok_or_else(|| cluster.unreachable_error(leader, "a shard of the stream"))?
         .map(Some)
 }

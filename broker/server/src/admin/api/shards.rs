@@ -10,7 +10,7 @@ use felix_admin::{OffsetRange, Placement, Shard, ShardList};
 use felix_log::Reader;
 use felix_wire::Nanos;
 
-use super::{Api, error::ApiError, peers::ask_others};
+use super::{Api, error::ApiError, peers::request_all_peers};
 use crate::{
     admin::context::AdminContext,
     peers::protocol::AdminRequest,
@@ -44,7 +44,8 @@ pub(super) async fn list(
     Path(name): Path<String>,
 ) -> Result<Json<ShardList>, ApiError> {
     let (broker, stream) = (&api.broker, &api.live_stream(&name)?);
-    let mut parts: Vec<ShardList> = ask_others(broker, AdminRequest::Shards(stream.name().to_string())).await;
+    let mut parts: Vec<ShardList> =
+        request_all_peers(broker, AdminRequest::Shards(stream.name().to_string())).await;
     parts.push(local(broker, stream).await);
     let mut reported: BTreeMap<_, _> = parts
         .into_iter()
@@ -99,7 +100,8 @@ pub(super) async fn local(broker: &AdminContext, stream: &Stream) -> ShardList {
     ShardList { shards }
 }
 
-/// `None` if there is no record, or if the disk does not give it. The rest of the answer is needed most then.
+/// The append time of the oldest record. `None` if there is none, or if the disk fails: that is when the rest of the response is needed
+/// most.
 async fn oldest_time(broker: &AdminContext, shard: &ShardHandle) -> Option<Nanos> {
     let Some(log) = shard.disk_log() else {
         return shard.oldest_time_in_ring();

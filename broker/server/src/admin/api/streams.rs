@@ -10,16 +10,16 @@ use felix_catalogue::{Catalogue, PutOutcome, StreamEntry, StreamSpec};
 use felix_wire::StreamName;
 use serde::Deserialize;
 
-use super::{Api, body::JsonBody, error::ApiError, log_health::Troubles};
+use super::{Api, body::JsonBody, error::ApiError, log_health::LogHealth};
 use crate::{admin::context::AdminContext, shards::catalogue::NewStream};
 
 pub(super) async fn list(State(api): State<Api>) -> Json<StreamList<StreamSpec>> {
     let catalogue = api.broker.catalogue.current();
-    let mut troubles = Troubles::everywhere(&api.broker, None).await;
+    let mut health = LogHealth::collect(&api.broker, None).await;
     let streams = catalogue
         .streams()
         .iter()
-        .map(|(name, entry)| describe(&api.broker, name, entry, &mut troubles))
+        .map(|(name, entry)| describe(&api.broker, name, entry, &mut health))
         .collect();
     Json(StreamList {
         catalogue_version: catalogue.version(),
@@ -125,10 +125,10 @@ async fn response(
     name: &str,
 ) -> Option<StreamResponse<StreamSpec>> {
     let entry = catalogue.streams().get(name)?;
-    let mut troubles = Troubles::everywhere(broker, Some(name)).await;
+    let mut health = LogHealth::collect(broker, Some(name)).await;
     Some(StreamResponse {
         catalogue_version: catalogue.version(),
-        stream: describe(broker, name, entry, &mut troubles),
+        stream: describe(broker, name, entry, &mut health),
     })
 }
 
@@ -136,7 +136,7 @@ fn describe(
     broker: &AdminContext,
     name: &str,
     entry: &StreamEntry,
-    troubles: &mut Troubles,
+    health: &mut LogHealth,
 ) -> Stream<StreamSpec> {
     let waiting = broker.cluster.iter().flat_map(|cluster| {
         cluster
@@ -150,7 +150,7 @@ fn describe(
         incarnation: entry.incarnation.clone(),
         owner: entry.owner.clone(),
         spec: entry.spec.clone(),
-        storage: entry.spec.class.has_logs().then(|| troubles.take(name)),
+        storage: entry.spec.class.has_logs().then(|| health.take(name)),
         waiting_shards: waiting.map(|(number, _)| number).collect(),
         losses: Some(entry.shards.iter().map(|shard| u64::from(shard.losses)).sum())
             .filter(|losses| *losses > 0),

@@ -1,4 +1,4 @@
-//! The part of the admin API that lists and deletes the names of a stream's subscriptions.
+//! The routes that list and delete the named subscriptions of a stream.
 
 use axum::{
     Json,
@@ -8,7 +8,7 @@ use axum::{
 use felix_admin::SubscriptionList;
 use felix_wire::SubscriptionName;
 
-use super::{Api, error::ApiError, peers::ask_owner};
+use super::{Api, error::ApiError, peers::request_leader};
 use crate::{peers::protocol::AdminRequest, subscriptions::committed_offsets};
 
 pub(super) async fn list(
@@ -17,8 +17,13 @@ pub(super) async fn list(
 ) -> Result<Json<SubscriptionList>, ApiError> {
     let stream = api.live_stream(&stream)?;
     let mut parts = committed_offsets::list_when_open(&stream)?;
-    for owner in stream.owners() {
-        let part = ask_owner(&api.broker, owner, AdminRequest::Names(stream.name().to_string())).await?;
+    for leader in stream.owners() {
+        let part = request_leader(
+            &api.broker,
+            leader,
+            AdminRequest::Names(stream.name().to_string()),
+        )
+        .await?;
         parts.append(&mut part.unwrap_or_default());
     }
     let subscriptions = committed_offsets::merge(parts);
@@ -33,14 +38,14 @@ pub(super) async fn delete(
     let name =
         SubscriptionName::new(&name).map_err(|error| ApiError::invalid("subscription", error.to_string()))?;
     let (mut was_known, mut up_to) = (false, u64::MAX);
-    for owner in stream.owners() {
-        let question = AdminRequest::DeleteName {
+    for leader in stream.owners() {
+        let request = AdminRequest::DeleteName {
             stream: stream.name().to_string(),
             name: name.to_string(),
             up_to,
         };
-        let (knew, bound) = match ask_owner(&api.broker, owner, question).await? {
-            Some(answer) => answer,
+        let (knew, bound) = match request_leader(&api.broker, leader, request).await? {
+            Some(response) => response,
             None => committed_offsets::delete(&stream, &name, up_to, api.broker.clock.now()).await?,
         };
         (was_known, up_to) = (was_known || knew, bound);

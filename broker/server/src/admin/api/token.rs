@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use axum::http::{HeaderMap, header};
 use subtle::ConstantTimeEq;
 
-/// Shortest token in bytes: 128 bits in hexadecimal digits.
+/// Minimum length of a token in bytes.
 const MIN_TOKEN_BYTES: usize = 16;
 
 /// The token in use.
@@ -24,10 +24,10 @@ pub enum TokenError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The file holds too little.
+    /// The token is too short.
     #[error(
         "admin_token_file {path} holds fewer than {MIN_TOKEN_BYTES} characters; write a random token there"
     )]
@@ -47,7 +47,7 @@ impl AdminToken {
         })
     }
 
-    /// Reads the file again and says whether another token is in use now. After an error the one before stays. Blocks.
+    /// Reads the file again, and returns whether the token has changed. After an error the previous token stays in use. Blocks.
     pub(crate) fn reload(&self) -> Result<bool, TokenError> {
         let token = read(&self.path)?;
         let changed = token != **self.current.load();

@@ -17,9 +17,9 @@ pub(super) fn register_cluster(registry: &mut Registry, counted: &ClusterMetrics
         (&SHARDS_LED, figures.shards_led),
         (&SHARDS_WAITING, figures.shards_waiting),
         (&FORWARDED_OPEN, figures.forwarded_streams),
-        (&COPIES, figures.copies),
+        (&REPLICAS, figures.copies),
         (&QUORUM_LEADERS, figures.leaders),
-        (&SHORT_OF_COPIES, figures.short_of_copies),
+        (&UNDER_REPLICATED, figures.short_of_copies),
         (&WITHOUT_LEADER, figures.without_leader),
         (&MOVING, figures.moving),
     ] {
@@ -32,6 +32,6 @@ pub(super) fn register_cluster(registry: &mut Registry, counted: &ClusterMetrics
     register(registry, &ABANDONED, counted.abandoned_records.clone());
     register(registry, &REPAIRED, counted.repaired_batches.clone());
     register(registry, &FAILOVERS, counted.failovers.clone());
-    register(registry, &HANDOVERS, counted.handovers.clone());
+    register(registry, &LEADER_TRANSFERS, counted.handovers.clone());
     register(registry, &FAILOVER_TIME, counted.failover_seconds.clone());
 }

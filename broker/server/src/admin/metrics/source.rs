@@ -22,7 +22,7 @@ use crate::{
     subscriptions::committed_offsets,
 };
 
-/// The parts that have a state which the metrics show.
+/// The parts of the broker whose state the metrics show.
 pub(crate) struct MetricsSource {
     pub(crate) clients: Arc<ClientContext>,
     pub(crate) connections: Arc<Connections>,
@@ -37,7 +37,7 @@ pub(crate) struct MetricsSource {
 }
 
 impl MetricsSource {
-    /// The text that `/metrics` answers with.
+    /// The text of `/metrics`.
     pub(crate) fn render(&self) -> String {
         let clients = &self.clients;
         let catalogue = clients.catalogue.current();
@@ -61,7 +61,7 @@ impl MetricsSource {
             buffers: **self.buffers.load(),
             sizes: self.sizes,
             quic: totals.quic,
-            lanes: self.lanes.iter().zip(totals.lanes).map(with_load).collect(),
+            lanes: self.lanes.iter().zip(totals.lanes).map(with_busy_time).collect(),
             certificate_expiry_seconds: self.certificate.not_after().saturating_sub(now_seconds),
             dropped: clients.catalogue.streams().dropped(),
             key_ages: providers::key_ages(&catalogue, clients.gate.policies.now()),
@@ -101,8 +101,9 @@ impl MetricsSource {
     }
 }
 
-/// Adds how long the lane's thread was busy: one thread has but one worker. Embedded, that of the caller's runtime counts.
-fn with_load((runtime, totals): (&Handle, LaneTotals)) -> LaneTotals {
+/// Adds the busy time of the lane's runtime, which has a single worker. In an embedded broker this is the first worker of the caller's
+/// runtime.
+fn with_busy_time((runtime, totals): (&Handle, LaneTotals)) -> LaneTotals {
     let busy = runtime.metrics().worker_total_busy_duration(0);
     LaneTotals { busy, ..totals }
 }

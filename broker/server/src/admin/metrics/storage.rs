@@ -8,13 +8,13 @@ use prometheus_client::{
 
 use super::{gauge, gauges, register};
 use crate::{
-    base::metrics::{LogMetrics, log::Commits, table::*},
+    base::metrics::{LogMetrics, log::GroupCommits, table::*},
     shards::storage_report::StorageReport,
 };
 
 pub(super) fn register_storage(registry: &mut Registry, counted: &LogMetrics, report: &StorageReport) {
     register(registry, &SYNC_TIME, counted.sync_time.clone());
-    let by_file = |counter: fn(&Commits) -> &Counter| {
+    let by_file = |counter: fn(&GroupCommits) -> &Counter| {
         counters(
             "file",
             [

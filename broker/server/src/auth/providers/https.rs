@@ -17,7 +17,7 @@ use rustls::{
 };
 use tokio::{task, time};
 
-/// Longest time from looking up the name to the last byte of the answer.
+/// Timeout for a whole request, from the DNS lookup to the last byte of the response.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_BODY_BYTES: usize = 256 << 10;
 
@@ -50,8 +50,8 @@ impl Https {
     }
 
     pub(super) async fn get(&self, url: &str) -> anyhow::Result<Vec<u8>> {
-        let answer = time::timeout(TIMEOUT, self.read(url)).await;
-        answer.map_err(|_| anyhow!("there was no complete answer within {TIMEOUT:?}"))?
+        let response = time::timeout(TIMEOUT, self.read(url)).await;
+        response.map_err(|_| anyhow!("there was no complete answer within {TIMEOUT:?}"))?
     }
 
     async fn read(&self, url: &str) -> anyhow::Result<Vec<u8>> {
@@ -62,15 +62,15 @@ impl Https {
                 concat!("felix-broker/", env!("CARGO_PKG_VERSION")),
             )
             .body(Empty::new())?;
-        let mut answer = self.0.request(request).await?;
-        let status = answer.status();
+        let mut response = self.0.request(request).await?;
+        let status = response.status();
         ensure!(
             !status.is_redirection(),
             "the answer is a redirect, which is not followed; use the final URL"
         );
         ensure!(status == StatusCode::OK, "the answer has the status {status}");
         let mut body = Vec::new();
-        while let Some(frame) = answer.frame().await {
+        while let Some(frame) = response.frame().await {
             let data = frame?.into_data().unwrap_or_default();
             ensure!(
                 body.len() + data.len() <= MAX_BODY_BYTES,

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use super::{
     ADMIN, CATALOGUE, CLUSTER, DataDirError, IDENTITY, Identity, KEY_BYTES, KEY_FILES, KEYS, LOGS,
-    RESET_BOOK, TLS, TOKEN, renewal::has_logs,
+    RESET_TABLE, TLS, TOKEN, renewal::has_logs,
 };
 use crate::base::{
     data_dir::GROUP,
@@ -47,7 +47,7 @@ pub(super) fn identity(directory: &Path) -> Result<(), DataDirError> {
     Err(damaged(&path, problem, remedy))
 }
 
-/// Without its catalogue a broker would start with no streams and no access rules. A member's is in another file.
+/// Without its catalogue a broker would start with no streams and no access rules. A member of a cluster keeps its catalogue in another file.
 pub(crate) fn catalogue(directory: &Path, starts_alone: bool) -> Result<(), DataDirError> {
     let path = directory.join(CATALOGUE);
     if path.exists() {
@@ -63,7 +63,7 @@ pub(crate) fn catalogue(directory: &Path, starts_alone: bool) -> Result<(), Data
     }
     // A broker without peers makes this file after its catalogue.
     let has_served_alone =
-        starts_alone && directory.join(RESET_BOOK).exists() && !directory.join(CLUSTER).exists();
+        starts_alone && directory.join(RESET_TABLE).exists() && !directory.join(CLUSTER).exists();
     if has_served_alone || has_logs(directory).unwrap_or(false) {
         let remedy = "restore it from a copy, or move the data directory aside to begin without streams";
         return Err(damaged(&path, "missing", remedy));

@@ -1,11 +1,14 @@
-//! Makes a new broker of a data directory whose broker was removed from its cluster and has left no records there. All functions block.
+//! Resets the data directory of a broker that was removed from its cluster and holds no records, so that it joins as a new broker. All
+//! functions block.
 
 use std::{fs, io, path::Path};
 
-use super::{CATALOGUE, CLUSTER, DataDir, DataDirError, IDENTITY, LOGS, REMOVED, read_or_mark, unusable};
+use super::{
+    CATALOGUE, CLUSTER, DataDir, DataDirError, IDENTITY, LOGS, REMOVED, read_or_create_identity, unusable,
+};
 use crate::base::files::{self, PRIVATE};
 
-/// Notes that the broker was removed, unless the directory has logs. Says whether it did.
+/// Writes the marker file `removed`, unless the directory has logs. Returns whether it did.
 pub(crate) fn note_removed(directory: &Path) -> io::Result<bool> {
     if has_logs(directory)? {
         return Ok(false);
@@ -21,13 +24,13 @@ impl DataDir {
                 former_id = self.identity.broker_id,
                 "the broker was removed from its cluster, and joins as a new one"
             );
-            self.identity = read_or_mark(&self.path, Some(&self.identity.cluster_id))?;
+            self.identity = read_or_create_identity(&self.path, Some(&self.identity.cluster_id))?;
         }
         Ok(())
     }
 }
 
-/// The note goes last, so that the next start goes on after a crash.
+/// The marker file is removed last, so that the next start continues the reset after a crash.
 fn clear(directory: &Path) -> io::Result<bool> {
     if !directory.join(REMOVED).try_exists()? || has_logs(directory)? {
         return Ok(false);

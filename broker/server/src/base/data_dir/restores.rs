@@ -1,7 +1,7 @@
-//! The file `restores`: which restores from a backup this data directory has been told of, and which it has made its offsets leap for.
+//! The file `restores`: the number of the latest restore from a backup, and whether the offsets have jumped for it yet.
 //!
 //! People number the restores, because a backup cannot know of those that came after it. If the same backup is restored twice, the
-//! second leap has to be longer than the first. All functions block.
+//! second offset jump has to be longer than the first. All functions block.
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 
@@ -22,11 +22,11 @@ pub(super) const FILE: &str = "restores";
 pub(crate) struct Restores {
     /// The highest number that a person has given.
     pub(crate) asked: u32,
-    /// The highest number for which the leap is stored.
+    /// The highest number for which the offset jump is stored.
     pub(crate) done: u32,
     /// For each replica, by the name of its folder: the offset that its log must pass before it serves as the leader.
     pub(crate) floors: BTreeMap<String, u64>,
-    /// While a leap is pending, for each shard by the name of its folder: its losses in the backup.
+    /// While an offset jump is pending, for each shard by the name of its folder: its losses in the backup.
     #[serde(default)]
     pub(crate) losses: BTreeMap<String, u32>,
 }
@@ -47,7 +47,7 @@ impl Restores {
         Ok(restores)
     }
 
-    /// The number of restores for which offsets have yet to leap.
+    /// The number of restores for which offsets have yet to jump.
     pub(crate) const fn pending(&self) -> u32 {
         self.asked.saturating_sub(self.done)
     }
@@ -58,7 +58,7 @@ impl Restores {
     }
 }
 
-/// Marks the data directory of a stopped broker as restored from a backup, so that its offsets leap at the next start. `number` is 1
+/// Marks the data directory of a stopped broker as restored from a backup, so that its offsets jump at the next start. `number` is 1
 /// for a cluster's first restore, and rises with each further one.
 ///
 /// # Errors

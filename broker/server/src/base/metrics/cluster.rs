@@ -1,4 +1,4 @@
-//! What a broker with peers counts.
+//! The counters of a broker with peers: forwarding, repairs, failovers and leader transfers.
 
 use prometheus_client::metrics::counter::Counter;
 

@@ -1,4 +1,4 @@
-//! What the broker counts about the logs of durable streams.
+//! The counters of the logs: group commits, reads and gaps.
 
 use felix_log::{CommitFile, GroupCommit, Read};
 use felix_wire::GapReason;
@@ -9,15 +9,15 @@ use super::LatencyHistogram;
 #[derive(Debug, Default)]
 pub(crate) struct LogMetrics {
     pub(crate) sync_time: LatencyHistogram,
-    pub(crate) journal: Commits,
-    pub(crate) segments: Commits,
+    pub(crate) journal: GroupCommits,
+    pub(crate) segments: GroupCommits,
     pub(crate) read_bytes: Counter,
     pub(crate) not_kept: Counter,
     pub(crate) damaged: Counter,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Commits {
+pub(crate) struct GroupCommits {
     pub(crate) syncs: Counter,
     pub(crate) batches: Counter,
     pub(crate) bytes: Counter,

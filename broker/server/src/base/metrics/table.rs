@@ -39,7 +39,7 @@ metrics! {
     CONNECTION_LIMIT = "gauge" "felix_connections_limit" [""]
         "Highest number of client connections: max_connections, or less if memory_budget allows fewer";
     LOST_CLIENTS = "counter" "felix_connections_lost_total" [""]
-        "Connections closed early because the client had gone and others needed the place";
+        "Connections closed early because the client had vanished and the broker was near a limit";
     LIMITED = "counter" "felix_limit_refusals_total" ["limit"]
         "Refusals by the limit that was reached";
     AUTHENTICATIONS = "counter" "felix_authentications_total" ["result"]
@@ -50,7 +50,7 @@ metrics! {
         "Seconds since the keys of an identity provider were fetched, or since it was added if they never were";
     SUBSCRIPTIONS = "gauge" "felix_subscriptions" [""] "Subscriptions, one for each subscriber and shard";
     LAG = "gauge" "felix_subscription_lag_records" ["stream, name"]
-        "Upper limit of the records that a name has not committed; beyond the 1,000 largest, names are summed as _others";
+        "Upper limit of the records after a named subscription's committed offsets; all but the 1,000 largest lags are summed as _others";
     PUBLISHERS = "gauge" "felix_publishers" [""] "Publishers, one for each publisher and shard";
     STREAMS = "gauge" "felix_streams" [""] "Streams in the catalogue";
     CATALOGUE_VERSION = "gauge" "felix_catalogue_version" [""] "Version of the catalogue";
@@ -60,35 +60,35 @@ metrics! {
     BROKERS_UP = "gauge" "felix_cluster_brokers_up" [""] "Brokers that this one reaches and that serve, itself included";
     SHARDS_LED = "gauge" "felix_shards_led" [""] "Shards that this broker leads";
     SHARDS_WAITING = "gauge" "felix_shards_waiting" [""] "Shards of the whole cluster whose broker is down";
-    FORWARDED_OPEN = "gauge" "felix_forwarded_streams_open" [""] "Publishers and subscriptions that are being passed on to another broker";
-    FORWARDED_STREAMS = "counter" "felix_forwarded_streams_total" [""] "Publishers and subscriptions that were passed on";
-    FORWARDED_BYTES = "counter" "felix_forwarded_bytes_total" [""] "Bytes passed on, in both directions";
-    PEERS_REFUSED = "counter" "felix_peers_refused_total" [""] "Connections to the peer port that were not let in";
+    FORWARDED_OPEN = "gauge" "felix_forwarded_streams_open" [""] "Publishers and subscriptions that are being forwarded to another broker";
+    FORWARDED_STREAMS = "counter" "felix_forwarded_streams_total" [""] "Publishers and subscriptions that were forwarded";
+    FORWARDED_BYTES = "counter" "felix_forwarded_bytes_total" [""] "Bytes forwarded, in both directions";
+    PEERS_REFUSED = "counter" "felix_peers_refused_total" [""] "Connections to the peer port that were rejected";
     ABANDONED = "counter" "felix_abandoned_records_total" [""]
-        "Upper limit of the records that memory shards took here after they had begun a new life elsewhere";
-    COPIES = "gauge" "felix_quorum_copies" [""] "Copies of quorum shards on this broker";
+        "Upper limit of the records that memory shards took here after they had a new incarnation elsewhere";
+    REPLICAS = "gauge" "felix_quorum_copies" [""] "Replicas of quorum shards on this broker";
     QUORUM_LEADERS = "gauge" "felix_quorum_leaders" [""] "Quorum shards that this broker leads";
-    SHORT_OF_COPIES = "gauge" "felix_quorum_shards_short_of_copies" [""]
-        "Quorum shards that this broker leads, and of which fewer than three copies have caught up";
+    UNDER_REPLICATED = "gauge" "felix_quorum_shards_short_of_copies" [""]
+        "Under-replicated quorum shards that this broker leads: fewer than three replicas are in sync";
     WITHOUT_LEADER = "gauge" "felix_quorum_shards_without_leader" [""] "Quorum shards of which this broker knows no leader";
-    REPLICATION_LAG = "gauge" "felix_replication_lag_records" [""] "Most records that a follower of this broker lacks in one shard";
-    MOVING = "gauge" "felix_shards_moving" [""] "Shards of the cluster with a copy that is being moved or replaced";
+    REPLICATION_LAG = "gauge" "felix_replication_lag_records" [""] "Largest lag of a follower in a shard that this broker leads, in records";
+    MOVING = "gauge" "felix_shards_moving" [""] "Shards of the cluster with a replica that is being moved or replaced";
     FAILOVERS = "counter" "felix_failovers_total" [""] "Quorum shards that this broker took over from a leader that was gone";
     FAILOVER_TIME = "histogram" "felix_failover_seconds" [""] "Time from the last sign of a leader until its successor served";
-    HANDOVERS = "counter" "felix_handovers_total" [""] "Quorum shards that a leader handed over to this broker";
-    REPAIRED = "counter" "felix_repaired_batches_total" [""] "Damaged batches that this broker has fetched from another copy";
+    LEADER_TRANSFERS = "counter" "felix_handovers_total" [""] "Leader transfers of quorum shards to this broker";
+    REPAIRED = "counter" "felix_repaired_batches_total" [""] "Damaged batches that this broker has fetched from another replica";
     RING_BYTES = "gauge" "felix_ring_bytes" [""] "Bytes of batches kept in the rings of all shards";
     SYNC_TIME = "histogram" "felix_log_sync_seconds" [""] "Time of a sync that acknowledgements wait for";
     SYNCS = "counter" "felix_log_syncs_total" ["file"] "Syncs that acknowledgements waited for: of the journal or of a segment";
-    SYNCED_BATCHES = "counter" "felix_log_synced_batches_total" ["file"] "Batches that these syncs made safe";
-    SYNCED_BYTES = "counter" "felix_log_synced_bytes_total" ["file"] "Bytes of batches that these syncs made safe";
+    SYNCED_BATCHES = "counter" "felix_log_synced_batches_total" ["file"] "Batches that these syncs made durable";
+    SYNCED_BYTES = "counter" "felix_log_synced_bytes_total" ["file"] "Bytes of batches that these syncs made durable";
     READ_BYTES = "counter" "felix_log_read_bytes_total" [""] "Bytes read from logs for subscriptions";
     LOG_BYTES = "gauge" "felix_log_bytes" ["stream"] "Bytes in the logs of a durable stream";
     LOG_SHARDS = "gauge" "felix_log_shards" ["state"] "Durable shards by state: opening, open, full, failed or unreadable";
     DAMAGED_SHARDS = "gauge" "felix_log_damaged_shards" [""] "Durable shards in which damaged records were found";
     VOLUME_FREE = "gauge" "felix_volume_free_bytes" [""] "Free space on the volume of the data directory";
     VOLUME_SIZE = "gauge" "felix_volume_size_bytes" [""] "Size of that volume";
-    VOLUME_FULL = "gauge" "felix_volume_full" [""] "Whether durable streams refuse records for want of space, 1 or 0";
+    VOLUME_FULL = "gauge" "felix_volume_full" [""] "Whether durable streams refuse records because the volume is full, 1 or 0";
     MEMORY_BUDGET = "gauge" "felix_memory_budget_bytes" ["share"] "Memory budget by share";
     MEMORY_USED = "gauge" "felix_memory_used_bytes" ["share"]
         "Memory in use by share of the budget; for send and receive, bytes reserved";

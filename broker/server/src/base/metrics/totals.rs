@@ -25,13 +25,13 @@ pub(crate) struct QuicTotals {
     pub(crate) largest_mtu: u64,
 }
 
-/// What the connections of one lane, past and present, have had it do.
+/// Sums over the past and present connections of one lane.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LaneTotals {
-    /// Present ones.
+    /// Number of open connections.
     pub(crate) connections: u64,
     pub(crate) received_bytes: u64,
     pub(crate) sent_bytes: u64,
-    /// How long the lane's thread has been at work.
+    /// How long the lane's thread has been busy.
     pub(crate) busy: Duration,
 }

@@ -10,14 +10,14 @@ pub enum SettingsError {
     /// A variable begins with `FELIX_` and is none of ours.
     #[error(
         "unknown environment variable {name}{}; `felix-broker --help` lists those that exist",
-        like(name, Entry::variable)
+        suggestion(name, Entry::variable)
     )]
     UnknownVariable {
         /// The variable.
         name: String,
     },
     /// A key of the configuration file is none of ours.
-    #[error("unknown key `{key}` in {path}{}; `felix-broker --help` lists those that exist", like(key, |entry| entry.name.to_owned()))]
+    #[error("unknown key `{key}` in {path}{}; `felix-broker --help` lists those that exist", suggestion(key, |entry| entry.name.to_owned()))]
     UnknownKey {
         /// The key.
         key: String,
@@ -39,7 +39,7 @@ pub enum SettingsError {
     Unreadable {
         /// The configuration file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// The configuration file is not a YAML mapping.
@@ -53,8 +53,8 @@ pub enum SettingsError {
 }
 
 /// The name that was probably meant, as the end of a sentence; nothing if none is similar.
-fn like(given: &str, name: impl Fn(&Entry) -> String) -> String {
-    /// Similarity from 0 to 1 above which a name is worth a question.
+fn suggestion(given: &str, name: impl Fn(&Entry) -> String) -> String {
+    /// Similarity from 0 to 1 above which a name is suggested.
     const SIMILAR: f64 = 0.85;
     let names = Settings::TABLE.iter().map(name);
     let compared = names.map(|name| (strsim::jaro_winkler(&name, given), name));

@@ -1,4 +1,5 @@
-//! Where settings come from: flag before variable before YAML file before default; what nobody knows is refused.
+//! Reads the settings. A flag overrides a variable, which overrides the YAML file, which overrides the default. Unknown names are
+//! rejected.
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +24,7 @@ const PRINT_CONFIG: &str = "print-config";
 pub struct Invocation {
     /// The effective settings.
     pub settings: Settings,
-    /// Print them and end.
+    /// Whether to print them and exit.
     pub print_config: bool,
 }
 
@@ -328,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_nearly_right_are_taken_or_told() {
+    fn names_that_are_nearly_right_are_accepted_or_get_a_suggestion() {
         let read = |text: &str| {
             let yaml = file(text);
             read_with(&["--config", yaml.path().to_str().unwrap()], &[])

@@ -256,7 +256,7 @@ fn split(text: &str) -> (&str, &str) {
     (number.trim_end(), &text[number.len()..])
 }
 
-/// So much of a unit, which may be a fraction of it if the result is whole.
+/// A number times its unit. The number may be a fraction if the result is an integer.
 fn measure(number: &str, unit: &str, units: &[(&str, u64)]) -> Option<u64> {
     let (_, size) = units.iter().find(|(name, _)| *name == unit)?;
     whole_times(number, *size)

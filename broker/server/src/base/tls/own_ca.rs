@@ -1,4 +1,5 @@
-//! A CA of the broker's own, for runs by hand: made once, kept in the data directory, its certificate handed to clients.
+//! The broker's self-made CA, for use without `tls_cert`. It is created once and kept in the data directory, and clients get its
+//! certificate.
 
 use std::{
     collections::BTreeSet,
