@@ -153,20 +153,20 @@ fn recover_files(files: &[(&str, &[u8])]) {
 
 /// Asserts that a log is either refused, or answers each of its offsets with a batch or a gap.
 fn recover_and_read(volume: &Volume, is_replicated: bool) {
-    let owner = Arc::new_cyclic(|this: &Weak<Recovering>| {
+    let listener = Arc::new_cyclic(|this: &Weak<Recovering>| {
         let retention = Retention {
             age: Duration::MAX,
             bytes: None,
         };
         Recovering::new(volume.log(KEY, retention, this.clone()), is_replicated)
     });
-    volume.open(&owner.log);
+    volume.open(&listener.log);
     assert!((0..MAX_STEPS).any(|_| !Worker::ALL.into_iter().any(|worker| volume.step(worker))));
-    let status = owner.log.status();
+    let status = listener.log.status();
     if status.state != ShardState::Open {
         return;
     }
-    let (mut reader, mut next) = (Reader::new(Arc::clone(&owner.log)), status.offsets.start);
+    let (mut reader, mut next) = (Reader::new(Arc::clone(&listener.log)), status.offsets.start);
     while next < status.offsets.end {
         let behind = match reader.read(next, 1000) {
             Ok(Read::Batches(batches)) => batches.last().map(felix_wire::Batch::next_offset),

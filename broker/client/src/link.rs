@@ -32,7 +32,7 @@ use crate::connect::{Dialed, Dialer, encoded};
 use crate::credit::Credits;
 use crate::error::{ConnectError, MetadataError, SubscribeError};
 use crate::frames::ReadEnd;
-use crate::liveness::{AllWaiting, monitor};
+use crate::liveness::{WaitingPublishers, monitor};
 use crate::route::RouteTable;
 use control::{CONTROL_QUEUE, Control, Request, Response};
 use leaders::LeaderLinks;
@@ -57,7 +57,7 @@ struct Connector {
     /// This lock is never held across an `await`.
     slot: Mutex<Slot>,
     /// The publishers, which may be waiting for acknowledgements.
-    waiting: AllWaiting,
+    waiting: WaitingPublishers,
     routes: RouteTable,
     /// Notified when a connection is established or lost, or its suspicion changes.
     changed: Notify,
@@ -90,7 +90,7 @@ impl Links {
             connector: Arc::new(Connector {
                 dialer,
                 slot: Mutex::new(Slot::default()),
-                waiting: AllWaiting::default(),
+                waiting: WaitingPublishers::default(),
                 routes: RouteTable::default(),
                 changed: Notify::new(),
                 closed: CancellationToken::new(),
@@ -194,7 +194,7 @@ impl Links {
     }
 
     /// The publishers, which may be waiting for acknowledgements.
-    pub(crate) fn waiting(&self) -> &AllWaiting {
+    pub(crate) fn waiting(&self) -> &WaitingPublishers {
         &self.connector.waiting
     }
 

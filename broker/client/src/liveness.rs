@@ -29,9 +29,9 @@ pub(crate) trait Waiting: Send + Sync {
 
 /// All publishers of a client that may be waiting for acknowledgements.
 #[derive(Clone, Default)]
-pub(crate) struct AllWaiting(Arc<Mutex<Vec<Weak<dyn Waiting>>>>);
+pub(crate) struct WaitingPublishers(Arc<Mutex<Vec<Weak<dyn Waiting>>>>);
 
-impl AllWaiting {
+impl WaitingPublishers {
     /// Registers a publisher until it is dropped.
     pub(crate) fn add(&self, one: Weak<dyn Waiting>) {
         let mut all = self.lock();
@@ -104,7 +104,7 @@ fn ack_eliciting(stats: &ConnectionStats) -> u64 {
 }
 
 /// Closes a connection whose broker does not respond, and ends with the connection. `probe` sends a request about a stream.
-pub(crate) async fn monitor(connection: Connection, waiting: AllWaiting, probe: impl Fn(StreamName)) {
+pub(crate) async fn monitor(connection: Connection, waiting: WaitingPublishers, probe: impl Fn(StreamName)) {
     let mut detector = FailureDetector::default();
     let mut checks = interval(CHECK_INTERVAL);
     // After a pause of the whole process, do not catch up on checks: the datagrams that arrived meanwhile must be read first.

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::error::ConnectError;
 use crate::link::{Link, Links};
-pub(crate) use table::{Followed, RouteTable};
+pub(crate) use table::{FollowedStreams, RouteTable};
 use table::{RouteWatch, ShardRoute};
 
 /// Timeout for opening a shard while there is another route to it.
@@ -48,7 +48,7 @@ pub(crate) enum Change {
 }
 
 /// A future that waits for a [`Change`].
-pub(crate) type Changing = Pin<Box<dyn Future<Output = Change> + Send + Sync>>;
+pub(crate) type ChangeFuture = Pin<Box<dyn Future<Output = Change> + Send + Sync>>;
 
 /// The route of one publisher or subscription to one shard.
 pub(crate) struct Route {
@@ -236,7 +236,7 @@ impl Route {
     }
 
     /// Waits until there is a better route. Meanwhile the client tries to connect to the own address of the shard's leader.
-    pub(crate) fn change(&self, open_route: OpenRoute) -> Changing {
+    pub(crate) fn change(&self, open_route: OpenRoute) -> ChangeFuture {
         let (links, mut watched) = (self.links.clone(), self.watched.subscribe());
         let (stays_until, is_quorum) = (self.stays_until(), self.is_quorum());
         Box::pin(async move {

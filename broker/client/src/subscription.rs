@@ -124,8 +124,9 @@ impl SubscribeBuilder {
         self
     }
 
-    /// Opens the subscription on every shard that it reads, within the delivery time-out. Once this returns, the broker answers for every
-    /// record from here on. See [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does not exist yet.
+    /// Opens the subscription on every shard that it reads, within the delivery timeout. Once this returns, every later record is
+    /// either delivered or reported in a gap. See [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does
+    /// not exist yet.
     ///
     /// With [`Start::Earliest`] or [`resume`](Self::resume), shards whose leader is unavailable are opened later. With other
     /// starts, this waits for them.

@@ -25,7 +25,7 @@ async fn nothing_is_yielded_behind_a_damaged_batch() {
                 subscription.next_buffered().is_some()
             }
         };
-        assert!(!buffered() && !buffered(), "an error is to be told");
+        assert!(!buffered() && !buffered(), "an error is pending");
         let error = subscription.next().await.unwrap_err();
         assert!(matches!(error, SubscribeError::Damaged { .. }), "{error}");
         assert!(subscription.next_buffered().is_none() && subscription.next_batch_buffered().is_none());

@@ -57,8 +57,8 @@ async fn without_a_broker(shards: usize) -> Publisher {
     publisher
 }
 
-fn not_acknowledged(told: Result<(), PublishError>) -> u64 {
-    match told {
+fn not_acknowledged(result: Result<(), PublishError>) -> u64 {
+    match result {
         Err(PublishError::NotAcknowledged { records, error }) if error.kind() != ErrorKind::DoNotRetry => {
             records
         }

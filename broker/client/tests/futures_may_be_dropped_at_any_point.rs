@@ -81,7 +81,7 @@ async fn senders_that_stop_waiting_for_capacity_leave_it_to_others() {
     for _ in 0..10 {
         assert!(
             !poll_and_drop(publisher.send(Record::new(&value))),
-            "there is no room"
+            "the buffer is full"
         );
     }
     let waiting = tokio::spawn({
@@ -120,7 +120,7 @@ async fn senders_that_nobody_polls_while_they_wait_for_capacity_hold_up_nobody()
     let mut kept = [(); 2].map(|()| Box::pin(publisher.send(record.clone())));
     for sending in &mut kept {
         let polled = sending.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        assert!(polled.is_pending(), "there is no room");
+        assert!(polled.is_pending(), "the buffer is full");
     }
     let behind = tokio::time::timeout(TIMEOUT, publisher.send(record.clone()));
     let (behind, ()) = tokio::join!(behind, async { broker.answer(usize::MAX) });

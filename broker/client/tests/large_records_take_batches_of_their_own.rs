@@ -66,14 +66,14 @@ async fn a_batch_by_hand_goes_on_in_the_next() {
 async fn a_batch_is_full_to_the_byte() {
     let broker = Broker::start(1).await;
     let publisher = broker.client().await.publisher(STREAM).open().await.unwrap();
-    let room = MAX_BATCH_BYTES as usize - HEADER_BYTES;
+    let capacity = MAX_BATCH_BYTES as usize - HEADER_BYTES;
     for (over, expected) in [(0, vec![5]), (1, vec![5, 4, 1])] {
         let mut batch = publisher.batch();
         for n in 0..4 {
-            let sent = publisher.fill(&mut batch, &record(&value(n, room / 5))).await;
+            let sent = publisher.fill(&mut batch, &record(&value(n, capacity / 5))).await;
             assert!(sent.unwrap().is_none());
         }
-        let rest = room - 4 * (room / 5 + RECORD_BYTES) - RECORD_BYTES + over;
+        let rest = capacity - 4 * (capacity / 5 + RECORD_BYTES) - RECORD_BYTES + over;
         let sent = publisher
             .fill(&mut batch, &record(&value(4, rest)))
             .await

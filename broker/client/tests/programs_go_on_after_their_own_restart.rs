@@ -68,8 +68,8 @@ async fn an_incarnation_that_ended_meanwhile_is_reported_also_where_its_offsets_
         let Some(Delivery::Gap(gap)) = subscription.next().await.unwrap() else {
             panic!("no gap")
         };
-        let told = (gap.reason, gap.from, gap.to);
-        assert_eq!(told, (GapReason::FormerIncarnation, 2, None));
+        let reported = (gap.reason, gap.from, gap.to);
+        assert_eq!(reported, (GapReason::FormerIncarnation, 2, None));
         assert_eq!(value(subscription).await, 10);
     }
     let mut subscription = client

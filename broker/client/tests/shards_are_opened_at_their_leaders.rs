@@ -161,8 +161,8 @@ async fn they_follow_pushed_routes_and_a_new_incarnation_is_reported() {
     broker.place(0, 0, broker.address);
     broker.open_at([1, 0, 0]).await;
     send(&publisher, 20..40).await;
-    let told = subscription.next().await.unwrap();
-    assert!(matches!(told, Some(Delivery::Gap(gap)) if gap.reason == GapReason::FormerIncarnation));
+    let delivery = subscription.next().await.unwrap();
+    assert!(matches!(delivery, Some(Delivery::Gap(gap)) if gap.reason == GapReason::FormerIncarnation));
     read(&mut subscription, 20..40).await;
 }
 
@@ -299,8 +299,8 @@ async fn a_shard_that_is_opened_late_reports_an_incarnation_that_it_has_missed()
     broker.away(None);
     broker.new_incarnation();
     send(&client.publisher(STREAM).open().await.unwrap(), 0..1).await;
-    let told = subscription.next().await.unwrap();
-    assert!(matches!(told, Some(Delivery::Gap(_))), "{told:?}");
+    let delivery = subscription.next().await.unwrap();
+    assert!(matches!(delivery, Some(Delivery::Gap(_))), "{delivery:?}");
     read(&mut subscription, 0..1).await;
 }
 
@@ -329,7 +329,7 @@ async fn errors_say_that_the_leader_is_unavailable() {
     let (sent, next, latest) = (sent.unwrap_err(), next.unwrap_err(), latest.unwrap_err());
     assert_eq!([sent.kind(), next.kind(), latest.kind()], [ErrorKind::Retry; 3]);
     for error in [sent.to_string(), next.to_string(), latest.to_string()] {
-        assert!(error.contains("told to by the test"), "{error}");
+        assert!(error.contains("requested by the test"), "{error}");
     }
 }
 

@@ -125,7 +125,7 @@ async fn a_wrong_token_is_final_and_an_early_one_is_not() {
     };
     let error = connect().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::DoNotRetry);
-    assert!(error.to_string().contains("told to by the test"), "{error}");
+    assert!(error.to_string().contains("requested by the test"), "{error}");
     broker.refuse_token("a", ErrorCode::TokenNotYetValid);
     connect().await.unwrap();
 }

@@ -55,7 +55,7 @@ async fn nobody_waits_for_longer_than_was_said() {
     assert_eq!(error.kind(), ErrorKind::DoNotRetry);
     let code = ErrorCode::UnknownStream;
     assert!(
-        matches!(error, MetadataError::Refused { code: told, .. } if told == code),
+        matches!(error, MetadataError::Refused { code: reported, .. } if reported == code),
         "{error}"
     );
     broker.metadata_requests(2).await;

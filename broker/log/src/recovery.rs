@@ -164,27 +164,27 @@ fn replay(
     stops: impl Fn() -> bool,
 ) -> io::Result<Scan> {
     listener.replay(Replayed::Summary(&state.summary));
-    let mut recalled_to = state.end.offset;
+    let mut replayed_to = state.end.offset;
     let start = if folder.reaches(state.location) {
         (state.end, state.location)
     } else {
-        folder.start_for(recalled_to)
+        folder.start_for(replayed_to)
     };
     let mut scan = folder.scan(start, state.end.offset.max(synced_to), |framed| {
         if stops() {
             return Err(io::Error::other("the broker stops"));
         }
         let batch = &framed.batch;
-        if batch.base_offset() > recalled_to {
+        if batch.base_offset() > replayed_to {
             listener.replay(Replayed::Hole);
         }
-        if batch.base_offset() >= recalled_to {
+        if batch.base_offset() >= replayed_to {
             listener.replay(Replayed::Batch(batch));
-            recalled_to = batch.next_offset();
+            replayed_to = batch.next_offset();
         }
         Ok(())
     })?;
-    if scan.end.offset > recalled_to {
+    if scan.end.offset > replayed_to {
         listener.replay(Replayed::Hole);
     }
     if scan.end.offset == state.end.offset {

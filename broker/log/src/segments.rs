@@ -261,11 +261,11 @@ impl Segments {
 /// Adds a range to a sorted list of at most [`MAX_DAMAGED`] ranges. Ranges that touch are merged.
 fn add_range(list: &mut Vec<Range<Offset>>, mut range: Range<Offset>) {
     list.retain(|known| {
-        let is_apart = known.end < range.start || range.end < known.start;
-        if !is_apart {
+        let is_disjoint = known.end < range.start || range.end < known.start;
+        if !is_disjoint {
             range = range.start.min(known.start)..range.end.max(known.end);
         }
-        is_apart
+        is_disjoint
     });
     let at = list.partition_point(|known| known.start < range.start);
     list.insert(at, range);

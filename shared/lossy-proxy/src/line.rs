@@ -36,7 +36,7 @@ impl Faults {
         }
     }
 
-    /// What becomes of a datagram for which `sample` was drawn, evenly from 0 to 1.
+    /// Decides what happens to a datagram. `sample` is a random number, uniform from 0 to 1.
     fn fate(self, sample: f64, behind: u64) -> Fate {
         if sample < self.lost {
             Fate::Lost

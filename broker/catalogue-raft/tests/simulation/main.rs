@@ -39,7 +39,7 @@ fn deliberate_breaks_are_found() {
     for fault in [
         Break::SendsBeforeSync,
         Break::ShowsUncommitted,
-        Break::ReadsAlone,
+        Break::ReadsWithoutQuorum,
         Break::TrustsAnyDisk,
         Break::WritesInPlace,
     ] {

@@ -10,7 +10,7 @@ use crate::ledger::Ledger;
 const FAULT_PHASES: usize = 3;
 const FAULT_ROUNDS: usize = 100;
 /// Maximum number of rounds that the group may need to recover after the faults have ended.
-const CALM_ROUNDS: usize = 400;
+const FAULT_FREE_ROUNDS: usize = 400;
 
 /// A rule that brokers break on purpose, to show that the simulation notices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(crate) enum Break {
     /// Sends messages before the file is synced. A crash then loses votes and entries that were acknowledged.
     SendsBeforeSync,
     ShowsUncommitted,
-    ReadsAlone,
+    ReadsWithoutQuorum,
     TrustsAnyDisk,
     WritesInPlace,
 }
@@ -87,20 +87,20 @@ impl World {
         self.cut.clear();
         let (before, voters) = (self.newest(), if self.brokers.len() >= 5 { 5 } else { 3 });
         let mut good_rounds = 0;
-        for _ in 0..CALM_ROUNDS {
+        for _ in 0..FAULT_FREE_ROUNDS {
             self.round();
-            let is_well = |log: &Log<Ledger>| {
+            let has_converged = |log: &Log<Ledger>| {
                 log.voters().len() == voters
                     && log.voters().iter().all(|id| self.brokers.contains_key(id))
                     && log.document().is_some_and(|ledger| {
                         ledger.version > before && ledger.members == self.all_available()
                     })
             };
-            let all_are_well = self
+            let all_have_converged = self
                 .brokers
                 .values()
-                .all(|broker| broker.node.as_ref().is_some_and(|node| is_well(node.log())));
-            good_rounds = if all_are_well { good_rounds + 1 } else { 0 };
+                .all(|broker| broker.node.as_ref().is_some_and(|node| has_converged(node.log())));
+            good_rounds = if all_have_converged { good_rounds + 1 } else { 0 };
             if good_rounds > 2 {
                 return;
             }
@@ -239,7 +239,7 @@ impl World {
         let read_id = self.reads.len() as u64;
         self.reads.push(self.newest());
         self.drive(id, |node| node.read(read_id));
-        if self.fault == Some(Break::ReadsAlone)
+        if self.fault == Some(Break::ReadsWithoutQuorum)
             && self
                 .broker(id)
                 .node

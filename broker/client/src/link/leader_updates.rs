@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::control::Request;
 use crate::backoff::Backoff;
-use crate::route::Followed;
+use crate::route::FollowedStreams;
 
 /// The pauses between requests are the usual backoff times this factor: at most 0.2 s at first, and 20 s in the end.
 const BACKOFF_FACTOR: u32 = 10;
@@ -19,7 +19,7 @@ const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(2);
 
 /// Runs until the control stream ends.
 pub(super) async fn run(
-    followed: watch::Receiver<Followed>,
+    followed: watch::Receiver<FollowedStreams>,
     suspected: watch::Receiver<bool>,
     requests: mpsc::Sender<Request>,
 ) {
@@ -31,7 +31,7 @@ pub(super) async fn run(
 }
 
 async fn request_all(
-    mut followed: watch::Receiver<Followed>,
+    mut followed: watch::Receiver<FollowedStreams>,
     requests: &mpsc::Sender<Request>,
 ) -> Option<()> {
     let (mut asked, mut refused, mut pauses) = (0, HashSet::new(), Backoff::default());
@@ -67,7 +67,7 @@ async fn request_all(
 /// Probes a suspected broker. A live one responds with the brokers that it reaches. If it is dead, the unanswered request makes
 /// `liveness` close the connection.
 async fn request_while_suspected(
-    followed: watch::Receiver<Followed>,
+    followed: watch::Receiver<FollowedStreams>,
     mut suspected: watch::Receiver<bool>,
     requests: &mpsc::Sender<Request>,
 ) -> Option<()> {

@@ -495,7 +495,7 @@ fn bytes_and_batches_held_are_bounded() {
     let _grows = push(&mut outbox, b"x").unwrap();
     assert!(
         !outbox.seal_due(),
-        "the broker remembers so many batches and no more"
+        "the broker remembers no more batches than this"
     );
     drop(sent);
 }

@@ -26,19 +26,19 @@ pub(super) type RouteWatch = watch::Sender<ShardRoute>;
 #[derive(Default)]
 pub(crate) struct RouteTable {
     shards: Mutex<HashMap<(StreamName, ShardId), Weak<RouteWatch>>>,
-    followed: watch::Sender<Followed>,
+    followed: watch::Sender<FollowedStreams>,
 }
 
 /// The quorum streams for which the client requests leader updates from all brokers. They are numbered in the order in which they
 /// were added.
 #[derive(Default)]
-pub(crate) struct Followed {
+pub(crate) struct FollowedStreams {
     /// A stream is in use for as long as its first shard is.
     streams: HashMap<StreamName, (u64, Weak<RouteWatch>)>,
     pub(crate) latest: u64,
 }
 
-impl Followed {
+impl FollowedStreams {
     /// The streams in use that were added after this number.
     pub(crate) fn after(&self, number: u64) -> impl Iterator<Item = &StreamName> {
         self.streams
@@ -85,7 +85,7 @@ impl RouteTable {
             });
         }
         if has_changed {
-            self.followed.send_modify(|Followed { streams, latest }| {
+            self.followed.send_modify(|FollowedStreams { streams, latest }| {
                 streams.retain(|stream, (_, first)| first.strong_count() > 0 && *stream != metadata.stream);
                 *latest += 1;
                 streams.extend(quorum.map(|_| (metadata.stream.clone(), (*latest, Arc::downgrade(&first)))));
@@ -94,7 +94,7 @@ impl RouteTable {
         has_changed && quorum.is_some()
     }
 
-    pub(crate) fn followed(&self) -> watch::Receiver<Followed> {
+    pub(crate) fn followed(&self) -> watch::Receiver<FollowedStreams> {
         self.followed.subscribe()
     }
 

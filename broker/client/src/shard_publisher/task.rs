@@ -21,7 +21,7 @@ use crate::error::{ConnectError, PublishError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
 use crate::link::Link;
 use crate::outbox::{LINGER_DIVISOR, Next};
-use crate::route::{Change, Changing, OpenRoute};
+use crate::route::{Change, ChangeFuture, OpenRoute};
 
 /// Minimum pause after the broker has ended or refused a QUIC stream, before the next one is opened on the same connection.
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
@@ -280,7 +280,7 @@ impl ShardPublisher {
     /// Begins to leave the QUIC stream when there is a better route to the shard.
     fn poll_change(
         &self,
-        changing: &mut Option<(Changing, OpenRoute)>,
+        changing: &mut Option<(ChangeFuture, OpenRoute)>,
         cx: &mut Context<'_>,
     ) -> Poll<StreamEnd> {
         let Some((change, open_route)) = changing else {

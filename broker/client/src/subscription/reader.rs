@@ -28,11 +28,11 @@ type Opening = Pin<Box<dyn Future<Output = Result<Opened, SubscribeError>> + Sen
 enum State {
     /// The future is stored here, so that it does not start over when a caller stops waiting.
     Opening(Opening),
-    Open(Box<Halves>),
+    Open(Box<StreamHalves>),
 }
 
 /// The two sides of a QUIC stream: the receive side has the records, and the send side renews the credit.
-struct Halves {
+struct StreamHalves {
     reader: FrameReader,
     credit: CreditLine,
 }
@@ -112,7 +112,7 @@ impl ShardReader {
         self.reopen_backoff.begin(Instant::now());
         self.cursor.subscribed(&subscribed);
         self.subscribed = Some(subscribed);
-        self.state = State::Open(Box::new(Halves { reader, credit }));
+        self.state = State::Open(Box::new(StreamHalves { reader, credit }));
         self.open_route = open_route;
         self.await_move();
     }
@@ -133,7 +133,7 @@ impl ShardReader {
                     self.opened(opened);
                 }
                 State::Open(halves) => {
-                    let Halves { reader, credit } = &mut **halves;
+                    let StreamHalves { reader, credit } = &mut **halves;
                     credit.flush(cx);
                     match ready!(reader.poll(cx)) {
                         Ok((kind, body)) => {
@@ -160,7 +160,7 @@ impl ShardReader {
             let State::Open(halves) = &mut self.state else {
                 return Ok(None);
             };
-            let Halves { reader, credit } = &mut **halves;
+            let StreamHalves { reader, credit } = &mut **halves;
             match reader.take_buffered() {
                 Ok(Some((kind, body))) => {
                     credit.take(kind, &body);

@@ -336,12 +336,12 @@ impl Broker {
     /// Waits until all connections are closed, and returns whether the client has closed each explicitly.
     pub(crate) async fn until_all_closed(&self) -> bool {
         let connections = self.world.lock().unwrap().connections.clone();
-        let mut told = true;
+        let mut all_closed_cleanly = true;
         for connection in connections {
             let closed = connection.closed().await;
-            told &= matches!(closed, quinn::ConnectionError::ApplicationClosed(_));
+            all_closed_cleanly &= matches!(closed, quinn::ConnectionError::ApplicationClosed(_));
         }
-        told
+        all_closed_cleanly
     }
 
     /// Values of all stored records of a shard, in order.
@@ -432,7 +432,7 @@ fn check_token(token: &Bytes, world: &Shared, changed: &watch::Sender<u64>) -> O
 }
 
 fn close(connection: &Connection, code: ErrorCode) {
-    connection.close(code.to_wire().into(), b"told to by the test");
+    connection.close(code.to_wire().into(), b"requested by the test");
 }
 
 /// Serves one QUIC stream. The connection may break at any point, which just ends the function.
@@ -744,7 +744,7 @@ fn error(code: ErrorCode) -> Frame {
     Frame::Error(ErrorFrame {
         code,
         detail: 0,
-        message: "told to by the test".into(),
+        message: "requested by the test".into(),
     })
 }
 

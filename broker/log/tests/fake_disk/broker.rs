@@ -165,7 +165,7 @@ impl Broker {
         assert!((0..MAX_STEPS).any(|_| !step()), "the threads never come to rest");
         for shard in &self.shards {
             assert!(
-                !shard.keeps_somebody_waiting() || shard.log.status().stall_reason.is_some(),
+                !shard.has_waiting_publishers() || shard.log.status().stall_reason.is_some(),
                 "a publisher of {} waits for ever",
                 shard.key
             );

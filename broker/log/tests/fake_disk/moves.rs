@@ -71,7 +71,7 @@ fn work(broker: &Broker, dice: &mut Dice) {
 
 #[test]
 fn a_log_that_moves_under_load_keeps_each_record_once() {
-    let (mut done, mut called_off) = (0, 0);
+    let (mut done, mut cancelled) = (0, 0);
     for seed in 0..50 {
         let dice = &mut Dice::new(seed);
         let (mut source, mut target) = (empty_broker(seed, SIZES), empty_broker(!seed, SIZES));
@@ -103,7 +103,7 @@ fn a_log_that_moves_under_load_keeps_each_record_once() {
                 (source, target, done) = (target, source, done + 1);
             } else {
                 source.shards[0].log.unseal();
-                called_off += 1;
+                cancelled += 1;
             }
             for broker in [&mut source, &mut target] {
                 if broker.machine.state().failures > 0 || dice.one_in(3) {
@@ -116,7 +116,7 @@ fn a_log_that_moves_under_load_keeps_each_record_once() {
             read_all(&source);
         }
     }
-    assert!(done > 150 && called_off > 50, "{done} and {called_off}");
+    assert!(done > 150 && cancelled > 50, "{done} and {cancelled}");
 }
 
 #[test]

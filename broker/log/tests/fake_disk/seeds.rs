@@ -134,7 +134,7 @@ impl Run {
             (2, Self::restart),
         ];
         // Each run leaves out some of these, so that one kind of fault does not always hide another.
-        let troubles: [Action; 10] = [
+        let faults: [Action; 10] = [
             Self::harm_file,
             Self::plan_fault,
             Self::plan_fault,
@@ -148,7 +148,7 @@ impl Run {
         ];
         let weighted = usual
             .into_iter()
-            .chain(troubles.map(|trouble| (self.dice.index(3), trouble)));
+            .chain(faults.map(|fault| (self.dice.index(3), fault)));
         let actions: Vec<_> = weighted
             .flat_map(|(weight, action)| vec![action; weight])
             .collect();

@@ -131,7 +131,7 @@ impl Served {
         )
     }
 
-    pub(crate) fn keeps_somebody_waiting(&self) -> bool {
+    pub(crate) fn has_waiting_publishers(&self) -> bool {
         let state = self.state();
         state.waits_for_capacity || !state.unanswered.is_empty()
     }

@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::ShardReader;
 use crate::cursor::Cursor;
-use crate::route::{Change, Changing};
+use crate::route::{Change, ChangeFuture};
 use crate::subscription::opening::{Opened, open_beside};
 
 /// The state of a move.
@@ -27,7 +27,7 @@ pub(super) enum Move {
     /// The broker has no peers, or the shard is not open.
     None,
     /// There is no better route yet.
-    Awaited(Changing),
+    Awaited(ChangeFuture),
     /// A task waits for a better route, and then opens the successor. From then on this behaves like `Opening`.
     Background {
         task: AbortOnDropHandle<Option<Opened>>,
@@ -55,7 +55,7 @@ impl ShardReader {
         };
     }
 
-    fn in_background(&self, changing: Changing, runtime: &Handle) -> Move {
+    fn in_background(&self, changing: ChangeFuture, runtime: &Handle) -> Move {
         let is_opening = Arc::new(AtomicBool::new(false));
         let (params, shard, flag) = (self.params.clone(), self.shard, is_opening.clone());
         let task = runtime.spawn(async move {
