@@ -1,6 +1,11 @@
 //! A scripted broker for tests. It implements the protocol and stores everything. On command it refuses, forgets producers, stays
 //! silent or drops connections, which the real broker does rarely and never on demand.
 
+#![allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "an unexpected frame fails the test"
+)]
+
 mod cluster;
 
 use std::collections::HashMap;
