@@ -1,149 +1,80 @@
-//! One connection to the broker's admin API. Answers stay JSON values, so `--json` also shows the fields of newer brokers.
+//! The commands that use the broker's admin API, and what its errors mean on the command line.
+//!
+//! Listings fetch plain JSON, so that `--json` also shows the fields of newer brokers.
 
 pub(crate) mod brokers;
 pub(crate) mod clients;
+pub(crate) mod reset;
+pub(crate) mod stream_changes;
 pub(crate) mod streams;
+pub(crate) mod subscriptions;
 
-use std::{error::Error, io, sync::Arc, time::Duration};
+use std::time::Duration;
 
-use http_body_util::{BodyExt, Limited};
-use hyper::{
-    Method, Request, StatusCode,
-    client::conn::http1,
-    header::{self, HeaderValue},
-};
-use hyper_util::rt::TokioIo;
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, ServerName, pem::PemObject},
-};
+use felix_admin::{Client, Error, Setting};
+use serde::Deserialize;
 use serde_json::Value;
-use tokio::{net::TcpStream, time::timeout};
-use tokio_rustls::TlsConnector;
 
-use crate::{
-    command::Options,
-    connection::{self, ANSWER_TIMEOUT, CONNECT_TIMEOUT, Connection},
-    exit::{Exit, Failure},
-};
+use crate::exit::{Exit, Failure};
 
-/// Size of the largest answer in bytes: 10,000 streams fit.
-const MAX_ANSWER_BYTES: usize = 16 << 20;
+/// Pause between requests to a broker that is not ready yet.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-pub(crate) struct AdminApi {
-    address: String,
-    authorization: HeaderValue,
-    timeout: Duration,
-    sender: http1::SendRequest<String>,
+/// `None` if the broker has nothing at this path.
+async fn get(api: &Client, path: &str) -> Result<Option<Value>, Failure> {
+    match api.get(path).await {
+        Err(error) if error.is_not_found() => Ok(None),
+        response => Ok(Some(response?)),
+    }
 }
 
-impl AdminApi {
-    pub(crate) async fn connect(connection: &Connection, options: Options) -> Result<Self, Failure> {
-        let address = connection.admin_address();
-        let tls = connector(&connection.ca_pem()?)?;
-        let authorization = HeaderValue::try_from(format!("Bearer {}", connection.admin_token()?.trim()))
-            .map_err(|_| {
-                Failure::permanent("the file of --admin-api-token-file must hold the token alone")
-            })?;
-        let host = connection::host(&address).trim_matches(['[', ']']);
-        let name = connection.server_name.as_deref().unwrap_or(host);
-        let name = ServerName::try_from(name.to_owned()).map_err(|_| {
-            Failure::usage(format!(
-                "the server name {name} is neither a DNS name nor an IP address"
-            ))
-        })?;
-        let connecting = async {
-            let tcp = TcpStream::connect(&address).await?;
-            tcp.set_nodelay(true)?;
-            let stream = TokioIo::new(tls.connect(name, tcp).await?);
-            http1::handshake(stream).await.map_err(io::Error::other)
+/// Reads a part of a response as one of the API's types.
+fn typed<'a, T: Deserialize<'a>>(json: &'a Value) -> Result<T, Failure> {
+    T::deserialize(json).map_err(|error| {
+        Failure::permanent(format!(
+            "the response of the admin API cannot be read: {error}; use the felix of the broker's version"
+        ))
+    })
+}
+
+fn not_a_broker() -> Failure {
+    Failure::permanent("this is not the admin API of a broker; check --admin-api")
+}
+
+pub(crate) fn no_such_stream(name: &str) -> Failure {
+    Failure::permanent(format!(
+        "there is no stream {name}; the command streams, without a name, lists them"
+    ))
+}
+
+/// Names the flag that can mend the error.
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let exit = if error.is_retryable() {
+            Exit::Retry
+        } else {
+            Exit::Final
         };
-        let connected = timeout(options.timeout.unwrap_or(CONNECT_TIMEOUT), connecting).await;
-        let (sender, driver) = connected.unwrap_or_else(|late| Err(late.into())).map_err(|error| {
-            if error.kind() == io::ErrorKind::InvalidData {
-                Failure::permanent(format!("the TLS handshake with {address} failed: {error}; check --ca and --server-name"))
-            } else {
-                Failure::retry(format!("the admin API at {address} cannot be reached: {error}; check that a broker runs, and --admin-api"))
+        let message = match &error {
+            Error::Config { setting, .. } => match setting {
+                Setting::Address => return Self::usage("--admin-api must be HOST:PORT"),
+                Setting::ServerName => {
+                    return Self::usage("--server-name must be a DNS name or an IP address");
+                }
+                Setting::CaPem => "the file of --ca holds no certificate in PEM".to_owned(),
+                Setting::Token => "the file of --admin-api-token-file must hold the token alone".to_owned(),
+            },
+            Error::Tls { host, message } => {
+                format!("the TLS handshake with {host} failed: {message}; check --ca and --server-name")
             }
-        })?;
-        tokio::spawn(driver);
-        Ok(Self {
-            address,
-            authorization,
-            timeout: options.timeout.unwrap_or(ANSWER_TIMEOUT),
-            sender,
-        })
-    }
-
-    /// `None` if there is nothing at this path below `/api/v1/`.
-    pub(crate) async fn get(&mut self, path: &str) -> Result<Option<Value>, Failure> {
-        self.call(Method::GET, path, String::new()).await
-    }
-
-    /// Like [`Self::get`], with any method.
-    pub(crate) async fn call(
-        &mut self,
-        method: Method,
-        path: &str,
-        body: String,
-    ) -> Result<Option<Value>, Failure> {
-        let answer = timeout(self.timeout, self.exchange(method, path, body)).await;
-        let (status, body) = answer.unwrap_or_else(|late| Err(late.into())).map_err(|error| {
-            Failure::retry(format!(
-                "the admin API at {} gave no answer that can be read: {error}",
-                self.address
-            ))
-        })?;
-        match status {
-            _ if status.is_success() => Ok(Some(body)),
-            StatusCode::NOT_FOUND => Ok(None),
-            StatusCode::UNAUTHORIZED => Err(Failure::permanent(
-                "the admin API refused the token; check --admin-api-token-file",
-            )),
-            _ => {
-                let exit = match body["retry"].as_str() {
-                    Some("retry" | "unknown") => Exit::Retry,
-                    Some(_) | None => Exit::Final,
-                };
-                let message = body["message"].as_str().unwrap_or_default();
-                Err(Failure::new(
-                    exit,
-                    format!("the admin API answered {status}: {message}"),
-                ))
+            Error::Rejected { status: 401, .. } => {
+                "the admin API refused the token; check --admin-api-token-file".to_owned()
             }
-        }
+            Error::Unreachable { .. } | Error::Timeout { .. } | Error::BadResponse { .. } => {
+                format!("{error}, and --admin-api")
+            }
+            Error::Rejected { .. } | Error::BadRequest { .. } => error.to_string(),
+        };
+        Self::new(exit, message)
     }
-
-    async fn exchange(
-        &mut self,
-        method: Method,
-        path: &str,
-        body: String,
-    ) -> Result<(StatusCode, Value), Box<dyn Error + Send + Sync>> {
-        let request = Request::builder()
-            .method(method)
-            .uri(format!("/api/v1/{path}"))
-            .header(header::HOST, &self.address)
-            .header(header::AUTHORIZATION, &self.authorization)
-            .header(header::CONTENT_TYPE, "application/json")
-            .body(body)?;
-        self.sender.ready().await?;
-        let (head, body) = self.sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, MAX_ANSWER_BYTES).collect().await?.to_bytes();
-        Ok((head.status, serde_json::from_slice(&body)?))
-    }
-}
-
-fn connector(ca_pem: &str) -> Result<TlsConnector, Failure> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca_pem.as_bytes()).map_while(Result::ok));
-    if roots.is_empty() {
-        return Err(Failure::permanent("the file of --ca holds no certificate in PEM"));
-    }
-    let config = ClientConfig::builder_with_provider(felix_tls::provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| Failure::permanent(error.to_string()))?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(Arc::new(config).into())
 }

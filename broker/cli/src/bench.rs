@@ -1,11 +1,9 @@
 //! `felix bench`: runs the quick preset of `felix-bench latency` in this process.
 
+use felix_admin::{PutStream, StreamSpec};
 use felix_latency::{Target, run_latency};
-use hyper::Method;
-use serde_json::json;
 
 use crate::{
-    admin::AdminApi,
     command::{Bench, Options},
     connection::Connection,
     exit::Failure,
@@ -26,25 +24,20 @@ pub(crate) async fn run(
         return measure(stream, connection, options, stop).await;
     }
     let stream = temporary_name();
-    let body = json!({ "owner": OWNER, "spec": { "slowSubscriber": { "allowBlock": true } } });
-    let mut api = stop.guard(AdminApi::connect(connection, options)).await?;
-    api.call(Method::PUT, &format!("streams/{stream}"), body.to_string())
-        .await?;
-    let measured = measure(&stream, connection, options, stop).await;
-    let deleted = async {
-        // The broker has closed the idle connection by now.
-        let mut api = AdminApi::connect(connection, options).await?;
-        api.call(
-            Method::DELETE,
-            &format!("streams/{stream}?owner={OWNER}"),
-            String::new(),
-        )
-        .await
+    let mut request = PutStream {
+        owner: OWNER.to_owned(),
+        catalogue_version: None,
+        spec: StreamSpec::default(),
     };
-    if let Err(failure) = deleted.await {
+    request.spec.slow_subscriber.allow_block = true;
+    let api = connection.admin(options)?;
+    // Ctrl-C does not cancel this request, which could leave the stream behind.
+    api.put_stream(&stream, &request).await?;
+    let measured = measure(&stream, connection, options, stop).await;
+    if let Err(error) = api.delete_stream(&stream, OWNER, None).await {
         output::note(&format!(
             "the stream {stream} was not deleted: {}",
-            failure.message
+            Failure::from(error).message
         ));
     }
     measured

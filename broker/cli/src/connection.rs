@@ -14,7 +14,7 @@ use crate::{command::Options, exit::Failure};
 
 /// Somebody is waiting at a terminal, so this is shorter than the client's own default.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Bytes that `tail` may have received and not printed. Several commands share the 128 MiB of the plugin's pod.
 const UNREAD_BYTES: u64 = 4 << 20;
@@ -30,7 +30,7 @@ pub(crate) struct Connection {
     ca: Option<PathBuf>,
     /// A name in the broker's certificate [default: the host of the address]
     #[arg(long, global = true, env = "FELIX_SERVER_NAME", value_name = "NAME")]
-    pub(crate) server_name: Option<String>,
+    server_name: Option<String>,
     /// File with your token; it is read again each minute
     #[arg(long, global = true, env = "FELIX_TOKEN_FILE", value_name = "FILE")]
     token_file: Option<PathBuf>,
@@ -62,7 +62,7 @@ impl Connection {
             .agent(concat!("felix/", env!("CARGO_PKG_VERSION")))
             .unread_bytes(UNREAD_BYTES)
             .connect_timeout(options.timeout.unwrap_or(CONNECT_TIMEOUT))
-            .delivery_timeout(options.timeout.unwrap_or(ANSWER_TIMEOUT));
+            .delivery_timeout(options.timeout.unwrap_or(RESPONSE_TIMEOUT));
         builder.connect().await.map_err(|error| self.explain(error))
     }
 
@@ -105,14 +105,27 @@ impl Connection {
         }
     }
 
-    fn ca_file(&self) -> PathBuf {
-        self.ca
-            .clone()
-            .unwrap_or_else(|| self.data_dir.join("tls/ca.crt"))
+    /// A client of the admin API. Its first request connects.
+    pub(crate) fn admin(&self, options: Options) -> Result<felix_admin::Client, Failure> {
+        let address = self.admin_address();
+        let host = host(&address).trim_matches(['[', ']']);
+        Ok(felix_admin::Client::new(felix_admin::Config {
+            address: &address,
+            server_name: self.server_name.as_deref().unwrap_or(host),
+            ca_pem: self.ca_pem()?.as_bytes(),
+            token: &read(
+                &self.admin_token_file(),
+                "the admin token",
+                "--admin-api-token-file",
+            )?,
+            connect_timeout: options.timeout.unwrap_or(CONNECT_TIMEOUT),
+            request_timeout: options.timeout.unwrap_or(RESPONSE_TIMEOUT),
+        })?)
     }
 
-    pub(crate) fn ca_pem(&self) -> Result<String, Failure> {
-        read(&self.ca_file(), "the CA certificate", "--ca")
+    /// Whether the files exist that [`Self::admin`] reads.
+    pub(crate) fn has_admin_files(&self) -> bool {
+        self.ca_file().exists() && self.admin_token_file().exists()
     }
 
     pub(crate) fn admin_address(&self) -> String {
@@ -121,17 +134,25 @@ impl Connection {
             .unwrap_or_else(|| format!("{}:8443", host(&self.address)))
     }
 
-    pub(crate) fn admin_token(&self) -> Result<String, Failure> {
-        let path = self
-            .admin_api_token_file
+    fn admin_token_file(&self) -> PathBuf {
+        self.admin_api_token_file
             .clone()
-            .unwrap_or_else(|| self.data_dir.join("admin/token"));
-        read(&path, "the admin token", "--admin-api-token-file")
+            .unwrap_or_else(|| self.data_dir.join("admin/token"))
+    }
+
+    fn ca_file(&self) -> PathBuf {
+        self.ca
+            .clone()
+            .unwrap_or_else(|| self.data_dir.join("tls/ca.crt"))
+    }
+
+    fn ca_pem(&self) -> Result<String, Failure> {
+        read(&self.ca_file(), "the CA certificate", "--ca")
     }
 }
 
 /// An address without its port.
-pub(crate) fn host(address: &str) -> &str {
+fn host(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
@@ -148,7 +169,7 @@ fn read(path: &Path, what: &str, flag: &str) -> Result<String, Failure> {
     felix_text::read_to_string(path).map_err(|error| {
         let path = path.display();
         Failure::permanent(format!(
-            "{what} cannot be read from {path}: {error}; name its file with {flag}"
+            "{what} cannot be read from {path}: {error}; name its file with {flag}, or the broker's directory with --data-dir"
         ))
     })
 }

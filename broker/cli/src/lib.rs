@@ -3,6 +3,8 @@
 mod admin;
 mod bench;
 mod command;
+mod completions;
+mod confirm;
 mod connection;
 mod escape;
 mod exit;

@@ -27,6 +27,16 @@ pub(crate) async fn write(bytes: impl AsRef<[u8]>) -> Result<bool, Failure> {
     }
 }
 
+/// Writes the outcome of a command as one line, for people or as JSON.
+pub(crate) async fn result(text: &str, json: &serde_json::Value, as_json: bool) -> Result<(), Failure> {
+    let line = if as_json {
+        escape::json_line(json)
+    } else {
+        escape::text(text) + "\n"
+    };
+    write(line).await.map(drop)
+}
+
 /// Ends when standard output is a pipe whose reader has left. On a quiet stream there may never be a write that would find that out.
 #[allow(
     deprecated,

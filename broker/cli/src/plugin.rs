@@ -6,13 +6,15 @@ mod exec;
 mod job;
 mod kubectl;
 mod pod;
+mod streams;
 
 use std::io::{self, IsTerminal};
 
-use clap::Parser;
+use clap::{Args, Parser};
 
 use crate::{
-    command::{Command, Options, Request},
+    command::{Command, Line, Options, Request},
+    completions, confirm,
     exit::{self, Exit, Failure},
     publish,
     stop::Stop,
@@ -26,47 +28,88 @@ use kubectl::Kubectl;
 #[command(name = "kubectl-felix", bin_name = "kubectl felix", version, after_help = exit::HELP)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
-    command: Command,
+    line: Line,
     #[command(flatten)]
     options: Options,
+    #[command(flatten)]
+    flags: Flags,
+}
+
+#[derive(Args)]
+struct Flags {
     #[command(flatten)]
     kubectl: Kubectl,
     /// Name of the FelixCluster [default: the only one of the namespace]
     #[arg(long, global = true, value_name = "NAME")]
     cluster: Option<String>,
-    /// Publish or tail as this ServiceAccount, to see what it may do [default: default]
+    /// Publish, tail or reset as this ServiceAccount, to see what it may do [default: default]
     #[arg(long, global = true, value_name = "[NAMESPACE/]NAME", value_parser = Account::parse)]
     service_account: Option<Account>,
 }
 
 pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failure> {
-    let Arguments {
-        command,
-        options,
-        kubectl,
-        cluster,
-        service_account,
-    } = arguments;
-    let request = Request::new(command, options);
-    request.check(io::stdout().is_terminal())?;
-    let identity = Identity::choose(&request.command, service_account)?;
-    if let Command::Bench(flags) = &request.command {
-        let cluster = stop.guard(Cluster::find(&kubectl, cluster.as_deref())).await?;
-        return bench::run(&kubectl, &cluster, flags, options, stop)
-            .await
-            .map(|()| Exit::Done);
+    let Arguments { line, options, flags } = arguments;
+    let request = match line {
+        Line::Completions { shell } => return completions::print::<Flags>("kubectl-felix", shell).await,
+        Line::Command(line) => Request::new(line, options, io::stdout().is_terminal())?,
+    };
+    let identity = Identity::choose(&request.command, flags.service_account)?;
+    let kubectl = flags.kubectl;
+    let cluster = match stop
+        .guard(Cluster::find(&kubectl, flags.cluster.as_deref()))
+        .await
+    {
+        Ok(cluster) => cluster,
+        Err(failure) => return not_started(&request, failure).await,
+    };
+    let target = format!("the FelixCluster {}/{}", cluster.namespace, cluster.name);
+    confirm::ask(&request.command, &target, stop).await?;
+    match &request.command {
+        Command::Bench(flags) => bench::run(&kubectl, &cluster, flags, options, stop).await?,
+        Command::CreateStream(flags) => {
+            stop.guard(streams::create(&kubectl, &cluster, flags, options))
+                .await?
+        }
+        Command::DeleteStream(flags) => {
+            stop.guard(streams::delete(&kubectl, &cluster, &flags.name, options))
+                .await?
+        }
+        Command::Publish(_)
+        | Command::Tail(_)
+        | Command::Streams
+        | Command::Shards(_)
+        | Command::Subscriptions(_)
+        | Command::ResetSubscription(_)
+        | Command::DeleteSubscription(_)
+        | Command::Brokers
+        | Command::Clients => return run_in_pod(kubectl, &cluster, &identity, &request, stop).await,
     }
+    Ok(Exit::Done)
+}
+
+async fn run_in_pod(
+    kubectl: Kubectl,
+    cluster: &Cluster,
+    identity: &Identity,
+    request: &Request,
+    stop: &Stop,
+) -> Result<Exit, Failure> {
     let found = stop.guard(async {
-        let cluster = Cluster::find(&kubectl, cluster.as_deref()).await?;
-        let job = job::build(&cluster, &cluster.broker(&kubectl).await?, &identity);
+        let job = job::build(cluster, &cluster.broker(&kubectl).await?, identity);
         let kubectl = kubectl.in_namespace(&job.namespace);
-        Ok((pod::find_or_start(&kubectl, job, options).await?, kubectl))
+        Ok((pod::find_or_start(&kubectl, job, request.options).await?, kubectl))
     });
-    match (found.await, &request.command) {
-        (Ok((pod, kubectl)), _) => exec::run(&kubectl, &pod, &request, stop).await,
-        (Err(failure), Command::Publish(_)) => publish::report_nothing_sent(failure, options)
-            .await
-            .map(|()| Exit::Done),
-        (Err(failure), _) => Err(failure),
+    match found.await {
+        Ok((pod, kubectl)) => exec::run(&kubectl, &pod, request, stop).await,
+        Err(failure) => not_started(request, failure).await,
     }
+}
+
+/// Ends a command that has not reached a pod.
+async fn not_started(request: &Request, failure: Failure) -> Result<Exit, Failure> {
+    if matches!(request.command, Command::Publish(_)) {
+        let reported = publish::report_nothing_sent(failure, request.options).await;
+        return reported.map(|()| Exit::Done);
+    }
+    Err(failure)
 }

@@ -10,8 +10,10 @@ use std::{
 use clap::{Parser, Subcommand};
 
 use crate::{
-    admin, bench,
-    command::{Command, Options, Request},
+    admin::{brokers, clients, reset, stream_changes, streams, subscriptions},
+    bench,
+    command::{Command, CommandLine, Line, Options, Request},
+    completions, confirm,
     connection::Connection,
     exit::{self, Exit, Failure},
     input::Input,
@@ -20,7 +22,7 @@ use crate::{
     tail,
 };
 
-/// Publishes to a Felix broker, reads from it, and shows its streams and clients
+/// Publishes to a Felix broker, reads from it, and manages its streams and subscriptions
 #[derive(Parser)]
 #[command(name = "felix", version, after_help = exit::HELP)]
 pub(crate) struct Arguments {
@@ -35,7 +37,7 @@ pub(crate) struct Arguments {
 #[derive(Subcommand)]
 enum Task {
     #[command(flatten)]
-    Command(Command),
+    Line(Line),
     /// Run the command that kubectl felix sends to standard input
     #[command(hide = true)]
     Relay,
@@ -47,7 +49,7 @@ enum Task {
 impl Arguments {
     /// Number of worker threads that the command needs.
     pub(crate) fn threads(&self) -> usize {
-        if matches!(self.task, Task::Command(Command::Bench(_))) {
+        if matches!(self.task, Task::Line(Line::Command(CommandLine::Bench(_)))) {
             thread::available_parallelism().map_or(1, NonZero::get)
         } else {
             1
@@ -62,7 +64,15 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         connection,
     } = arguments;
     let (request, relayed) = match task {
-        Task::Command(command) => (Request::new(command, options), None),
+        Task::Line(Line::Completions { shell }) => {
+            return completions::print::<Connection>("felix", shell).await;
+        }
+        Task::Line(Line::Command(line)) => {
+            let request = Request::new(line, options, io::stdout().is_terminal())?;
+            confirm::ask(&request.command, &connection.admin_address(), stop).await?;
+            (request, None)
+        }
+        // The plugin has checked the request, and has asked the user.
         Task::Relay => relay::receive(stop.clone()).map(|(request, input)| (request, Some(input)))?,
         Task::Idle { seconds } => {
             tokio::time::timeout(Duration::from_secs(seconds), stop.requested())
@@ -71,17 +81,34 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
             return Ok(Exit::Done);
         }
     };
-    request.check(io::stdout().is_terminal())?;
     let Request { command, options } = request;
     match command {
         Command::Publish(publish) => {
             let input = || relayed.unwrap_or_else(Input::stdin);
             publish::run(&publish, &connection, options, input, stop).await?;
         }
-        Command::Tail(tail) => tail::run(&tail, &connection, options, stop).await?,
-        Command::Streams => stop.guard(admin::streams::list(&connection, options)).await?,
-        Command::Brokers => stop.guard(admin::brokers::list(&connection, options)).await?,
-        Command::Clients => stop.guard(admin::clients::list(&connection, options)).await?,
+        Command::Tail(tail) => tail::run(&tail, &connection, options, relayed, stop).await?,
+        Command::Streams => stop.guard(streams::list(&connection, options)).await?,
+        Command::Shards(stream) => stop.guard(streams::show(&stream, &connection, options)).await?,
+        Command::CreateStream(flags) => {
+            stop.guard(stream_changes::create(&flags, &connection, options))
+                .await?
+        }
+        Command::DeleteStream(flags) => {
+            stop.guard(stream_changes::delete(&flags.name, &connection, options))
+                .await?
+        }
+        Command::Subscriptions(stream) => {
+            stop.guard(subscriptions::list(&stream, &connection, options))
+                .await?
+        }
+        Command::ResetSubscription(flags) => reset::run(&flags, &connection, options, stop).await?,
+        Command::DeleteSubscription(flags) => {
+            stop.guard(subscriptions::delete(&flags, &connection, options))
+                .await?
+        }
+        Command::Brokers => stop.guard(brokers::list(&connection, options)).await?,
+        Command::Clients => stop.guard(clients::list(&connection, options)).await?,
         Command::Bench(bench) => bench::run(&bench, &connection, options, stop).await?,
     }
     Ok(Exit::Done)
@@ -107,18 +134,35 @@ mod tests {
         assert_eq!(read.settings.to_yaml(), settings::Settings::defaults().to_yaml());
     }
 
-    #[test]
-    fn raw_values_are_refused_for_a_terminal() {
+    fn request(line: &str, to_terminal: bool) -> Result<Request, Failure> {
         let Arguments {
-            task: Task::Command(command),
+            task: Task::Line(Line::Command(line)),
             options,
             ..
-        } = Arguments::parse_from(["felix", "tail", "orders", "--raw"])
+        } = Arguments::parse_from(line.split(' '))
         else {
             panic!("not a command")
         };
-        let request = Request { command, options };
-        assert!(request.check(false).is_ok());
-        assert_eq!(request.check(true).unwrap_err().exit, Exit::Usage);
+        Request::new(line, options, to_terminal)
+    }
+
+    #[test]
+    fn raw_values_are_refused_for_a_terminal() {
+        assert!(request("felix tail orders --raw", false).is_ok());
+        assert_eq!(
+            request("felix tail orders --raw", true).unwrap_err().exit,
+            Exit::Usage
+        );
+    }
+
+    /// The `felix` of 0.2.0 in a pod refuses any other field.
+    #[test]
+    fn commands_of_the_last_release_are_relayed_in_its_format() {
+        let relayed = |line| serde_json::to_string(&request(line, false).unwrap().command).unwrap();
+        assert_eq!(relayed("felix streams"), r#""Streams""#);
+        assert_eq!(
+            relayed("felix tail orders"),
+            r#"{"Tail":{"stream":"orders","from":null,"count":null,"exit":false,"verbose":false,"key_delimiter":null,"raw":false,"quiet":false}}"#
+        );
     }
 }

@@ -3,6 +3,9 @@
 //! The first frame is the [`Request`] in JSON, which keeps values out of the API server's audit log. Chunks of input follow, and an
 //! empty frame at its end. When standard input closes, the command stops: `kubectl exec` passes no signals on, and a broken
 //! connection must not look like the end of the input.
+//!
+//! For `tail --name`, each further frame holds the number of bytes that the plugin has printed so far (`u64`, big-endian). The pod
+//! commits only those: what is still on its way through `kubectl exec` may never be printed.
 
 use std::io::{self, Read};
 
@@ -31,6 +34,17 @@ pub(crate) fn receive(stop: Stop) -> Result<(Request, Input), Failure> {
     })?;
     let input = Input::from_fn(move || read_frame().inspect_err(|_| stop.request()).ok().map(Ok));
     Ok((request, input))
+}
+
+/// Waits until the plugin has printed this many bytes.
+pub(crate) async fn until_printed(input: &mut Input, bytes: u64, stop: &Stop) -> Result<(), Failure> {
+    loop {
+        let frame = input.next(stop).await?.unwrap_or_default();
+        let printed = frame.try_into().map_err(|_| Failure::interrupted())?;
+        if u64::from_be_bytes(printed) >= bytes {
+            return Ok(());
+        }
+    }
 }
 
 fn read_frame() -> io::Result<Vec<u8>> {

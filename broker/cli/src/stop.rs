@@ -13,13 +13,13 @@ use crate::exit::Failure;
 const SIGNAL_DELAY: Duration = Duration::from_millis(50);
 
 /// Clones share the count.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Stop(watch::Sender<u8>);
 
 impl Stop {
     /// Counts SIGINT and SIGTERM.
     pub(crate) fn on_signals() -> Result<Self, Failure> {
-        let stop = Self(watch::Sender::new(0));
+        let stop = Self::default();
         for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
             let mut signals = signal(kind)
                 .map_err(|error| Failure::retry(format!("signals cannot be received: {error}")))?;

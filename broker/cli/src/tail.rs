@@ -4,9 +4,7 @@ mod format;
 
 use std::{mem, time::Duration};
 
-use felix_client::{
-    Client, Delivery, ErrorCode, Nanos, SlowPolicy, Start, StreamClass, SubscribeError, Subscription,
-};
+use felix_client::{Client, Delivery, ErrorCode, SlowPolicy, StreamClass, SubscribeError, Subscription};
 use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
@@ -14,7 +12,8 @@ use crate::{
     command::{Options, Origin, Tail},
     connection::Connection,
     exit::Failure,
-    output,
+    input::Input,
+    output, relay,
     stop::Stop,
 };
 
@@ -23,20 +22,24 @@ const WRITE_BYTES: usize = 64 << 10;
 
 /// How often a quiet subscription is looked at. It yields nothing when it loses its connection, or when it reaches the end by
 /// passing records of the broker's own.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a write may go on after Ctrl-C, so that the output ends with a whole record.
 const LAST_WRITE: Duration = Duration::from_secs(1);
 
+/// `plugin` brings the frames of `kubectl felix`, if this runs in its pod.
 pub(crate) async fn run(
     flags: &Tail,
     connection: &Connection,
     options: Options,
+    plugin: Option<Input>,
     stop: &Stop,
 ) -> Result<(), Failure> {
     let client = stop.guard(connection.client(options)).await?;
     let read = async {
-        let mut reader = stop.guard(Reader::open(&client, flags, options.json)).await?;
+        let mut reader = stop
+            .guard(Reader::open(&client, flags, options.json, plugin))
+            .await?;
         reader.run(stop).await
     };
     let stuck = async {
@@ -62,14 +65,26 @@ struct Reader<'a> {
     records_left: u64,
     connected: bool,
     unwritten: Vec<u8>,
+    written_bytes: u64,
+    /// How many of those bytes belong to committed records.
+    committed_bytes: u64,
+    plugin: Option<Input>,
 }
 
 impl<'a> Reader<'a> {
-    async fn open(client: &'a Client, flags: &'a Tail, json: bool) -> Result<Self, Failure> {
+    async fn open(
+        client: &'a Client,
+        flags: &'a Tail,
+        json: bool,
+        plugin: Option<Input>,
+    ) -> Result<Self, Failure> {
         let mut builder = client.subscribe(&flags.stream);
         // A durable stream refuses every policy: its slow subscribers read the log.
         if client.metadata(&flags.stream).await?.class == StreamClass::Memory {
             builder = builder.policy(SlowPolicy::DropOld);
+        }
+        if let Some(shard) = flags.shard {
+            builder = builder.shard(shard);
         }
         let usual = if flags.exit {
             Origin::Earliest
@@ -86,13 +101,17 @@ impl<'a> Reader<'a> {
             }
             sleep(wait).await;
         }
-        let (start, words) = start(flags.from.unwrap_or(usual));
-        let subscription = builder.clone().start(start).open().await?;
+        let origin = flags.from.unwrap_or(usual);
+        let mut reading = builder.clone().start(origin.start());
+        if let Some(name) = &flags.name {
+            reading = reading.name(name);
+        }
+        let subscription = reading.open().await?;
         let mut ends = None;
         if flags.exit {
             ends = Some(builder.open().await?.position().offsets().collect());
         } else if !flags.quiet {
-            output::note(&format!("reading {} from {words}", flags.stream));
+            output::note(&format::start(flags, origin));
         }
         Ok(Self {
             client,
@@ -103,13 +122,16 @@ impl<'a> Reader<'a> {
             records_left: flags.count.unwrap_or(u64::MAX),
             connected: true,
             unwritten: Vec::new(),
+            written_bytes: 0,
+            committed_bytes: 0,
+            plugin,
         })
     }
 
     async fn run(&mut self, stop: &Stop) -> Result<(), Failure> {
         while self.records_left > 0 && !self.is_at_end() {
             let next = stop
-                .guard(async { Ok(timeout(LOOK_EVERY, self.subscription.next()).await) })
+                .guard(async { Ok(timeout(POLL_INTERVAL, self.subscription.next()).await) })
                 .await?;
             self.tell_of_connection();
             let Ok(next) = next else { continue };
@@ -127,8 +149,29 @@ impl<'a> Reader<'a> {
             if !self.print_from(first).await? {
                 break;
             }
+            if self.flags.name.is_some() {
+                self.commit(stop).await?;
+            }
         }
         Ok(())
+    }
+
+    /// Commits all that the subscription has yielded, which must have been written.
+    async fn commit(&mut self, stop: &Stop) -> Result<(), Failure> {
+        if let Some(plugin) = &mut self.plugin
+            && self.written_bytes > self.committed_bytes
+        {
+            relay::until_printed(plugin, self.written_bytes, stop).await?;
+        }
+        self.subscription.commit().await?;
+        self.committed_bytes = self.written_bytes;
+        Ok(())
+    }
+
+    /// Returns whether the output still has a reader.
+    async fn write(&mut self) -> Result<bool, Failure> {
+        self.written_bytes += self.unwritten.len() as u64;
+        output::write(mem::take(&mut self.unwritten)).await
     }
 
     /// Prints a delivery and those that came with it. Returns whether the output still has a reader.
@@ -136,7 +179,10 @@ impl<'a> Reader<'a> {
         let mut next = Some(first);
         while let Some(delivery) = next.take() {
             match delivery {
-                Delivery::Record(record) if self.is_past_end(record.shard as usize, record.offset) => {}
+                // A named subscription drops nothing, since its next commit would cover the record.
+                Delivery::Record(record)
+                    if self.flags.name.is_none()
+                        && self.is_past_end(record.shard as usize, record.offset) => {}
                 Delivery::Record(record) => {
                     self.unwritten
                         .extend(format::record(&record, self.flags, self.json));
@@ -156,7 +202,7 @@ impl<'a> Reader<'a> {
                         *end = 0;
                     }
                     // The records before the gap go first, so that a terminal shows it in its place.
-                    let written = output::write(mem::take(&mut self.unwritten)).await;
+                    let written = self.write().await;
                     output::note(&format::gap(&gap));
                     return written;
                 }
@@ -165,7 +211,7 @@ impl<'a> Reader<'a> {
                 next = self.subscription.next_buffered();
             }
         }
-        output::write(mem::take(&mut self.unwritten)).await
+        self.write().await
     }
 
     fn is_past_end(&self, shard: usize, offset: u64) -> bool {
@@ -190,22 +236,6 @@ impl<'a> Reader<'a> {
             } else {
                 "the connection is lost; trying again"
             });
-        }
-    }
-}
-
-/// Where to begin, for the client and in words.
-fn start(origin: Origin) -> (Start, String) {
-    match origin {
-        Origin::Latest => (
-            Start::Latest,
-            "the next record; --from earliest also shows those that are kept".to_owned(),
-        ),
-        Origin::Earliest => (Start::Earliest, "the earliest record kept".to_owned()),
-        Origin::Offset(offset) => (Start::Offset(offset), format!("offset {offset}")),
-        Origin::Time(time) => {
-            let nanos = u64::try_from(time.as_nanosecond().max(0)).unwrap_or(u64::MAX);
-            (Start::Time(Nanos(nanos)), format!("{time:.0}"))
         }
     }
 }

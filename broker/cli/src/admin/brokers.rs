@@ -1,8 +1,9 @@
 //! `felix brokers`: the brokers of the cluster, as the one that is asked sees them.
 
+use felix_admin::paths;
 use serde_json::{Value, json};
 
-use super::AdminApi;
+use super::{get, not_a_broker};
 use crate::{
     command::Options,
     connection::Connection,
@@ -18,14 +19,11 @@ const HEADINGS: [&str; 9] = [
 ];
 
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
-    let mut api = AdminApi::connect(connection, options).await?;
-    let (brokers, note) = if let Some(cluster) = api.get("cluster").await? {
+    let api = connection.admin(options)?;
+    let (brokers, note) = if let Some(cluster) = get(&api, paths::CLUSTER).await? {
         (members(&cluster), trouble(&cluster))
     } else {
-        let broker = api
-            .get("broker")
-            .await?
-            .ok_or_else(|| Failure::permanent("this is not the admin API of a broker; check --admin-api"))?;
+        let broker = get(&api, paths::BROKER).await?.ok_or_else(not_a_broker)?;
         let alone = json!({"id": broker["brokerId"], "up": true, "role": "leader"});
         (
             vec![alone],

@@ -1,8 +1,9 @@
 //! `felix clients`: who is connected, in the broker's order.
 
+use felix_admin::paths;
 use serde_json::Value;
 
-use super::AdminApi;
+use super::get;
 use crate::{
     command::Options,
     connection::Connection,
@@ -14,10 +15,7 @@ use crate::{
 };
 
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
-    let answer = AdminApi::connect(connection, options)
-        .await?
-        .get("clients")
-        .await?;
+    let answer = get(&connection.admin(options)?, paths::CLIENTS).await?;
     let answer =
         answer.ok_or_else(|| Failure::permanent("this broker cannot list its clients; upgrade it"))?;
     let clients = items(&answer["clients"]);

@@ -1,12 +1,13 @@
-//! `felix streams`: each stream with what its shards keep.
+//! `felix streams` and `felix streams NAME`: the streams, and what their shards keep.
 
 use std::collections::BTreeMap;
 
+use felix_admin::{Client, Shard, Stream, StreamClass, paths};
 use felix_latency::units;
 use jiff::Timestamp;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::AdminApi;
+use super::{get, no_such_stream, not_a_broker, typed};
 use crate::{
     command::Options,
     connection::Connection,
@@ -17,128 +18,177 @@ use crate::{
     table::{self, cell},
 };
 
-const HEADINGS: [&str; 7] = ["NAME", "CLASS", "SHARDS", "RECORDS", "SIZE", "OLDEST", "STATE"];
+const STREAM_HEADINGS: [&str; 7] = ["NAME", "CLASS", "SHARDS", "RECORDS", "SIZE", "OLDEST", "STATE"];
+const SHARD_HEADINGS: [&str; 6] = ["SHARD", "FIRST", "NEXT", "SIZE", "OLDEST", "STATE"];
 
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
-    let mut api = AdminApi::connect(connection, options).await?;
-    let answer = api
-        .get("streams")
-        .await?
-        .ok_or_else(|| Failure::permanent("this is not the admin API of a broker; check --admin-api"))?;
+    let api = connection.admin(options)?;
+    let response = get(&api, paths::STREAMS).await?.ok_or_else(not_a_broker)?;
     let mut rows = Vec::new();
-    for stream in items(&answer["streams"])
+    for stream in items(&response["streams"])
         .iter()
         .filter(|stream| stream.is_object())
     {
-        // Older brokers do not list shards, and the stream may have been deleted meanwhile.
-        let kept = api
-            .get(&format!("streams/{}/shards", text(&stream["name"])))
-            .await?
-            .unwrap_or_default();
-        let mut stream = stream.clone();
-        stream["shards"] = kept["shards"].clone();
+        let stream = with_shards(&api, stream.clone()).await?;
         if !options.json {
-            rows.push(row(&stream, Timestamp::now()));
+            rows.push(stream_row(
+                &typed(&stream)?,
+                &shards_of(&stream)?,
+                Timestamp::now(),
+            ));
         } else if !output::write(escape::json_line(&stream)).await? {
             break;
         }
     }
     if !options.json {
-        let mut headings = HEADINGS.to_vec();
-        if rows.iter().any(|row| row.len() > HEADINGS.len()) {
-            headings.extend(["COPIES", "LEADERS"]);
-        }
-        output::write(table::render(&headings, rows.into_iter())).await?;
+        output::write(render(&STREAM_HEADINGS, ["COPIES", "LEADERS"], rows)).await?;
     }
     Ok(())
 }
 
-fn row(stream: &Value, now: Timestamp) -> Vec<String> {
-    let mut row = [
-        &stream["name"],
-        &stream["spec"]["class"],
-        &stream["spec"]["shards"],
-    ]
-    .map(cell)
-    .to_vec();
-    let shards = items(&stream["shards"]);
+pub(crate) async fn show(name: &str, connection: &Connection, options: Options) -> Result<(), Failure> {
+    let api = connection.admin(options)?;
+    let response = get(&api, &paths::stream(name))
+        .await?
+        .ok_or_else(|| no_such_stream(name))?;
+    let stream = Some(&response["stream"]).filter(|stream| stream.is_object());
+    let stream = with_shards(&api, stream.ok_or_else(not_a_broker)?.clone()).await?;
+    if options.json {
+        return output::write(escape::json_line(&stream)).await.map(drop);
+    }
+    let shards = shards_of(&stream)?;
+    let rows = shards.iter().map(|shard| shard_row(shard, Timestamp::now()));
+    output::write(render(&SHARD_HEADINGS, ["REPLICAS", "LEADER"], rows.collect())).await?;
+    for shard in &shards {
+        if let Some(failure) = &shard.failure {
+            output::note(&format!("shard {}: {failure}", shard.shard));
+        }
+    }
+    Ok(())
+}
+
+/// Adds the field `shards`. It is null if the broker is too old to list shards, or the stream was deleted meanwhile.
+async fn with_shards(api: &Client, mut stream: Value) -> Result<Value, Failure> {
+    let response = get(api, &paths::shards(text(&stream["name"]))).await?;
+    stream["shards"] = response.unwrap_or_default()["shards"].clone();
+    Ok(stream)
+}
+
+fn shards_of(stream: &Value) -> Result<Vec<Shard>, Failure> {
+    items(&stream["shards"]).iter().map(typed).collect()
+}
+
+/// The rows of a cluster have two more cells.
+fn render(headings: &[&str], of_cluster: [&str; 2], rows: Vec<Vec<String>>) -> String {
+    let mut headings = headings.to_vec();
+    if rows.iter().any(|row| row.len() > headings.len()) {
+        headings.extend(of_cluster);
+    }
+    table::render(&headings, rows.into_iter())
+}
+
+fn stream_row(stream: &Stream, shards: &[Shard], now: Timestamp) -> Vec<String> {
+    let mut row = vec![
+        stream.name.clone(),
+        cell(&json!(stream.spec.class)),
+        stream.spec.shards.to_string(),
+    ];
     if shards.is_empty() {
         return row;
     }
-    let sum = |field: &str| {
-        shards
-            .iter()
-            .filter_map(|shard| shard[field].as_u64())
-            .fold(0, u64::saturating_add)
+    let sum = |field: fn(&Shard) -> u64| shards.iter().map(field).fold(0, u64::saturating_add);
+    let offsets = sum(|shard| shard.next_offset).saturating_sub(sum(|shard| shard.first_offset));
+    let records = match stream.spec.class == StreamClass::Quorum {
+        // The offsets of a quorum shard jump when it continues after a loss.
+        true if stream.losses.is_some() => "-".to_owned(),
+        // Each election takes an offset, too.
+        true if offsets > 0 => format!("<={offsets}"),
+        true | false => offsets.to_string(),
     };
-    let oldest = shards
-        .iter()
-        .filter_map(|shard| text(&shard["oldestRecord"]).parse::<Timestamp>().ok())
-        .min();
-    let age = oldest.map(|time| table::age(now.duration_since(time).as_secs().try_into().unwrap_or(0)));
-    let not_open = shards
-        .iter()
-        .map(|shard| text(&shard["state"]))
-        .find(|state| *state != "open");
-    let damaged = shards.iter().any(|shard| !items(&shard["damaged"]).is_empty());
-    // The offsets of a quorum shard leap when it goes on after a loss.
-    let is_quorum = stream["spec"]["class"] == "quorum";
-    let has_leapt = is_quorum && stream["losses"].is_number();
-    let records = (!has_leapt).then(|| sum("nextOffset").saturating_sub(sum("firstOffset")));
     row.extend([
-        match records {
-            // Each election takes an offset, too.
-            Some(offsets @ 1..) if is_quorum => format!("<={offsets}"),
-            Some(_) | None => cell(&records.into()),
-        },
-        units::memory(sum("bytes")),
-        cell(&age.into()),
-        not_open
-            .unwrap_or(if damaged { "damaged" } else { "open" })
-            .to_owned(),
+        records,
+        units::memory(sum(|shard| shard.bytes)),
+        oldest(shards, now),
+        state(shards),
     ]);
-    row.extend(places(shards).into_iter().flatten());
+    row.extend(replicas_and_leaders(shards).into_iter().flatten());
     row
 }
 
-/// The fewest copies that a shard has, and how many shards each broker leads. Only a cluster names leaders.
-fn places(shards: &[Value]) -> Option<[String; 2]> {
-    let mut leaders = BTreeMap::<_, usize>::new();
-    for shard in shards {
-        *leaders
-            .entry(shard.get("leaderName")?.as_str().unwrap_or("none"))
-            .or_default() += 1;
+fn shard_row(shard: &Shard, now: Timestamp) -> Vec<String> {
+    let alone = std::slice::from_ref(shard);
+    let mut row = vec![
+        shard.shard.to_string(),
+        shard.first_offset.to_string(),
+        shard.next_offset.to_string(),
+        units::memory(shard.bytes),
+        oldest(alone, now),
+        state(alone),
+    ];
+    if let Some(placement) = &shard.placement {
+        row.push(placement.replicas.len().to_string());
+        row.push(placement.leader_name.as_deref().unwrap_or("none").to_owned());
     }
-    let leaders: Vec<_> = leaders
+    row
+}
+
+/// The age of the oldest record.
+fn oldest(shards: &[Shard], now: Timestamp) -> String {
+    let oldest = shards
         .iter()
-        .map(|(name, shards)| format!("{name}={shards}"))
-        .collect();
-    let copies = shards.iter().map(|shard| items(&shard["copies"]).len()).min()?;
-    Some([copies.to_string(), leaders.join(",")])
+        .filter_map(|shard| shard.oldest_record.as_ref()?.parse::<Timestamp>().ok())
+        .min();
+    let age = oldest.map(|time| table::age(now.duration_since(time).as_secs().try_into().unwrap_or(0)));
+    cell(&age.into())
+}
+
+/// The state of the first shard that is not open; otherwise whether any has damaged records.
+fn state(shards: &[Shard]) -> String {
+    match shards.iter().find(|shard| shard.state != "open") {
+        Some(shard) => shard.state.clone(),
+        None if shards.iter().any(|shard| !shard.damaged.is_empty()) => "damaged".to_owned(),
+        None => "open".to_owned(),
+    }
+}
+
+/// The fewest replicas that a shard has, and how many shards each broker leads. `None` for a broker without peers.
+fn replicas_and_leaders(shards: &[Shard]) -> Option<[String; 2]> {
+    let (mut leaders, mut replicas) = (BTreeMap::<_, usize>::new(), usize::MAX);
+    for shard in shards {
+        let placement = shard.placement.as_ref()?;
+        *leaders
+            .entry(placement.leader_name.as_deref().unwrap_or("none"))
+            .or_default() += 1;
+        replicas = replicas.min(placement.replicas.len());
+    }
+    let leaders = leaders.iter().map(|(name, shards)| format!("{name}={shards}"));
+    Some([replicas.to_string(), Vec::from_iter(leaders).join(",")])
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+
+    fn shard(json: Value) -> Shard {
+        typed(&json).unwrap()
+    }
 
     #[test]
     fn leaders_are_counted_in_a_cluster_only() {
-        let shards = ["b", "a", "b"].map(|name| json!({"leaderName": name, "copies": [name]}));
-        assert_eq!(places(&shards).unwrap(), ["1", "a=1,b=2"]);
-        assert_eq!(
-            places(&[json!({"leaderName": null, "copies": ["a", "b", "c"]})]).unwrap(),
-            ["3", "none=1"]
-        );
-        assert_eq!(places(&[json!({"state": "open"})]), None);
+        let shards = ["b", "a", "b"].map(|name| shard(json!({"leaderName": name, "copies": [name]})));
+        assert_eq!(replicas_and_leaders(&shards).unwrap(), ["1", "a=1,b=2"]);
+        assert_eq!(shard_row(&shards[1], Timestamp::UNIX_EPOCH)[6..], ["1", "a"]);
+        let leaderless = shard(json!({"leaderName": null, "copies": ["a", "b", "c"]}));
+        assert_eq!(replicas_and_leaders(&[leaderless]).unwrap(), ["3", "none=1"]);
+        assert_eq!(replicas_and_leaders(&[shard(json!({"state": "open"}))]), None);
     }
 
     #[test]
     fn the_records_of_a_quorum_stream_are_an_upper_bound() {
         for (class, records) in [("durable", "3"), ("quorum", "<=3")] {
-            let stream = json!({"spec": {"class": class}, "shards": [{"firstOffset": 2, "nextOffset": 5}]});
-            assert_eq!(row(&stream, Timestamp::UNIX_EPOCH)[3], records);
+            let stream = typed(&json!({"spec": {"class": class}})).unwrap();
+            let shards = [shard(json!({"firstOffset": 2, "nextOffset": 5}))];
+            assert_eq!(stream_row(&stream, &shards, Timestamp::UNIX_EPOCH)[3], records);
         }
     }
 }

@@ -8,7 +8,8 @@ use tokio::time::{sleep, timeout};
 use super::{
     cluster::Cluster,
     kubectl::{Kubectl, cannot_run},
-    pod::{POLL_EVERY, START_TIMEOUT},
+    pod::{POLL_INTERVAL, START_TIMEOUT},
+    streams::STREAMS,
 };
 use crate::{
     bench::temporary_name,
@@ -21,7 +22,6 @@ use crate::{
 };
 
 const BENCHMARKS: &str = "felixbenchmarks.felix.dev";
-const STREAMS: &str = "felixstreams.felix.dev";
 
 pub(super) async fn run(
     kubectl: &Kubectl,
@@ -103,7 +103,7 @@ async fn follow(kubectl: &Kubectl, name: &str, json: bool) -> Result<(), Failure
 async fn await_phase(kubectl: &Kubectl, name: &str, phases: &[&str]) -> Result<Value, Failure> {
     let mut told = Value::Null;
     loop {
-        sleep(POLL_EVERY * 4).await;
+        sleep(POLL_INTERVAL * 4).await;
         let status = kubectl.get(&[BENCHMARKS, name]).await?["status"].clone();
         if phases.contains(&text(&status["phase"])) {
             return Ok(status);

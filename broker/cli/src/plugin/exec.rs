@@ -6,7 +6,7 @@ use std::{convert::Infallible, future::pending};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     process::{ChildStderr, ChildStdin, ChildStdout},
-    sync::Notify,
+    sync::{Notify, watch},
 };
 
 use super::{
@@ -46,10 +46,12 @@ pub(super) async fn run(
         unreachable!("the standard streams of kubectl are pipes")
     };
     let publishes = matches!(request.command, Command::Publish(_));
+    let writes = publishes || matches!(request.command, Command::ResetSubscription(_));
     let unwanted = Notify::new();
+    let printed = watch::Sender::new(0);
     let work = async {
         let results = async {
-            let copied = copy_output(stdout, publishes, &unwanted).await;
+            let copied = copy_output(stdout, publishes, &unwanted, &printed).await;
             (copied, child.wait().await)
         };
         tokio::join!(results, copy_notes(stderr))
@@ -57,14 +59,14 @@ pub(super) async fn run(
     let mut unreadable = None;
     let sending = async {
         tokio::select! {
-            Err(failure) = send(stdin, request, stop) => unreadable = (failure.exit != Exit::Interrupted).then_some(failure),
+            Err(failure) = send(stdin, request, printed.subscribe(), stop) => unreadable = (failure.exit != Exit::Interrupted).then_some(failure),
             () = unwanted.notified() => {}
         }
         stop.requested_twice().await;
     };
     let ((copied, status), told) = tokio::select! {
         ended = work => ended,
-        () = sending => return Err(if publishes { cut_off(true) } else { Failure::interrupted() }),
+        () = sending => return Err(if writes { cut_off(&request.command) } else { Failure::interrupted() }),
     };
     if !copied? || status.is_ok_and(|status| status.success()) {
         return Ok(Exit::Done);
@@ -72,14 +74,19 @@ pub(super) async fn run(
     if let (Some(Exit::Interrupted), Some(failure)) = (told, unreadable) {
         return Err(failure);
     }
-    told.ok_or_else(|| cut_off(publishes))
+    told.ok_or_else(|| cut_off(&request.command))
 }
 
-fn cut_off(publishes: bool) -> Failure {
-    if publishes {
+/// The failure of a command whose result has not arrived.
+fn cut_off(command: &Command) -> Failure {
+    if matches!(command, Command::Publish(_)) {
         Failure::new(
             Exit::Unknown,
             "felix in the pod gave no result, so it is unknown which records were stored",
+        )
+    } else if matches!(command, Command::ResetSubscription(_)) {
+        Failure::retry(
+            "felix in the pod gave no result, so the subscription may be missing or at wrong offsets; repeat the command with --create",
         )
     } else {
         Failure::retry(
@@ -89,7 +96,12 @@ fn cut_off(publishes: bool) -> Failure {
 }
 
 /// Sends the request and its input, and then holds `stdin` open: dropping it stops the command.
-async fn send(mut stdin: ChildStdin, request: &Request, stop: &Stop) -> Result<Infallible, Failure> {
+async fn send(
+    mut stdin: ChildStdin,
+    request: &Request,
+    mut printed: watch::Receiver<u64>,
+    stop: &Stop,
+) -> Result<Infallible, Failure> {
     // If a write fails, the command has ended and says why.
     let mut write = async |frame: Vec<u8>| stdin.write_all(&frame).await.map_err(|_| Failure::interrupted());
     write(relay::first_frame(request)).await?;
@@ -101,18 +113,30 @@ async fn send(mut stdin: ChildStdin, request: &Request, stop: &Stop) -> Result<I
             }
             write(relay::frame(&[])).await?;
         }
+        if matches!(&request.command, Command::Tail(tail) if tail.name.is_some()) {
+            while printed.changed().await.is_ok() {
+                let bytes = *printed.borrow_and_update();
+                write(relay::frame(&bytes.to_be_bytes())).await?;
+            }
+        }
         pending().await
     })
     .await
 }
 
 /// Returns whether the output was wanted to its end. If not, the rest is still read, so that the command in the pod can end.
-async fn copy_output(mut stdout: ChildStdout, publishes: bool, unwanted: &Notify) -> Result<bool, Failure> {
+/// `printed` counts the bytes that were written.
+async fn copy_output(
+    mut stdout: ChildStdout,
+    publishes: bool,
+    unwanted: &Notify,
+    printed: &watch::Sender<u64>,
+) -> Result<bool, Failure> {
     let copy = async {
         let mut buffer = vec![0; CHUNK_BYTES];
         while let Ok(length @ 1..) = stdout.read(&mut buffer).await {
             match output::write(&buffer[..length]).await {
-                Ok(true) => {}
+                Ok(true) => printed.send_modify(|bytes| *bytes += length as u64),
                 Ok(false) | Err(_) if publishes => {
                     output::note(String::from_utf8_lossy(&buffer[..length]).trim_end())
                 }

@@ -39,30 +39,70 @@ impl Account {
     }
 }
 
-/// The one token that a pod gets.
+/// The tokens that a pod gets.
 pub(super) enum Identity {
     /// That of a ServiceAccount; `None` for the default one.
     Client(Option<Account>),
     /// That of the admin API.
     Admin,
+    /// Both, since a reset deletes a name through the admin API and creates it as a client.
+    AdminAndClient(Option<Account>),
 }
 
 impl Identity {
     pub(super) fn choose(command: &Command, account: Option<Account>) -> Result<Self, Failure> {
-        match (command, account) {
-            (Command::Publish(_) | Command::Tail(_), account) => Ok(Self::Client(account)),
-            (Command::Streams | Command::Brokers | Command::Clients, None) => Ok(Self::Admin),
-            (Command::Bench(_), None) => Ok(Self::Client(None)),
-            (Command::Streams | Command::Brokers | Command::Clients | Command::Bench(_), Some(_)) => Err(
-                Failure::usage("--service-account is for publish and tail only; leave it out"),
-            ),
+        match command {
+            Command::Publish(_) | Command::Tail(_) => Ok(Self::Client(account)),
+            // The admin token must not leave the cluster's namespace.
+            Command::ResetSubscription(_)
+                if account
+                    .as_ref()
+                    .is_some_and(|account| account.namespace.is_some()) =>
+            {
+                Err(Failure::usage(
+                    "a reset runs in the cluster's namespace; write --service-account NAME with an account of that",
+                ))
+            }
+            Command::ResetSubscription(_) => Ok(Self::AdminAndClient(account)),
+            Command::Streams
+            | Command::Shards(_)
+            | Command::CreateStream(_)
+            | Command::DeleteStream(_)
+            | Command::Subscriptions(_)
+            | Command::DeleteSubscription(_)
+            | Command::Brokers
+            | Command::Clients
+            | Command::Bench(_) => account.map_or(Ok(Self::Admin), |_| {
+                Err(Failure::usage(
+                    "--service-account is for publish, tail and subscriptions reset only; leave it out",
+                ))
+            }),
         }
     }
 
     fn account(&self) -> Option<&Account> {
         match self {
-            Self::Client(account) => account.as_ref(),
+            Self::Client(account) | Self::AdminAndClient(account) => account.as_ref(),
             Self::Admin => None,
+        }
+    }
+
+    /// For each token, the variable that names its file, and the source of that file in a projected volume.
+    fn tokens(&self, cluster: &str, audience: &str) -> Vec<(Value, Value)> {
+        let variable = |name, file| json!({ "name": name, "value": format!("/etc/felix/{file}") });
+        // A cluster of the type None ignores this token, so the pod keeps working when the type changes.
+        let client = |file| {
+            let source = json!({ "serviceAccountToken": { "path": file, "audience": audience } });
+            (variable("FELIX_TOKEN_FILE", file), source)
+        };
+        let admin = (
+            variable("FELIX_ADMIN_API_TOKEN_FILE", "token"),
+            json!({ "secret": { "name": format!("{cluster}-admin-token") } }),
+        );
+        match self {
+            Self::Client(_) => vec![client("token")],
+            Self::Admin => vec![admin],
+            Self::AdminAndClient(_) => vec![admin, client("client-token")],
         }
     }
 }
@@ -135,19 +175,18 @@ fn pod(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Value {
         ..
     } = cluster;
     let host = format!("{name}.{namespace}.svc");
-    let (variable, token) = match identity {
-        // A cluster of the type None ignores it, and the pod goes on working when the type changes.
-        Identity::Client(_) => (
-            "FELIX_TOKEN_FILE",
-            json!({ "serviceAccountToken": { "path": "token", "audience": host } }),
-        ),
-        Identity::Admin => (
-            "FELIX_ADMIN_API_TOKEN_FILE",
-            json!({ "secret": { "name": format!("{name}-admin-token") } }),
-        ),
-    };
+    let mut variables = vec![
+        json!({ "name": "FELIX_ADDRESS", "value": format!("{host}:5000") }),
+        json!({ "name": "FELIX_ADMIN_API", "value": format!("{admin_pod}.{name}-brokers.{namespace}.svc:8443") }),
+        json!({ "name": "FELIX_CA", "value": "/etc/felix/ca.crt" }),
+    ];
     // The certificate comes from an annotation, because its ConfigMap cannot be mounted in another namespace.
     let ca = json!({ "path": "ca.crt", "fieldRef": { "fieldPath": "metadata.annotations['felix.dev/ca']" } });
+    let mut sources = vec![json!({ "downwardAPI": { "items": [ca] } })];
+    for (variable, source) in identity.tokens(name, &host) {
+        variables.push(variable);
+        sources.push(source);
+    }
     // Some admission policies demand probes. These are lenient, because a failed one would end running commands.
     let probe = json!({ "exec": { "command": [PROGRAM, "--version"] }, "periodSeconds": 60, "timeoutSeconds": 30, "failureThreshold": 10 });
     let container = &broker.pod["containers"][0];
@@ -169,19 +208,14 @@ fn pod(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Value {
             "command": [PROGRAM, "idle", LIFETIME_SECONDS.to_string()],
             "livenessProbe": probe,
             "readinessProbe": probe,
-            "env": [
-                { "name": "FELIX_ADDRESS", "value": format!("{host}:5000") },
-                { "name": "FELIX_ADMIN_API", "value": format!("{admin_pod}.{name}-brokers.{namespace}.svc:8443") },
-                { "name": "FELIX_CA", "value": "/etc/felix/ca.crt" },
-                { "name": variable, "value": "/etc/felix/token" },
-            ],
+            "env": variables,
             "resources": {
                 "requests": { "cpu": "10m", "memory": "128Mi" },
                 "limits": { "cpu": "1", "memory": "128Mi" },
             },
             "volumeMounts": [{ "name": "felix", "mountPath": "/etc/felix", "readOnly": true }],
         }],
-        "volumes": [{ "name": "felix", "projected": { "sources": [{ "downwardAPI": { "items": [ca] } }, token] } }],
+        "volumes": [{ "name": "felix", "projected": { "sources": sources } }],
     })
 }
 
@@ -206,6 +240,7 @@ mod tests {
                 namespace,
                 uid,
                 admin_pod,
+                kept_streams: Vec::new(),
                 labels: [("cost-centre".to_owned(), json!("7"))].into_iter().collect(),
             },
             &broker,
@@ -214,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_account_never_gets_the_admin_token() {
+    fn publish_and_tail_never_get_the_admin_token() {
         let admin = job(&Identity::Admin);
         assert!(admin.object.to_string().contains("demo-admin-token"));
         for name in ["default", "checkout", "shop/checkout"] {
@@ -224,6 +259,27 @@ mod tests {
             assert!(!job.object.to_string().contains("demo-admin-token"));
             assert_ne!(job.selector, admin.selector);
         }
+    }
+
+    #[test]
+    fn a_reset_gets_both_tokens_in_a_pod_of_its_own() {
+        let both = job(&Identity::AdminAndClient(None));
+        assert_ne!(both.selector, job(&Identity::Admin).selector);
+        let pod = &both.object["spec"]["template"]["spec"];
+        let (variables, sources) = (
+            &pod["containers"][0]["env"],
+            &pod["volumes"][0]["projected"]["sources"],
+        );
+        assert_eq!(sources[1]["secret"]["name"], "demo-admin-token");
+        assert_eq!(
+            variables[3],
+            json!({ "name": "FELIX_ADMIN_API_TOKEN_FILE", "value": "/etc/felix/token" })
+        );
+        assert_eq!(sources[2]["serviceAccountToken"]["path"], "client-token");
+        assert_eq!(
+            variables[4],
+            json!({ "name": "FELIX_TOKEN_FILE", "value": "/etc/felix/client-token" })
+        );
     }
 
     #[test]

@@ -20,7 +20,7 @@ use crate::{
 
 /// How long a pod may take to start, the pull of its image included.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(180);
-pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the name of the pod.
 pub(super) async fn find_or_start(
@@ -75,7 +75,7 @@ fn is_reusable(pod: &Value, now: Timestamp) -> bool {
 async fn await_start(kubectl: &Kubectl, job: &str) -> Result<String, Failure> {
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
-        sleep(POLL_EVERY).await;
+        sleep(POLL_INTERVAL).await;
         let pods = kubectl
             .get(&[
                 "pods",

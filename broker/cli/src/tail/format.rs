@@ -4,7 +4,26 @@ use felix_client::{Gap, GapReason, Lost, Received};
 use jiff::Timestamp;
 use serde_json::json;
 
-use crate::{command::Tail, escape, json_record::JsonRecord};
+use crate::{
+    command::{Origin, Tail},
+    escape,
+    json_record::JsonRecord,
+};
+
+/// Says what is read, and from where.
+pub(super) fn start(flags: &Tail, origin: Origin) -> String {
+    let shard = flags.shard.map(|shard| format!("shard {shard} of "));
+    let what = shard.unwrap_or_default() + &flags.stream;
+    match (&flags.name, origin) {
+        (Some(name), _) => {
+            format!("reading {what} from where {name} has committed; a new name begins at {origin}")
+        }
+        (None, Origin::Latest) => {
+            format!("reading {what} from {origin}; --from earliest also shows those that are kept")
+        }
+        (None, _) => format!("reading {what} from {origin}"),
+    }
+}
 
 pub(super) fn record(record: &Received, flags: &Tail, json: bool) -> Vec<u8> {
     if json {

@@ -9,13 +9,8 @@ async fn streams_are_listed_with_what_they_keep() {
     let broker = Broker::start().await;
     broker.felix("publish payments a b").ends(0).await;
     for run in BOTH {
-        let table = run(&broker, "streams").ends(0).await.text;
-        let rows: Vec<_> = table
-            .lines()
-            .map(|line| line.split_whitespace().take(4).collect::<Vec<_>>().join(" "))
-            .collect();
         assert_eq!(
-            rows,
+            run(&broker, "streams").ends(0).await.rows(4),
             [
                 "NAME CLASS SHARDS RECORDS",
                 "orders memory 1 0",

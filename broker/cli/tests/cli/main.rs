@@ -3,9 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by a panic, also in its helpers")]
 
 mod admin;
+mod completions;
 mod plugin;
 mod publish;
 mod released;
+mod streams;
+mod subscriptions;
 mod support;
 mod tail;
 mod tokens;

@@ -1,6 +1,6 @@
 //! What only the plugin can meet. The other files run it beside `felix`.
 
-use crate::support::Broker;
+use crate::support::{Broker, Running};
 
 #[tokio::test]
 async fn a_pod_that_gives_no_result_leaves_a_publish_unknown() {
@@ -42,5 +42,86 @@ async fn a_publish_that_finds_no_pod_says_that_no_line_is_stored() {
     assert_eq!(
         ended.json()[0]["linesNotStored"],
         serde_json::json!([{ "from": 1, "to": null }])
+    );
+}
+
+#[tokio::test]
+async fn streams_are_created_and_deleted_through_their_felixstream() {
+    let broker = Broker::start().await;
+    let file = |name: &str| std::fs::read_to_string(broker.0.data_dir().join(name));
+    broker
+        .plugin("streams delete orders --yes")
+        .ends(1)
+        .await
+        .noted("there is no stream orders");
+    for line in ["streams create kept", "streams delete kept --yes"] {
+        broker
+            .plugin(line)
+            .ends(1)
+            .await
+            .noted("felix.dev/delete-streams=kept");
+    }
+
+    let line = "streams create orders --class Durable --retention-age 36h --json";
+    assert_eq!(broker.plugin(line).ends(0).await.json()[0]["created"], true);
+    let manifest: serde_json::Value = serde_json::from_str(&file("felixstream").unwrap()).unwrap();
+    assert_eq!(
+        manifest["spec"],
+        serde_json::json!({ "clusterRef": { "name": "demo" }, "class": "durable", "shards": 1, "retention": { "age": "1d12h" } })
+    );
+    broker
+        .plugin("streams create orders --shards 2")
+        .ends(1)
+        .await
+        .noted("another value of --shards");
+
+    broker
+        .plugin("streams delete orders")
+        .ends(2)
+        .await
+        .noted("add --yes");
+    assert!(file("felixstream.patch").is_err());
+    // Without the operator's finalizer, the deletion would leave the records on the broker.
+    let line = "streams delete orders --yes --context no-operator --timeout 1ms";
+    broker
+        .plugin(line)
+        .ends(3)
+        .await
+        .noted("was not deleted: no answer from the broker");
+    assert!(file("felixstream").is_ok());
+    broker.plugin("streams delete orders --yes").ends(0).await;
+    assert!(
+        file("felixstream.patch")
+            .unwrap()
+            .contains(r#""deletionPolicy":"Delete""#)
+    );
+    assert!(file("felixstream").is_err());
+}
+
+#[tokio::test]
+async fn the_admin_token_goes_to_no_other_namespace() {
+    let broker = Broker::start().await;
+    let line = "subscriptions reset payments billing --to latest --yes --service-account shop/checkout";
+    broker.plugin(line).ends(2).await.noted("the cluster's namespace");
+}
+
+#[tokio::test]
+async fn a_named_tail_commits_only_what_the_plugin_has_printed() {
+    let broker = Broker::start().await;
+    broker.felix("publish payments a b").ends(0).await;
+    // The pod's output arrives, but the plugin cannot write it.
+    let mut tail = broker.plugin_command("tail payments --name audit --exit");
+    let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
+    Running(tail.stdout(full).spawn().unwrap())
+        .ends(1)
+        .await
+        .noted("cannot be written");
+    assert_eq!(
+        broker
+            .plugin("tail payments --name audit --exit")
+            .ends(0)
+            .await
+            .text,
+        "a\nb\n"
     );
 }

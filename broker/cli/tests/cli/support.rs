@@ -78,14 +78,18 @@ impl Broker {
 
     /// The plugin, with the `kubectl` of this folder and that program in the pod.
     pub(crate) fn plugin_with(&self, in_pod: &str, line: &str) -> Running {
+        Running(self.plugin_command(line).env("IN_POD", in_pod).spawn().unwrap())
+    }
+
+    pub(crate) fn plugin_command(&self, line: &str) -> Command {
         let mut command = self.command("kubectl-felix", line);
         command
             .env("PATH", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli"))
-            .env("IN_POD", in_pod);
-        Running(command.spawn().unwrap())
+            .env("IN_POD", FELIX);
+        command
     }
 
-    fn command(&self, program: &str, line: &str) -> Command {
+    pub(crate) fn command(&self, program: &str, line: &str) -> Command {
         let mut command = Command::new(Path::new(FELIX).with_file_name(program));
         // A loaded machine may need longer than the default to connect.
         if !line.contains("--timeout") {
@@ -181,6 +185,12 @@ impl Ended {
     pub(crate) fn noted(self, words: &str) -> Self {
         assert!(self.notes.contains(words), "{words:?} is not in {:?}", self.notes);
         self
+    }
+
+    /// The rows of a table, each cut to its first `columns` words.
+    pub(crate) fn rows(&self, columns: usize) -> Vec<String> {
+        let row = |line: &str| Vec::from_iter(line.split_whitespace().take(columns)).join(" ");
+        self.text.lines().map(row).collect()
     }
 
     /// Checks that nothing was printed that could steer a terminal.

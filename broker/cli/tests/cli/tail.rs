@@ -1,10 +1,12 @@
 //! `tail` prints records harmlessly, tells each gap, ends when it should, and holds nobody up.
 
+use std::process::Stdio;
+
 use felix_client::{Record, Start};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use crate::support::{BOTH, Broker, in_time};
+use crate::support::{BOTH, Broker, Running, in_time};
 
 #[tokio::test]
 async fn control_characters_are_never_printed() {
@@ -159,4 +161,64 @@ async fn a_start_behind_the_end_names_the_shard_and_a_future_time_is_awaited() {
     broker.felix("publish orders early").ends(0).await;
     tail.ctrl_c();
     assert_eq!(tail.ends(130).await.text, "");
+}
+
+#[tokio::test]
+async fn a_name_resumes_after_what_was_printed() {
+    let broker = Broker::start().await;
+    broker.felix("publish payments a b c").ends(0).await;
+    for (run, name) in BOTH.into_iter().zip(["one", "two"]) {
+        for (flags, expected) in [
+            ("-o earliest -c 1", "a\n"),
+            ("-o earliest -e", "b\nc\n"),
+            ("-e", ""),
+        ] {
+            let line = format!("tail payments --name {name} {flags}");
+            assert_eq!(run(&broker, &line).ends(0).await.text, expected, "{line}");
+        }
+    }
+    broker
+        .felix("tail orders --name one")
+        .ends(1)
+        .await
+        .noted("durable");
+    broker.felix("tail payments --name a/b").ends(2).await;
+    broker.felix("tail payments --name one --shard 0").ends(2).await;
+}
+
+#[tokio::test]
+async fn a_name_commits_nothing_that_could_not_be_written() {
+    let broker = Broker::start().await;
+    broker.felix("publish payments a b").ends(0).await;
+    let line = "tail payments --name audit --exit";
+    let (reader, closed_pipe) = std::io::pipe().unwrap();
+    drop(reader);
+    let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
+    for (output, code) in [(Stdio::from(closed_pipe), 0), (Stdio::from(full), 1)] {
+        Running(broker.command("felix", line).stdout(output).spawn().unwrap())
+            .ends(code)
+            .await;
+    }
+    assert_eq!(broker.felix(line).ends(0).await.text, "a\nb\n");
+}
+
+#[tokio::test]
+async fn one_shard_is_read_alone() {
+    let broker = Broker::start().await;
+    broker.stream("wide", json!({ "shards": 3 })).await;
+    let keys = String::from_iter((0..30).map(|key| format!("{key}:x\n")));
+    broker.felix("publish wide -K :").fed(keys).await.ends(0).await;
+    let all = broker.felix("tail wide -e -J").ends(0).await.json();
+    for (run, shard) in BOTH.into_iter().zip([0, 2]) {
+        let expected = Vec::from_iter(all.iter().filter(|record| record["shard"] == shard).cloned());
+        assert!(!expected.is_empty());
+        let line = format!("tail wide -e -J --shard {shard}");
+        assert_eq!(run(&broker, &line).ends(0).await.json(), expected);
+    }
+    broker
+        .felix("tail wide --shard 3")
+        .ends(1)
+        .await
+        .noted("from 0 to 2");
+    broker.felix("tail wide --shard one").ends(2).await;
 }

@@ -8,9 +8,14 @@ use crate::support::Broker;
 const ISSUER: &str = "https://issuer.invalid";
 const KEY: TestKey = TestKey("known");
 
-/// `shop/checkout` may publish, and nobody may subscribe.
 async fn start(kind: &str) -> Broker {
     let broker = Broker::start().await;
+    authenticate(&broker, kind).await;
+    broker
+}
+
+/// `shop/checkout` may publish, and nobody may subscribe.
+async fn authenticate(broker: &Broker, kind: &str) {
     let spec = json!({
         "type": kind,
         "kubernetes": { "issuer": ISSUER, "audience": "felix", "keys": [KEY.jwk()] },
@@ -21,7 +26,6 @@ async fn start(kind: &str) -> Broker {
         .set_authentication(serde_json::from_value(spec).unwrap())
         .await
         .unwrap();
-    broker
 }
 
 fn token(account: &str, audience: &str) -> String {
@@ -107,5 +111,21 @@ async fn clients_are_listed_harmlessly_with_who_would_be_refused() {
             .json()
             .len(),
         2
+    );
+}
+
+#[tokio::test]
+async fn a_reset_without_the_right_to_subscribe_deletes_nothing() {
+    let broker = start("audit").await;
+    broker.felix("tail payments --name billing --exit").ends(0).await;
+    authenticate(&broker, "token").await;
+    let line = format!(
+        "subscriptions reset payments billing --to latest -y --token {}",
+        token("checkout", "felix")
+    );
+    broker.felix(&line).ends(1).await.noted("Forbidden");
+    assert_eq!(
+        broker.felix("subscriptions payments").ends(0).await.rows(1),
+        ["NAME", "billing"]
     );
 }

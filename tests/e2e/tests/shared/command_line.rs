@@ -41,6 +41,7 @@ fn the_quick_start_needs_no_program() -> Result<()> {
         closed_pipe(space).await?;
         service_accounts(space).await?;
         only_one_pod_has_the_admin_token(space).await?;
+        streams_and_subscriptions(space).await?;
 
         expect(space, "bench", 0, "p99").await?;
         poll("the benchmark's stream is gone", QUICK, async || {
@@ -49,6 +50,31 @@ fn the_quick_start_needs_no_program() -> Result<()> {
         })
         .await
     })
+}
+
+/// A reset starts a third pod, which has both tokens.
+async fn streams_and_subscriptions(space: &Space) -> Result<()> {
+    let create = "streams create Audit_Log --class durable --retention-age 36h --retention-bytes 1Gi";
+    for (line, code, words) in [
+        (create, 0, "Audit_Log created"),
+        (create, 0, "exists already"),
+        ("publish Audit_Log one two", 0, "2 records acknowledged"),
+        ("tail Audit_Log --name books --exit", 0, "one\ntwo\n"),
+        ("subscriptions Audit_Log", 0, "books   0 "),
+        (
+            "subscriptions reset Audit_Log books --to earliest --yes",
+            0,
+            "reset to 0:0",
+        ),
+        ("tail Audit_Log --name books --exit", 0, "one\ntwo\n"),
+        ("subscriptions delete Audit_Log books --yes", 0, "deleted"),
+        ("streams delete Audit_Log", 2, "add --yes"),
+        ("streams delete Audit_Log --yes", 0, "deleted"),
+        ("streams Audit_Log", 1, "there is no stream"),
+    ] {
+        expect(space, line, code, words).await?;
+    }
+    Ok(())
 }
 
 async fn binary_values(space: &Space) -> Result<()> {

@@ -1,0 +1,105 @@
+//! `felix streams create` and `felix streams delete`.
+
+use felix_admin::{Client, Error, PutStream};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::{RETRY_PAUSE, no_such_stream};
+use crate::{
+    command::{CreateStream, Options, Settings},
+    connection::{CONNECT_TIMEOUT, Connection},
+    exit::{Exit, Failure},
+    output,
+};
+
+/// The owner in the catalogue of the streams that are created here.
+const OWNER: &str = "felix-cli";
+
+/// How the operator's owners begin.
+const OPERATOR_OWNER: &str = "FelixStream/";
+
+/// Tries again while the broker is starting, as after `felix-broker &` in a script, and if the catalogue changes meanwhile.
+pub(crate) async fn create(
+    flags: &CreateStream,
+    connection: &Connection,
+    options: Options,
+) -> Result<(), Failure> {
+    let deadline = Instant::now() + options.timeout.unwrap_or(CONNECT_TIMEOUT);
+    let mut is_reported = false;
+    loop {
+        // A new broker writes these files when it starts.
+        let has_files = connection.has_admin_files();
+        let attempt = async { create_once(&connection.admin(options)?, flags).await };
+        match attempt.await {
+            Ok(is_new) => return report_created(flags, is_new, options).await,
+            Err(failure) if (failure.exit == Exit::Retry || !has_files) && Instant::now() < deadline => {
+                if !has_files && !std::mem::replace(&mut is_reported, true) {
+                    output::note("waiting for the broker to write its CA and admin token");
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+}
+
+/// Returns whether the stream is new.
+async fn create_once(api: &Client, flags: &CreateStream) -> Result<bool, Failure> {
+    let list = api.streams().await?;
+    if let Some(existing) = list.streams.iter().find(|stream| stream.name == flags.name) {
+        flags.settings.check_existing(&flags.name, &existing.spec)?;
+        return Ok(false);
+    }
+    let request = PutStream {
+        owner: OWNER.to_owned(),
+        // Without it, the request would change a stream that somebody has created since the listing.
+        catalogue_version: Some(list.catalogue_version),
+        spec: flags.settings.spec(),
+    };
+    api.put_stream(&flags.name, &request)
+        .await
+        .map_err(name_the_flag)?;
+    Ok(true)
+}
+
+fn name_the_flag(error: Error) -> Failure {
+    if let Error::Rejected { body, .. } = &error
+        && let Some(flag) = body.field.as_deref().and_then(Settings::flag_of)
+    {
+        return Failure::usage(format!("{flag}: {}", body.message));
+    }
+    error.into()
+}
+
+/// Deletes the stream in the name of its owner.
+pub(crate) async fn delete(name: &str, connection: &Connection, options: Options) -> Result<(), Failure> {
+    let api = connection.admin(options)?;
+    let found = api.stream(name).await?.ok_or_else(|| no_such_stream(name))?;
+    let owner = found.stream.owner.as_deref().unwrap_or(OWNER);
+    if owner.starts_with(OPERATOR_OWNER) {
+        return Err(Failure::permanent(format!(
+            "the stream belongs to {owner}, so the operator would create it again; use kubectl felix streams delete"
+        )));
+    }
+    api.delete_stream(name, owner, None).await?;
+    report_deleted(name, options).await
+}
+
+pub(crate) async fn report_created(
+    flags: &CreateStream,
+    is_new: bool,
+    options: Options,
+) -> Result<(), Failure> {
+    let (name, spec) = (&flags.name, flags.settings.spec());
+    let json = json!({ "stream": name, "created": is_new, "class": spec.class, "shards": spec.shards });
+    let class = crate::json::text(&json["class"]);
+    let shards = if spec.shards == 1 { "shard" } else { "shards" };
+    let outcome = if is_new { "created" } else { "exists already" };
+    let text = format!("stream {name} {outcome} ({class}, {} {shards})", spec.shards);
+    output::result(&text, &json, options.json).await
+}
+
+pub(crate) async fn report_deleted(name: &str, options: Options) -> Result<(), Failure> {
+    let json = json!({ "stream": name, "deleted": true });
+    output::result(&format!("stream {name} deleted"), &json, options.json).await
+}

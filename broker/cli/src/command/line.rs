@@ -1,0 +1,117 @@
+//! The commands as the user types them, and their translation into a [`Command`].
+
+use std::env;
+
+use clap::{Args, Subcommand};
+
+use super::{
+    Bench, Command, CreateStream, DeleteStream, DeleteSubscription, Publish, ResetSubscription, Tail, values,
+};
+use crate::{completions::Shell, exit::Failure};
+
+#[derive(Subcommand)]
+pub(crate) enum Line {
+    #[command(flatten)]
+    Command(CommandLine),
+    /// Print the completions for a shell
+    Completions {
+        #[arg(ignore_case = true)]
+        shell: Shell,
+    },
+}
+
+/// The commands that need a broker.
+#[derive(Subcommand)]
+pub(crate) enum CommandLine {
+    /// Publish the arguments, or the lines of standard input, and report what was acknowledged
+    #[command(visible_alias = "pub")]
+    Publish(Publish),
+    /// Print the records of a stream as they come
+    #[command(visible_alias = "sub")]
+    Tail(Tail),
+    /// List the streams, show the shards of one, or create or delete one
+    Streams(Streams),
+    /// List the named subscriptions of a stream with their lag, or reset or delete one
+    Subscriptions(Subscriptions),
+    /// List the brokers, and how many shards each leads
+    Brokers,
+    /// List who is connected, from where, and how far behind: the slowest 100
+    Clients,
+    /// Measure latency and throughput for about a minute, at full load
+    Bench(Bench),
+}
+
+#[derive(Args)]
+#[command(disable_help_subcommand = true)]
+pub(crate) struct Streams {
+    /// Show the shards of this stream. If it is named like a command, write -- before it
+    #[arg(value_parser = values::stream)]
+    name: Option<String>,
+    #[command(subcommand)]
+    change: Option<StreamChange>,
+}
+
+#[derive(Subcommand)]
+enum StreamChange {
+    /// Create a stream; an existing one is never changed
+    Create(CreateStream),
+    /// Delete a stream with all its records
+    Delete(DeleteStream),
+}
+
+#[derive(Args)]
+#[command(disable_help_subcommand = true, subcommand_negates_reqs = true)]
+pub(crate) struct Subscriptions {
+    /// List the subscriptions of this stream. If it is named like a command, write -- before it
+    #[arg(required = true, value_parser = values::stream)]
+    stream: Option<String>,
+    #[command(subcommand)]
+    change: Option<SubscriptionChange>,
+}
+
+#[derive(Subcommand)]
+enum SubscriptionChange {
+    /// Move a named subscription to other offsets; this ends the program that reads under the name
+    Reset(ResetSubscription),
+    /// Delete a named subscription with its committed offsets
+    Delete(DeleteSubscription),
+}
+
+impl CommandLine {
+    pub(super) fn into_command(self) -> Result<Command, Failure> {
+        Ok(match self {
+            Self::Publish(mut publish) => {
+                // A lone `-` stands for standard input, unless `--` makes it literal.
+                if publish.values == ["-"] && !env::args_os().any(|argument| argument == "--") {
+                    publish.values.clear();
+                }
+                Command::Publish(publish)
+            }
+            Self::Tail(tail) => Command::Tail(tail),
+            Self::Streams(Streams { name, change }) => match (name, change) {
+                (None, None) => Command::Streams,
+                (Some(name), None) => Command::Shards(name),
+                (None, Some(StreamChange::Create(flags))) => Command::CreateStream(flags),
+                (None, Some(StreamChange::Delete(flags))) => Command::DeleteStream(flags),
+                (Some(_), Some(_)) => {
+                    return Err(Failure::usage(
+                        "write streams create NAME, or streams delete NAME",
+                    ));
+                }
+            },
+            Self::Subscriptions(Subscriptions { stream, change }) => match (stream, change) {
+                (Some(stream), None) => Command::Subscriptions(stream),
+                (None, Some(SubscriptionChange::Reset(flags))) => Command::ResetSubscription(flags),
+                (None, Some(SubscriptionChange::Delete(flags))) => Command::DeleteSubscription(flags),
+                (None, None) | (Some(_), Some(_)) => {
+                    return Err(Failure::usage(
+                        "write subscriptions reset STREAM NAME, or subscriptions delete STREAM NAME",
+                    ));
+                }
+            },
+            Self::Brokers => Command::Brokers,
+            Self::Clients => Command::Clients,
+            Self::Bench(bench) => Command::Bench(bench),
+        })
+    }
+}

@@ -1,0 +1,97 @@
+//! The flags of `streams create` that configure the stream.
+
+use clap::{
+    Args,
+    builder::{PossibleValuesParser, TypedValueParser},
+};
+use felix_admin::{Retention, SlowSubscriber, StreamClass, StreamSpec};
+use serde::{Deserialize, Serialize};
+
+use super::values;
+use crate::exit::Failure;
+
+/// The default of `slowSubscriber.windowBytes`. A window may not exceed the ring.
+const DEFAULT_WINDOW_BYTES: u64 = 8 << 20;
+
+#[derive(Args, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Settings {
+    /// Where an acknowledged record is: in memory, on the broker's disk, or on the disks of two of three brokers
+    #[arg(long, default_value = "memory", ignore_case = true, value_parser = class())]
+    class: StreamClass,
+    /// Number of shards, among which records are divided by their keys
+    #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = values::shards)]
+    shards: u32,
+    /// How long a durable or quorum stream keeps records, for example 36h [default: 7d]
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
+    retention_age: Option<u64>,
+    /// How much each shard of a durable or quorum stream keeps, for example 10Gi [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
+    retention_bytes: Option<u64>,
+    /// How much each shard keeps in memory [default: 64Mi]
+    #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
+    ring_bytes: Option<u64>,
+}
+
+impl Settings {
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        if self.class == StreamClass::Memory && self.retention_age.or(self.retention_bytes).is_some() {
+            return Err(Failure::usage(
+                "a memory stream has no retention; add --class durable, or set its size with --ring-bytes",
+            ));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn spec(&self) -> StreamSpec {
+        StreamSpec {
+            class: self.class.clone(),
+            shards: self.shards,
+            ring_bytes: self.ring_bytes,
+            slow_subscriber: SlowSubscriber {
+                window_bytes: self.ring_bytes.filter(|ring| *ring < DEFAULT_WINDOW_BYTES),
+                ..SlowSubscriber::default()
+            },
+            retention: Retention {
+                age_seconds: self.retention_age,
+                bytes: self.retention_bytes,
+            },
+            ..StreamSpec::default()
+        }
+    }
+
+    /// Fails unless the stream that exists already has this class, these shards, and the limits that were given.
+    pub(crate) fn check_existing(&self, name: &str, existing: &StreamSpec) -> Result<(), Failure> {
+        let differs = |wanted: Option<u64>, found| wanted.is_some() && wanted != found;
+        let Retention { age_seconds, bytes } = existing.retention;
+        let flags = [
+            ("--class", self.class != existing.class),
+            ("--shards", self.shards != existing.shards),
+            ("--retention-age", differs(self.retention_age, age_seconds)),
+            ("--retention-bytes", differs(self.retention_bytes, bytes)),
+            ("--ring-bytes", differs(self.ring_bytes, existing.ring_bytes)),
+        ];
+        flags.iter().find(|(_, differs)| *differs).map_or(Ok(()), |(flag, _)| {
+            Err(Failure::permanent(format!(
+                "the stream {name} exists with another value of {flag}; choose another name, or delete the stream first"
+            )))
+        })
+    }
+
+    /// The flag that sets a field of the admin API.
+    pub(crate) fn flag_of(field: &str) -> Option<&'static str> {
+        match field {
+            "spec.class" => Some("--class"),
+            "spec.shards" => Some("--shards"),
+            "spec.retention.ageSeconds" => Some("--retention-age"),
+            "spec.retention.bytes" => Some("--retention-bytes"),
+            "spec.ringBytes" => Some("--ring-bytes"),
+            _ => None,
+        }
+    }
+}
+
+fn class() -> impl TypedValueParser<Value = StreamClass> {
+    PossibleValuesParser::new(["memory", "durable", "quorum"])
+        .try_map(|name| serde_json::from_value(name.to_lowercase().into()))
+}

@@ -1,0 +1,145 @@
+//! Parses the values of flags: names, durations, sizes and starts. Each error says what to write instead.
+
+use std::time::Duration;
+
+use felix_wire::{StreamName, SubscriptionName};
+use jiff::{Span, SpanRelativeTo, Timestamp};
+
+use super::Origin;
+
+pub(super) fn stream(text: &str) -> Result<String, String> {
+    StreamName::new(text)
+        .map(|_| text.to_owned())
+        .map_err(|error| error.to_string())
+}
+
+pub(super) fn subscription(text: &str) -> Result<String, String> {
+    SubscriptionName::new(text)
+        .map(|_| text.to_owned())
+        .map_err(|error| error.to_string())
+}
+
+/// The broker knows the upper limit.
+pub(super) fn shards(text: &str) -> Result<u32, &'static str> {
+    let shards = text.trim().parse::<u16>().ok().filter(|shards| *shards > 0);
+    shards
+        .map(u32::from)
+        .ok_or("write a small number from 1 on, such as 4")
+}
+
+pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
+    let text = text.trim();
+    // `6M` may mean months. Read as minutes, such a retention would delete records.
+    let has_bare_m = text
+        .split(|character: char| !character.is_alphabetic())
+        .any(|unit| unit == "M");
+    let span = if has_bare_m {
+        text.parse::<Span>()
+    } else {
+        text.to_lowercase().parse()
+    };
+    let signed = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    let positive = signed.ok().filter(|signed| signed.is_positive());
+    positive
+        .map(|signed| signed.unsigned_abs())
+        .ok_or("write a duration with its unit, such as 500ms, 30s, 1h30m or 7d; m means minutes")
+}
+
+/// A duration in whole seconds, rounded down.
+pub(crate) fn seconds(text: &str) -> Result<u64, &'static str> {
+    duration(text).map(|duration| duration.as_secs())
+}
+
+/// `Gi` and `GiB` are binary, `G` and `GB` decimal, as in Kubernetes.
+pub(crate) fn bytes(text: &str) -> Result<u64, &'static str> {
+    parse_size::parse_size(text.trim()).map_err(|_| "write a size such as 64Mi, 1.5GiB or 10GB")
+}
+
+pub(super) fn origin(text: &str) -> Result<Origin, &'static str> {
+    let text = text.trim();
+    let age = text.strip_suffix(" ago").unwrap_or(text);
+    let ago = || Timestamp::now().checked_sub(duration(age).ok()?).ok();
+    let time = || text.parse().ok().or_else(ago).map(Origin::Time);
+    match text.to_lowercase().as_str() {
+        "latest" | "end" | "now" => Ok(Origin::Latest),
+        "earliest" | "beginning" => Ok(Origin::Earliest),
+        _ => text.parse().ok().map(Origin::Offset).or_else(time).ok_or(
+            "write latest, earliest, an offset, an age such as 10m, or a time with its zone such as 2026-05-04T12:00Z",
+        ),
+    }
+}
+
+pub(super) fn delimiter(text: &str) -> Result<String, &'static str> {
+    (!text.is_empty())
+        .then(|| text.replace(r"\t", "\t"))
+        .ok_or("write at least one character")
+}
+
+pub(super) fn header(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text
+        .split_once('=')
+        .filter(|(name, _)| !name.is_empty())
+        .ok_or("write NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_is_a_word_an_offset_an_age_or_a_time() {
+        for word in ["beginning", "EARLIEST", " Earliest\r"] {
+            assert_eq!(origin(word), Ok(Origin::Earliest));
+        }
+        assert_eq!(origin("17"), Ok(Origin::Offset(17)));
+        for time in [
+            "1970-01-01T00:01Z",
+            "1970-01-01 01:01:00+01:00",
+            "1970-01-01t00:01z",
+        ] {
+            assert_eq!(origin(time), Ok(Origin::Time(Timestamp::constant(60, 0))));
+        }
+        for age in ["2d", "48H", "2 days ago"] {
+            let Ok(Origin::Time(time)) = origin(age) else {
+                panic!("{age} is not a time")
+            };
+            assert_eq!(Timestamp::now().duration_since(time).as_hours(), 48);
+        }
+        for wrong in [
+            "",
+            "-5",
+            "-5m",
+            "first",
+            "2026-05-04T12:00",
+            "2026-05-04",
+            "04/05/2026",
+        ] {
+            assert!(origin(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_duration_has_a_unit_that_cannot_be_misread() {
+        for week in ["7d", "7D", "1w", "168h", "7 Days", "6d 24h", "10080MIN", "P7D"] {
+            assert_eq!(seconds(week), Ok(604_800), "{week}");
+        }
+        assert_eq!(seconds("PT6M"), Ok(360));
+        for wrong in ["7", "0s", "6M", "6mo", "1y", "-7d", ""] {
+            assert!(seconds(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_size_is_binary_or_decimal() {
+        for binary in ["1536Mi", "1.5Gi", "1.5GiB", "1.5 gib", "1610612736"] {
+            assert_eq!(bytes(binary), Ok(3 << 29), "{binary}");
+        }
+        for decimal in ["10G", "10GB", "10 gb"] {
+            assert_eq!(bytes(decimal), Ok(10_000_000_000), "{decimal}");
+        }
+        for wrong in ["", "Gi", "-1Gi", "1,5Gi", "10 gigs", "99999999Ti"] {
+            assert!(bytes(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! `felix completions`: prints the script with which a shell completes commands and flags.
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use crate::{
+    command::{Line, Options},
+    exit::{Exit, Failure},
+    output,
+};
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Shell {
+    Bash,
+    Zsh,
+    Fish,
+}
+
+/// `Flags` are those that only this program has. The parser is built anew, because a script would also offer its hidden commands.
+pub(crate) async fn print<Flags: Args>(program: &'static str, shell: Shell) -> Result<Exit, Failure> {
+    let flags = Flags::augment_args(Options::augment_args(clap::Command::new(program)));
+    let mut command = Line::augment_subcommands(flags).version(env!("CARGO_PKG_VERSION"));
+    let shell = match shell {
+        Shell::Bash => clap_complete::Shell::Bash,
+        Shell::Zsh => clap_complete::Shell::Zsh,
+        Shell::Fish => clap_complete::Shell::Fish,
+    };
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command, program, &mut script);
+    output::write(script).await?;
+    Ok(Exit::Done)
+}

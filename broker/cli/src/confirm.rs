@@ -1,0 +1,83 @@
+//! Asks the user before a command destroys records or committed offsets.
+
+use std::io::{self, BufRead, IsTerminal, Read};
+
+use crate::{command::Command, escape, exit::Failure, stop::Stop};
+
+/// Maximum length of the user's reply.
+const MAX_REPLY_BYTES: u64 = 4096;
+
+/// Succeeds if the command may run. `target` names the broker or cluster.
+pub(crate) async fn ask(command: &Command, target: &str, stop: &Stop) -> Result<(), Failure> {
+    let Some(action) = unconfirmed_action(command) else {
+        return Ok(());
+    };
+    if !io::stdin().is_terminal() {
+        return Err(Failure::usage(format!(
+            "this would {action}, and there is no terminal to ask; add --yes to confirm"
+        )));
+    }
+    felix_logging::eprint!("On {}, {action}? [y/N] ", escape::text(target));
+    let reading = tokio::task::spawn_blocking(|| {
+        let mut reply = String::new();
+        // A reply that cannot be read stays empty, which means no.
+        io::stdin()
+            .lock()
+            .take(MAX_REPLY_BYTES)
+            .read_line(&mut reply)
+            .ok();
+        reply
+    });
+    let reply = stop
+        .guard(async { Ok(reading.await.unwrap_or_default()) })
+        .await?;
+    if is_yes(&reply) {
+        Ok(())
+    } else {
+        Err(Failure::permanent("nothing was changed"))
+    }
+}
+
+fn unconfirmed_action(command: &Command) -> Option<String> {
+    match command {
+        Command::DeleteStream(flags) => {
+            (!flags.yes).then(|| format!("delete the stream {} with all its records", flags.name))
+        }
+        Command::DeleteSubscription(flags) => (!flags.yes).then(|| {
+            format!(
+                "delete the subscription {} of {} with its committed offsets",
+                flags.name, flags.stream
+            )
+        }),
+        Command::ResetSubscription(flags) => (!flags.yes).then(|| {
+            format!(
+                "end the subscription {} of {} and move it to {}",
+                flags.name, flags.stream, flags.to
+            )
+        }),
+        Command::Publish(_)
+        | Command::Tail(_)
+        | Command::Streams
+        | Command::Shards(_)
+        | Command::CreateStream(_)
+        | Command::Subscriptions(_)
+        | Command::Brokers
+        | Command::Clients
+        | Command::Bench(_) => None,
+    }
+}
+
+fn is_yes(reply: &str) -> bool {
+    matches!(reply.trim().to_lowercase().as_str(), "y" | "yes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_clear_yes_confirms() {
+        assert!(["y\n", "Y\r\n", " Yes\n"].into_iter().all(is_yes));
+        assert!(!["", "\n", "n\n", "yes?\n", "y n\n"].into_iter().any(is_yes));
+    }
+}

@@ -1,0 +1,275 @@
+//! `kubectl felix streams create` and `delete`. They change the FelixStream, and wait until the operator has acted on it.
+
+use felix_admin::{Retention, StreamSpec};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::{cluster::Cluster, kubectl::Kubectl, pod::POLL_INTERVAL};
+use crate::{
+    admin::{no_such_stream, stream_changes},
+    command::{CreateStream, Options, values},
+    connection::RESPONSE_TIMEOUT,
+    exit::Failure,
+    json::{items, text},
+};
+
+pub(super) const STREAMS: &str = "felixstreams.felix.dev";
+
+/// The operator deletes a stream's records only if its FelixStream has this finalizer when it is deleted.
+const FINALIZER: &str = "felix.dev/operator";
+
+/// Reasons of the condition `Ready` that waiting does not change.
+const FINAL_REASONS: [&str; 4] = ["Invalid", "BrokerTooOld", "TooFewBrokers", "Refused"];
+
+pub(super) async fn create(
+    kubectl: &Kubectl,
+    cluster: &Cluster,
+    flags: &CreateStream,
+    options: Options,
+) -> Result<(), Failure> {
+    let all = kubectl.get(&[STREAMS]).await?;
+    let existing = find(items(&all["items"]), &cluster.name, &flags.name);
+    let object = if let Some(existing) = existing {
+        if !existing["metadata"]["deletionTimestamp"].is_null() {
+            return Err(Failure::retry(format!(
+                "the stream {} is being deleted; try again",
+                flags.name
+            )));
+        }
+        flags.settings.check_existing(&flags.name, &spec_of(existing))?;
+        existing.clone()
+    } else {
+        // A new FelixStream would adopt the stream and change its retention, which may delete records.
+        refuse_kept(cluster, &flags.name)?;
+        let (name, spec) = (&flags.name, flags.settings.spec());
+        kubectl
+            .create(&manifest(cluster, name, &spec, items(&all["items"])))
+            .await?
+    };
+    let name = text(&object["metadata"]["name"]);
+    let is_decided =
+        |now: &Value| ready(now)["status"] == "True" || FINAL_REASONS.contains(&text(&ready(now)["reason"]));
+    let decided = wait_until(kubectl, &object, options, is_decided).await;
+    let decided = decided
+        .map_err(|failure| failure.context(&format!("the FelixStream {name} stays, but is not ready")))?;
+    if ready(&decided)["status"] != "True" {
+        if existing.is_none() {
+            kubectl.delete(STREAMS, name).await;
+        }
+        return Err(Failure::permanent(text(&ready(&decided)["message"])));
+    }
+    stream_changes::report_created(flags, existing.is_none(), options).await
+}
+
+pub(super) async fn delete(
+    kubectl: &Kubectl,
+    cluster: &Cluster,
+    stream: &str,
+    options: Options,
+) -> Result<(), Failure> {
+    let all = kubectl.get(&[STREAMS]).await?;
+    let Some(object) = find(items(&all["items"]), &cluster.name, stream) else {
+        refuse_kept(cluster, stream)?;
+        return Err(no_such_stream(stream));
+    };
+    if is_name_taken(object) {
+        return Err(Failure::permanent(text(&ready(object)["message"])));
+    }
+    let name = text(&object["metadata"]["name"]);
+    // With the default, `Retain`, the records would stay on the broker.
+    let policy = json!({ "spec": { "deletionPolicy": "Delete" } }).to_string();
+    kubectl
+        .run(&["patch", STREAMS, name, "--type=merge", "--patch", &policy], "")
+        .await?;
+    let has_finalizer = |now: &Value| items(&now["metadata"]["finalizers"]).contains(&json!(FINALIZER));
+    wait_until(kubectl, object, options, has_finalizer)
+        .await
+        .map_err(|failure| {
+            failure.context(&format!(
+                "the FelixStream {name} has deletionPolicy Delete now, but was not deleted"
+            ))
+        })?;
+    kubectl
+        .run(&["delete", "--wait=false", STREAMS, name], "")
+        .await?;
+    wait_until(kubectl, object, options, Value::is_null)
+        .await
+        .map_err(|failure| failure.context(&format!("the FelixStream {name} is still being deleted")))?;
+    stream_changes::report_deleted(stream, options).await
+}
+
+/// The FelixStream of a stream. If several name it, the one that owns it.
+fn find<'a>(all: &'a [Value], cluster: &str, stream: &str) -> Option<&'a Value> {
+    let names_it = |object: &&Value| {
+        let name = object["spec"]
+            .get("streamName")
+            .unwrap_or(&object["metadata"]["name"]);
+        object["spec"]["clusterRef"]["name"] == cluster && name == stream
+    };
+    all.iter()
+        .filter(names_it)
+        .min_by_key(|object| is_name_taken(object))
+}
+
+fn is_name_taken(object: &Value) -> bool {
+    ready(object)["reason"] == "NameTaken"
+}
+
+/// The condition `Ready`, or null.
+fn ready(object: &Value) -> &Value {
+    let mut conditions = items(&object["status"]["conditions"]).iter();
+    conditions
+        .find(|condition| condition["type"] == "Ready")
+        .unwrap_or(&Value::Null)
+}
+
+fn refuse_kept(cluster: &Cluster, stream: &str) -> Result<(), Failure> {
+    if cluster.kept_streams.iter().any(|kept| kept == stream) {
+        return Err(Failure::permanent(format!(
+            "the brokers keep the stream {stream} of a deleted FelixStream; apply that FelixStream again, or delete the records with \
+             kubectl annotate felixcluster {} felix.dev/delete-streams={stream}",
+            cluster.name
+        )));
+    }
+    Ok(())
+}
+
+/// Polls a FelixStream until it meets the condition, and returns it. It is null once it is gone.
+async fn wait_until(
+    kubectl: &Kubectl,
+    object: &Value,
+    options: Options,
+    condition: impl Fn(&Value) -> bool,
+) -> Result<Value, Failure> {
+    let deadline = Instant::now() + options.timeout.unwrap_or(RESPONSE_TIMEOUT);
+    let selector = format!(
+        "--field-selector=metadata.name={}",
+        text(&object["metadata"]["name"])
+    );
+    loop {
+        let found = kubectl.get(&[STREAMS, &selector]).await?;
+        let same = items(&found["items"])
+            .iter()
+            .find(|now| now["metadata"]["uid"] == object["metadata"]["uid"]);
+        let now = same.cloned().unwrap_or_default();
+        if condition(&now) {
+            return Ok(now);
+        }
+        if Instant::now() >= deadline {
+            let why = Some(ready(&now)).filter(|ready| ready["status"] == "False");
+            return Err(Failure::retry(why.map_or(
+                "the operator has not acted in time; check that it runs",
+                |ready| text(&ready["message"]),
+            )));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn manifest(cluster: &Cluster, stream: &str, wanted: &StreamSpec, others: &[Value]) -> Value {
+    let mut metadata = json!({ "labels": cluster.labels });
+    let mut spec =
+        json!({ "clusterRef": { "name": cluster.name }, "class": wanted.class, "shards": wanted.shards });
+    // Kubernetes allows fewer names than Felix does, and another cluster of the namespace may have a stream of this name.
+    let is_label = |part: &str| {
+        let is_plain = |character: char| character.is_ascii_lowercase() || character.is_ascii_digit();
+        part.starts_with(is_plain)
+            && part.ends_with(is_plain)
+            && part.chars().all(|each| is_plain(each) || each == '-')
+    };
+    if stream.split('.').all(is_label) && !others.iter().any(|other| other["metadata"]["name"] == stream) {
+        metadata["name"] = json!(stream);
+    } else {
+        let prefix = stream.to_lowercase().replace(['_', '.'], "-");
+        metadata["generateName"] = json!(format!("{prefix:.50}-"));
+        spec["streamName"] = json!(stream);
+    }
+    if let Some(seconds) = wanted.retention.age_seconds {
+        spec["retention"]["age"] = json!(exact_age(seconds));
+    }
+    if let Some(bytes) = wanted.retention.bytes {
+        spec["retention"]["bytes"] = json!(bytes);
+    }
+    if let Some(bytes) = wanted.ring_bytes {
+        spec["ringBytes"] = json!(bytes);
+    }
+    if let Some(bytes) = wanted.slow_subscriber.window_bytes {
+        spec["slowSubscriber"]["windowBytes"] = json!(bytes);
+    }
+    json!({ "apiVersion": "felix.dev/v1alpha1", "kind": "FelixStream", "metadata": metadata, "spec": spec })
+}
+
+/// Such as `7d` or `1h30m`.
+fn exact_age(mut seconds: u64) -> String {
+    let mut age = String::new();
+    for (size, unit) in [(86_400, 'd'), (3600, 'h'), (60, 'm'), (1, 's')] {
+        if seconds >= size {
+            age += &format!("{}{unit}", seconds / size);
+            seconds %= size;
+        }
+    }
+    age
+}
+
+/// The fields of a FelixStream that `streams create` has flags for.
+fn spec_of(object: &Value) -> StreamSpec {
+    let spec = &object["spec"];
+    let bytes = |quantity: &Value| quantity.as_u64().or_else(|| values::bytes(text(quantity)).ok());
+    StreamSpec {
+        class: serde_json::from_value(spec["class"].clone()).unwrap_or_default(),
+        shards: serde_json::from_value(spec["shards"].clone()).unwrap_or(1),
+        ring_bytes: bytes(&spec["ringBytes"]),
+        retention: Retention {
+            age_seconds: values::seconds(text(&spec["retention"]["age"])).ok(),
+            bytes: bytes(&spec["retention"]["bytes"]),
+        },
+        ..StreamSpec::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use felix_admin::StreamClass;
+
+    use super::*;
+
+    fn demo() -> Cluster {
+        Cluster {
+            name: "demo".into(),
+            ..Cluster::default()
+        }
+    }
+
+    #[test]
+    fn a_manifest_is_found_again_with_its_settings() {
+        let wanted = StreamSpec {
+            class: StreamClass::Durable,
+            shards: 4,
+            ring_bytes: Some(1 << 30),
+            retention: Retention {
+                age_seconds: Some(86_400 + 90),
+                bytes: Some(1 << 40),
+            },
+            ..StreamSpec::default()
+        };
+        let all = [manifest(&demo(), "shop.orders-2", &wanted, &[])];
+        assert_eq!(all[0]["metadata"]["name"], "shop.orders-2");
+        assert_eq!(all[0]["spec"]["retention"]["age"], "1d1m30s");
+        assert_eq!(find(&all, "demo", "shop.orders-2").map(spec_of), Some(wanted));
+        assert_eq!(find(&all, "other", "shop.orders-2"), None);
+    }
+
+    #[test]
+    fn a_name_that_kubernetes_refuses_or_has_given_away_becomes_the_stream_name() {
+        let others = [json!({ "metadata": { "name": "taken" } })];
+        for (stream, prefix) in [
+            ("Shop_Orders", "shop-orders-"),
+            ("a-.b", "a--b-"),
+            ("taken", "taken-"),
+        ] {
+            let all = [manifest(&demo(), stream, &StreamSpec::default(), &others)];
+            assert_eq!(all[0]["metadata"]["generateName"], prefix);
+            assert!(find(&all, "demo", stream).is_some(), "{stream}");
+        }
+    }
+}

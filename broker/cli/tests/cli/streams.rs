@@ -1,0 +1,176 @@
+//! `streams create`, `streams delete` and `streams NAME`.
+
+use serde_json::json;
+
+use crate::support::{BOTH, Broker, Running};
+
+#[tokio::test]
+async fn a_stream_is_created_with_its_flags_and_never_changed() {
+    let broker = Broker::start().await;
+    let line = "streams create audit --class DURABLE --shards 2 --retention-age 30D --retention-bytes 1.5GiB --ring-bytes 1Mi";
+    assert_eq!(
+        broker.felix(line).ends(0).await.text,
+        "stream audit created (durable, 2 shards)\n"
+    );
+    let again = "streams create audit --class durable --shards 2 --json";
+    assert_eq!(broker.felix(again).ends(0).await.json()[0]["created"], false);
+    for (other, flag) in [
+        ("streams create audit".to_owned(), "--class"),
+        (format!("{again} --retention-age 1m"), "--retention-age"),
+    ] {
+        broker.felix(&other).ends(1).await.noted(flag);
+    }
+    let spec = &broker.felix("streams audit --json").ends(0).await.json()[0]["spec"];
+    assert_eq!(
+        spec["retention"],
+        json!({ "ageSeconds": 30 * 86_400, "bytes": 3 << 29 })
+    );
+    assert_eq!(spec["ringBytes"], 1 << 20);
+
+    broker
+        .felix("streams create small --ring-bytes 64Ki")
+        .ends(0)
+        .await;
+    broker.felix("publish small one").ends(0).await;
+    assert_eq!(broker.felix("tail small --exit").ends(0).await.text, "one\n");
+}
+
+#[tokio::test]
+async fn wrong_flags_create_nothing() {
+    let broker = Broker::start().await;
+    for (flags, words) in [
+        ("a/b", "letters"),
+        ("new --class disk", "durable"),
+        ("new --class quorum", "--class"),
+        ("new --shards 0", "--shards"),
+        ("new --shards 5000", "must be 1 to"),
+        ("new --shards 100000", "--shards"),
+        ("new --retention-age 1d", "add --class durable"),
+        ("new --class durable --retention-age 7", "with its unit"),
+        ("new --class durable --retention-age 6M", "m means minutes"),
+        ("new --class durable --retention-age 5s", "--retention-age"),
+        ("new --class durable --retention-bytes 10", "--retention-bytes"),
+        ("new --ring-bytes lots", "64Mi"),
+        ("new --ring-bytes 1", "--ring-bytes"),
+    ] {
+        broker
+            .felix(&format!("streams create {flags}"))
+            .ends(2)
+            .await
+            .noted(words);
+    }
+    broker
+        .felix("streams new create other")
+        .ends(2)
+        .await
+        .noted("streams create NAME");
+    assert_eq!(
+        broker.felix("streams").ends(0).await.rows(1),
+        ["NAME", "orders", "payments"]
+    );
+}
+
+#[tokio::test]
+async fn create_waits_for_the_files_of_a_broker_that_is_starting() {
+    let broker = Broker::start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let directory = folder.path().join("felix-data");
+    let create = |line| {
+        Running(
+            broker
+                .command("felix", line)
+                .env("FELIX_DATA_DIR", &directory)
+                .spawn()
+                .unwrap(),
+        )
+    };
+    let mut patient = create("streams create new");
+    patient.await_note("waiting for the broker").await;
+    create("streams create new --timeout 1ms")
+        .ends(1)
+        .await
+        .noted("--data-dir");
+    std::os::unix::fs::symlink(broker.0.data_dir(), &directory).unwrap();
+    patient.ends(0).await;
+}
+
+#[tokio::test]
+async fn the_shards_of_a_stream_are_shown_whatever_its_name() {
+    let broker = Broker::start().await;
+    for name in ["create", "help"] {
+        broker
+            .felix(&format!("streams create {name} --shards 2"))
+            .ends(0)
+            .await;
+        broker.felix(&format!("publish {name} a b c")).ends(0).await;
+    }
+    for run in BOTH {
+        for line in ["streams -- create", "streams help"] {
+            let rows = run(&broker, line).ends(0).await.rows(3);
+            let shards = run(&broker, &line.replace("streams", "streams -J"))
+                .ends(0)
+                .await
+                .json();
+            let next = |shard: usize| shards[0]["shards"][shard]["nextOffset"].as_u64().unwrap();
+            assert_eq!(next(0) + next(1), 3);
+            assert_eq!(
+                rows,
+                [
+                    "SHARD FIRST NEXT".into(),
+                    format!("0 0 {}", next(0)),
+                    format!("1 0 {}", next(1))
+                ]
+            );
+        }
+        run(&broker, "streams nowhere")
+            .ends(1)
+            .await
+            .noted("there is no stream nowhere");
+    }
+    broker.felix("streams delete create --yes").ends(0).await;
+}
+
+#[tokio::test]
+async fn a_deletion_needs_a_confirmation() {
+    let broker = Broker::start().await;
+    // A pipe is no terminal, whatever it brings.
+    let mut piped = broker.command("felix", "streams delete payments");
+    let reply = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&reply, "y\n").unwrap();
+    let piped = Running(piped.stdin(reply.reopen().unwrap()).spawn().unwrap());
+    piped.ends(2).await.noted("add --yes");
+    let deleted = broker.felix("streams delete payments -y --json").ends(0).await;
+    assert_eq!(deleted.json(), [json!({ "stream": "payments", "deleted": true })]);
+    broker
+        .felix("streams delete payments -y")
+        .ends(1)
+        .await
+        .noted("there is no stream");
+    assert_eq!(broker.felix("streams").ends(0).await.rows(1), ["NAME", "orders"]);
+}
+
+#[tokio::test]
+async fn a_stream_of_the_operator_is_not_deleted_behind_its_back() {
+    let broker = Broker::start().await;
+    let timeout = std::time::Duration::from_secs(120);
+    let api = felix_admin::Client::new(felix_admin::Config {
+        address: &broker.0.admin_addr().to_string(),
+        server_name: "localhost",
+        ca_pem: broker.0.ca_pem(),
+        token: broker.0.admin_token(),
+        connect_timeout: timeout,
+        request_timeout: timeout,
+    });
+    let request = felix_admin::PutStream {
+        owner: "FelixStream/shop/audit".into(),
+        catalogue_version: None,
+        spec: json!({}),
+    };
+    api.unwrap().put_stream("audit", &request).await.unwrap();
+    broker
+        .felix("streams delete audit -y")
+        .ends(1)
+        .await
+        .noted("use kubectl felix");
+    broker.felix("streams audit").ends(0).await;
+}
