@@ -1,4 +1,4 @@
-//! `felix bench`: runs the quick preset of `felix-bench latency` in this process.
+//! `felix bench`: runs the quick preset of the latency benchmark in this process.
 
 use felix_admin::{PutStream, StreamSpec};
 use felix_latency::{Target, run_latency};
@@ -43,7 +43,7 @@ pub(crate) async fn run(
     measured
 }
 
-/// A name for what is created for one run.
+/// A random name for the stream or FelixBenchmark of one run.
 pub(crate) fn temporary_name() -> String {
     format!("bench-{:08x}", rand::random::<u32>())
 }
@@ -54,7 +54,7 @@ async fn measure(
     options: Options,
     stop: &Stop,
 ) -> Result<(), Failure> {
-    // What would fail every row is told once, with its own exit code.
+    // A missing broker, right or stream would fail every row. It is reported once, with its own exit code.
     let client = stop.guard(connection.client(options)).await?;
     let found = stop.guard(async { Ok(client.metadata(stream).await?) }).await;
     client.close().await;
@@ -64,6 +64,7 @@ async fn measure(
         name: connection.address.clone(),
         client: connection.builder()?,
     };
+    // It runs on a worker, since the main thread would be woken across threads for each ack.
     let mut running = tokio::spawn(run_latency(felix_latency::Options {
         print_table: !options.json,
         print_json: options.json,

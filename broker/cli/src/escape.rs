@@ -1,4 +1,4 @@
-//! Makes foreign bytes safe to print. This is done for pipes too, since most of them end at a terminal.
+//! Escapes untrusted bytes, such as records, so that they cannot control a terminal. This is done for pipes too, since most of them end at a terminal.
 
 use felix_text::BYTE_ORDER_MARK;
 use serde::{Serialize, de::IgnoredAny};

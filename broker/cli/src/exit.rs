@@ -51,7 +51,7 @@ impl From<ErrorKind> for Exit {
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
-    /// It may hold foreign text, and is escaped when it is printed.
+    /// It may hold untrusted text, and is escaped when it is printed.
     pub(crate) message: String,
 }
 

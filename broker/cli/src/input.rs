@@ -1,4 +1,4 @@
-//! The input of `publish`, read in chunks by a thread of its own, so that waiting for it can be given up.
+//! Standard input. A thread of its own reads it in chunks, so that Ctrl-C can cancel the wait for it.
 
 use std::{
     io::{self, IsTerminal, Read},
@@ -46,7 +46,7 @@ impl Input {
         let chunk =
             chunk.map_err(|error| Failure::permanent(format!("standard input cannot be read: {error}")))?;
         // Ctrl-C also ends the program before us in a pipeline, maybe in the middle of a record. That half must not be published.
-        if chunk.is_empty() && stop.is_on_its_way().await {
+        if chunk.is_empty() && stop.is_requested_or_pending().await {
             return Err(Failure::interrupted());
         }
         Ok((!chunk.is_empty()).then_some(chunk))

@@ -41,7 +41,7 @@ pub fn kubectl_felix() -> ExitCode {
     run(1, async |stop| plugin::run(arguments, stop).await)
 }
 
-/// The connection is served by the worker threads, so it stays alive while this thread waits for a terminal.
+/// Runs a command, and prints its failure. The connection is served by the worker threads, so it stays alive while this thread is blocked on a terminal.
 fn run(threads: usize, work: impl AsyncFnOnce(&Stop) -> Result<Exit, Failure>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
@@ -56,7 +56,7 @@ fn run(threads: usize, work: impl AsyncFnOnce(&Stop) -> Result<Exit, Failure>) -
             outcome
         });
     let exit = outcome.unwrap_or_else(|failure| {
-        // Whoever has interrupted the program knows that.
+        // The user who pressed Ctrl-C needs no message.
         if failure.exit != Exit::Interrupted {
             output::note(&failure.message);
         }

@@ -1,4 +1,4 @@
-//! Standard output, whose reader may stall or leave, and notes on standard error.
+//! Writes results to standard output, whose reader may stall or leave, and messages to standard error.
 
 use std::io;
 

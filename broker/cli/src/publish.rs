@@ -1,8 +1,8 @@
-//! `felix publish`: sends records without waiting for each, stops at the first failure, and always says what was acknowledged.
+//! `felix publish`: sends records without waiting for each, stops at the first failure, and always reports what was acknowledged.
 
 mod line_set;
 mod lines;
-mod tally;
+mod summary;
 
 use std::{collections::VecDeque, os::unix::ffi::OsStrExt, time::Duration};
 
@@ -19,13 +19,13 @@ use crate::{
     stop::Stop,
 };
 use lines::{Format, Lines};
-use tally::Tally;
+use summary::Summary;
 
-/// Bounds of what may be unanswered, for all shards together.
-const UNANSWERED_RECORDS: usize = 16 << 10;
-const UNANSWERED_BYTES: usize = 4 << 20;
+/// Maximum number and size of the records that wait for an ack, for all shards together.
+const MAX_IN_FLIGHT_RECORDS: usize = 16 << 10;
+const MAX_IN_FLIGHT_BYTES: usize = 4 << 20;
 
-/// If the last answers take longer than this after Ctrl-C, the user is told what the program waits for.
+/// If the last acks take longer than this after Ctrl-C, the program prints what it is waiting for.
 const SILENT_WAIT: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(
@@ -35,19 +35,19 @@ pub(crate) async fn run(
     input: impl FnOnce() -> Input,
     stop: &Stop,
 ) -> Result<(), Failure> {
-    let mut tally = Tally::default();
+    let mut summary = Summary::default();
     let mut lines_done = 0;
     let ended = async {
         let client = stop.guard(connection.client(options)).await?;
         let open = async {
-            // A refusal of this request has the broker's own explanation.
+            // Asking for the metadata first gives the broker's own explanation if the stream is missing or forbidden.
             client.metadata(&flags.stream).await?;
             let opened = client.publisher(&flags.stream).open().await;
             opened.map_err(|error| Failure::from(error).context("nothing was sent"))
         };
         let ended = match stop.guard(open).await {
             Ok(publisher) => {
-                let mut sender = Sender::new(flags, publisher, &mut tally);
+                let mut sender = Sender::new(flags, publisher, &mut summary);
                 let ended = sender.run(input, stop).await;
                 lines_done = sender.lines_done;
                 ended
@@ -58,48 +58,48 @@ pub(crate) async fn run(
         ended
     }
     .await;
-    report(tally, lines_done, ended, options).await
+    report(summary, lines_done, ended, options).await
 }
 
 /// Ends a command that has failed before it could send anything. Scripts rely on the summary then, too.
 pub(crate) async fn report_nothing_sent(failure: Failure, options: Options) -> Result<(), Failure> {
-    report(Tally::default(), 0, Err(failure), options).await
+    report(Summary::default(), 0, Err(failure), options).await
 }
 
 /// Prints the summary, and returns the failure that decides the exit code.
 async fn report(
-    mut tally: Tally,
+    mut summary: Summary,
     lines_done: u64,
     ended: Result<(), Failure>,
     options: Options,
 ) -> Result<(), Failure> {
     if ended.is_err() {
-        tally.unsent_from(lines_done + 1);
+        summary.unsent_from(lines_done + 1);
     }
-    let summary = if options.json {
-        escape::json_line(&tally)
+    let printed = if options.json {
+        escape::json_line(&summary)
     } else {
-        format!("{tally}\n")
+        format!("{summary}\n")
     };
-    // The exit code is about the records, whatever becomes of the summary.
-    if !matches!(output::write(summary).await, Ok(true)) {
-        output::note(&tally.to_string());
+    // The exit code reports on the records, so a summary that cannot be written does not change it.
+    if !matches!(output::write(printed).await, Ok(true)) {
+        output::note(&summary.to_string());
     }
     if !options.json {
-        tally.notes().for_each(|note| output::note(&note));
+        summary.notes().for_each(|note| output::note(&note));
     }
-    tally.outcome(ended)
+    summary.outcome(ended)
 }
 
 struct Sender<'a> {
     flags: &'a Publish,
     publisher: Publisher,
     /// In the order of the input.
-    unanswered: VecDeque<Sent>,
-    unanswered_bytes: usize,
+    in_flight: VecDeque<Sent>,
+    in_flight_bytes: usize,
     /// Number of lines or arguments that were sent or skipped.
     lines_done: u64,
-    tally: &'a mut Tally,
+    summary: &'a mut Summary,
 }
 
 struct Sent {
@@ -109,14 +109,14 @@ struct Sent {
 }
 
 impl<'a> Sender<'a> {
-    fn new(flags: &'a Publish, publisher: Publisher, tally: &'a mut Tally) -> Self {
+    fn new(flags: &'a Publish, publisher: Publisher, summary: &'a mut Summary) -> Self {
         Self {
             flags,
             publisher,
-            unanswered: VecDeque::new(),
-            unanswered_bytes: 0,
+            in_flight: VecDeque::new(),
+            in_flight_bytes: 0,
             lines_done: 0,
-            tally,
+            summary,
         }
     }
 
@@ -126,18 +126,18 @@ impl<'a> Sender<'a> {
         } else {
             stop.guard(self.send_arguments()).await
         };
-        let answers = async {
-            while !self.unanswered.is_empty() {
-                self.take_answer().await.ok();
+        let outcomes = async {
+            while !self.in_flight.is_empty() {
+                self.take_ack().await.ok();
             }
         };
         tokio::select! {
-            () = answers => {}
+            () = outcomes => {}
             () = given_up(stop) => {}
         }
-        for Sent { ack, line, .. } in self.unanswered.drain(..) {
+        for Sent { ack, line, .. } in self.in_flight.drain(..) {
             let reason = "interrupted before the broker answered".to_owned();
-            self.tally.count(
+            self.summary.count(
                 line,
                 &ack.try_take()
                     .unwrap_or(Err(PublishError::OutcomeUnknown { reason })),
@@ -160,7 +160,7 @@ impl<'a> Sender<'a> {
             (false, false) => Format::Lines,
         });
         loop {
-            // Answers are taken meanwhile, so that a failure is told while the input is quiet.
+            // Acks are collected meanwhile, so that a failure is reported while the input is quiet.
             let chunk = tokio::select! {
                 biased;
                 failure = self.first_failure() => return Err(failure),
@@ -170,7 +170,7 @@ impl<'a> Sender<'a> {
             for line in lines.push(&chunk).map_err(|failure| self.not_sent(failure))? {
                 self.send(&line).await?;
             }
-            // While input and answers are always ready, nothing else gives Ctrl-C its turn.
+            // If input and acks are always ready, this loop would never yield, and Ctrl-C would go unnoticed.
             tokio::task::yield_now().await;
         }
         match lines.finish().map_err(|failure| self.not_sent(failure))? {
@@ -180,8 +180,8 @@ impl<'a> Sender<'a> {
     }
 
     async fn send(&mut self, item: &[u8]) -> Result<(), Failure> {
-        while self.unanswered.len() >= UNANSWERED_RECORDS || self.unanswered_bytes >= UNANSWERED_BYTES {
-            self.take_answer().await?;
+        while self.in_flight.len() >= MAX_IN_FLIGHT_RECORDS || self.in_flight_bytes >= MAX_IN_FLIGHT_BYTES {
+            self.take_ack().await?;
         }
         let sent = self.parse_and_send(item).await;
         sent.map_err(|failure| self.not_sent(failure))?;
@@ -224,33 +224,33 @@ impl<'a> Sender<'a> {
             bytes += name.len() + value.len();
         }
         let ack = self.publisher.send(record).await?;
-        self.unanswered.push_back(Sent { ack, line, bytes });
-        self.unanswered_bytes += bytes;
+        self.in_flight.push_back(Sent { ack, line, bytes });
+        self.in_flight_bytes += bytes;
         Ok(())
     }
 
     async fn first_failure(&mut self) -> Failure {
         loop {
-            if let Err(error) = self.take_answer().await {
+            if let Err(error) = self.take_ack().await {
                 return error.into();
             }
         }
     }
 
-    /// Waits for the oldest answer, for ever if none is due. The future may be dropped.
-    async fn take_answer(&mut self) -> Result<(), PublishError> {
-        let Some(sent) = self.unanswered.front_mut() else {
+    /// Waits for the oldest ack, for ever if no record is in flight. The future may be dropped.
+    async fn take_ack(&mut self) -> Result<(), PublishError> {
+        let Some(sent) = self.in_flight.front_mut() else {
             return std::future::pending().await;
         };
-        let answer = (&mut sent.ack).await;
-        self.unanswered_bytes -= sent.bytes;
-        self.tally.count(sent.line, &answer);
-        self.unanswered.pop_front();
-        answer.map(drop)
+        let outcome = (&mut sent.ack).await;
+        self.in_flight_bytes -= sent.bytes;
+        self.summary.count(sent.line, &outcome);
+        self.in_flight.pop_front();
+        outcome.map(drop)
     }
 }
 
-/// Ends when the user no longer wants to wait for answers.
+/// Ends when the user no longer wants to wait for acks.
 async fn given_up(stop: &Stop) {
     stop.requested().await;
     tokio::time::sleep(SILENT_WAIT).await;

@@ -1,7 +1,7 @@
 //! What `kubectl felix` sends to the standard input of `felix relay`: frames of a length (`u32`, big-endian) and that many bytes.
 //!
 //! The first frame is the [`Request`] in JSON, which keeps values out of the API server's audit log. Chunks of input follow, and an
-//! empty frame at its end. When standard input closes, the command stops: `kubectl exec` passes no signals on, and a broken
+//! empty frame at its end. When standard input closes, the command stops: `kubectl exec` forwards no signals, and a broken
 //! connection must not look like the end of the input.
 //!
 //! For `tail --name`, each further frame holds the number of bytes that the plugin has printed so far (`u64`, big-endian). The pod
@@ -11,7 +11,7 @@ use std::io::{self, Read};
 
 use crate::{command::Request, escape, exit::Failure, input::Input, stop::Stop};
 
-/// Room for the longest command line, in bytes of JSON.
+/// Maximum size of a frame. The longest command line fits, as JSON.
 const MAX_FRAME_BYTES: usize = 16 << 20;
 
 pub(crate) fn frame(body: &[u8]) -> Vec<u8> {

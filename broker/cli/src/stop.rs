@@ -1,4 +1,4 @@
-//! Counts the user's requests to stop. The first asks for an orderly end, the second for an end at once.
+//! Counts the user's requests to stop: SIGINT and SIGTERM. The first asks for an orderly end, the second for an end at once.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ impl Stop {
     }
 
     /// Whether there is a request, also one whose signal has only just arrived.
-    pub(crate) async fn is_on_its_way(&self) -> bool {
+    pub(crate) async fn is_requested_or_pending(&self) -> bool {
         tokio::time::timeout(SIGNAL_DELAY, self.requested()).await.is_ok()
     }
 

@@ -1,4 +1,4 @@
-//! `felix tail`: subscribes, prints records, and tells each gap. It never makes publishers wait.
+//! `felix tail`: subscribes, prints records, and reports each gap. It never makes publishers wait.
 
 mod format;
 
@@ -20,12 +20,12 @@ use crate::{
 /// Records that have arrived together are written together, up to about this many bytes.
 const WRITE_BYTES: usize = 64 << 10;
 
-/// How often a quiet subscription is looked at. It yields nothing when it loses its connection, or when it reaches the end by
-/// passing records of the broker's own.
+/// How often an idle subscription is polled. It yields nothing when it loses its connection, or when its position moves past the
+/// broker's control batches.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a write may go on after Ctrl-C, so that the output ends with a whole record.
-const LAST_WRITE: Duration = Duration::from_secs(1);
+/// Timeout for the last write after Ctrl-C. Waiting for it means that the output ends with a whole record.
+const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// `plugin` brings the frames of `kubectl felix`, if this runs in its pod.
 pub(crate) async fn run(
@@ -44,7 +44,7 @@ pub(crate) async fn run(
     };
     let stuck = async {
         stop.requested().await;
-        sleep(LAST_WRITE).await;
+        sleep(LAST_WRITE_TIMEOUT).await;
     };
     let ended = tokio::select! {
         ended = read => ended,
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
         } else {
             Origin::Latest
         };
-        // The broker takes a time in the future for the next record, which would be older than that time.
+        // For a time in the future the broker would start at the next record, which would be older than that time.
         if let Some(Origin::Time(time)) = flags.from
             && let Ok(wait) = Duration::try_from(time.duration_since(Timestamp::now()))
             && !flags.exit
@@ -133,9 +133,9 @@ impl<'a> Reader<'a> {
             let next = stop
                 .guard(async { Ok(timeout(POLL_INTERVAL, self.subscription.next()).await) })
                 .await?;
-            self.tell_of_connection();
+            self.report_connection();
             let Ok(next) = next else { continue };
-            // The other shards go on while the broker of one is away.
+            // The other shards continue while the leader of one is down.
             if let Err(SubscribeError::Refused {
                 code: ErrorCode::NotLeader,
                 message,
@@ -192,7 +192,7 @@ impl<'a> Reader<'a> {
                     if self.json {
                         self.unwritten.extend(format::gap_json(&gap).bytes());
                     }
-                    // What was stored at the start has gone with the stream's former life.
+                    // The records that `--exit` waits for are gone with the stream's former incarnation.
                     if gap.to.is_none()
                         && let Some(end) = self
                             .ends
@@ -228,7 +228,7 @@ impl<'a> Reader<'a> {
             .all(|(shard, offset)| self.is_past_end(shard, offset))
     }
 
-    fn tell_of_connection(&mut self) {
+    fn report_connection(&mut self) {
         let connected = self.client.broker().is_some();
         if mem::replace(&mut self.connected, connected) != connected && !self.flags.quiet {
             output::note(if connected {

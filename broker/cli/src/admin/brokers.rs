@@ -21,7 +21,7 @@ const HEADINGS: [&str; 9] = [
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
     let api = connection.admin(options)?;
     let (brokers, note) = if let Some(cluster) = get(&api, paths::CLUSTER).await? {
-        (members(&cluster), trouble(&cluster))
+        (members(&cluster), problem(&cluster))
     } else {
         let broker = get(&api, paths::BROKER).await?.ok_or_else(not_a_broker)?;
         let alone = json!({"id": broker["brokerId"], "up": true, "role": "leader"});
@@ -58,7 +58,7 @@ fn members(cluster: &Value) -> Vec<Value> {
     brokers
 }
 
-fn trouble(cluster: &Value) -> Option<String> {
+fn problem(cluster: &Value) -> Option<String> {
     if let Some(problem) = cluster["problem"].as_str() {
         return Some(problem.to_owned());
     }
@@ -122,10 +122,10 @@ mod tests {
             rows,
             ["demo-0 down voter", "demo-1 up leader", "demo-2 draining learner"]
         );
-        assert_eq!(trouble(&cluster), None);
+        assert_eq!(problem(&cluster), None);
         cluster["shardsMoving"] = 4.into();
-        assert_eq!(trouble(&cluster).unwrap(), "shards: 4 moving");
+        assert_eq!(problem(&cluster).unwrap(), "shards: 4 moving");
         cluster["leader"] = Value::Null;
-        assert!(trouble(&cluster).unwrap().contains("no majority"));
+        assert!(problem(&cluster).unwrap().contains("no majority"));
     }
 }

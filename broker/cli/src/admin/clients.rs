@@ -15,21 +15,21 @@ use crate::{
 };
 
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
-    let answer = get(&connection.admin(options)?, paths::CLIENTS).await?;
-    let answer =
-        answer.ok_or_else(|| Failure::permanent("this broker cannot list its clients; upgrade it"))?;
-    let clients = items(&answer["clients"]);
+    let response = get(&connection.admin(options)?, paths::CLIENTS).await?;
+    let response =
+        response.ok_or_else(|| Failure::permanent("this broker cannot list its clients; upgrade it"))?;
+    let clients = items(&response["clients"]);
     let printed = if options.json {
         clients.iter().map(escape::json_line).collect()
     } else {
         render(clients)
     };
     output::write(printed).await?;
-    let total = answer["total"].as_u64().unwrap_or(0);
+    let total = response["total"].as_u64().unwrap_or(0);
     if total > clients.len() as u64 {
         output::note(&format!("{} of {total} clients are shown", clients.len()));
     }
-    if let Some(refused @ 1..) = answer["wouldBeRefused"].as_u64() {
+    if let Some(refused @ 1..) = response["wouldBeRefused"].as_u64() {
         output::note(&format!(
             "{refused} of {total} clients would be refused with the type Token"
         ));

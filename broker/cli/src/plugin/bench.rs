@@ -53,7 +53,7 @@ pub(super) async fn run(
             follow(kubectl, &name, options.json).await
         })
         .await;
-    // A run that is given up must not go on loading the broker.
+    // A run that is given up must not keep loading the broker.
     if ended.as_ref().is_err_and(|failure| failure.exit != Exit::Final) {
         kubectl.delete(BENCHMARKS, &name).await;
     }
@@ -99,18 +99,18 @@ async fn follow(kubectl: &Kubectl, name: &str, json: bool) -> Result<(), Failure
     Ok(())
 }
 
-/// Returns the status, and tells meanwhile what a pending run waits for.
+/// Returns the status, and prints meanwhile what a pending run waits for.
 async fn await_phase(kubectl: &Kubectl, name: &str, phases: &[&str]) -> Result<Value, Failure> {
-    let mut told = Value::Null;
+    let mut reported = Value::Null;
     loop {
         sleep(POLL_INTERVAL * 4).await;
         let status = kubectl.get(&[BENCHMARKS, name]).await?["status"].clone();
         if phases.contains(&text(&status["phase"])) {
             return Ok(status);
         }
-        if status["phase"] == "Pending" && status["message"] != told {
-            told = status["message"].clone();
-            output::note(text(&told));
+        if status["phase"] == "Pending" && status["message"] != reported {
+            reported = status["message"].clone();
+            output::note(text(&reported));
         }
     }
 }

@@ -38,7 +38,7 @@ pub(super) async fn run(
         PROGRAM,
         "relay",
     ]);
-    // In a process group of its own kubectl outlives Ctrl-C, and can bring the news of what was acknowledged.
+    // In a process group of its own kubectl outlives Ctrl-C, and can still deliver the summary of what was acknowledged.
     let mut child = command.process_group(0).spawn().map_err(cannot_run)?;
     let (Some(stdin), Some(stdout), Some(stderr)) =
         (child.stdin.take(), child.stdout.take(), child.stderr.take())
@@ -64,17 +64,17 @@ pub(super) async fn run(
         }
         stop.requested_twice().await;
     };
-    let ((copied, status), told) = tokio::select! {
+    let ((copied, status), reported) = tokio::select! {
         ended = work => ended,
         () = sending => return Err(if writes { cut_off(&request.command) } else { Failure::interrupted() }),
     };
     if !copied? || status.is_ok_and(|status| status.success()) {
         return Ok(Exit::Done);
     }
-    if let (Some(Exit::Interrupted), Some(failure)) = (told, unreadable) {
+    if let (Some(Exit::Interrupted), Some(failure)) = (reported, unreadable) {
         return Err(failure);
     }
-    told.ok_or_else(|| cut_off(&request.command))
+    reported.ok_or_else(|| cut_off(&request.command))
 }
 
 /// The failure of a command whose result has not arrived.
@@ -124,7 +124,7 @@ async fn send(
     .await
 }
 
-/// Returns whether the output was wanted to its end. If not, the rest is still read, so that the command in the pod can end.
+/// Returns whether standard output kept its reader to the end. If not, the rest is still read, so that the command in the pod can end.
 /// `printed` counts the bytes that were written.
 async fn copy_output(
     mut stdout: ChildStdout,

@@ -11,7 +11,7 @@ pub(super) const PROGRAM: &str = "/usr/local/bin/felix";
 pub(super) const CONTAINER: &str = "felix";
 pub(super) const LIFETIME_SECONDS: i64 = 3600;
 
-/// Its value is a hash of the Job, so that a pod is used again only for the same cluster, image and identity.
+/// Its value is a hash of the Job, so that a pod is reused only for the same cluster, image and identity.
 const SHAPE_LABEL: &str = "felix.dev/cli";
 
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";

@@ -8,7 +8,7 @@ use tokio::{io::AsyncWriteExt, process::Command};
 
 use crate::exit::{Exit, Failure};
 
-/// kubectl has one exit code for all failures. With these words it says that the API server is away or busy.
+/// kubectl has one exit code for all failures. These texts mean that the API server is unreachable or busy.
 const TRANSIENT: [&str; 7] = [
     "Unable to connect",
     "connection to the server",
@@ -41,7 +41,7 @@ impl Kubectl {
         }
     }
 
-    /// The namespace that commands use. `None` if no kubeconfig says it, as in a pod.
+    /// The namespace that commands use. `None` if no kubeconfig names it, as in a pod.
     pub(super) async fn namespace(&self) -> Option<String> {
         if self.namespace.is_some() {
             return self.namespace.clone();
@@ -86,7 +86,7 @@ impl Kubectl {
         )
     }
 
-    /// Cleans up. A failure is only told, since the command has an outcome of its own.
+    /// Deletes a temporary object. A failure is only printed, since the command has an outcome of its own.
     pub(super) async fn delete(&self, kind: &str, name: &str) {
         if let Err(failure) = self
             .run(&["delete", "--ignore-not-found", "--wait=false", kind, name], "")

@@ -29,15 +29,15 @@ pub(super) async fn find_or_start(
     options: Options,
 ) -> Result<String, Failure> {
     let pods = kubectl.get(&["pods", "--selector", &job.selector]).await?;
-    // An older pod may be one that did not answer.
+    // An older pod may have been replaced because it did not respond.
     let newest = items(&pods["items"])
         .iter()
         .filter(|pod| is_reusable(pod, Timestamp::now()))
         .max_by_key(|pod| text(&pod["metadata"]["creationTimestamp"]));
     if let Some(pod) = newest {
         let (name, node) = (text(&pod["metadata"]["name"]), text(&pod["spec"]["nodeName"]));
-        let patience = options.timeout.unwrap_or_default().max(CONNECT_TIMEOUT);
-        if timeout(patience, is_reachable(kubectl, name)).await == Ok(true) {
+        let probe_timeout = options.timeout.unwrap_or_default().max(CONNECT_TIMEOUT);
+        if timeout(probe_timeout, is_reachable(kubectl, name)).await == Ok(true) {
             return Ok(name.to_owned());
         }
         output::note(&format!("the pod {name} on the node {node} does not answer"));
@@ -55,13 +55,13 @@ pub(super) async fn find_or_start(
     started
 }
 
-/// A pod on a dead node is `Running` for minutes. This is found out before the command is sent, which could not be repeated safely.
+/// A pod on a dead node is `Running` for minutes. So it is probed first: a command that was sent cannot be repeated safely.
 async fn is_reachable(kubectl: &Kubectl, pod: &str) -> bool {
     let exec = ["exec", pod, "--container", CONTAINER, "--", PROGRAM, "--version"];
-    // Another pod would not help against these. The command itself reports them.
-    let answers = ["command terminated with exit code", "(Forbidden)"];
+    // With these errors the pod is reachable, so another one would not help. The command itself reports them.
+    let from_the_pod = ["command terminated with exit code", "(Forbidden)"];
     let failure = kubectl.run(&exec, "").await.err();
-    failure.is_none_or(|failure| answers.iter().any(|words| failure.message.contains(words)))
+    failure.is_none_or(|failure| from_the_pod.iter().any(|words| failure.message.contains(words)))
 }
 
 /// Each command gets at least half of a pod's lifetime.

@@ -1,4 +1,4 @@
-//! Numbers of lines of the input, as ranges.
+//! A set of line numbers, kept as ranges. `publish` uses it to list the lines that were not acknowledged.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ struct Range {
 }
 
 impl LineSet {
-    /// Adds a line behind all earlier ones.
+    /// Adds a line after all earlier ones.
     pub(super) fn push(&mut self, line: u64) {
         self.push_range(line, Some(line));
     }

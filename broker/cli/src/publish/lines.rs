@@ -7,7 +7,7 @@ use felix_wire::MAX_BATCH_BYTES;
 
 use crate::exit::Failure;
 
-/// JSON writes a control character with so many bytes, as in `\u0000`.
+/// Number of bytes that JSON needs for a control character, as in `\u0000`.
 const JSON_GROWTH: usize = 6;
 
 /// How the input holds its records.
@@ -21,6 +21,7 @@ pub(super) enum Format {
 
 pub(super) struct Lines {
     format: Format,
+    /// The line that has begun and not ended yet.
     open: Vec<u8>,
     is_first: bool,
 }

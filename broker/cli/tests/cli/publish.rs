@@ -87,7 +87,7 @@ async fn ctrl_c_says_what_was_acknowledged_and_sends_no_half_line() {
 }
 
 #[tokio::test]
-async fn after_ctrl_c_answers_are_awaited_until_a_second_one() {
+async fn after_ctrl_c_acks_are_awaited_until_a_second_one() {
     for (run, gives_up) in [
         (BOTH[0], false),
         (BOTH[0], true),

@@ -1,4 +1,4 @@
-//! `tail` prints records harmlessly, tells each gap, ends when it should, and holds nobody up.
+//! `tail` escapes what it prints, reports each gap, ends when it should, and never makes publishers wait.
 
 use std::process::Stdio;
 
@@ -47,7 +47,7 @@ async fn it_begins_and_ends_where_it_is_told() {
             );
         }
     }
-    // The position of a name takes an offset behind the last record.
+    // The committed offset of a named subscription takes an offset after the last record.
     let client = broker.client().connect().await.unwrap();
     client
         .subscribe("payments")
@@ -89,7 +89,7 @@ async fn a_closed_pipe_or_ctrl_c_ends_it_on_a_quiet_stream() {
 }
 
 #[tokio::test]
-async fn a_stalled_output_loses_the_oldest_records_and_is_told() {
+async fn a_stalled_output_loses_the_oldest_records_and_reports_the_gap() {
     const RECORDS: u64 = 2000;
     let broker = Broker::start().await;
     broker
@@ -121,7 +121,7 @@ async fn a_stalled_output_loses_the_oldest_records_and_is_told() {
 }
 
 #[tokio::test]
-async fn gaps_are_told_in_every_format_even_when_quiet() {
+async fn gaps_are_reported_in_every_format_even_when_quiet() {
     let broker = Broker::start().await;
     broker
         .stream(

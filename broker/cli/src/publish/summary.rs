@@ -1,4 +1,5 @@
-//! What became of the lines that `publish` was given. Arguments count as lines, and the first is line 1.
+//! The summary of `publish`: which lines were acknowledged, not stored, or have an unknown outcome.
+//! Arguments count as lines, and the first is line 1.
 
 use std::fmt;
 
@@ -8,26 +9,26 @@ use serde::Serialize;
 use super::line_set::LineSet;
 use crate::exit::{Exit, Failure};
 
-/// Sending stops at the first failed answer, so the sets have no more ranges than records may be unanswered.
+/// Sending stops at the first failure, so the sets have at most one range for each record that was in flight.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Tally {
+pub(super) struct Summary {
     acknowledged: u64,
     not_stored: u64,
     unknown: u64,
     /// The line of the first record that was sent and failed. Later ones may have been acknowledged.
     first_failed: Option<u64>,
-    last: Option<Place>,
+    last: Option<LastAck>,
     /// Those that failed for certain, and those that were never sent.
     lines_not_stored: LineSet,
     lines_unknown: LineSet,
-    /// The worst answer.
+    /// The worst failure of a record that was sent.
     #[serde(skip)]
     failure: Option<Failure>,
 }
 
 #[derive(Serialize)]
-struct Place {
+struct LastAck {
     shard: u32,
     offset: u64,
     synced: bool,
@@ -35,13 +36,13 @@ struct Place {
     is_replicated: bool,
 }
 
-impl Tally {
-    /// Takes the answers in the order of the lines.
-    pub(super) fn count(&mut self, line: u64, answer: &Result<Receipt, PublishError>) {
-        match answer {
+impl Summary {
+    /// Counts the outcome of a record. Call it in the order of the lines.
+    pub(super) fn count(&mut self, line: u64, outcome: &Result<Receipt, PublishError>) {
+        match outcome {
             Ok(receipt) => {
                 self.acknowledged += 1;
-                self.last = Some(Place {
+                self.last = Some(LastAck {
                     shard: receipt.shard,
                     offset: receipt.offset,
                     synced: receipt.reached >= Reached::Synced,
@@ -52,7 +53,7 @@ impl Tally {
         }
     }
 
-    /// Notes, after the last answer, that nothing was sent from this line on.
+    /// Records, after the last ack, that nothing was sent from this line on.
     pub(super) fn unsent_from(&mut self, line: u64) {
         self.lines_not_stored.push_rest(line);
     }
@@ -68,7 +69,7 @@ impl Tally {
         .map(|(outcome, lines)| format!("lines {outcome}: {lines}"))
     }
 
-    /// The worse of the answers' failure and of what ended the sending.
+    /// The failure of the command: the worse of the records' failure and the one that stopped the sending.
     pub(super) fn outcome(self, sending: Result<(), Failure>) -> Result<(), Failure> {
         let failures = self.failure.into_iter().chain(sending.err());
         failures.reduce(worse).map_or(Ok(()), Err)
@@ -89,7 +90,7 @@ impl Tally {
     }
 }
 
-/// An unknown outcome goes before all others, because a script that tries again may then store records twice.
+/// An unknown outcome outranks all other failures, because a script that tries again may then store records twice.
 fn worse(first: Failure, second: Failure) -> Failure {
     let rank = |failure: &Failure| match failure.exit {
         Exit::Unknown => 3,
@@ -104,7 +105,7 @@ fn worse(first: Failure, second: Failure) -> Failure {
     }
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (records, which) = if self.acknowledged == 1 {
             ("record", "")
@@ -112,7 +113,7 @@ impl fmt::Display for Tally {
             ("records", ", the last")
         };
         write!(f, "{} {records} acknowledged", self.acknowledged)?;
-        if let Some(Place {
+        if let Some(LastAck {
             shard,
             offset,
             synced,
@@ -154,9 +155,9 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_answer_decides() {
-        let mut tally = Tally::default();
-        let answers = [
+    fn the_worst_outcome_decides() {
+        let mut summary = Summary::default();
+        let outcomes = [
             (stored(Reached::Synced), None),
             (NOT_SENT, Some(Exit::Retry)),
             (Err(PublishError::Closed), Some(Exit::Final)),
@@ -165,40 +166,40 @@ mod tests {
             (Err(PublishError::Closed), Some(Exit::Unknown)),
             (stored(Reached::Synced), Some(Exit::Unknown)),
         ];
-        for (line, (answer, exit)) in (1..).zip(answers) {
-            tally.count(line, &answer);
-            assert_eq!(tally.failure.as_ref().map(|failure| failure.exit), exit);
+        for (line, (outcome, exit)) in (1..).zip(outcomes) {
+            summary.count(line, &outcome);
+            assert_eq!(summary.failure.as_ref().map(|failure| failure.exit), exit);
         }
         assert_eq!(
-            tally.to_string(),
+            summary.to_string(),
             "2 records acknowledged (on disk), the last at offset 7 of shard 1; 4 not stored and 1 unknown, beginning with record 2"
         );
-        tally.unsent_from(8);
+        summary.unsent_from(8);
         assert_eq!(
-            Vec::from_iter(tally.notes()),
+            Vec::from_iter(summary.notes()),
             ["lines not stored: 2-4,6,8-", "lines unknown: 5"]
         );
-        let json = serde_json::to_string(&tally).unwrap();
+        let json = serde_json::to_string(&summary).unwrap();
         let lines = r#""linesNotStored":[{"from":2,"to":4},{"from":6,"to":6},{"from":8,"to":null}],"linesUnknown":[{"from":5,"to":5}]"#;
         assert!(json.contains(lines), "{json}");
     }
 
     #[test]
-    fn a_line_that_can_never_be_sent_goes_before_a_retry_and_ctrl_c_behind_it() {
+    fn a_line_that_can_never_be_sent_outranks_a_retry_and_a_retry_outranks_ctrl_c() {
         for (sending, exit) in [
             (Failure::permanent(""), Exit::Final),
             (Failure::interrupted(), Exit::Retry),
         ] {
-            let mut tally = Tally::default();
-            tally.count(1, &NOT_SENT);
-            assert_eq!(tally.outcome(Err(sending)).unwrap_err().exit, exit);
+            let mut summary = Summary::default();
+            summary.count(1, &NOT_SENT);
+            assert_eq!(summary.outcome(Err(sending)).unwrap_err().exit, exit);
         }
     }
 
     #[test]
-    fn a_quorum_is_told_from_one_disk() {
-        let mut tally = Tally::default();
-        tally.count(1, &stored(Reached::Quorum));
-        assert!(tally.to_string().contains("(on the disks of a quorum)"));
+    fn an_ack_of_a_quorum_differs_from_that_of_one_disk() {
+        let mut summary = Summary::default();
+        summary.count(1, &stored(Reached::Quorum));
+        assert!(summary.to_string().contains("(on the disks of a quorum)"));
     }
 }
