@@ -25,7 +25,14 @@ pub(crate) async fn print<Flags: Args>(program: &'static str, shell: Shell) -> R
         Shell::Fish => clap_complete::Shell::Fish,
     };
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut command, program, &mut script);
+    if shell == clap_complete::Shell::Bash && program.contains('-') {
+        // For a name with a hyphen, clap_complete writes a bash script that finds no subcommand.
+        let alias = program.replace('-', "_");
+        clap_complete::generate(shell, &mut command, &alias, &mut script);
+        script.extend(format!("complete -F _{alias} -o bashdefault -o default {program}\n").bytes());
+    } else {
+        clap_complete::generate(shell, &mut command, program, &mut script);
+    }
     output::write(script).await?;
     Ok(Exit::Done)
 }

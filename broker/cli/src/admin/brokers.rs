@@ -58,6 +58,7 @@ fn members(cluster: &Value) -> Vec<Value> {
     brokers
 }
 
+/// What is wrong with the cluster, if anything.
 fn problem(cluster: &Value) -> Option<String> {
     if let Some(problem) = cluster["problem"].as_str() {
         return Some(problem.to_owned());
