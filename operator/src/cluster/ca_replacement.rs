@@ -1,9 +1,9 @@
 //! Asks the brokers how far they have followed the replacement of the CA, and words the condition that tells its step.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use felix_admin::BrokerInfo;
-use felix_crds::{Condition, ConditionStatus, Finding};
+use felix_crds::Finding;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -26,10 +26,6 @@ use crate::{
 pub(crate) const CA_REPLACED: &str = "CaReplaced";
 const WAITING_FOR_CLIENTS: &str = "WaitingForClients";
 const WAITING_FOR_BROKERS: &str = "WaitingForBrokers";
-
-/// No watch tells when a broker has read its files, or when the clients' time is over.
-const BROKERS_SOON: Duration = Duration::from_secs(3);
-const CLIENTS_LATER: Duration = Duration::from_secs(60);
 
 /// What each running broker shows and trusts, by its pod. `None`: the present step does not depend on that.
 pub(super) async fn ask_brokers(
@@ -100,8 +96,7 @@ pub(super) fn finding(observed: &Observed, now: &str) -> Option<Finding> {
             let message = format!("only the new CA is trusted, as {REPLACE_CA}={value} asks");
             return Some(Finding::yes(CA_REPLACED, "Replaced", message));
         }
-        // The first CA of a cluster replaces none.
-        Step::Making if observed.ca.is_none() && observed.server_certificate.is_none() => return None,
+        Step::Making if is_first_ca(observed) => return None,
         Step::Making | Step::Publishing => {
             return no(
                 "Pending",
@@ -130,9 +125,7 @@ pub(super) fn finding(observed: &Observed, now: &str) -> Option<Finding> {
         Step::Switching => "step 2 of 3: all brokers have to show a certificate from the new CA",
         Step::Withdrawing => "step 3 of 3: all brokers have to stop trusting the old CA",
     };
-    let mut brokers = observed.broker_trust.iter().flatten();
-    let (reason, obstacle) = brokers
-        .find(|(_, broker)| !authority.is_followed_by(&step, broker))
+    let (reason, obstacle) = lagging_broker(observed, &authority, &step)
         .map_or((WAITING_FOR_BROKERS, String::new()), |(pod, broker)| {
             explain(&step, pod, broker)
         });
@@ -146,7 +139,7 @@ fn explain(step: &Step, pod: &str, broker: &BrokerTrust) -> (&'static str, Strin
             "NoAnswer",
             format!(". Pod {pod} does not answer: {error}. If its node is gone, delete the pod"),
         ),
-        BrokerTrust::Answered { peer_cas: None, .. } if *step == Step::Withdrawing => (
+        BrokerTrust::Answered { .. } if is_stuck(step, broker) => (
             "BrokerTooOld",
             format!(
                 ". The image of pod {pod} is too old to end the links that were made under the old CA. Set spec.image to a \
@@ -160,14 +153,53 @@ fn explain(step: &Step, pod: &str, broker: &BrokerTrust) -> (&'static str, Strin
     }
 }
 
-/// When a replacement needs the next look, if one is under way.
-pub(super) fn next_look(conditions: &[Condition]) -> Option<Duration> {
-    let condition = conditions
-        .iter()
-        .find(|condition| condition.kind == CA_REPLACED)?;
-    match condition.reason.as_str() {
-        _ if condition.status == ConditionStatus::True => None,
-        WAITING_FOR_BROKERS => Some(BROKERS_SOON),
-        _ => Some(CLIENTS_LATER),
+/// What a replacement of the CA is waiting for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Awaited {
+    /// Brokers that will load the new files shortly.
+    Brokers,
+    /// The end of the clients' grace period, a write of the operator, or a person.
+    Other,
+}
+
+/// `None`: no replacement is in progress.
+pub(super) fn awaited(observed: &Observed, now: OffsetDateTime) -> Option<Awaited> {
+    let authority = Authority::read(observed, now);
+    let step = authority.step(observed, now);
+    match step {
+        Step::Settled => None,
+        Step::Making if is_first_ca(observed) => None,
+        Step::Making | Step::Publishing | Step::WaitingForClients { .. } | Step::InvalidDelay(_) => {
+            Some(Awaited::Other)
+        }
+        Step::Trusting | Step::Switching | Step::Withdrawing => {
+            match lagging_broker(observed, &authority, &step) {
+                Some((_, broker)) if is_stuck(&step, broker) => Some(Awaited::Other),
+                Some(_) | None => Some(Awaited::Brokers),
+            }
+        }
+    }
+}
+
+/// The first CA of a cluster replaces none.
+fn is_first_ca(observed: &Observed) -> bool {
+    observed.ca.is_none() && observed.server_certificate.is_none()
+}
+
+/// The first broker that has not completed the step, with the name of its pod.
+fn lagging_broker<'a>(
+    observed: &'a Observed,
+    authority: &Authority,
+    step: &Step,
+) -> Option<(&'a String, &'a BrokerTrust)> {
+    let mut brokers = observed.broker_trust.iter().flatten();
+    brokers.find(|(_, broker)| !authority.is_followed_by(step, broker))
+}
+
+/// Whether a lagging broker needs a person: it is unreachable, or too old to report the CAs that it trusts.
+fn is_stuck(step: &Step, broker: &BrokerTrust) -> bool {
+    match broker {
+        BrokerTrust::NoAnswer(_) => true,
+        BrokerTrust::Answered { peer_cas, .. } => peer_cas.is_none() && *step == Step::Withdrawing,
     }
 }

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Whether clients can connect to `status.externalAddress`. Only clusters with `spec.external` have it.
-pub(crate) const EXTERNAL_READY: &str = "ExternalReady";
+const EXTERNAL_READY: &str = "ExternalReady";
 
 /// Most names of a load balancer that the certificate gets; each handshake carries them.
 const MAX_REPORTED_NAMES: usize = 16;
@@ -31,21 +31,13 @@ pub(crate) struct Outside {
     pub(crate) finding: Option<Finding>,
 }
 
-/// Deletes the Service if the spec asks for none, and tells whether there still is one. A cloud holds it with a finalizer until its
-/// load balancer is gone.
-pub(super) async fn remove_unwanted(
-    context: &Context,
-    observed: &Observed,
-    cluster: &ValidatedCluster,
-) -> Result<bool, kube::Error> {
+/// Deletes the Service, and returns whether it still exists. A cloud holds it with a finalizer until its load balancer is gone.
+pub(super) async fn delete(context: &Context, observed: &Observed) -> Result<bool, kube::Error> {
     let Some(service) = &observed.outside_service else {
         return Ok(false);
     };
-    if cluster.external.is_some() || observed.cluster.spec.paused {
-        return Ok(true);
-    }
     remove(context, service).await?;
-    let api: Api<Service> = context.api(cluster.names.namespace());
+    let api: Api<Service> = context.api(observed.names.namespace());
     Ok(api.get_opt(&service.name_any()).await?.is_some())
 }
 
@@ -63,6 +55,7 @@ pub(super) async fn keep(
     observed: &Observed,
     cluster: &ValidatedCluster,
     broker: Option<(&BrokerApi, &Applied)>,
+    dry_run: bool,
 ) -> Result<Outside, ReconcileError> {
     let Some(spec) = &cluster.external else {
         return Ok(Outside::default());
@@ -74,7 +67,7 @@ pub(super) async fn keep(
         finding: Some(finding),
     };
     let pending = |message: &str| Ok(told(Finding::no(EXTERNAL_READY, "Pending", message)));
-    let may_write = !observed.cluster.spec.paused;
+    let may_write = !dry_run;
     // The Service stays while a broker restarts: a new load balancer would have another address.
     let Some((broker, applied)) = broker else {
         return pending("no broker answers at present");

@@ -4,7 +4,7 @@
 //! was put back while the storage had not made the volume larger yet, for example because it refuses. Whether a volume can grow is said by its
 //! StorageClass and, where the operator may not read that, by the API server's answer.
 
-use felix_crds::{ByteQuantity, Condition};
+use felix_crds::{ByteQuantity, FelixCluster};
 use k8s_openapi::api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass};
 use kube::{
     Api, ResourceExt,
@@ -137,8 +137,10 @@ pub(crate) async fn grow(
 }
 
 /// Whether the API server has refused for this generation of the spec.
-pub(crate) fn refused_before(conditions: &[Condition], generation: i64) -> bool {
-    conditions.iter().any(|condition| {
+pub(crate) fn refused_before(cluster: &FelixCluster) -> bool {
+    let generation = cluster.metadata.generation.unwrap_or_default();
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|condition| {
         condition.kind == STORAGE_BOUND
             && condition.reason == CANNOT_GROW
             && condition.observed_generation == generation

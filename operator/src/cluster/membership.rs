@@ -4,21 +4,20 @@
 mod change;
 mod views;
 
-use felix_admin::{MayStop, Member};
+use felix_admin::MayStop;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
 pub(crate) use self::{
-    change::{Change, next_to_leave},
+    change::{Change, MemberChange, due, next_to_leave},
     views::Views,
 };
 use super::{
-    admin_connection::{Credentials, credentials, endpoint},
+    admin_connection::{Credentials, endpoint},
     build::has_peers,
     observed::Observed,
     restart::{is_leaving, is_ready},
-    validated::ValidatedCluster,
 };
 use crate::{
     broker_api::{BrokerApi, BrokerApiError},
@@ -27,59 +26,43 @@ use crate::{
     runtime::context::Context,
 };
 
-/// Asks all brokers that have peers, and takes the next step if it `may_write`. A single broker is not asked anything.
-pub(super) async fn keep(
+/// Asks each broker with peers for its view of the cluster, and whether it may stop. A single broker gets no request.
+pub(super) async fn observe(
     context: &Context,
-    observed: &Observed,
-    cluster: &ValidatedCluster,
+    names: &ClusterNames,
     pods: &[Pod],
-    may_write: bool,
-) -> Result<Views, kube::Error> {
+    credentials: &Credentials,
+) -> Views {
     let mut views = Views::default();
     let pods: Vec<&Pod> = pods.iter().filter(|pod| can_be_asked(pod)).collect();
-    if pods.is_empty() {
-        return Ok(views);
-    }
-    let Some(credentials) = credentials(context, &cluster.names).await? else {
-        return Ok(views);
-    };
-    let answers = join_all(
-        pods.iter()
-            .map(|pod| ask(context, pod, &cluster.names, &credentials)),
-    )
-    .await;
-    let mut brokers = Vec::new();
-    for (pod, answer) in pods.iter().zip(answers) {
-        match answer {
+    let responses = join_all(pods.iter().map(|pod| ask(context, pod, names, credentials))).await;
+    for (pod, response) in pods.iter().zip(responses) {
+        match response {
             Ok((api, view)) => {
-                brokers.push((*pod, api));
+                views.apis.insert(pod.name_any(), api);
                 views.by_pod.insert(pod.name_any(), view);
             }
             Err(failure) => views.failure = Some(failure),
         }
     }
-    let consents = join_all(brokers.iter().map(|(pod, api)| consent(pod, api))).await;
-    views.consenting = consents.into_iter().flatten().collect();
-    if !may_write {
-        return Ok(views);
-    }
-    let broker_in = |name: &str| Some(&brokers.iter().find(|(pod, _)| pod.name_any() == name)?.1);
-    if let Some(api) = views.of_majority().and_then(|(pod, _)| broker_in(pod)) {
-        change_members(context, observed, cluster, api, &mut views).await;
-    }
-    if let Some(pod) = views.founder(cluster)
-        && let Some(api) = broker_in(&pod)
-    {
-        match api.bootstrap_cluster().await.map(ClusterView::from) {
-            Ok(view) => {
-                views.by_pod.insert(pod.clone(), view);
-                let note = format!("pod {pod} has founded the cluster");
-                context.events.normal(&observed.cluster, "Founded", note).await;
-            }
-            Err(error) => views.not_founded = Some(error.to_string()),
+    let consents = pods
+        .iter()
+        .filter_map(|pod| Some(consent(pod, views.apis.get(&pod.name_any())?)));
+    views.consenting = join_all(consents).await.into_iter().flatten().collect();
+    views
+}
+
+/// Lets the broker in `pod` bootstrap the cluster, and records the result in `views`.
+pub(super) async fn bootstrap(context: &Context, observed: &Observed, pod: &str, views: &mut Views) {
+    let Some(api) = views.apis.get(pod) else { return };
+    match api.bootstrap_cluster().await.map(ClusterView::from) {
+        Ok(view) => {
+            views.by_pod.insert(pod.to_owned(), view);
+            let note = format!("pod {pod} has founded the cluster");
+            context.events.normal(&observed.cluster, "Founded", note).await;
         }
+        Err(error) => views.not_founded = Some(error.to_string()),
     }
-    Ok(views)
 }
 
 /// A broker answers once it has passed its startup probe, long before it is ready.
@@ -128,15 +111,17 @@ async fn consent(pod: &Pod, broker: &BrokerApi) -> Option<String> {
 }
 
 /// Makes one change at most, because the views are out of date after it.
-async fn change_members(
+pub(super) async fn change_members(
     context: &Context,
     observed: &Observed,
-    cluster: &ValidatedCluster,
-    broker: &BrokerApi,
+    pod: &str,
+    changes: &[MemberChange],
     views: &mut Views,
 ) {
+    let Some(broker) = views.apis.get(pod) else { return };
     let mut refusals = Vec::new();
-    for (change, member) in change::due(cluster, views) {
+    for member in changes {
+        let change = member.change;
         let answer = match change {
             Change::Drain => broker.set_draining(&member.id, true).await,
             Change::Undrain => broker.set_draining(&member.id, false).await,
@@ -155,7 +140,7 @@ async fn change_members(
             Err(error) => {
                 tracing::info!(broker = member.id, ?change, %error, "a change of members is tried again later")
             }
-            Ok(()) => tell(context, observed, change, member).await,
+            Ok(()) => tell(context, observed, member).await,
         }
         views.consenting.clear();
         break;
@@ -163,7 +148,8 @@ async fn change_members(
     views.refusals = refusals;
 }
 
-async fn tell(context: &Context, observed: &Observed, change: Change, member: &Member) {
+async fn tell(context: &Context, observed: &Observed, member: &MemberChange) {
+    let change = member.change;
     let (reason, what) = match change {
         Change::Drain => ("BrokerDraining", "gives its shards to the others"),
         Change::Undrain => ("BrokerKept", "stays, and takes shards again"),
@@ -177,7 +163,7 @@ async fn tell(context: &Context, observed: &Observed, change: Change, member: &M
             "has lost its volume and is replaced. Its quorum shards are copied again, and its durable shards begin anew",
         ),
     };
-    let note = format!("broker {} of pod {} {what}", member.id, member.name);
+    let note = format!("broker {} of pod {} {what}", member.id, member.pod);
     if change == Change::Replace {
         context.events.warning(&observed.cluster, reason, note).await;
     } else {

@@ -19,6 +19,7 @@ mod reconcile;
 mod reports;
 mod restart;
 mod restores;
+mod state;
 mod status;
 mod storage;
 mod template;

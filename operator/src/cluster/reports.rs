@@ -1,14 +1,16 @@
 //! Asks the ready brokers for their version, UDP buffers, log health and streams. It only reads.
 
 use felix_admin::{Mode, Storage, StreamList};
-use felix_crds::{BrokerStatus, FelixCluster};
+use felix_crds::{BrokerStatus, FelixCluster, UdpBufferSpec};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
 use super::{
-    admin_connection::{Credentials, credentials, endpoint},
+    admin_connection::{Credentials, endpoint},
     membership::Views,
+    observed::Observed,
     restart::is_ready,
+    validated::ValidatedCluster,
 };
 use crate::{broker_api::BrokerApi, brokers::convert, k8s::names::ClusterNames, runtime::context::Context};
 
@@ -25,6 +27,19 @@ pub(crate) struct Answers {
     pub(crate) streams: Option<StreamList>,
     /// A broker that has answered, if possible on the side of the majority.
     pub(crate) reached: Option<Reached>,
+}
+
+impl Answers {
+    /// A broker whose node grants smaller UDP buffers than it requests.
+    pub(super) fn clamped(&self) -> Option<&BrokerStatus> {
+        let mut brokers = self.brokers.iter();
+        brokers.find(|broker| broker.udp_buffers.receive.is_clamped() || broker.udp_buffers.send.is_clamped())
+    }
+
+    /// Whether the spec sets a buffer size that a broker does not get.
+    pub(super) fn lacks_buffers(&self, cluster: &ValidatedCluster) -> bool {
+        cluster.udp_buffers != UdpBufferSpec::default() && self.clamped().is_some()
+    }
 }
 
 /// A broker that has just answered.
@@ -49,17 +64,15 @@ pub(crate) fn end_silences_for_new_spec(context: &Context, cluster: &FelixCluste
     }
 }
 
-/// Asks the ready brokers about themselves.
-pub(crate) async fn ask_brokers(
+/// Queries each ready broker, and lists the streams at one of them.
+pub(super) async fn observe(
     context: &Context,
-    names: &ClusterNames,
+    observed: &Observed,
     pods: &[Pod],
-    cluster: &FelixCluster,
     views: &Views,
-) -> Result<Answers, kube::Error> {
-    let Some(credentials) = credentials(context, names).await? else {
-        return Ok(Answers::default());
-    };
+    credentials: &Credentials,
+) -> Answers {
+    let (cluster, names) = (&observed.cluster, &observed.names);
     let said_before = |pod: &str| {
         cluster
             .status
@@ -70,7 +83,7 @@ pub(crate) async fn ask_brokers(
     let mut answers = Answers::default();
     for pod in pods.iter().filter(|pod| is_ready(pod)) {
         let name = pod.name_any();
-        match ask(context, pod, names, &credentials).await {
+        match ask(context, pod, names, credentials).await {
             Some(Ok((broker, storage, reached))) => {
                 answers.storage.extend(storage);
                 answers.brokers.push(broker);
@@ -88,7 +101,7 @@ pub(crate) async fn ask_brokers(
     if let Some(reached) = &answers.reached {
         answers.streams = reached.api.streams().await.ok();
     }
-    Ok(answers)
+    answers
 }
 
 /// `None`: the pod has no address yet.

@@ -13,9 +13,10 @@ use super::{observed::Workload, template::is_made_from_template};
 const REVISION_LABEL: &str = "controller-revision-hash";
 
 /// What to do about pods.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum RestartStep {
     /// Every pod is made from the present template.
+    #[default]
     Settled,
     /// Something must happen first.
     Wait(String),

@@ -9,28 +9,21 @@ mod storage;
 mod workload;
 
 use felix_crds::{
-    BrokerStatus, Condition, ConditionStatus, FelixCluster, FelixClusterStatus, Finding, UdpBufferSpec, merge,
+    Condition, ConditionStatus, FelixCluster, FelixClusterStatus, Finding, UdpBufferSpec, merge,
 };
 use kube::ResourceExt;
 
-pub(crate) use self::{
-    authentication::AUTHENTICATION_APPLIED, health::is_planned, logs::tells_of_logs,
-    membership::BROKERS_CONNECTED, shards::SHARDS_REPLICATED,
-};
 use self::{health::Health, storage::storage_bound, workload::diagnose};
+pub(crate) use self::{health::is_planned, logs::tells_of_logs, shards::SHARDS_REPLICATED};
 use super::{
-    authentication::Applied,
     build::Change,
     ca_replacement,
-    diagnostics::Explanations,
-    external::Outside,
-    growth::Refusal,
-    membership::Views,
     observed::{Observed, Workload},
     reports::Answers,
     restart::{self, RestartStep},
+    state::ClusterState,
     template,
-    validated::{Evictions, ValidatedCluster},
+    validated::ValidatedCluster,
 };
 use crate::{
     brokers::log_conditions::point_out,
@@ -48,87 +41,60 @@ pub(crate) const UDP_BUFFERS_GRANTED: &str = "UdpBuffersGranted";
 /// The reason of conditions while the cluster has no brokers because it is to have none.
 pub(crate) const STOPPED: &str = "Stopped";
 
-/// What a reconcile found out after it had done its work.
-#[derive(Clone, Debug)]
-pub(crate) struct Outcome {
-    /// What is there now.
-    pub(crate) workload: Workload,
-    /// Why not everything could be done, if so.
-    pub(crate) obstacle: Option<Obstacle>,
-    /// What happened about pods.
-    pub(crate) restart: RestartStep,
-    /// What the disruption budget should allow.
-    pub(crate) evictions: Evictions,
-    /// The condition BudgetApplied, while a policy keeps the budget from that.
-    pub(crate) budget: Option<Finding>,
-    /// What the brokers said of themselves.
-    pub(crate) answers: Answers,
-    /// What they said of their cluster.
-    pub(crate) views: Views,
-    /// What they ask of clients, if one has answered.
-    pub(crate) authentication: Option<Applied>,
-    /// How they are reached from outside.
-    pub(crate) outside: Outside,
-    /// Why claims cannot be asked for larger volumes.
-    pub(crate) refusals: Vec<Refusal>,
-    /// What Kubernetes says about what is missing.
-    pub(crate) said: Explanations,
-}
-
 /// The status of a cluster that was built, without its kept streams.
 pub(crate) fn status(
     observed: &Observed,
     cluster: &ValidatedCluster,
-    outcome: &Outcome,
+    state: &ClusterState,
     now: &str,
 ) -> FelixClusterStatus {
-    let storage = storage_bound(cluster, outcome);
-    let change = template::choose(outcome.workload.stateful_set.as_ref(), cluster).change;
+    let storage = storage_bound(cluster, state);
+    let change = template::choose(state.workload.stateful_set.as_ref(), cluster).change;
     let held_back = observed.cluster.spec.paused && change == Change::Wanted;
-    let logs = logs::findings(observed, &outcome.answers);
-    let applied = authentication::finding(observed, cluster, outcome);
-    let connected = membership::finding(cluster, outcome);
-    let health = Health::of(observed, cluster, outcome, connected.as_ref(), now);
+    let logs = logs::findings(observed, &state.answers);
+    let applied = authentication::finding(observed, cluster, state);
+    let connected = membership::finding(cluster, state);
+    let health = Health::of(observed, cluster, state, connected.as_ref(), now);
     let connected = connected.map(|connected| health.explain(connected));
-    let ready = hindrance(cluster, outcome, &storage, held_back);
-    let ready = ready.unwrap_or_else(|| readiness(cluster, outcome, &health));
+    let ready = hindrance(cluster, state, &storage, held_back);
+    let ready = ready.unwrap_or_else(|| readiness(cluster, state, &health));
     let ready = membership::readiness(ready, connected.as_ref(), observed, cluster);
-    let ready = shards::readiness(ready, cluster, outcome);
+    let ready = shards::readiness(ready, cluster, state);
     let mut findings = vec![
-        point_out(authentication::readiness(ready, applied.as_ref(), outcome), &logs),
+        point_out(authentication::readiness(ready, applied.as_ref(), state), &logs),
         shards::progress(
-            progress(observed, outcome, &health, change),
+            progress(observed, state, &health, change),
             observed,
             cluster,
-            outcome,
+            state,
         ),
         health.available(),
         storage,
-        udp_buffers(cluster, &outcome.answers),
+        udp_buffers(cluster, &state.answers),
     ];
     findings.extend(connected);
-    findings.extend(shards::replicated(outcome));
+    findings.extend(shards::replicated(state));
     findings.extend(logs);
     findings.extend(applied);
     findings.extend(ca_replacement::finding(observed, now));
-    findings.extend(outcome.outside.finding.clone());
-    findings.extend(outcome.budget.clone());
-    let live = outcome.workload.stateful_set.as_ref();
+    findings.extend(state.outside.finding.clone());
+    findings.extend(state.budget.clone());
+    let live = state.workload.stateful_set.as_ref();
     let image = live.and_then(|set| template::image(template::template_of(set)?));
     // One that no broker was ready with may be a mistake in the operator's settings, which is corrected there.
-    let is_kept = |default: &String| was_kept(observed) || (image == Some(default) && all_serve(outcome));
+    let is_kept = |default: &String| was_kept(observed) || (image == Some(default) && all_serve(state));
     FelixClusterStatus {
         cluster_id: Some(cluster.cluster_id.clone()),
         image: image.cloned(),
         default_image: cluster.image.default.clone().filter(is_kept),
-        replicas: count(outcome.workload.pods.len()),
-        ready_replicas: ready_pods(&outcome.workload),
-        min_replicas: outcome.views.min_replicas(cluster),
+        replicas: count(state.workload.pods.len()),
+        ready_replicas: ready_pods(&state.workload),
+        min_replicas: state.views.min_replicas(cluster),
         selector: Some(selector_text(&cluster.names.selector())),
         address: Some(cluster.names.client_address()),
-        external_address: outcome.outside.address.clone(),
-        authentication: authentication::column(observed, cluster, outcome),
-        brokers: outcome.answers.brokers.clone(),
+        external_address: state.outside.address.clone(),
+        authentication: authentication::column(observed, cluster, state),
+        brokers: state.answers.brokers.clone(),
         ..with_findings(&observed.cluster, &findings, now)
     }
 }
@@ -238,11 +204,11 @@ fn with_findings(cluster: &FelixCluster, findings: &[Finding], now: &str) -> Fel
 /// Why the cluster is not ready, whatever its pods do. `held_back`: the brokers are not as the spec says, because the cluster is paused.
 fn hindrance(
     cluster: &ValidatedCluster,
-    outcome: &Outcome,
+    state: &ClusterState,
     storage: &Finding,
     held_back: bool,
 ) -> Option<Finding> {
-    if let Some(obstacle) = &outcome.obstacle {
+    if let Some(obstacle) = &state.obstacle {
         return Some(Finding::no(READY, obstacle.reason, &obstacle.message));
     }
     if held_back {
@@ -250,7 +216,7 @@ fn hindrance(
         return Some(Finding::no(READY, "Paused", message));
     }
     if cluster.replicas == 0 {
-        return Some(if outcome.workload.pods.is_empty() {
+        return Some(if state.workload.pods.is_empty() {
             let fewest = cluster.min_replicas.unwrap_or(1);
             let message = format!("spec.replicas is 0: set it to {fewest} to start the cluster again");
             Finding::no(READY, STOPPED, message)
@@ -259,17 +225,16 @@ fn hindrance(
         });
     }
     // Without its pod a claim may wait for ever: the refusal of the pod is what matters then.
-    let pod_refused =
-        outcome.workload.pods.len() < cluster.pods().count() && outcome.said.pod_refused.is_some();
+    let pod_refused = state.workload.pods.len() < cluster.pods().count() && state.said.pod_refused.is_some();
     (storage.status != ConditionStatus::True && !pod_refused)
         .then(|| Finding::no(READY, storage.reason, &storage.message))
 }
 
-fn readiness(cluster: &ValidatedCluster, outcome: &Outcome, health: &Health) -> Finding {
+fn readiness(cluster: &ValidatedCluster, state: &ClusterState, health: &Health) -> Finding {
     if let Some(finding) = health.unready() {
         return finding;
     }
-    match &outcome.restart {
+    match &state.restart {
         RestartStep::Restart(pod) => {
             return Finding::no(
                 READY,
@@ -277,21 +242,21 @@ fn readiness(cluster: &ValidatedCluster, outcome: &Outcome, health: &Health) -> 
                 format!("pod {} is restarted to take the change", pod.name_any()),
             );
         }
-        RestartStep::Wait(why) => return diagnose(cluster, outcome, why),
+        RestartStep::Wait(why) => return diagnose(cluster, state, why),
         RestartStep::Settled => {}
     }
-    if outcome.workload.pods.iter().all(restart::is_ready) {
+    if state.workload.pods.iter().all(restart::is_ready) {
         Finding::yes(
             READY,
             "Serving",
             format!("clients connect to {}", cluster.names.client_address()),
         )
     } else {
-        diagnose(cluster, outcome, "a pod is starting")
+        diagnose(cluster, state, "a pod is starting")
     }
 }
 
-fn progress(observed: &Observed, outcome: &Outcome, health: &Health, change: Change) -> Finding {
+fn progress(observed: &Observed, state: &ClusterState, health: &Health, change: Change) -> Finding {
     if observed.cluster.spec.paused {
         return Finding::no(
             PROGRESSING,
@@ -299,10 +264,10 @@ fn progress(observed: &Observed, outcome: &Outcome, health: &Health, change: Cha
             "spec.paused is true: nothing is written but this status",
         );
     }
-    if let Some(obstacle) = &outcome.obstacle {
+    if let Some(obstacle) = &state.obstacle {
         return retrying(obstacle);
     }
-    if observed.cluster.spec.replicas == 0 && outcome.workload.pods.is_empty() {
+    if observed.cluster.spec.replicas == 0 && state.workload.pods.is_empty() {
         return Finding::no(
             PROGRESSING,
             STOPPED,
@@ -312,14 +277,14 @@ fn progress(observed: &Observed, outcome: &Outcome, health: &Health, change: Cha
     if let Some(finding) = health.progress() {
         return finding;
     }
-    match &outcome.restart {
+    match &state.restart {
         RestartStep::Restart(pod) => Finding::yes(
             PROGRESSING,
             "Restarting",
             format!("pod {} is restarted", pod.name_any()),
         ),
         RestartStep::Wait(why) => Finding::yes(PROGRESSING, "Waiting", why),
-        RestartStep::Settled if all_serve(outcome) => match change {
+        RestartStep::Settled if all_serve(state) => match change {
             Change::Postponed => Finding::no(PROGRESSING, "PendingRestart", pending_restart(observed)),
             Change::Nothing | Change::Wanted => {
                 Finding::no(PROGRESSING, "Settled", "everything is as it is written")
@@ -355,10 +320,7 @@ fn udp_buffers(cluster: &ValidatedCluster, answers: &Answers) -> Finding {
             "no broker has told its buffers yet",
         );
     }
-    let clamped = |broker: &&BrokerStatus| {
-        broker.udp_buffers.receive.is_clamped() || broker.udp_buffers.send.is_clamped()
-    };
-    let Some(broker) = brokers.iter().find(clamped) else {
+    let Some(broker) = answers.clamped() else {
         return Finding::yes(
             UDP_BUFFERS_GRANTED,
             "Granted",
@@ -402,9 +364,9 @@ fn was_kept(observed: &Observed) -> bool {
 }
 
 /// Whether every broker has the present template and is ready.
-fn all_serve(outcome: &Outcome) -> bool {
-    let pods = &outcome.workload.pods;
-    outcome.restart == RestartStep::Settled && !pods.is_empty() && pods.iter().all(restart::is_ready)
+fn all_serve(state: &ClusterState) -> bool {
+    let pods = &state.workload.pods;
+    state.restart == RestartStep::Settled && !pods.is_empty() && pods.iter().all(restart::is_ready)
 }
 
 fn ready_pods(workload: &Workload) -> i32 {

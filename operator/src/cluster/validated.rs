@@ -113,9 +113,10 @@ pub(crate) struct StopTimes {
 }
 
 /// What the disruption budget allows.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Evictions {
     /// One broker may be away.
+    #[default]
     OneAtATime,
     /// No broker that is ready may be evicted.
     Forbidden,

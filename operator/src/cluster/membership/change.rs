@@ -22,8 +22,18 @@ pub(crate) enum Change {
     Replace,
 }
 
+/// A change, and the member that it concerns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct MemberChange {
+    pub(crate) change: Change,
+    /// The member's broker ID.
+    pub(crate) id: String,
+    /// The name of the member's pod.
+    pub(crate) pod: String,
+}
+
 /// The changes that are due, the most urgent first. One that the brokers refuse does not hold up the next.
-pub(super) fn due<'a>(cluster: &ValidatedCluster, views: &'a Views) -> Vec<(Change, &'a Member)> {
+pub(crate) fn due(cluster: &ValidatedCluster, views: &Views) -> Vec<MemberChange> {
     let Some((_, view)) = views.of_majority().filter(|_| cluster.replicas > 1) else {
         return Vec::new();
     };
@@ -40,7 +50,12 @@ pub(super) fn due<'a>(cluster: &ValidatedCluster, views: &'a Views) -> Vec<(Chan
         }
     }
     changes.extend(scale_down(cluster, view));
-    changes
+    let changes = changes.into_iter().map(|(change, member)| MemberChange {
+        change,
+        id: member.id.clone(),
+        pod: member.name.clone(),
+    });
+    changes.collect()
 }
 
 /// Silence proves nothing, and volumes may have been swapped. So every pod must itself say that it has another volume.

@@ -9,6 +9,7 @@ use felix_admin::MemberState;
 
 use super::Change;
 use crate::{
+    broker_api::BrokerApi,
     brokers::{ClusterView, SMALLEST_CLUSTER},
     cluster::validated::ValidatedCluster,
 };
@@ -18,12 +19,14 @@ use crate::{
 pub(crate) struct Views {
     /// The answers, by the name of the pod.
     pub(crate) by_pod: BTreeMap<String, ClusterView>,
+    /// The admin API of each of those pods.
+    pub(super) apis: BTreeMap<String, BrokerApi>,
     /// Why one of them gave no answer.
     pub(crate) failure: Option<String>,
     /// Why the request to found the cluster failed.
     pub(crate) not_founded: Option<String>,
     /// The ready pods whose brokers do not object to being stopped.
-    pub(super) consenting: BTreeSet<String>,
+    pub(crate) consenting: BTreeSet<String>,
     /// The changes of members that were refused, with the brokers' words.
     pub(super) refusals: Vec<(Change, String)>,
 }
@@ -51,7 +54,7 @@ impl Views {
 
     /// The pod that is to found the cluster now: the first, which has the streams of a single broker. All must have answered, since
     /// volumes can come back from a backup without the note of their founding.
-    pub(super) fn founder(&self, cluster: &ValidatedCluster) -> Option<String> {
+    pub(crate) fn founder(&self, cluster: &ValidatedCluster) -> Option<String> {
         let is_new = cluster.replicas > 1 && self.min_replicas(cluster).is_none();
         (is_new && self.all_wait(cluster)).then(|| cluster.names.pod(0))
     }

@@ -16,9 +16,9 @@ mod silence;
 use std::collections::BTreeMap;
 
 use clap::Parser as _;
+use felix_crds::ConditionStatus;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
-use time::OffsetDateTime;
 
 use super::*;
 use crate::{
@@ -237,30 +237,15 @@ async fn a_settled_cluster_is_left_alone() {
     assert_eq!(lab.api.take_writes(), Vec::<String>::new());
 }
 
-#[test]
-fn a_cluster_on_a_node_that_grants_less_is_not_looked_at_as_often_as_one_that_starts() {
-    use ConditionStatus::{False, True, Unknown};
-    let condition = |kind: &str, status| Condition {
-        kind: kind.to_owned(),
-        status,
-        observed_generation: 1,
-        last_transition_time: String::new(),
-        reason: String::new(),
-        message: String::new(),
-    };
-    for (ready, granted, seconds) in [
-        (True, True, 300),
-        (True, False, 60),
-        (True, Unknown, 15),
-        (False, True, 15),
-        (False, False, 15),
-    ] {
-        let status = FelixClusterStatus {
-            conditions: vec![condition("Ready", ready), condition("UdpBuffersGranted", granted)],
-            ..FelixClusterStatus::default()
-        };
-        let look = |resync| next_look(&status, Duration::from_secs(resync)).as_secs();
-        assert_eq!((look(300), look(2)), (seconds, 2), "{ready:?} {granted:?}");
+#[tokio::test]
+async fn the_requeue_time_is_never_longer_than_the_resync_period() {
+    let mut lab = lab(&spec());
+    for (resync, seconds) in [(300, 15), (2, 2)] {
+        lab.context.resync = Duration::from_secs(resync);
+        assert_eq!(
+            lab.reconcile().await.unwrap(),
+            Action::requeue(Duration::from_secs(seconds))
+        );
     }
 }
 
@@ -665,15 +650,4 @@ async fn a_certificate_that_is_due_is_renewed_although_the_spec_is_invalid() {
     let after = lab.api.get(SERVER).unwrap()["data"].clone();
     assert_ne!(after["tls.crt"], before["tls.crt"]);
     assert_eq!(after["ca.crt"], before["ca.crt"]);
-}
-
-#[test]
-fn a_cluster_with_logs_is_looked_at_every_minute() {
-    let findings = ["Ready", "UdpBuffersGranted", "StorageWritable"]
-        .map(|kind| felix_crds::Finding::yes(kind, "Any", ""));
-    let status = FelixClusterStatus {
-        conditions: felix_crds::merge(&[], &findings, 1, "2026-01-01T00:00:00Z"),
-        ..FelixClusterStatus::default()
-    };
-    assert_eq!(next_look(&status, Duration::from_secs(300)).as_secs(), 60);
 }

@@ -3,7 +3,7 @@
 use felix_admin::Mode;
 use felix_crds::{AuthenticationKind, AuthenticationStatus, ConditionStatus, Finding};
 
-use super::{Outcome, READY};
+use super::{ClusterState, READY};
 use crate::{
     cluster::{
         authentication::{Applied, MAX_CA_BYTES, Trouble},
@@ -20,9 +20,9 @@ pub(crate) const AUTHENTICATION_APPLIED: &str = "AuthenticationApplied";
 pub(super) fn column(
     observed: &Observed,
     cluster: &ValidatedCluster,
-    outcome: &Outcome,
+    state: &ClusterState,
 ) -> Option<AuthenticationStatus> {
-    let Some(applied) = &outcome.authentication else {
+    let Some(applied) = &state.authentication else {
         let known = observed
             .cluster
             .status
@@ -40,12 +40,16 @@ pub(super) fn column(
 }
 
 /// The condition AuthenticationApplied.
-pub(super) fn finding(observed: &Observed, cluster: &ValidatedCluster, outcome: &Outcome) -> Option<Finding> {
-    let is_open = column(observed, cluster, outcome) == Some(AuthenticationStatus::Open);
+pub(super) fn finding(
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+    state: &ClusterState,
+) -> Option<Finding> {
+    let is_open = column(observed, cluster, state) == Some(AuthenticationStatus::Open);
     if is_open && cluster.authentication.kind == AuthenticationKind::None {
         return None;
     }
-    Some(match (&outcome.authentication, &outcome.answers.failure) {
+    Some(match (&state.authentication, &state.answers.failure) {
         (
             Some(Applied {
                 trouble: Some(trouble),
@@ -74,8 +78,8 @@ pub(super) fn finding(observed: &Observed, cluster: &ValidatedCluster, outcome: 
 }
 
 /// A cluster is ready only once its broker has confirmed the rules, so that a user can wait for a revocation.
-pub(super) fn readiness(ready: Finding, applied: Option<&Finding>, outcome: &Outcome) -> Finding {
-    let trouble = outcome
+pub(super) fn readiness(ready: Finding, applied: Option<&Finding>, state: &ClusterState) -> Finding {
+    let trouble = state
         .authentication
         .as_ref()
         .and_then(|applied| applied.trouble.as_ref());

@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
-use super::{Outcome, PROGRESSING, READY, STOPPED, membership::GRAVE, shards, workload};
+use super::{ClusterState, PROGRESSING, READY, STOPPED, membership::GRAVE, shards, workload};
 use crate::{
     cluster::{
         observed::{Observed, Workload},
@@ -65,20 +65,17 @@ impl Health {
     pub(super) fn of(
         observed: &Observed,
         cluster: &ValidatedCluster,
-        outcome: &Outcome,
+        state: &ClusterState,
         connected: Option<&Finding>,
         now: &str,
     ) -> Self {
-        let (views, pods) = (&outcome.views, &outcome.workload.pods);
+        let (views, pods) = (&state.views, &state.workload.pods);
         let members = views.min_replicas(cluster);
         let wanted: Vec<String> = cluster.pods().filter(|pod| cluster.keeps(pod)).collect();
-        let away = wanted
-            .iter()
-            .filter(|pod| !serves(pod, outcome, members.is_some()));
+        let away = wanted.iter().filter(|pod| !serves(pod, state, members.is_some()));
         let away: Vec<String> = away.cloned().collect();
         let with_nodes: Vec<_> = away.iter().map(|pod| workload::with_node(pod, pods)).collect();
-        let outdated =
-            restart::outdated(&outcome.workload).filter(|_| outcome.workload.stateful_set.is_some());
+        let outdated = restart::outdated(&state.workload).filter(|_| state.workload.stateful_set.is_some());
         let mut health = Self {
             wanted: wanted.len(),
             away,
@@ -88,10 +85,10 @@ impl Health {
                 .filter(|pod| wanted.contains(pod))
                 .collect(),
             has_majority: members.is_none_or(|members| {
-                let ready = super::ready_pods(&outcome.workload);
+                let ready = super::ready_pods(&state.workload);
                 views.of_majority().is_some() || (views.by_pod.is_empty() && ready * 2 > members)
             }),
-            lacks_copies: shards::replicated(outcome)
+            lacks_copies: shards::replicated(state)
                 .is_some_and(|found| found.status == ConditionStatus::False),
             lost_nodes: workload::lost_nodes(pods),
             plan: None,
@@ -109,8 +106,8 @@ impl Health {
         let grows = members.unwrap_or(1) < cluster.replicas;
         if (was_starting || grows) && !(health.away.is_empty() && health.has_majority) {
             health.plan = Some(Plan::Start);
-        } else if !grows && health.is_restarting(before, outcome, observed.cluster.spec.paused) {
-            health.plan = Some(Plan::Restart(health.restart_progress(outcome)));
+        } else if !grows && health.is_restarting(before, state, observed.cluster.spec.paused) {
+            health.plan = Some(Plan::Restart(health.restart_progress(state)));
         }
         health
     }
@@ -148,29 +145,29 @@ impl Health {
     }
 
     /// Whether a restart is under way, and explains all that is missing.
-    fn is_restarting(&self, before: &[Condition], outcome: &Outcome, paused: bool) -> bool {
-        let pods = &outcome.workload.pods;
+    fn is_restarting(&self, before: &[Condition], state: &ClusterState, paused: bool) -> bool {
+        let pods = &state.workload.pods;
         let is_over = self.away.is_empty() && !self.lacks_copies;
         let is_due = !self.outdated.is_empty() || (reason_in(before) == Some(RESTARTING) && !is_over);
         let is_explained = match &self.away[..] {
             [] => self.has_majority,
             [name] => match pods.iter().find(|pod| pod.name_any() == *name) {
                 Some(pod) => is_leaving(pod) || !self.outdated.contains(name),
-                None => outcome.said.pod_refused.is_none(),
+                None => state.said.pod_refused.is_none(),
             },
             _ => false,
         };
         // A restart that is held back disturbs nobody.
         let is_held = is_over
-            && (paused || outcome.obstacle.is_some())
-            && !matches!(outcome.restart, RestartStep::Restart(_));
+            && (paused || state.obstacle.is_some())
+            && !matches!(state.restart, RestartStep::Restart(_));
         is_due && is_explained && !is_held && !pods.iter().any(workload::is_stuck)
     }
 
-    fn restart_progress(&self, outcome: &Outcome) -> String {
+    fn restart_progress(&self, state: &ClusterState) -> String {
         let starting = self.away.iter().filter(|pod| !self.outdated.contains(pod));
         let restarted = self.wanted - self.outdated.len() - starting.count();
-        let step = match (self.away.first(), &outcome.restart) {
+        let step = match (self.away.first(), &state.restart) {
             (Some(pod), _) => format!("pod {pod} is restarting"),
             (None, RestartStep::Restart(pod)) => format!("pod {} is restarting", pod.name_any()),
             (None, RestartStep::Wait(why)) => why.clone(),
@@ -249,14 +246,14 @@ impl Health {
 }
 
 /// A pod stays ready for a while after its node has died. Its peers notice sooner.
-fn serves(name: &str, outcome: &Outcome, is_founded: bool) -> bool {
-    let views = &outcome.views;
+fn serves(name: &str, state: &ClusterState, is_founded: bool) -> bool {
+    let views = &state.views;
     let is_up = match views.of_majority() {
         Some((_, view)) => view.is_up(name),
         None => !is_founded || views.by_pod.is_empty() || views.by_pod.contains_key(name),
     };
     is_up
-        && outcome
+        && state
             .workload
             .pods
             .iter()

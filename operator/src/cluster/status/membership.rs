@@ -4,7 +4,7 @@ use felix_admin::MemberState;
 use felix_crds::{ConditionStatus, Finding};
 use k8s_openapi::api::core::v1::Pod;
 
-use super::{Outcome, READY, workload};
+use super::{ClusterState, READY, workload};
 use crate::{
     brokers::ClusterView,
     cluster::{
@@ -23,23 +23,23 @@ pub(crate) const BROKERS_CONNECTED: &str = "BrokersConnected";
 pub(super) const GRAVE: [&str; 4] = ["BrokerTooOld", "VolumeLost", "VolumeRefused", "VolumesEmpty"];
 
 /// The condition, unless there is one broker or none.
-pub(super) fn finding(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<Finding> {
+pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Finding> {
     if cluster.replicas <= 1 {
         return None;
     }
-    let views = &outcome.views;
+    let views = &state.views;
     let is_founded = views.min_replicas(cluster).is_some();
-    let finding = too_old(outcome, is_founded).or_else(|| refused_volume(cluster, outcome));
+    let finding = too_old(state, is_founded).or_else(|| refused_volume(cluster, state));
     Some(
         finding.unwrap_or_else(|| match (views.of_majority(), &views.failure) {
-            (Some((_, view)), _) => with_majority(cluster, view, outcome),
+            (Some((_, view)), _) => with_majority(cluster, view, state),
             (None, Some(failure)) if views.by_pod.is_empty() || !is_founded => {
                 let message =
                     format!("{failure}. Let the operator connect to TCP port {ADMIN_PORT} of the brokers");
                 Finding::unknown(BROKERS_CONNECTED, "NoAnswer", message)
             }
-            (None, _) if is_founded => without_majority(cluster, outcome),
-            (None, _) => founding(cluster, outcome),
+            (None, _) if is_founded => without_majority(cluster, state),
+            (None, _) => founding(cluster, state),
         }),
     )
 }
@@ -68,8 +68,8 @@ pub(super) fn readiness(
     }
 }
 
-fn too_old(outcome: &Outcome, is_founded: bool) -> Option<Finding> {
-    outcome.workload.pods.iter().any(refuses_peers).then(|| {
+fn too_old(state: &ClusterState, is_founded: bool) -> Option<Finding> {
+    state.workload.pods.iter().any(refuses_peers).then(|| {
         let way_back = if is_founded { "" } else { ", or spec.replicas to 1" };
         let message = format!(
             "the broker's image is too old for several brokers, and an upgrade of the operator does not change it. Set spec.image to \
@@ -90,8 +90,8 @@ fn refuses_peers(pod: &Pod) -> bool {
     last_words.any(|words| words.contains(&format!("unexpected argument '{PEER_FLAG}'")))
 }
 
-fn refused_volume(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<Finding> {
-    let mut views = outcome.views.by_pod.iter();
+fn refused_volume(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Finding> {
+    let mut views = state.views.by_pod.iter();
     let (pod, view) = views.find(|(_, view)| view.state == MemberState::Refused)?;
     let message = format!(
         "the other brokers refuse the volume of pod {pod}: {}. To give its records up and let it join as a new broker, delete claim \
@@ -105,21 +105,16 @@ fn refused_volume(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<Findi
     Some(Finding::no(BROKERS_CONNECTED, "VolumeRefused", message))
 }
 
-fn founding(cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
+fn founding(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
     let first = cluster.names.pod(0);
-    if let Some(error) = &outcome.views.not_founded {
+    if let Some(error) = &state.views.not_founded {
         return Finding::no(
             BROKERS_CONNECTED,
             "NotFounded",
             format!("pod {first} has not founded the cluster: {error}"),
         );
     }
-    let message = if outcome
-        .workload
-        .pods
-        .iter()
-        .all(|pod| has_peers(pod.spec.as_ref()))
-    {
+    let message = if state.workload.pods.iter().all(|pod| has_peers(pod.spec.as_ref())) {
         format!(
             "pod {first} founds the cluster once all {} pods run",
             cluster.replicas
@@ -133,8 +128,8 @@ fn founding(cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
     Finding::no(BROKERS_CONNECTED, "Founding", message)
 }
 
-fn without_majority(cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
-    let views = &outcome.views;
+fn without_majority(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
+    let views = &state.views;
     if views.by_pod.is_empty() {
         return Finding::unknown(BROKERS_CONNECTED, "Starting", "no broker runs at present");
     }
@@ -154,13 +149,13 @@ fn without_majority(cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
     Finding::no(BROKERS_CONNECTED, "NoMajority", message)
 }
 
-fn with_majority(cluster: &ValidatedCluster, view: &ClusterView, outcome: &Outcome) -> Finding {
+fn with_majority(cluster: &ValidatedCluster, view: &ClusterView, state: &ClusterState) -> Finding {
     let missing = cluster.pods().filter(|pod| !view.is_up(pod));
     let (away, mut new): (Vec<_>, Vec<_>) = missing.partition(|pod| view.pods().contains(pod.as_str()));
     new.retain(|pod| cluster.keeps(pod));
     let check = format!("If the pods run, let them reach each other at UDP port {PEER_PORT}");
     if !away.is_empty() {
-        let pods = &outcome.workload.pods;
+        let pods = &state.workload.pods;
         let advice = workload::lost_nodes(pods).unwrap_or_else(|| {
             format!("If their nodes and pods run, let them reach each other at UDP port {PEER_PORT}")
         });
@@ -176,7 +171,7 @@ fn with_majority(cluster: &ValidatedCluster, view: &ClusterView, outcome: &Outco
         let message = format!(
             "pod {} has a new volume. {}",
             lost.name,
-            after_loss(view, &outcome.views)
+            after_loss(view, &state.views)
         );
         return Finding::no(BROKERS_CONNECTED, "VolumeLost", message);
     }

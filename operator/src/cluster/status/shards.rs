@@ -5,7 +5,7 @@
 use felix_crds::{ConditionStatus, Finding};
 use kube::ResourceExt;
 
-use super::{Outcome, PROGRESSING, READY};
+use super::{ClusterState, PROGRESSING, READY};
 use crate::cluster::{
     membership::{Change, next_to_leave},
     observed::Observed,
@@ -16,8 +16,8 @@ use crate::cluster::{
 pub(crate) const SHARDS_REPLICATED: &str = "ShardsReplicated";
 
 /// The condition, if there are quorum streams.
-pub(super) fn replicated(outcome: &Outcome) -> Option<Finding> {
-    let views = &outcome.views;
+pub(super) fn replicated(state: &ClusterState) -> Option<Finding> {
+    let views = &state.views;
     let any = || views.by_pod.iter().find(|(_, view)| view.quorum_streams > 0);
     let (_, view) = views.of_majority().or_else(any)?;
     if view.quorum_streams == 0 {
@@ -43,9 +43,9 @@ pub(super) fn replicated(outcome: &Outcome) -> Option<Finding> {
 }
 
 /// A cluster with more brokers than its spec says is not ready yet, so that `kubectl wait` waits for the end of the scaling.
-pub(super) fn readiness(ready: Finding, cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
+pub(super) fn readiness(ready: Finding, cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
     let knows_no_cause = ready.status == ConditionStatus::True || ready.reason == "Starting";
-    match scaling_down(cluster, outcome).filter(|_| knows_no_cause) {
+    match scaling_down(cluster, state).filter(|_| knows_no_cause) {
         Some((reason, message)) => Finding::no(READY, reason, message),
         None => ready,
     }
@@ -56,15 +56,15 @@ pub(super) fn progress(
     pods: Finding,
     observed: &Observed,
     cluster: &ValidatedCluster,
-    outcome: &Outcome,
+    state: &ClusterState,
 ) -> Finding {
     if pods.status == ConditionStatus::True || observed.cluster.spec.paused {
         return pods;
     }
-    if let Some((reason, message)) = scaling_down(cluster, outcome) {
+    if let Some((reason, message)) = scaling_down(cluster, state) {
         return Finding::yes(PROGRESSING, reason, message);
     }
-    if outcome
+    if state
         .views
         .of_majority()
         .is_some_and(|(_, view)| view.shards_moving > 0)
@@ -75,8 +75,8 @@ pub(super) fn progress(
             "shards move to other brokers while they serve",
         );
     }
-    if outcome.evictions == Evictions::Forbidden {
-        let what = if outcome.budget.is_none() {
+    if state.evictions == Evictions::Forbidden {
+        let what = if state.budget.is_none() {
             "evictions are forbidden"
         } else {
             "an eviction can pause shards"
@@ -87,8 +87,8 @@ pub(super) fn progress(
     pods
 }
 
-fn scaling_down(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<(&'static str, String)> {
-    let keeps_all = outcome
+fn scaling_down(cluster: &ValidatedCluster, state: &ClusterState) -> Option<(&'static str, String)> {
+    let keeps_all = state
         .workload
         .pods
         .iter()
@@ -96,12 +96,12 @@ fn scaling_down(cluster: &ValidatedCluster, outcome: &Outcome) -> Option<(&'stat
     if cluster.replicas == 0 || (cluster.replicas == cluster.final_replicas && keeps_all) {
         return None;
     }
-    let (_, view) = outcome.views.of_majority()?;
+    let (_, view) = state.views.of_majority()?;
     let way_back = format!("To keep all brokers, set spec.replicas to {}", cluster.replicas);
-    let refusal = outcome
+    let refusal = state
         .views
         .refusal(Change::Drain)
-        .or_else(|| outcome.views.refusal(Change::Remove));
+        .or_else(|| state.views.refusal(Change::Remove));
     Some(match (next_to_leave(cluster, view), refusal) {
         (None, _) => ("ScalingDown", "the last pod is about to stop".to_owned()),
         (Some(_), _) if !view.can_move_shards() => (

@@ -4,7 +4,7 @@ use felix_crds::{ConditionStatus, Finding};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
-use super::{Outcome, workload::unscheduled};
+use super::{ClusterState, workload::unscheduled};
 use crate::cluster::{
     growth::{CANNOT_GROW, Size, size},
     storage::{FOREIGN_CLAIM, STORAGE_BOUND, is_bound, is_leaving, is_lost, other_class},
@@ -12,9 +12,9 @@ use crate::cluster::{
 };
 
 /// Whether every broker has its volume, and whether it is the one that is asked for.
-pub(super) fn storage_bound(cluster: &ValidatedCluster, outcome: &Outcome) -> Finding {
-    let claims = &outcome.workload.claims;
-    if let Some(obstacle) = outcome.obstacle.as_ref().filter(|o| o.reason == FOREIGN_CLAIM) {
+pub(super) fn storage_bound(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
+    let claims = &state.workload.claims;
+    if let Some(obstacle) = state.obstacle.as_ref().filter(|o| o.reason == FOREIGN_CLAIM) {
         return Finding::unknown(STORAGE_BOUND, obstacle.reason, &obstacle.message);
     }
     let (mut refusal, mut remark) = (None, None);
@@ -30,9 +30,9 @@ pub(super) fn storage_bound(cluster: &ValidatedCluster, outcome: &Outcome) -> Fi
             );
         };
         if !is_bound(claim) {
-            return unbound(&name, outcome);
+            return unbound(&name, state);
         }
-        match trouble(claim, cluster, outcome) {
+        match trouble(claim, cluster, state) {
             Some(finding) if finding.status == ConditionStatus::False => return finding,
             // These must not hide that a later claim has no volume, and no other remark may hide a refusal.
             Some(finding) if finding.reason == CANNOT_GROW => refusal = refusal.or(Some(finding)),
@@ -45,7 +45,11 @@ pub(super) fn storage_bound(cluster: &ValidatedCluster, outcome: &Outcome) -> Fi
 }
 
 /// What there is to say of a claim that has found its volume.
-fn trouble(claim: &PersistentVolumeClaim, cluster: &ValidatedCluster, outcome: &Outcome) -> Option<Finding> {
+fn trouble(
+    claim: &PersistentVolumeClaim,
+    cluster: &ValidatedCluster,
+    state: &ClusterState,
+) -> Option<Finding> {
     let name = claim.name_any();
     if is_lost(claim) {
         let message = format!(
@@ -71,13 +75,13 @@ fn trouble(claim: &PersistentVolumeClaim, cluster: &ValidatedCluster, outcome: &
         Size::UnderWay { has } => {
             let message = format!(
                 "claim {name} grows from {has} to {wanted} bytes. If its storage refuses, put spec.storage.size back to {has}.{}",
-                told(outcome)
+                told(state)
             );
             Some(Finding::yes(STORAGE_BOUND, "Growing", message))
         }
         Size::Short { has } => {
             let keeps = format!("claim {name} keeps {has} bytes, spec.storage.size asks for {wanted}");
-            let refusal = outcome.refusals.iter().find(|refusal| refusal.claim == name);
+            let refusal = state.refusals.iter().find(|refusal| refusal.claim == name);
             Some(match refusal {
                 Some(refusal) => {
                     Finding::yes(STORAGE_BOUND, CANNOT_GROW, format!("{keeps}: {}", refusal.why))
@@ -92,25 +96,25 @@ fn trouble(claim: &PersistentVolumeClaim, cluster: &ValidatedCluster, outcome: &
     }
 }
 
-fn told(outcome: &Outcome) -> String {
-    let event = outcome.said.claim_event.as_ref();
+fn told(state: &ClusterState) -> String {
+    let event = state.said.claim_event.as_ref();
     event
         .map(|event| format!(" Kubernetes says: {event}"))
         .unwrap_or_default()
 }
 
 /// A class that binds late waits for the scheduler, which alone knows what is missing.
-fn no_node(outcome: &Outcome) -> String {
-    let mut pods = outcome.workload.pods.iter();
+fn no_node(state: &ClusterState) -> String {
+    let mut pods = state.workload.pods.iter();
     let first = pods.find_map(|pod| Some((pod.name_any(), unscheduled(pod)?)));
     first
         .map(|(pod, message)| format!(" Pod {pod} finds no node: {message}"))
         .unwrap_or_default()
 }
 
-fn unbound(claim: &str, outcome: &Outcome) -> Finding {
-    let facts = &outcome.said;
-    let told = told(outcome);
+fn unbound(claim: &str, state: &ClusterState) -> Finding {
+    let facts = &state.said;
+    let told = told(state);
     match &facts.unknown_class {
         Some(class) => Finding::no(
             STORAGE_BOUND,
@@ -123,7 +127,7 @@ fn unbound(claim: &str, outcome: &Outcome) -> Finding {
         None => Finding::no(
             STORAGE_BOUND,
             "Pending",
-            format!("claim {claim} has no volume yet.{told}{}", no_node(outcome)),
+            format!("claim {claim} has no volume yet.{told}{}", no_node(state)),
         ),
     }
 }

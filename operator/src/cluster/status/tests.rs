@@ -6,8 +6,9 @@ use felix_crds::{
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use serde_json::{Value, json};
 
-use super::{Explanations, Obstacle, Outcome, Outside, refused, status};
+use super::{ClusterState, Obstacle, refused, status};
 use crate::cluster::{
+    diagnostics::Explanations,
     growth::Refusal,
     observed::Workload,
     reports::Answers,
@@ -52,42 +53,34 @@ fn broker(receive: (i64, i64), send: (i64, i64)) -> BrokerStatus {
     }
 }
 
-fn serving() -> Outcome {
-    Outcome {
+fn serving() -> ClusterState {
+    ClusterState {
         workload: Workload {
             stateful_set: Some(stateful_set(&validate(&observed(&spec()), &defaults()).unwrap())),
             pods: vec![ready_pod()],
             claims: vec![claim("Bound", "fast")],
         },
-        obstacle: None,
-        restart: RestartStep::Settled,
-        evictions: super::Evictions::OneAtATime,
-        budget: None,
-        views: super::Views::default(),
-        authentication: None,
-        outside: Outside::default(),
         answers: Answers {
             brokers: vec![broker((8, 8), (8, 8))],
             ..Answers::default()
         },
-        refusals: Vec::new(),
-        said: Explanations::default(),
+        ..ClusterState::default()
     }
 }
 
-fn status_of(outcome: &Outcome) -> FelixClusterStatus {
-    status_with(&json!({}), outcome)
+fn status_of(state: &ClusterState) -> FelixClusterStatus {
+    status_with(&json!({}), state)
 }
 
 /// Of a cluster with more in its spec.
-fn status_with(more: &Value, outcome: &Outcome) -> FelixClusterStatus {
+fn status_with(more: &Value, state: &ClusterState) -> FelixClusterStatus {
     let mut spec = spec();
     spec.as_object_mut()
         .unwrap()
         .extend(more.as_object().unwrap().clone());
     let observed = observed(&spec);
     let validated = validate(&observed, &defaults()).unwrap();
-    status(&observed, &validated, outcome, NOW)
+    status(&observed, &validated, state, NOW)
 }
 
 /// One that asks for UDP buffers of a size.
@@ -100,8 +93,8 @@ fn condition(status: &FelixClusterStatus, kind: &str) -> Condition {
 }
 
 #[track_caller]
-fn expect(outcome: &Outcome, kind: &str, expected: ConditionStatus, reason: &str, part: &str) {
-    let condition = condition(&status_of(outcome), kind);
+fn expect(state: &ClusterState, kind: &str, expected: ConditionStatus, reason: &str, part: &str) {
+    let condition = condition(&status_of(state), kind);
     assert_eq!(
         (condition.status, condition.reason.as_str()),
         (expected, reason),
@@ -115,12 +108,12 @@ use ConditionStatus::{False, True, Unknown};
 
 #[test]
 fn a_serving_cluster() {
-    let outcome = serving();
-    let status = status_of(&outcome);
-    expect(&outcome, "Ready", True, "Serving", "demo.ns.svc:5000");
-    expect(&outcome, "Progressing", False, "Settled", "");
-    expect(&outcome, "StorageBound", True, "Bound", "");
-    expect(&outcome, "UdpBuffersGranted", True, "Granted", "");
+    let state = serving();
+    let status = status_of(&state);
+    expect(&state, "Ready", True, "Serving", "demo.ns.svc:5000");
+    expect(&state, "Progressing", False, "Settled", "");
+    expect(&state, "StorageBound", True, "Bound", "");
+    expect(&state, "UdpBuffersGranted", True, "Granted", "");
     assert_eq!((status.replicas, status.ready_replicas), (1, 1));
     assert_eq!(status.observed_generation, Some(1));
     assert!(status.conditions.iter().all(|c| c.observed_generation == 1));
@@ -129,33 +122,33 @@ fn a_serving_cluster() {
         status.default_image, status.image,
         "the default is written down once a broker was ready with it"
     );
-    assert_eq!(status, status_of(&outcome), "the same facts give the same status");
+    assert_eq!(status, status_of(&state), "the same facts give the same status");
 }
 
 #[test]
 fn clamped_buffers_are_told_with_the_remedy_and_do_not_matter_for_ready() {
-    let mut outcome = serving();
-    outcome.answers.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 4_194_304))];
+    let mut state = serving();
+    state.answers.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 4_194_304))];
     let told = "asked for 8388608 bytes to receive and was granted 212992, asked for 8388608 bytes to send and was \
                 granted 4194304. Raise net.core.rmem_max to 8388608";
-    expect(&outcome, "UdpBuffersGranted", False, "Clamped", told);
-    expect(&outcome, "Ready", True, "Serving", "");
-    outcome.answers.brokers = vec![broker((8, 8), (64 << 20, 32 << 20))];
+    expect(&state, "UdpBuffersGranted", False, "Clamped", told);
+    expect(&state, "Ready", True, "Serving", "");
+    state.answers.brokers = vec![broker((8, 8), (64 << 20, 32 << 20))];
     let told = "the node tuner stops at 33554432: raise the chart's nodeTuner.maxBytes";
-    expect(&outcome, "UdpBuffersGranted", False, "Clamped", told);
-    outcome.answers.brokers = vec![broker((8, 8), (8, 4))];
-    expect(&outcome, "UdpBuffersGranted", False, "Clamped", "granted 4");
-    outcome.answers.brokers.clear();
-    expect(&outcome, "UdpBuffersGranted", Unknown, "NoBroker", "");
+    expect(&state, "UdpBuffersGranted", False, "Clamped", told);
+    state.answers.brokers = vec![broker((8, 8), (8, 4))];
+    expect(&state, "UdpBuffersGranted", False, "Clamped", "granted 4");
+    state.answers.brokers.clear();
+    expect(&state, "UdpBuffersGranted", Unknown, "NoBroker", "");
 }
 
 #[test]
 fn what_every_node_grants_is_no_warning_where_nobody_asks_for_more() {
-    let mut outcome = serving();
-    outcome.answers.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 212_992))];
+    let mut state = serving();
+    state.answers.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 212_992))];
     for default in [json!({}), json!({ "receiveBytes": "8Mi" })] {
         let told = condition(
-            &status_with(&json!({ "udpBuffers": default }), &outcome),
+            &status_with(&json!({ "udpBuffers": default }), &state),
             "UdpBuffersGranted",
         );
         assert_eq!((told.status, told.reason.as_str()), (True, "NodeDefault"));
@@ -165,102 +158,102 @@ fn what_every_node_grants_is_no_warning_where_nobody_asks_for_more() {
 
 #[test]
 fn a_cluster_that_is_to_have_no_broker_is_stopped_and_not_in_trouble() {
-    let mut outcome = serving();
+    let mut state = serving();
     let stopped =
-        |outcome: &Outcome, kind: &str| condition(&status_with(&json!({ "replicas": 0 }), outcome), kind);
-    assert_eq!(stopped(&outcome, "Ready").reason, "ShuttingDown");
-    outcome.workload.pods.clear();
+        |state: &ClusterState, kind: &str| condition(&status_with(&json!({ "replicas": 0 }), state), kind);
+    assert_eq!(stopped(&state, "Ready").reason, "ShuttingDown");
+    state.workload.pods.clear();
     for kind in ["Ready", "Progressing"] {
-        let condition = stopped(&outcome, kind);
+        let condition = stopped(&state, kind);
         assert_eq!(
             (condition.status, condition.reason.as_str()),
             (False, "Stopped"),
             "{kind}"
         );
     }
-    assert_eq!(stopped(&outcome, "StorageBound").status, True);
-    let status = status_with(&json!({ "replicas": 0 }), &outcome);
+    assert_eq!(stopped(&state, "StorageBound").status, True);
+    let status = status_with(&json!({ "replicas": 0 }), &state);
     assert_eq!(status.default_image, None, "no broker was ever ready with it");
 }
 
 #[test]
 fn an_unknown_storage_class_is_named() {
-    let mut outcome = serving();
-    outcome.workload.pods = vec![pod(json!({}))];
-    outcome.workload.claims = vec![claim("Pending", "fsat")];
-    outcome.said = Explanations {
+    let mut state = serving();
+    state.workload.pods = vec![pod(json!({}))];
+    state.workload.claims = vec![claim("Pending", "fsat")];
+    state.said = Explanations {
         unknown_class: Some("fsat".to_owned()),
         claim_event: Some("storageclass \"fsat\" not found".to_owned()),
         pod_refused: None,
     };
     for kind in ["Ready", "StorageBound"] {
         expect(
-            &outcome,
+            &state,
             kind,
             False,
             "UnknownStorageClass",
             "\"fsat\", which does not exist",
         );
     }
-    outcome.said.unknown_class = None;
-    expect(&outcome, "StorageBound", False, "Pending", "Kubernetes says");
-    outcome.workload.claims.clear();
-    expect(&outcome, "StorageBound", False, "NoClaim", "data-demo-broker-0");
+    state.said.unknown_class = None;
+    expect(&state, "StorageBound", False, "Pending", "Kubernetes says");
+    state.workload.claims.clear();
+    expect(&state, "StorageBound", False, "NoClaim", "data-demo-broker-0");
 }
 
 #[test]
 fn a_bound_volume_that_is_too_small_is_told_and_serves() {
-    let mut outcome = serving();
-    let claim = &mut outcome.workload.claims[0];
+    let mut state = serving();
+    let claim = &mut state.workload.claims[0];
     claim.status.as_mut().unwrap().capacity = serde_json::from_value(json!({ "storage": "512Mi" })).unwrap();
     let sizes = "keeps 536870912 bytes, spec.storage.size asks for 1073741824";
-    expect(&outcome, "StorageBound", True, "Differs", sizes);
-    outcome.refusals = vec![Refusal {
+    expect(&state, "StorageBound", True, "Differs", sizes);
+    state.refusals = vec![Refusal {
         claim: "data-demo-broker-0".to_owned(),
         why: "the class says no".to_owned(),
     }];
-    expect(&outcome, "StorageBound", True, "CannotGrow", sizes);
-    expect(&outcome, "StorageBound", True, "CannotGrow", "the class says no");
-    expect(&outcome, "Ready", True, "Serving", "");
-    outcome.refusals.clear();
-    outcome.said.claim_event = Some("waiting for a driver".to_owned());
-    let spec = outcome.workload.claims[0].spec.as_mut().unwrap();
+    expect(&state, "StorageBound", True, "CannotGrow", sizes);
+    expect(&state, "StorageBound", True, "CannotGrow", "the class says no");
+    expect(&state, "Ready", True, "Serving", "");
+    state.refusals.clear();
+    state.said.claim_event = Some("waiting for a driver".to_owned());
+    let spec = state.workload.claims[0].spec.as_mut().unwrap();
     spec.resources = serde_json::from_value(json!({ "requests": { "storage": "1Gi" } })).unwrap();
     expect(
-        &outcome,
+        &state,
         "StorageBound",
         True,
         "Growing",
         "from 536870912 to 1073741824 bytes",
     );
-    expect(&outcome, "StorageBound", True, "Growing", "waiting for a driver");
-    expect(&outcome, "Ready", True, "Serving", "");
+    expect(&state, "StorageBound", True, "Growing", "waiting for a driver");
+    expect(&state, "Ready", True, "Serving", "");
 }
 
 #[test]
 fn a_volume_that_is_lost_or_about_to_go_is_told() {
-    let mut outcome = serving();
-    outcome.workload.claims = vec![claim("Lost", "fast")];
-    outcome.workload.claims[0].spec.as_mut().unwrap().volume_name = Some("pv".to_owned());
-    expect(&outcome, "StorageBound", False, "Lost", "delete the claim");
-    expect(&outcome, "Ready", False, "Lost", "");
-    let mut outcome = serving();
-    outcome.workload.claims[0].metadata.deletion_timestamp =
+    let mut state = serving();
+    state.workload.claims = vec![claim("Lost", "fast")];
+    state.workload.claims[0].spec.as_mut().unwrap().volume_name = Some("pv".to_owned());
+    expect(&state, "StorageBound", False, "Lost", "delete the claim");
+    expect(&state, "Ready", False, "Lost", "");
+    let mut state = serving();
+    state.workload.claims[0].metadata.deletion_timestamp =
         Some(serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap());
-    expect(&outcome, "StorageBound", True, "Leaving", "when its pod goes");
-    expect(&outcome, "Ready", True, "Serving", "");
+    expect(&state, "StorageBound", True, "Leaving", "when its pod goes");
+    expect(&state, "Ready", True, "Serving", "");
 }
 
 #[test]
 fn a_claim_that_waits_for_the_scheduler_tells_what_the_scheduler_lacks() {
-    let mut outcome = serving();
-    outcome.workload.claims = vec![claim("Pending", "late")];
-    outcome.workload.pods = vec![pod(json!({
+    let mut state = serving();
+    state.workload.claims = vec![claim("Pending", "late")];
+    state.workload.pods = vec![pod(json!({
         "conditions": [{ "type": "PodScheduled", "status": "False", "message": "0/3 nodes: Insufficient cpu" }],
     }))];
     for kind in ["Ready", "StorageBound"] {
         expect(
-            &outcome,
+            &state,
             kind,
             False,
             "Pending",
@@ -274,7 +267,7 @@ fn trouble_of_pods_is_named_in_words_that_stay_the_same() {
     let waiting = |reason: &str| json!({ "containerStatuses": [{ "state": { "waiting": { "reason": reason, "message": "back-off 20s" } } }] });
     let unscheduled =
         json!({ "conditions": [{ "type": "PodScheduled", "status": "False", "message": "0/3 nodes" }] });
-    for (state, reason, part) in [
+    for (mut pod_status, reason, part) in [
         (
             waiting("ImagePullBackOff"),
             "ImagePull",
@@ -290,9 +283,11 @@ fn trouble_of_pods_is_named_in_words_that_stay_the_same() {
         (unscheduled, "Unschedulable", "0/3 nodes"),
         (json!({}), "Starting", "a pod is starting"),
     ] {
-        let mut outcome = serving();
-        let mut state = state;
-        if let Some(statuses) = state.get_mut("containerStatuses").and_then(Value::as_array_mut) {
+        let mut state = serving();
+        if let Some(statuses) = pod_status
+            .get_mut("containerStatuses")
+            .and_then(Value::as_array_mut)
+        {
             for status in statuses {
                 status["name"] = json!("broker");
                 status["image"] = json!("registry/felix:2");
@@ -301,47 +296,47 @@ fn trouble_of_pods_is_named_in_words_that_stay_the_same() {
                 status["restartCount"] = json!(0);
             }
         }
-        outcome.workload.pods = vec![pod(state)];
-        expect(&outcome, "Ready", False, reason, part);
+        state.workload.pods = vec![pod(pod_status)];
+        expect(&state, "Ready", False, reason, part);
         assert!(
-            !condition(&status_of(&outcome), "Ready").message.contains("20s"),
+            !condition(&status_of(&state), "Ready").message.contains("20s"),
             "a text that changes by itself"
         );
-        expect(&outcome, "Progressing", True, "Starting", "");
+        expect(&state, "Progressing", True, "Starting", "");
     }
 }
 
 #[test]
 fn a_pod_that_is_not_made_is_told_with_what_kubernetes_says() {
-    let mut outcome = serving();
-    outcome.workload.pods.clear();
-    outcome.restart = RestartStep::Wait("a pod is missing".to_owned());
-    outcome.said.pod_refused = Some("exceeded quota".to_owned());
-    expect(&outcome, "Ready", False, "NoPod", "exceeded quota");
-    outcome.workload.claims = vec![claim("Pending", "late")];
-    expect(&outcome, "Ready", False, "NoPod", "exceeded quota");
-    expect(&outcome, "StorageBound", False, "Pending", "no volume yet");
+    let mut state = serving();
+    state.workload.pods.clear();
+    state.restart = RestartStep::Wait("a pod is missing".to_owned());
+    state.said.pod_refused = Some("exceeded quota".to_owned());
+    expect(&state, "Ready", False, "NoPod", "exceeded quota");
+    state.workload.claims = vec![claim("Pending", "late")];
+    expect(&state, "Ready", False, "NoPod", "exceeded quota");
+    expect(&state, "StorageBound", False, "Pending", "no volume yet");
 }
 
 #[test]
 fn a_change_under_way_is_not_ready_although_the_old_pod_serves() {
-    let mut outcome = serving();
-    outcome.restart = RestartStep::Restart(Box::new(ready_pod()));
-    expect(&outcome, "Ready", False, "Updating", "demo-broker-0");
-    expect(&outcome, "Progressing", True, "Restarting", "demo-broker-0");
-    outcome.restart = RestartStep::Wait("the StatefulSet controller has not seen the change yet".to_owned());
-    expect(&outcome, "Ready", False, "Starting", "has not seen");
+    let mut state = serving();
+    state.restart = RestartStep::Restart(Box::new(ready_pod()));
+    expect(&state, "Ready", False, "Updating", "demo-broker-0");
+    expect(&state, "Progressing", True, "Restarting", "demo-broker-0");
+    state.restart = RestartStep::Wait("the StatefulSet controller has not seen the change yet".to_owned());
+    expect(&state, "Ready", False, "Starting", "has not seen");
 }
 
 #[test]
 fn an_obstacle_and_an_invalid_spec_are_ready_false() {
-    let mut outcome = serving();
+    let mut state = serving();
     let obstacle = Obstacle {
         reason: "NameTaken",
         message: "Service demo exists".to_owned(),
     };
-    outcome.obstacle = Some(obstacle.clone());
-    expect(&outcome, "Ready", False, "NameTaken", "Service demo exists");
+    state.obstacle = Some(obstacle.clone());
+    expect(&state, "Ready", False, "NameTaken", "Service demo exists");
     let mut observed = observed(&json!({ "storage": { "size": "1Gi" } }));
     observed.cluster.status = Some(status_of(&serving()));
     let refused = refused(&observed, &obstacle, NOW);
@@ -367,8 +362,8 @@ fn paused_is_told() {
 
 #[test]
 fn the_state_of_logs_is_told_once_there_are_any_and_is_unknown_without_a_broker() {
-    let mut outcome = serving();
-    assert!(!super::tells_of_logs(&status_of(&outcome)));
+    let mut state = serving();
+    assert!(!super::tells_of_logs(&status_of(&state)));
     for (said, kind, holds, reason, part) in [
         (json!({}), "StorageWritable", True, "Writable", ""),
         (json!({}), "LogsIntact", True, "NoDamageFound", ""),
@@ -415,14 +410,14 @@ fn the_state_of_logs_is_told_once_there_are_any_and_is_unknown_without_a_broker(
             "1 shard ",
         ),
     ] {
-        outcome.answers.storage = vec![serde_json::from_value(said).unwrap()];
-        expect(&outcome, kind, holds, reason, part);
+        state.answers.storage = vec![serde_json::from_value(said).unwrap()];
+        expect(&state, kind, holds, reason, part);
     }
     let mut observed = observed(&spec());
-    observed.cluster.status = Some(status_of(&outcome));
+    observed.cluster.status = Some(status_of(&state));
     let validated = validate(&observed, &defaults()).unwrap();
-    outcome.answers = Answers::default();
-    let silent = status(&observed, &validated, &outcome, NOW);
+    state.answers = Answers::default();
+    let silent = status(&observed, &validated, &state, NOW);
     assert_eq!(condition(&silent, "LogsIntact").status, Unknown);
 }
 

@@ -4,17 +4,17 @@ use felix_crds::Finding;
 use k8s_openapi::api::core::v1::{ContainerStateWaiting, Pod};
 use kube::ResourceExt;
 
-use super::{Outcome, READY};
+use super::{ClusterState, READY};
 use crate::cluster::{restart, validated::ValidatedCluster};
 
 /// Reasons of a waiting container that pass by themselves.
 const PASSING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// What keeps the pods from being ready; `why` is what the operator waits for where nothing more is known.
-pub(super) fn diagnose(cluster: &ValidatedCluster, outcome: &Outcome, why: &str) -> Finding {
-    let pods = &outcome.workload.pods;
+pub(super) fn diagnose(cluster: &ValidatedCluster, state: &ClusterState, why: &str) -> Finding {
+    let pods = &state.workload.pods;
     if pods.len() < usize::try_from(cluster.replicas).unwrap_or_default() {
-        let told = outcome
+        let told = state
             .said
             .pod_refused
             .as_ref()

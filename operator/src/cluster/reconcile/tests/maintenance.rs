@@ -73,7 +73,10 @@ async fn a_broker_that_lags_forbids_evictions_and_is_restarted_first() {
     model.lab.settle().await;
     assert_eq!(model.told(), "Serving CatchingUp TooFewCopies");
     assert!(!model.allows_evictions());
-    assert_eq!(model.lab.reconcile().await.unwrap(), Action::requeue(PEERS_SOON));
+    assert_eq!(
+        model.lab.reconcile().await.unwrap(),
+        Action::requeue(Duration::from_secs(3))
+    );
     ask_for_restart(&model);
     assert_eq!(model.finish().await, ["restart 2", "restart 0", "restart 1"]);
 }

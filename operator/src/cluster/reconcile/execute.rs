@@ -1,0 +1,79 @@
+//! Carries out one step of the plan, and records its result in the cluster's state.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::{Api, ResourceExt, api::PropagationPolicy};
+
+use super::plan::{Inputs, Step};
+use crate::{
+    cluster::{
+        authentication::{self, Limits},
+        budget, external, growth, membership,
+        observed::Observed,
+        restart::RestartStep,
+        state::ClusterState,
+    },
+    k8s::apply::delete_same,
+    runtime::{context::Context, retry::ReconcileError},
+};
+
+/// Runs a step. After an error, `state` is still fit for the remaining steps and the status.
+pub(super) async fn execute(
+    context: &Context,
+    inputs: Inputs<'_>,
+    step: &Step,
+    state: &mut ClusterState,
+) -> Result<(), ReconcileError> {
+    let Inputs {
+        observed, cluster, ..
+    } = inputs;
+    match step {
+        Step::ChangeMembers { pod, changes } => {
+            membership::change_members(context, observed, pod, changes, &mut state.views).await;
+        }
+        Step::Bootstrap { pod } => membership::bootstrap(context, observed, pod, &mut state.views).await,
+        Step::DeleteExternalService => state.is_exposed = external::delete(context, observed).await?,
+        Step::SyncAuthentication { dry_run } => {
+            let limits = Limits {
+                paused: *dry_run,
+                exposed: state.is_exposed,
+            };
+            if let Some(broker) = &state.answers.reached {
+                state.authentication = Some(authentication::keep(context, cluster, broker, limits).await);
+            }
+        }
+        Step::ApplyBudget { wanted, fallback } => {
+            state.evictions = wanted.clone();
+            state.budget = budget::keep(context, observed, cluster, wanted, fallback).await?;
+        }
+        Step::GrowVolumes { refused_before } => {
+            state.refusals = growth::grow(context, cluster, &mut state.workload, *refused_before).await?;
+        }
+        Step::RestartPod(pod) => {
+            let restarted = restart_pod(context, observed, pod).await;
+            state.restart = match restarted {
+                Ok(()) => RestartStep::Restart(pod.clone()),
+                Err(_) => RestartStep::Wait("a pod cannot be deleted".to_owned()),
+            };
+            restarted?;
+        }
+        Step::DeferRestart(why) => state.restart = RestartStep::Wait(why.clone()),
+        Step::SyncExternalService { dry_run } => {
+            let broker = state.answers.reached.as_ref().map(|broker| &broker.api);
+            let broker = broker.zip(state.authentication.as_ref());
+            state.outside = external::keep(context, observed, cluster, broker, *dry_run).await?;
+        }
+        Step::Poll(_) => {}
+    }
+    Ok(())
+}
+
+async fn restart_pod(context: &Context, observed: &Observed, pod: &Pod) -> Result<(), kube::Error> {
+    let api: Api<Pod> = context.api(observed.names.namespace());
+    delete_same(&api, pod, PropagationPolicy::Background).await?;
+    let note = format!("restarted pod {} to take the change", pod.name_any());
+    context
+        .events
+        .normal(&observed.cluster, "PodRestarted", note)
+        .await;
+    Ok(())
+}

@@ -1,0 +1,29 @@
+//! Reads the state of a running cluster from Kubernetes and from its brokers. It writes nothing.
+
+use crate::{
+    cluster::{
+        admin_connection::credentials,
+        membership,
+        observed::{Observed, workload},
+        reports,
+        state::ClusterState,
+    },
+    runtime::context::Context,
+};
+
+/// Reads the workload again, because applying the objects may have changed it, and queries the brokers.
+pub(super) async fn observe(context: &Context, observed: &Observed) -> Result<ClusterState, kube::Error> {
+    let names = &observed.names;
+    let mut state = ClusterState {
+        workload: workload(context, names).await?,
+        is_exposed: observed.outside_service.is_some(),
+        ..ClusterState::default()
+    };
+    let pods = &state.workload.pods;
+    reports::end_silences_for_new_spec(context, &observed.cluster, pods);
+    if let Some(credentials) = credentials(context, names).await? {
+        state.views = membership::observe(context, names, pods, &credentials).await;
+        state.answers = reports::observe(context, observed, pods, &state.views, &credentials).await;
+    }
+    Ok(state)
+}

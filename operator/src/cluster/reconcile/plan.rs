@@ -1,0 +1,249 @@
+//! Decides which steps a running cluster needs, and how soon each step wants the next reconcile. Pure.
+
+use std::time::Duration;
+
+use felix_admin::Mode;
+use felix_crds::{AuthenticationKind, ConditionStatus};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use time::OffsetDateTime;
+
+use crate::cluster::{
+    ca_replacement::{self, Awaited},
+    disruption, growth,
+    membership::{self, MemberChange},
+    objects::Applied,
+    observed::Observed,
+    restart::{RestartStep, is_ready},
+    state::ClusterState,
+    storage::FOREIGN_CLAIM,
+    validated::{Evictions, ValidatedCluster},
+};
+
+/// Requeue time while the operator waits for brokers: to bootstrap, catch up, move shards or load a certificate.
+const FAST: Duration = Duration::from_secs(3);
+/// Requeue time while something else is pending.
+const PENDING: Duration = Duration::from_secs(15);
+/// Requeue time of a healthy cluster, for changes that no Kubernetes watch reports.
+const SLOW: Duration = Duration::from_secs(60);
+
+/// What the plan depends on, apart from the [`ClusterState`]. No step changes it.
+#[derive(Clone, Copy)]
+pub(super) struct Inputs<'a> {
+    /// What was read at the start of the reconcile.
+    pub(super) observed: &'a Observed,
+    pub(super) cluster: &'a ValidatedCluster,
+    /// The result of applying the cluster's objects.
+    pub(super) applied: &'a Applied,
+    pub(super) now: OffsetDateTime,
+}
+
+/// The plan has two stages, because a restart and the disruption budget depend on how the brokers respond to the first.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Stage {
+    /// Membership and authentication, through the admin API.
+    Brokers,
+    /// The disruption budget, volumes, pods and the external Service.
+    Kubernetes,
+}
+
+/// One step of a plan. Each may be repeated, so the operator may crash between any two.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Step {
+    /// Send these changes to the broker in `pod`, until one is not refused.
+    ChangeMembers { pod: String, changes: Vec<MemberChange> },
+    /// Let the broker in `pod` bootstrap a cluster of several brokers.
+    Bootstrap { pod: String },
+    /// Delete the external Service, which the spec no longer asks for.
+    DeleteExternalService,
+    /// Give the brokers their keys and access rules. A dry run only compares them.
+    SyncAuthentication { dry_run: bool },
+    /// Apply the disruption budget, or `fallback` if an admission policy prevents `wanted`.
+    ApplyBudget { wanted: Evictions, fallback: Evictions },
+    /// Request the size of the spec in the claims.
+    GrowVolumes { refused_before: bool },
+    /// Delete this pod. The StatefulSet recreates it from the current template.
+    RestartPod(Box<Pod>),
+    /// Restart no pod yet, for this reason.
+    DeferRestart(String),
+    /// Apply the external Service and check its address. A dry run only checks.
+    SyncExternalService { dry_run: bool },
+    /// Write nothing, and reconcile again in time to see this change.
+    Poll(Poll),
+}
+
+/// What a later reconcile has to check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Poll {
+    /// A pod is starting or stopping, or no broker has responded.
+    Pods,
+    /// A broker or a replica is missing, or shards are moving.
+    PeersBusy,
+    /// A link between healthy brokers may break.
+    PeersIdle,
+    /// The node may grant the requested UDP buffers later.
+    UdpBuffers,
+    /// A volume may fill up, or a log may fail.
+    Logs,
+    /// The replacement of the CA waits for this.
+    Ca(Awaited),
+}
+
+/// The steps of a stage, in the order in which they run.
+pub(super) fn plan(stage: Stage, inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
+    match stage {
+        Stage::Brokers => broker_steps(inputs, state),
+        Stage::Kubernetes => {
+            let mut steps = kubernetes_steps(inputs, state);
+            steps.extend(polls(inputs, state).map(Step::Poll));
+            steps
+        }
+    }
+}
+
+fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
+    let (cluster, views) = (inputs.cluster, &state.views);
+    let paused = inputs.observed.cluster.spec.paused;
+    let mut steps = Vec::new();
+    // The StatefulSet of a paused cluster is not applied, so its members stay, too.
+    if inputs.applied.has_stateful_set {
+        let changes = membership::due(cluster, views);
+        if let Some((pod, _)) = views.of_majority().filter(|_| !changes.is_empty()) {
+            let pod = pod.clone();
+            steps.push(Step::ChangeMembers { pod, changes });
+        }
+        steps.extend(views.founder(cluster).map(|pod| Step::Bootstrap { pod }));
+    }
+    // This comes before authentication: brokers keep requiring tokens while the Service exists.
+    if state.is_exposed && cluster.external.is_none() && !paused {
+        steps.push(Step::DeleteExternalService);
+    }
+    if state.answers.reached.is_some() {
+        steps.push(Step::SyncAuthentication { dry_run: paused });
+    }
+    steps
+}
+
+fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
+    let (cluster, object) = (inputs.cluster, &inputs.observed.cluster);
+    let restart = next_restart(inputs, state);
+    let mut steps = Vec::new();
+    if !object.spec.paused {
+        steps.push(Step::ApplyBudget {
+            wanted: disruption::evictions(cluster, &state.views, &restart),
+            fallback: disruption::without_zero(cluster, &state.workload, &state.views),
+        });
+        // The claims of another cluster must not be changed.
+        let obstacle = inputs.applied.obstacle.as_ref();
+        if obstacle.is_none_or(|obstacle| obstacle.reason != FOREIGN_CLAIM) {
+            let refused_before = growth::refused_before(object);
+            steps.push(Step::GrowVolumes { refused_before });
+        }
+    }
+    match restart {
+        RestartStep::Restart(pod) => steps.push(Step::RestartPod(pod)),
+        RestartStep::Wait(why) => steps.push(Step::DeferRestart(why)),
+        RestartStep::Settled => {}
+    }
+    if cluster.external.is_some() {
+        let dry_run = object.spec.paused;
+        steps.push(Step::SyncExternalService { dry_run });
+    }
+    steps
+}
+
+/// The next step of the rolling restart, unless an earlier step of the reconcile holds it back.
+fn next_restart(inputs: Inputs<'_>, state: &ClusterState) -> RestartStep {
+    let cluster = inputs.cluster;
+    let step = disruption::restart(cluster, &state.workload, &state.views);
+    if !matches!(step, RestartStep::Restart(_)) {
+        return step;
+    }
+    let authentication = state.authentication.as_ref();
+    let checks_tokens = authentication.is_some_and(|applied| applied.mode != Mode::None);
+    let why =
+        if checks_tokens && !cluster.has_peers() && cluster.authentication.kind == AuthenticationKind::None {
+            // The restart may bring an older image, which can only read the catalogue of a single broker without authentication.
+            "the broker is restarted once it is open; see condition AuthenticationApplied"
+        } else if inputs.observed.cluster.spec.paused {
+            "the next pod is restarted once spec.paused is false"
+        } else if !inputs.applied.has_stateful_set {
+            "the next pod is restarted once the StatefulSet is applied"
+        } else {
+            return step;
+        };
+    RestartStep::Wait(why.to_owned())
+}
+
+fn polls(inputs: Inputs<'_>, state: &ClusterState) -> impl Iterator<Item = Poll> {
+    let (cluster, pods, answers) = (inputs.cluster, &state.workload.pods, &state.answers);
+    let is_stopped = cluster.replicas == 0 && pods.is_empty();
+    let is_serving = cluster.replicas > 0 && pods.iter().all(is_ready) && answers.reached.is_some();
+    [
+        (!is_stopped && !is_serving).then_some(Poll::Pods),
+        (cluster.replicas > 1).then(|| poll_peers(inputs, state)),
+        answers.lacks_buffers(cluster).then_some(Poll::UdpBuffers),
+        (!answers.storage.is_empty()).then_some(Poll::Logs),
+        ca_replacement::awaited(inputs.observed, inputs.now).map(Poll::Ca),
+    ]
+    .into_iter()
+    .flatten()
+}
+
+fn poll_peers(inputs: Inputs<'_>, state: &ClusterState) -> Poll {
+    let cluster = inputs.cluster;
+    let Some((_, view)) = state.views.of_majority() else {
+        return Poll::PeersBusy;
+    };
+    let is_degraded = !cluster.pods().all(|pod| view.is_up(&pod))
+        || view.replaced().any(|member| member.has_logs())
+        || view.shards_without_leader > 0
+        || view.shards_under_replicated > 0;
+    let keeps_all = state
+        .workload
+        .pods
+        .iter()
+        .all(|pod| cluster.keeps(&pod.name_any()));
+    let is_rebalancing = view.shards_moving > 0 || cluster.replicas != cluster.final_replicas || !keeps_all;
+    if is_degraded || (is_rebalancing && !inputs.observed.cluster.spec.paused) {
+        Poll::PeersBusy
+    } else {
+        Poll::PeersIdle
+    }
+}
+
+impl Step {
+    /// The longest time until the next reconcile, given the state after this step. `None`: a watch reports all that matters.
+    pub(super) fn requeue_after(&self, state: &ClusterState) -> Option<Duration> {
+        match self {
+            Self::ChangeMembers { .. } | Self::Bootstrap { .. } => Some(FAST),
+            Self::DeleteExternalService => state.is_exposed.then_some(PENDING),
+            Self::SyncAuthentication { .. } => match state.authentication.as_ref()? {
+                applied if applied.trouble.is_some() => Some(PENDING),
+                // The API server may rotate its signing keys.
+                applied => (applied.mode != Mode::None).then_some(SLOW),
+            },
+            // A node drain may be waiting for the budget to open again.
+            Self::ApplyBudget { wanted, .. } => (*wanted == Evictions::Forbidden).then_some(FAST),
+            Self::GrowVolumes { .. } => None,
+            Self::RestartPod(_) | Self::DeferRestart(_) => Some(PENDING),
+            Self::SyncExternalService { .. } => {
+                let is_pending = state.outside.finding.as_ref()?.status != ConditionStatus::True;
+                (is_pending && state.answers.reached.is_some()).then_some(PENDING)
+            }
+            Self::Poll(Poll::PeersBusy | Poll::Ca(Awaited::Brokers)) => Some(FAST),
+            Self::Poll(Poll::Pods) => Some(PENDING),
+            Self::Poll(Poll::PeersIdle | Poll::UdpBuffers | Poll::Logs | Poll::Ca(Awaited::Other)) => {
+                Some(SLOW)
+            }
+        }
+    }
+}
+
+/// The longest time until the next reconcile while a step fails or is blocked, so that the status keeps following the brokers.
+pub(super) fn requeue_when_blocked(cluster: &ValidatedCluster) -> Duration {
+    if cluster.replicas > 1 { FAST } else { PENDING }
+}
+
+#[cfg(test)]
+mod tests;

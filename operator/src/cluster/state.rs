@@ -1,0 +1,38 @@
+//! The state of a running cluster within one reconcile. It is the input of the plan and of the status.
+
+use felix_crds::Finding;
+
+use super::{
+    authentication::Applied, diagnostics::Explanations, external::Outside, growth::Refusal,
+    membership::Views, observed::Workload, reports::Answers, restart::RestartStep, validated::Evictions,
+};
+use crate::runtime::failure::Obstacle;
+
+/// The first four fields are observed after the objects were applied. The steps of the plan update them, and fill in the rest.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ClusterState {
+    /// The StatefulSet, pods and claims.
+    pub(crate) workload: Workload,
+    /// What the ready brokers report about themselves.
+    pub(crate) answers: Answers,
+    /// What the brokers report about their membership.
+    pub(crate) views: Views,
+    /// Whether the external Service exists.
+    pub(crate) is_exposed: bool,
+    /// The brokers' authentication mode, if a broker has responded.
+    pub(crate) authentication: Option<Applied>,
+    /// What the disruption budget should allow.
+    pub(crate) evictions: Evictions,
+    /// The condition BudgetApplied, while an admission policy prevents that budget.
+    pub(crate) budget: Option<Finding>,
+    /// The claims that cannot be expanded, with the reasons.
+    pub(crate) refusals: Vec<Refusal>,
+    /// The progress of the rolling restart.
+    pub(crate) restart: RestartStep,
+    /// How clients reach the brokers from outside Kubernetes.
+    pub(crate) outside: Outside,
+    /// What Kubernetes reports about missing volumes and pods.
+    pub(crate) said: Explanations,
+    /// The failures of this reconcile, if any.
+    pub(crate) obstacle: Option<Obstacle>,
+}
