@@ -1,4 +1,4 @@
-//! Tokens, rules and types of authentication, got and changed as a user would.
+//! Helpers that get tokens and change access rules and authentication modes, as a user would.
 
 use std::convert::Infallible;
 
@@ -32,7 +32,7 @@ impl Space {
         Ok(client.connect().await?)
     }
 
-    /// Merges `spec` into an object, and awaits that the operator has carried it out.
+    /// Merges `spec` into an object, and waits until the operator has applied it.
     ///
     /// # Errors
     /// If it is refused, or the object does not become ready.
@@ -74,7 +74,7 @@ impl Space {
 /// Publishes a record to `orders` and reads it back.
 ///
 /// # Errors
-/// If the client is refused, or after the usual time-out.
+/// If the client is refused, or after the usual timeout.
 pub async fn round_trip(client: &Client) -> Result<()> {
     let trip = async {
         let mut orders = client.subscribe("orders").open().await?;

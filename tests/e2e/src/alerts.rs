@@ -1,11 +1,11 @@
-//! Asks a Prometheus the expressions of the chart's alerts.
+//! Evaluates the expressions of the chart's alerts in a Prometheus.
 
 use anyhow::{Context, Result};
 use serde_json::Value;
 
 use crate::{Prometheus, QUICK, chart_dir, poll};
 
-/// Awaits that the expression of an alert finds something, or nothing. The alert's `for` is not waited for.
+/// Waits until the expression of an alert has a result, or has none. The alert's `for` duration is ignored.
 ///
 /// # Errors
 /// If there is no such alert, or after a minute.

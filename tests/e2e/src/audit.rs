@@ -1,4 +1,4 @@
-//! The API server's audit log, read for what a user wrote.
+//! Reads the API server's audit log, to find the write requests of a user.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ pub struct AuditLog {
     path: PathBuf,
 }
 
-/// A call that changes something.
+/// A write request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
     /// create, update, patch, delete or deletecollection.
@@ -55,10 +55,10 @@ impl AuditLog {
         Ok(Self { path })
     }
 
-    /// What `user` wrote from `since` on, renewals of Leases and reviews of its own rights excepted.
+    /// The writes of `user` from `since` on, without Lease renewals and access reviews.
     ///
     /// # Errors
-    /// If the log cannot be read, or has no event of that user since then at all: then it is not the log of this API server.
+    /// If the log cannot be read, or has no event of that user since then. In that case it belongs to another API server.
     pub fn writes_of(&self, user: &str, since: Timestamp) -> Result<Vec<Write>> {
         let text = std::fs::read_to_string(&self.path)
             .with_context(|| format!("cannot read {}", self.path.display()))?;

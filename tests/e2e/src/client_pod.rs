@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::{Space, USUAL, await_object};
 
-/// What a client of the cluster `demo` does.
+/// The settings of a client of the cluster `demo`.
 #[derive(Clone, Copy)]
 pub struct ClientPod<'a> {
     /// The namespace of the cluster.
@@ -22,7 +22,7 @@ pub struct ClientPod<'a> {
     pub tag: &'a str,
     /// Whether it sends the token of its ServiceAccount, `default`.
     pub sends_token: bool,
-    /// Whether it has more records than a scenario has time.
+    /// Whether it keeps publishing until the scenario ends.
     pub goes_on: bool,
 }
 

@@ -6,7 +6,7 @@ use felix_client::{Builder, Client};
 use crate::{Space, wait::QUICK};
 
 impl Space {
-    /// A client that needs no API server any more to connect.
+    /// A client builder that can connect without further requests to the API server.
     ///
     /// # Errors
     /// If the cluster has no Service or no CA.

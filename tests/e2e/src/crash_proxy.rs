@@ -1,5 +1,5 @@
-//! A proxy between an operator and the API server that counts the calls which change something and stops the world at
-//! one of them: just before it is forwarded, or when it was done but not answered.
+//! A proxy between an operator and the API server that simulates a crash. It counts the write requests, and freezes at one of
+//! them: before it is forwarded, or after the API server has applied it but before the operator gets the response.
 
 use std::{
     future::pending,
@@ -17,24 +17,23 @@ use kube::{Client, Config, client::Body};
 use serde_json::json;
 use tokio::{net::TcpListener, sync::Notify, task::JoinSet};
 
-/// When the world stops relative to a call.
+/// When the proxy freezes, relative to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
     /// The API server never sees the call.
     Before,
-    /// The API server has done it, the operator never hears of it.
+    /// The API server has applied the request, but the operator gets no response.
     After,
 }
 
-/// The call at which the world stops. It is named and not counted over all calls, since some of them come in no certain
-/// order.
+/// The request at which the proxy freezes. It is identified by method and path, because the order of some requests varies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CrashPoint {
     /// Method and path.
     pub call: String,
-    /// The how manieth of these, from 1.
+    /// Which occurrence of this request, counted from 1.
     pub occurrence: usize,
-    /// When.
+    /// Before or after the request.
     pub moment: Moment,
 }
 
@@ -55,22 +54,22 @@ struct Shared {
 struct State {
     calls: Vec<String>,
     point: Option<CrashPoint>,
-    /// The same for a call that is only counted, from 1.
+    /// A crash point that is given by its number among all write requests, counted from 1.
     counted: Option<(usize, Moment)>,
-    /// The world stands still: nothing is forwarded or answered any more.
-    standing: bool,
+    /// Whether the proxy is frozen: it forwards no request and sends no response.
+    frozen: bool,
 }
 
 /// What is done with a request.
 enum Way {
     Forward,
-    /// Do it, then stop the world instead of answering.
+    /// Forward it, then freeze instead of responding.
     ForwardAndStop,
     Stop,
 }
 
 impl CrashProxy {
-    /// Listens on loopback and forwards in the name of `user`, so that the user's own rights decide.
+    /// Listens on loopback and impersonates `user`, so that the user's permissions apply.
     ///
     /// # Errors
     /// If KUBECONFIG names no API server, or no port is free.
@@ -110,7 +109,7 @@ impl CrashProxy {
             .with_context(|| format!("cannot write {}", path.display()))
     }
 
-    /// Lets everything through from now on, counts anew, and stops the world at `point` if there is one.
+    /// Unfreezes, resets the count, and freezes again at `point` if there is one.
     pub fn begin(&self, point: Option<CrashPoint>) {
         *self.shared.lock() = State {
             point,
@@ -118,7 +117,7 @@ impl CrashProxy {
         };
     }
 
-    /// Counts anew, and stops the world at the call of this number, whichever that is.
+    /// Resets the count, and freezes at the write request with this number.
     pub fn stop_at_call(&self, number: usize, moment: Moment) {
         *self.shared.lock() = State {
             counted: Some((number, moment)),
@@ -126,20 +125,20 @@ impl CrashProxy {
         };
     }
 
-    /// Lets everything through again, without a point.
+    /// Unfreezes, and clears the crash point.
     pub fn resume(&self) {
         let mut state = self.shared.lock();
         state.point = None;
         state.counted = None;
-        state.standing = false;
+        state.frozen = false;
     }
 
-    /// Waits until the world has stopped.
+    /// Waits until the proxy has frozen.
     pub async fn stopped(&self) {
         self.shared.stopped.notified().await;
     }
 
-    /// The calls since `begin` that change something: method and path.
+    /// Method and path of the write requests since `begin`.
     #[must_use]
     pub fn calls(&self) -> Vec<String> {
         self.shared.lock().calls.clone()
@@ -153,7 +152,7 @@ impl Shared {
 
     fn way_of(&self, request: &Request<Incoming>) -> Way {
         let mut state = self.lock();
-        if state.standing {
+        if state.frozen {
             return Way::Stop;
         }
         if !changes_something(request) {
@@ -166,7 +165,7 @@ impl Shared {
         state.calls.push(call);
         let counted = state.counted.filter(|(number, _)| *number == state.calls.len());
         let moment = moment.or_else(|| counted.map(|(_, moment)| moment));
-        state.standing = moment.is_some();
+        state.frozen = moment.is_some();
         match moment {
             None => Way::Forward,
             Some(Moment::Before) => {
@@ -184,7 +183,7 @@ impl Shared {
         }
         let response = self.forward(request).await?;
         if matches!(way, Way::ForwardAndStop) {
-            // The API server's whole answer is here, so the change is stored.
+            // The API server's whole response has arrived, so the change is stored.
             let _ = response.into_body().collect().await;
             self.stopped.notify_one();
             return pending().await;
@@ -209,7 +208,7 @@ impl Shared {
     }
 }
 
-/// Method and path. An event that is told again has a name made from the time: that is left out.
+/// Method and path. The name of a repeated event contains the time, so it is left out.
 fn called(request: &Request<Incoming>) -> String {
     let path = request.uri().path();
     let end = path
@@ -218,7 +217,7 @@ fn called(request: &Request<Incoming>) -> String {
     format!("{} {}", request.method(), &path[..end])
 }
 
-/// Asking for one's own rights and renewing a Lease change nothing that is ours.
+/// Access reviews and Lease renewals change nothing of a cluster.
 fn changes_something(request: &Request<Incoming>) -> bool {
     let path = request.uri().path();
     [Method::POST, Method::PUT, Method::PATCH, Method::DELETE].contains(request.method())
@@ -235,7 +234,7 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>) {
             async move { shared.handle(request).await }
         });
         connections.spawn(async move {
-            // The operator is killed in the middle of requests: a broken connection is what is wanted.
+            // The operator is killed in the middle of requests, so broken connections are expected.
             let _ = http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service)
                 .await;

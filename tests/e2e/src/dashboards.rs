@@ -1,4 +1,4 @@
-//! Asks a Prometheus what Grafana would ask for each dashboard, and finds the panels that would be empty.
+//! Runs the queries of each Grafana dashboard against a Prometheus, and finds the panels that would be empty.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -11,8 +11,7 @@ use crate::{
     wait::{QUICK, poll},
 };
 
-/// Resolves the variables of each dashboard in `folder` by their own queries and asks the query of each panel. Returns
-/// how many queries were asked.
+/// Resolves the variables of each dashboard in `folder`, and runs the query of each panel. Returns the number of queries.
 ///
 /// # Errors
 /// If a variable has no value, or a query finds no sample that is a number within a minute.
@@ -73,7 +72,7 @@ async fn check(prometheus: &Prometheus<'_>, dashboard: &Value) -> Result<usize> 
     Ok(queries.len())
 }
 
-/// The value of each variable with everything chosen, in the order in which they are written.
+/// The value of each variable with "All" selected. They are resolved in the order of their definition.
 async fn resolve(prometheus: &Prometheus<'_>, dashboard: &Value) -> Result<BTreeMap<String, String>> {
     let mut variables = BTreeMap::new();
     for variable in dashboard["templating"]["list"].as_array().into_iter().flatten() {
@@ -110,7 +109,7 @@ fn label_values(query: &str) -> Result<(&str, &str)> {
     Ok((selector.trim(), label.trim()))
 }
 
-/// What Grafana puts in place of a variable of which all values are chosen; nothing if there is no value.
+/// The text that Grafana substitutes for a variable with all values selected. `None` if it has no value.
 fn joined(values: &[String], pattern: &str) -> Result<Option<String>> {
     let pattern = Regex::new(pattern.trim_matches('/'))?;
     let chosen = values.iter().filter_map(|value| {
@@ -159,7 +158,7 @@ fn queries(panels: &Value) -> Vec<(String, String)> {
 }
 
 fn substitute(text: &str, variables: &BTreeMap<String, String>) -> String {
-    // Grafana's own, for a scrape interval of a few seconds.
+    // Grafana's built-in variables, for a scrape interval of a few seconds.
     let text = text
         .replace("$__rate_interval", "1m")
         .replace("$__interval", "15s")

@@ -1,4 +1,4 @@
-//! Our own kinds, as JSON like a user writes them: the scenarios must not depend on the Rust types of the operator.
+//! Felix's custom resources as plain JSON, because the scenarios must not depend on the operator's Rust types.
 
 use kube::{
     api::{ApiResource, DynamicObject},
@@ -18,7 +18,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All of them, in the order in which they are taken away.
+    /// All kinds, in the order in which they are deleted.
     pub const ALL: [Self; 3] = [Self::Benchmark, Self::Stream, Self::Cluster];
 
     /// The name of the kind.

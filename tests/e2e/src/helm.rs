@@ -1,4 +1,4 @@
-//! Helm, as a user runs it.
+//! Runs the `helm` command, as a user would.
 
 use std::path::PathBuf;
 

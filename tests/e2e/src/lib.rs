@@ -1,5 +1,5 @@
-//! What the end-to-end scenarios under `tests/` share: a namespace of their own on a real Kubernetes, ways to await what
-//! happens there, and eyes (metrics, Prometheus, the audit log).
+//! Helpers for the end-to-end scenarios under `tests/`: a namespace for each scenario on a real Kubernetes, ways to wait for
+//! changes there, and access to metrics, Prometheus and the audit log.
 
 mod access;
 mod alerts;

@@ -1,4 +1,4 @@
-//! Raw samples of one scrape, in the text format of Prometheus.
+//! Parses one scrape of metrics in the text format of Prometheus.
 
 use std::collections::BTreeMap;
 
@@ -81,7 +81,7 @@ fn sample(line: &str) -> Option<Sample> {
     })
 }
 
-/// What stands before the closing quote, without its escapes, and what follows the quote.
+/// The unescaped text before the closing quote, and the rest after it.
 fn quoted(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut characters = text.char_indices();

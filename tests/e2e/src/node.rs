@@ -1,4 +1,4 @@
-//! What happens to a broker on its node, beneath Kubernetes: its process is killed, its volume fills up or decays. Needs
+//! Injects faults on a broker's node, bypassing Kubernetes: kills its process, fills its volume, or damages its files. Needs
 //! `dev/kube` (FELIX_KUBE names it).
 
 use anyhow::{Context, Result};
@@ -52,10 +52,10 @@ impl<'a> BrokerNode<'a> {
         })
     }
 
-    /// Sends the broker SIGKILL, and awaits that the kubelet has started it again and it is ready.
+    /// Sends the broker SIGKILL, and waits until the kubelet has started it again and it is ready.
     ///
     /// # Errors
-    /// After the usual time-out.
+    /// After the usual timeout.
     pub async fn kill_broker(&self) -> Result<()> {
         let pods = self.space.api::<Pod>();
         let pod = pods.get(&self.pod).await?;
@@ -90,7 +90,7 @@ impl<'a> BrokerNode<'a> {
         .await
     }
 
-    /// Takes all free space of the volume but so many bytes.
+    /// Fills the volume until only `leave` bytes are free.
     ///
     /// # Errors
     /// If less is free.
@@ -101,7 +101,7 @@ impl<'a> BrokerNode<'a> {
         .await
     }
 
-    /// Gives back what [`Self::fill_volume`] took.
+    /// Frees the space that [`Self::fill_volume`] took.
     ///
     /// # Errors
     /// If it took nothing.
@@ -120,7 +120,7 @@ impl<'a> BrokerNode<'a> {
         self.with_segment(text, &script).await
     }
 
-    /// Takes all permissions from the segment that holds a text.
+    /// Removes all permissions from the segment that contains a text.
     ///
     /// # Errors
     /// If no segment does.

@@ -1,4 +1,4 @@
-//! All objects of a namespace, without what differs from one run to the next.
+//! Reads all objects of a cluster and removes what differs between runs, so that two runs can be compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +60,7 @@ pub async fn normalised(space: &Space, cluster: &str) -> Result<BTreeMap<String,
         .collect())
 }
 
-/// Behind this a condition's message quotes Kubernetes.
+/// In a condition's message, a quote from Kubernetes follows this text.
 const QUOTE: &str = " Kubernetes says: ";
 
 struct Words<'a> {
@@ -158,7 +158,7 @@ impl Words<'_> {
         if text.parse::<jiff::Timestamp>().is_ok() {
             return "TIME".to_owned();
         }
-        // What an event of Kubernetes said last, and when, is a matter of timing.
+        // The quoted event of Kubernetes depends on timing.
         let text = text.split_once(QUOTE).map_or(text, |(ours, _)| ours);
         let mut text = text.replace(self.cluster, "NAME");
         for uid in self.uids {

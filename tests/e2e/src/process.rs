@@ -78,12 +78,12 @@ impl OperatorProcess {
             .env("KUBECONFIG", kubeconfig)
             .env("FELIX_OPERATOR_NAMESPACE", namespace)
             .env("FELIX_OPERATOR_WATCH_NAMESPACES", namespace)
-            // As with the node tuner: one more object that is written.
+            // This is set as with a node tuner, so that the operator writes that ConfigMap, too.
             .env("FELIX_OPERATOR_UDP_BUFFERS_NAMESPACE", namespace)
             .env("FELIX_OPERATOR_BROKER_IMAGE", "localhost/felix-broker:0.3.0")
             .env("FELIX_OPERATOR_BENCH_IMAGE", "localhost/felix-bench:0.3.0")
             .env("FELIX_OPERATOR_HTTP_BIND", "127.0.0.1:0")
-            // The only one: the next one need not wait until the Lease of the one that was killed runs out.
+            // Without leader election, the next process need not wait for the Lease of the killed one to expire.
             .env("FELIX_OPERATOR_LEADER_ELECTION", "false")
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
@@ -97,7 +97,7 @@ impl OperatorProcess {
     /// Kills it (SIGKILL) and waits until it is gone.
     ///
     /// # Errors
-    /// If it had exited by itself: then it was not the scenario that ended it.
+    /// If it had already exited by itself.
     pub async fn kill(&mut self) -> Result<()> {
         if let Some(status) = self.child.try_wait()? {
             bail!("the operator had exited by itself: {status}");

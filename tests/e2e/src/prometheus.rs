@@ -1,4 +1,4 @@
-//! A real Prometheus in a scenario's namespace, and questions to it.
+//! Installs a real Prometheus in a scenario's namespace, and queries it.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub struct Prometheus<'a> {
 }
 
 impl<'a> Prometheus<'a> {
-    /// Installs it with the chart's alerts, and awaits that it is ready.
+    /// Installs it with the chart's alerts, and waits until it is ready.
     ///
     /// # Errors
     /// If it is refused or not ready in time.

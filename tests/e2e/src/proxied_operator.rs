@@ -1,4 +1,4 @@
-//! An operator of this machine that reaches the API server through the crash proxy, with the rights that the chart gives.
+//! Runs the operator as a local process that reaches the API server through the crash proxy, with the chart's permissions.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use crate::{CrashProxy, Moment, OperatorProcess, Space, chart_dir, helm};
 
 /// The operator of one namespace. It is killed when this is dropped.
 pub struct ProxiedOperator {
-    /// What its calls go through.
+    /// The proxy that its requests go through.
     pub proxy: CrashProxy,
     /// The process that runs at present.
     pub process: OperatorProcess,
@@ -18,7 +18,7 @@ pub struct ProxiedOperator {
 }
 
 impl ProxiedOperator {
-    /// Gives it its rights and starts it.
+    /// Installs its permissions and starts it.
     ///
     /// # Errors
     /// If Helm fails, or the operator does not build.
@@ -64,20 +64,20 @@ impl ProxiedOperator {
         Ok(())
     }
 
-    /// Lets each process make only one call that changes something while `deed` runs. By turns it is killed right after that call,
-    /// and right before the next. Returns how often it was killed.
+    /// While `action` runs, lets each operator process make only one write request. The process is killed alternately right after
+    /// that request and right before the next. Returns the number of kills.
     ///
     /// # Errors
-    /// That of `deed`.
-    pub async fn killed_between_calls(&mut self, deed: impl Future<Output = Result<()>>) -> Result<usize> {
-        let mut deed = std::pin::pin!(deed);
+    /// That of `action`.
+    pub async fn killed_between_calls(&mut self, action: impl Future<Output = Result<()>>) -> Result<usize> {
+        let mut action = std::pin::pin!(action);
         let mut kills = 0;
         loop {
             let (number, moment) = [(1, Moment::After), (2, Moment::Before)][kills % 2];
             self.proxy.stop_at_call(number, moment);
             let end = tokio::select! {
                 () = self.proxy.stopped() => None,
-                end = &mut deed => Some(end),
+                end = &mut action => Some(end),
             };
             self.restart().await?;
             kills += 1;

@@ -1,4 +1,4 @@
-//! What a namespace looked like when a scenario failed.
+//! Prints the objects, logs and events of a namespace after a scenario has failed.
 
 use std::fmt::Debug;
 
@@ -14,7 +14,7 @@ use crate::{Space, felix::Kind};
 /// Lines of each container's log that are printed.
 const LOG_LINES: i64 = 40;
 
-/// Prints it, as far as the API server tells.
+/// Prints as much as the API server returns.
 pub(crate) async fn print(space: &Space) {
     eprintln!("---- namespace {} ----", space.name);
     for kind in Kind::ALL {

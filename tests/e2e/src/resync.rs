@@ -1,4 +1,4 @@
-//! An operator that looks at everything often, so that a scenario need not wait for minutes.
+//! Shortens the operator's resync period, so that a scenario need not wait for minutes.
 
 use anyhow::Result;
 use k8s_openapi::api::apps::v1::Deployment;
@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::{Space, USUAL, await_object};
 
-/// Every two seconds instead of minutes: as a setting of the operator's pod, since the chart has no value for it.
+/// Sets the period to two seconds. It patches the operator's pod, because the chart has no value for it.
 ///
 /// # Errors
 /// If the operator does not become ready with it.

@@ -1,4 +1,5 @@
-//! A scenario's own place: a namespace that enforces the restricted pod standard and has a quota, and goes away afterwards.
+//! The namespace of one scenario, with helpers to work in it. It enforces the restricted Pod Security Standard, has a quota, and
+//! is deleted afterwards.
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 
@@ -24,15 +25,15 @@ use crate::{
     wait::{QUICK, USUAL, await_list, await_object, poll},
 };
 
-/// Who the scenarios are to the API server's field management.
+/// The field manager of the scenarios for server-side apply.
 const FIELD_MANAGER: &str = "felix-e2e";
-/// After this a scenario has failed, whatever it waits for.
+/// Timeout for a whole scenario.
 const LIMIT: Duration = Duration::from_secs(15 * 60);
 
-/// A namespace of a scenario's own.
+/// The Kubernetes namespace of one scenario.
 #[derive(Clone)]
 pub struct Space {
-    /// Speaks to the API server as whoever KUBECONFIG says.
+    /// The client for the API server, from KUBECONFIG.
     pub client: Client,
     /// Name of the namespace.
     pub name: String,
@@ -43,7 +44,7 @@ pub struct Space {
 /// FELIX_E2E_KEEP=1 leaves the namespace of a failed scenario in place.
 ///
 /// # Errors
-/// If the body fails or panics, or if what it left behind cannot be taken away.
+/// If the body fails or panics, or if its objects cannot be deleted.
 pub fn scenario(name: &str, body: impl for<'a> AsyncFnOnce(&'a Space) -> Result<()>) -> Result<()> {
     scenario_within(name, LIMIT, body)
 }
@@ -185,7 +186,7 @@ impl Space {
     /// Applies an object and expects that the API server refuses it with these words.
     ///
     /// # Errors
-    /// If it is taken, or refused for another reason.
+    /// If it is accepted, or refused for another reason.
     pub async fn expect_refusal(&self, kind: Kind, object: &Value, words: &str) -> Result<()> {
         match self.apply(kind, object).await {
             Ok(stored) => Err(anyhow!(
@@ -210,7 +211,7 @@ impl Space {
         helm::install(self, values).await
     }
 
-    /// Awaits a condition that was computed for the object's present generation, and returns the object.
+    /// Awaits a condition that was computed for the object's current generation, and returns the object.
     ///
     /// # Errors
     /// After `limit`.
@@ -239,13 +240,13 @@ impl Space {
     /// Awaits Ready=True.
     ///
     /// # Errors
-    /// After the usual time-out.
+    /// After the usual timeout.
     pub async fn await_ready(&self, kind: Kind, name: &str) -> Result<DynamicObject> {
         self.await_condition((kind, name), "Ready", ("True", None), USUAL)
             .await
     }
 
-    /// Applies a cluster and its streams and awaits that all are ready.
+    /// Applies a cluster and its streams and waits until all are ready.
     ///
     /// # Errors
     /// If one is refused or not ready in time.
@@ -330,7 +331,7 @@ impl Space {
         Ok(self.api::<Pod>().get(&format!("{cluster}-broker-0")).await?)
     }
 
-    /// The ID of the broker's container, which is another after each restart.
+    /// The ID of the broker's container, which changes with each restart.
     ///
     /// # Errors
     /// If it has none.
@@ -340,10 +341,10 @@ impl Space {
         id.context("the broker has no container")
     }
 
-    /// Awaits that the broker's pod is another one than `old` (a uid) and ready.
+    /// Waits until the broker's pod is ready and has another uid than `old`.
     ///
     /// # Errors
-    /// After the usual time-out.
+    /// After the usual timeout.
     pub async fn await_new_broker(&self, cluster: &str, old: &Option<String>) -> Result<Pod> {
         let name = format!("{cluster}-broker-0");
         await_object(&self.api::<Pod>(), &name, "a new broker is ready", USUAL, |pod| {
@@ -376,10 +377,10 @@ impl Space {
         .await
     }
 
-    /// Deletes an object and awaits that it is gone.
+    /// Deletes an object and waits until it is gone.
     ///
     /// # Errors
-    /// If it is still there after the usual time-out.
+    /// If it is still there after the usual timeout.
     pub async fn delete_and_await<K>(&self, api: &Api<K>, name: &str) -> Result<()>
     where
         K: Resource + Clone + std::fmt::Debug + DeserializeOwned + Serialize + Send + 'static,
@@ -391,7 +392,7 @@ impl Space {
         }
     }
 
-    /// Deletes the namespace as it stands and awaits that it is gone.
+    /// Deletes the namespace as it stands and waits until it is gone.
     ///
     /// # Errors
     /// If something in it keeps it from ending.
@@ -408,7 +409,7 @@ impl Space {
         Self::create(scenario).await
     }
 
-    /// Our objects first, while there is an operator to clean up behind them; then the namespace.
+    /// Deletes Felix's resources first, while the operator still runs to remove their finalizers, and then the namespace.
     async fn remove(&self) -> Result<()> {
         for kind in Kind::ALL {
             let api = self.felix(kind);
@@ -416,11 +417,11 @@ impl Space {
                 self.delete_and_await(&api, &object.name_any()).await?;
             }
         }
-        // Claims and the CA's key have no owner; the namespace takes them along.
+        // Claims and the CA's key have no owner; they are deleted with the namespace.
         let namespaces: Api<Namespace> = Api::all(self.client.clone());
         match namespaces.delete(&self.name, &DeleteParams::background()).await {
             Ok(_) => Ok(()),
-            // The scenario may have ended it itself.
+            // The scenario may have deleted it already.
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
             Err(error) => Err(error.into()),
         }

@@ -1,4 +1,4 @@
-//! Waiting for what a watch shows, with a time-out that tells what was seen last.
+//! Waits for a state by watching or polling. On a timeout, the error shows the last state that was seen.
 
 use std::{collections::BTreeMap, fmt::Debug, time::Duration};
 
@@ -13,14 +13,14 @@ use kube::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Time-out for what the operator does by itself, with no pod to start.
+/// Timeout for what the operator does by itself, with no pod to start.
 pub const QUICK: Duration = Duration::from_secs(60);
-/// Time-out for what needs pods to start or stop.
+/// Timeout for what needs pods to start or stop.
 pub const USUAL: Duration = Duration::from_secs(180);
-/// Time-out for what waits for slow periods: image back-off, mounted files, a benchmark.
+/// Timeout for what waits for slow periods: image back-off, mounted files, a benchmark.
 pub const SLOW: Duration = Duration::from_secs(420);
 
-/// Awaits that `probe` finds what it looks for in the object called `name`, or in its absence.
+/// Waits until `probe` finds what it looks for in the object called `name`, or in its absence.
 ///
 /// # Errors
 /// After `limit`, with the object as it was last seen.
@@ -62,7 +62,7 @@ where
     })
 }
 
-/// Awaits that `probe` finds what it looks for among the objects that `labels` selects.
+/// Waits until `probe` finds what it looks for among the objects that `labels` selects.
 ///
 /// # Errors
 /// After `limit`, with the names last seen.
@@ -106,7 +106,7 @@ where
     })
 }
 
-/// Asks again and again where nothing can be watched (a metric, an address) until `ask` has found it.
+/// Polls `ask` until it returns a value. This is for what cannot be watched, such as a metric or an address.
 ///
 /// # Errors
 /// After `limit`, with the last error of `ask` if it had one.

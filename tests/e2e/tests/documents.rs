@@ -1,4 +1,5 @@
-//! What the documents point at is there: files behind links, paths that ARCHITECTURE.md names, chapters of the book.
+//! Everything that the documents refer to exists: the targets of links, the paths in ARCHITECTURE.md, and the chapters of the
+//! book.
 
 use std::{
     fs,
@@ -23,7 +24,7 @@ fn pages() -> Result<Vec<PathBuf>> {
     Ok(pages)
 }
 
-/// What stands between `](` and `)`, fenced code left out.
+/// The targets of Markdown links, outside of fenced code.
 fn links(text: &str) -> Vec<&str> {
     let mut fenced = false;
     let mut found = Vec::new();

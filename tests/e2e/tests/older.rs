@@ -29,7 +29,7 @@ fn an_older_client_works_through_the_upgrade() -> Result<()> {
         space
             .patch(Kind::Cluster, "demo", &json!({ "spec": audit }))
             .await?;
-        let told = space
+        let too_old = space
             .await_condition(
                 (Kind::Cluster, "demo"),
                 "Ready",
@@ -37,7 +37,7 @@ fn an_older_client_works_through_the_upgrade() -> Result<()> {
                 USUAL,
             )
             .await?;
-        eprintln!("older: {}", told.data["status"]["conditions"][0]["message"]);
+        eprintln!("older: {}", too_old.data["status"]["conditions"][0]["message"]);
         works(space, "new operator, older broker, Audit", "Open").await?;
         space
             .change(

@@ -30,7 +30,7 @@ fn an_upgrade_of_kubernetes_restarts_no_broker() -> Result<()> {
             to.minor
         );
 
-        // The operator has looked at the pods again when it has answered a change that needs no restart.
+        // Once the operator has applied a change that needs no restart, it has also checked the pods again.
         let label = json!({ "spec": { "clientService": { "labels": { "team": "a" } } } });
         space.patch(Kind::Cluster, "demo", &label).await?;
         let settled = ("False", Some("Settled"));

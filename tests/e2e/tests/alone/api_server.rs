@@ -1,5 +1,5 @@
-//! A closed cluster learns of a changed rule and of a new signing key in time, and needs neither API server nor operator to
-//! restart. Needs `dev/kube` (FELIX_KUBE names it).
+//! A cluster with token authentication learns of a changed rule and of a new signing key in time. Its broker can restart without
+//! API server and operator. Needs `dev/kube` (FELIX_KUBE names it).
 
 use std::time::{Duration, Instant};
 
@@ -11,9 +11,9 @@ use felix_e2e::{
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
-/// A changed rule holds after this time.
+/// Maximum time until a changed rule takes effect.
 const RULE_HOLDS: Duration = Duration::from_secs(5);
-/// A pod whose token has a new key gets in within this time.
+/// Maximum time until a token with a new signing key is accepted.
 const KEY_IS_KNOWN: Duration = Duration::from_secs(120);
 
 #[test]
@@ -61,7 +61,7 @@ async fn new_key(space: &Space, kube: &str) -> Result<()> {
     run(kube, &["new-signing-key"]).await?;
     let begun = Instant::now();
     let get_in = async {
-        // This client is faster than the broker's keys, and must not give up.
+        // This client connects before the broker has the new key, and must keep retrying.
         let early = space.client_of("demo").await?.ready_timeout(KEY_IS_KNOWN);
         round_trip(&space.with_token(early, "demo").await?.connect().await?).await?;
         ClientPod::new(space).start(space).await?.succeeds().await
@@ -101,10 +101,10 @@ async fn all_away(space: &Space, kube: &str, client: &Client) -> Result<()> {
         );
         node.kill_container(&container).await?;
         let begun = Instant::now();
-        let told = tokio::time::timeout(USUAL, orders.next()).await??;
+        let delivery = tokio::time::timeout(USUAL, orders.next()).await??;
         let restarted =
-            matches!(&told, Some(Delivery::Gap(gap)) if gap.reason == GapReason::FormerIncarnation);
-        ensure!(restarted, "the subscription got {told:?}");
+            matches!(&delivery, Some(Delivery::Gap(gap)) if gap.reason == GapReason::FormerIncarnation);
+        ensure!(restarted, "the subscription got {delivery:?}");
         round_trip(client).await?;
         eprintln!(
             "api-server: without API server and operator, the client was back {:.1?} after kill -9",

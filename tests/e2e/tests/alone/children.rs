@@ -1,5 +1,4 @@
-//! What the operator keeps for a cluster comes back when somebody deletes it. How soon is part of the promise, so nothing
-//! runs beside.
+//! The operator recreates a deleted object of a cluster. The test checks how soon, so it runs alone.
 
 use std::{fmt::Debug, time::Duration};
 
@@ -15,7 +14,7 @@ use kube::{Resource, ResourceExt, api::DeleteParams, core::NamespaceResourceScop
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 
-/// A child without state must be back after at most this long.
+/// Maximum time until a stateless object is back.
 const BACK: Duration = Duration::from_secs(5);
 
 #[test]

@@ -1,5 +1,5 @@
-//! An operator that watches every namespace: it serves one that is not its own, and lets a namespace end that has streams
-//! with a finalizer. (With Roles alone it could not: they go with the namespace, before the streams.)
+//! An operator that watches all namespaces reconciles a foreign one, and removes the finalizers of streams so that the namespace
+//! can be deleted. With Roles alone it could not, because they are deleted before the streams.
 
 use anyhow::{Result, ensure};
 use felix_e2e::{Kind, cluster, scenario, stream};

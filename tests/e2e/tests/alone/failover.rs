@@ -30,18 +30,19 @@ enum Fault {
     CutOff,
 }
 
-/// What becomes of the API server. Unless it runs, the operator is away too.
+/// What happens to the API server. Unless it runs, the operator is stopped, too.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Api {
     Runs,
-    /// It answers between the rounds, because a node that starts has to ask for its pods.
+    /// It resumes between the rounds, because a starting node has to fetch its pods.
     Paused,
     Stopped,
 }
 
 type Case = (&'static str, Fault, Api);
 
-/// What is away stays away. In this order the short form kills no broker that the kubelet would then hold back.
+/// A component that one case stops stays stopped. In this order, the short form kills no broker that the kubelet would then hold
+/// in back-off.
 const CASES: [Case; 6] = [
     ("broker-killed", Fault::BrokerKilled, Api::Runs),
     ("cut-off", Fault::CutOff, Api::Runs),
@@ -166,7 +167,7 @@ impl Trial<'_> {
             let pauses = self.pauses_under(fault).await;
             self.mend(fault).await?;
             let mut pauses = pauses?;
-            // The other shards would only thin out the figures. Taking the longest pauses errs on the safe side.
+            // The other shards would dilute the percentile. Taking the longest pauses errs on the safe side.
             pauses.sort_unstable();
             slowest.extend(pauses.last().copied());
             hit.extend(pauses.into_iter().rev().take(leaders[self.node - 1]));

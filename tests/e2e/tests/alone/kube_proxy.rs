@@ -13,7 +13,7 @@ use kube::{
 };
 use serde_json::json;
 
-/// A client must publish again after at most this long.
+/// Maximum time until a client publishes again.
 const AGAIN: Duration = Duration::from_secs(10);
 
 #[test]

@@ -1,5 +1,5 @@
-//! Scenarios that change something that all nodes share, or in which how soon something happens is part of the promise. They
-//! run one after another. `dev/e2e` lets two of the shared ones use the minutes for which that of the node tuner waits.
+//! Scenarios that change something that all nodes share, or that check timing. They run one after another. While the node tuner's
+//! scenario waits, `dev/e2e` runs two of the shared scenarios.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -1,6 +1,6 @@
-//! The condition about UDP buffers tells the truth, and the node tuner makes it true without a restart. Needs the machine
-//! that the nodes of `dev/kube` live on, and root on it: it binds the machine's network namespace to a file that pods can
-//! be given, and puts the machine's limits back.
+//! The condition UdpBuffersGranted is correct, and the node tuner makes it True without a restart. Needs root on the machine that
+//! runs the nodes of `dev/kube`: the test binds the machine's network namespace to a file that pods can mount, and restores the
+//! machine's limits afterwards.
 
 use std::{fs, path::PathBuf};
 
@@ -20,7 +20,7 @@ fn the_tuner_turns_the_condition_true_without_a_restart() -> Result<()> {
         let limits = Limits::read()?;
         let namespace = MachineNamespace::bind(space).await?;
         let outcome = tune(space, &limits, &namespace).await;
-        // The tuner goes first, it would raise them again.
+        // The tuner is uninstalled first, because it would raise the limits again.
         let uninstalled = helm(&["uninstall", "felix", "--namespace", &space.name, "--wait"]).await;
         limits.restore().await?;
         namespace.release().await?;
@@ -34,8 +34,7 @@ fn the_tuner_turns_the_condition_true_without_a_restart() -> Result<()> {
 }
 
 async fn tune(space: &Space, limits: &Limits, namespace: &MachineNamespace) -> Result<()> {
-    // More than twice what the machine grants is more than a broker gets, on any machine. Twice may be the default, of which nobody is
-    // warned.
+    // No broker gets more than twice the machine's limit. Exactly twice might equal the default size, which causes no warning.
     let asked = Limits {
         receive: limits.receive * 2 + 4096,
         send: limits.send * 2 + 4096,
@@ -122,7 +121,7 @@ async fn enable_tuner(space: &Space, namespace: &MachineNamespace, asked: &Limit
     helm(&arguments).await.map(drop)
 }
 
-/// Status and metrics say these figures.
+/// Checks that the status and the metrics report these sizes.
 async fn check_reported(space: &Space, cluster: &Value, asked: &Limits, granted: &Limits) -> Result<()> {
     let buffers = &cluster["status"]["brokers"][0]["udpBuffers"];
     let samples = space.scrape("demo-broker-0", 8080).await?;
@@ -200,7 +199,7 @@ impl MachineNamespace {
     }
 }
 
-/// Runs a command as root: directly, or by sudo without a question.
+/// Runs a command as root: directly, or with non-interactive sudo.
 async fn as_root(command: &[&str]) -> Result<()> {
     let root = run("id", &["-u"]).await?.trim() == "0";
     let arguments = if root {

@@ -1,4 +1,4 @@
-//! Pods get in with their tokens as the rules say, and bad rules are refused by field.
+//! Pods are admitted by their tokens and the access rules. An invalid rule is refused, and the error names its field.
 
 use anyhow::{Result, ensure};
 use felix_e2e::{ClientPod, Kind, QUICK, Space, USUAL, await_object, cluster, scenario, stream};
@@ -86,10 +86,10 @@ async fn bad_rules(space: &Space) -> Result<()> {
             &stream("bad", "demo", &access("group", "company:platform")),
         )
         .await?;
-    let told = space
+    let invalid = space
         .await_condition((Kind::Stream, "bad"), "Ready", ("False", Some("Invalid")), QUICK)
         .await?;
-    let message = told.data["status"]["conditions"][0]["message"].to_string();
+    let message = invalid.data["status"]["conditions"][0]["message"].to_string();
     ensure!(message.contains("spec.access[0].group"), "{message}");
     eprintln!("access: {message}");
     Ok(())

@@ -5,7 +5,7 @@ use felix_e2e::{Kind, Space, USUAL, await_object, cluster, scenario, stream};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
-/// As the repository gives it to users, and `images/build hello` makes its image.
+/// The manifest that users get. `images/build hello` builds its image.
 const MANIFEST: &str = include_str!("../../../../examples/hello/pod.yaml");
 
 /// What is applied: the cluster, its stream, or one more pod of the program.
@@ -54,7 +54,7 @@ async fn apply_all(space: &Space, steps: &[Step]) -> Result<()> {
             }
         }
         if *step == Cluster {
-            // The next step comes when the broker serves already: a program that was not there before must wait for the stream alone.
+            // The next step waits for the broker to serve, so that a program that starts afterwards waits only for the stream.
             space.await_ready(Kind::Cluster, "demo").await?;
         }
     }

@@ -1,4 +1,4 @@
-//! What a user can get wrong in a resource, and what is said about it.
+//! Mistakes in a resource, and the errors and conditions that report them.
 
 use anyhow::{Context, Result, ensure};
 use felix_client::Record;
@@ -215,7 +215,7 @@ fn two_streams_that_want_one_name_have_one_owner() -> Result<()> {
             loser.data["status"]
         );
 
-        // Deleting the loser must not take the owner's stream along, and a new operator must not turn the matter round.
+        // Deleting the loser must not delete the owner's stream, and a restarted operator must keep the same owner.
         space
             .delete_and_await(&space.felix(Kind::Stream), "second")
             .await?;
@@ -235,7 +235,7 @@ fn two_streams_that_want_one_name_have_one_owner() -> Result<()> {
             .await?;
         space.await_ready(Kind::Stream, "first").await?;
 
-        // When the owner lets go of the name, the other takes it up.
+        // When the owner releases the name, the other one adopts it.
         space
             .delete_and_await(&space.felix(Kind::Stream), "first")
             .await?;

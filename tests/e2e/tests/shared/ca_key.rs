@@ -1,4 +1,4 @@
-//! A lost CA key is not the end of a cluster's clients.
+//! Clients keep working after the CA's key is lost.
 
 use anyhow::{Context, Result, bail, ensure};
 use felix_client::{Client, Record};
@@ -41,7 +41,7 @@ fn a_lost_ca_key_is_made_anew_and_clients_keep_working() -> Result<()> {
     })
 }
 
-/// Deletes the CA's key until there is another one: a reconcile that has just read it puts the same one back.
+/// Deletes the CA's key until it is replaced. A reconcile that has just read the old key may write it back.
 async fn lose_ca_key(space: &Space, old_ca: &str) -> Result<String> {
     const TRIES: usize = 5;
     let api = space.api::<Secret>();

@@ -1,5 +1,5 @@
-//! The resource definitions in the chart: installed, kept, taken over, upgraded. Tried on a copy of the chart whose
-//! definitions belong to a group of this scenario's own, since the real ones serve the other scenarios.
+//! Helm installs, keeps, adopts and upgrades the chart's CRDs. The test uses a copy of the chart with another API group, because
+//! the other scenarios need the real CRDs.
 
 use std::{
     fs,
@@ -32,7 +32,7 @@ async fn lifecycle(
     api: &Api<CustomResourceDefinition>,
     name: &str,
 ) -> Result<()> {
-    // Switched off, the chart brings none.
+    // With `crds.enabled` off, the chart installs none.
     chart
         .helm(
             space,
@@ -57,7 +57,7 @@ async fn lifecycle(
         "the definitions were made anew"
     );
 
-    // A release of another name gets by with what the first one left, or takes it over.
+    // A release of another name can use the CRDs that the first one left, or adopt them.
     chart
         .helm(
             space,

@@ -1,5 +1,5 @@
-//! A cluster goes from None by Audit to Token and back under load. Nothing restarts, no record is lost, and no client with token
-//! and right is cut off.
+//! A cluster's authentication changes from None through Audit to Token and back, under load. Nothing restarts, no record is lost,
+//! and no authorized client is disconnected.
 
 use std::{cell::Cell, time::Duration};
 
@@ -8,7 +8,7 @@ use felix_client::{Client, Delivery, Record};
 use felix_e2e::{Kind, QUICK, Space, cluster, poll, round_trip, scenario, stream};
 use serde_json::json;
 
-/// Number of records that are on their way together.
+/// Number of records in flight.
 const BURST: u64 = 50;
 
 #[test]

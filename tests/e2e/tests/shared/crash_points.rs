@@ -1,5 +1,5 @@
-//! The operator is killed at each call by which it changes something, once before the call is forwarded and once after
-//! it was done but not answered, and started again: what it ends with is what it ends with undisturbed.
+//! The operator is killed and restarted at each of its write requests: once before the request is forwarded, and once after it
+//! was applied but before the response. Each run must end with the same objects as a run without a crash.
 
 use std::{cell::OnceCell, collections::BTreeMap};
 
@@ -12,12 +12,12 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::DeleteParams;
 use serde_json::{Value, json};
 
-/// Looks, a fifth of a second apart, over which nothing may change for a run to count as over.
+/// Number of polls, 200 ms apart, without a change, after which a run counts as finished.
 const STILL: usize = 12;
-/// The same when the objects are those that an earlier run has ended with. An event may still follow.
+/// The same number if the objects equal the result of an earlier run. An event may still follow.
 const STILL_IF_KNOWN: usize = 2;
 
-/// Runs in which a call may fail to come, before it counts as one that does not.
+/// Maximum number of runs to reach a crash point. After that the request counts as one that is not always made.
 const ATTEMPTS: usize = 2;
 
 type Objects = BTreeMap<String, Value>;
@@ -67,7 +67,7 @@ async fn sweep(space: &Space, phase: Phase) -> Result<()> {
             };
             let reached = lab.crash_at(phase, index + 1, &point, &clean.objects).await;
             if !reached.with_context(|| format!("{phase:?}, {point:?}"))? {
-                // How often a status or an event is told again is a matter of timing.
+                // The number of repeated status and event writes depends on timing.
                 ensure!(
                     occurrence > 1 || call.contains("/events"),
                     "in {ATTEMPTS} runs never: {point:?}"
@@ -79,7 +79,7 @@ async fn sweep(space: &Space, phase: Phase) -> Result<()> {
     lab.operator.process.kill().await
 }
 
-/// What an undisturbed run called and left.
+/// The requests and the resulting objects of a run without a crash.
 struct Clean {
     calls: Vec<String>,
     objects: Objects,
@@ -91,7 +91,7 @@ struct Lab<'a> {
     operator: ProxiedOperator,
     /// Under Retain a deletion is the garbage collector's work alone; under Delete the operator has a part in it.
     deletion_policy: &'static str,
-    /// What the first undisturbed creation has left. A later one is over as soon as it has left the same.
+    /// The objects after the first creation without a crash. A later creation is finished as soon as it has the same objects.
     created: OnceCell<Objects>,
 }
 
@@ -114,7 +114,7 @@ impl<'a> Lab<'a> {
         self.lead_up_to(phase, name).await?;
         self.operator.proxy.begin(None);
         self.act(phase, name).await?;
-        // All runs are compared with this one, so it has to be still for twice as long.
+        // All runs are compared with this one, so it must be unchanged for twice as long.
         self.settled(phase, name).await?;
         let objects = self.settled(phase, name).await?;
         let calls = self
@@ -128,7 +128,7 @@ impl<'a> Lab<'a> {
         Ok(Clean { calls, objects })
     }
 
-    /// Runs until a run comes to the point; tells whether one did.
+    /// Repeats the run until it reaches the crash point. Returns whether it did.
     async fn crash_at(
         &mut self,
         phase: Phase,
@@ -146,7 +146,7 @@ impl<'a> Lab<'a> {
         Ok(false)
     }
 
-    /// One run that is disturbed if it comes to the point; tells whether it did. Either way it must end like the clean one.
+    /// One run, which crashes if it reaches the point. Returns whether it did. Either way it must end like the clean run.
     async fn crash_run(
         &mut self,
         phase: Phase,
@@ -194,7 +194,7 @@ impl<'a> Lab<'a> {
 
     async fn act(&self, phase: Phase, name: &str) -> Result<()> {
         match phase {
-            // On no node: the control plane alone is what this is about.
+            // The pods match no node, because this test only concerns the control plane.
             Phase::Create => {
                 let spec = json!({
                     "scheduling": { "nodeSelector": { "felix-e2e": "nowhere" } },
@@ -217,8 +217,8 @@ impl<'a> Lab<'a> {
         Ok(())
     }
 
-    /// Awaits that the phase is over: the operator has dealt with the present generation, and neither it nor what is
-    /// there has moved for a while.
+    /// Waits for the end of the phase: the operator has observed the current generation, and neither its requests nor the objects
+    /// have changed for a while.
     async fn settled(&self, phase: Phase, name: &str) -> Result<Objects> {
         if phase == Phase::Delete {
             let api = self.space.felix(Kind::Cluster);
@@ -246,8 +246,8 @@ impl<'a> Lab<'a> {
         .await
     }
 
-    /// Takes the cluster away. What deletion keeps stays until the namespace goes: every run has a name of its own. The
-    /// buffers that the next cluster asks for must be a change again, and they are lowered only when somebody looks.
+    /// Deletes the cluster. Retained objects stay until the namespace is deleted, so each run uses another name. The next cluster
+    /// must change the ConfigMap of UDP buffers again, and only a reconcile lowers the values there.
     async fn clear(&self, name: &str) -> Result<()> {
         const BUFFERS: &str = "felix-udp-buffers";
         self.space

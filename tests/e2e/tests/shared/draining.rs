@@ -42,8 +42,8 @@ fn subscribers_that_lag_behind_the_service_get_all_records_while_their_broker_st
     })
 }
 
-/// Subscribes through the Service until it has led to each broker once. Clients that do not reach the pods lose their CA file after
-/// the first connection, and so can make no other.
+/// Subscribes through the Service until there is a subscription at each broker. A client that must not reach the pods loses its
+/// CA file after the first connection, so it cannot open another.
 async fn one_at_each_broker(space: &Space, reaches_pods: bool) -> Result<Vec<Subscription>> {
     let (address, ca) = (
         space.client_address("demo").await?,

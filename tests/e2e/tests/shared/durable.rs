@@ -1,4 +1,4 @@
-//! A durable stream lives through `kill -9`, a full volume and damage. Conditions and alerts tell each trouble, and also the loss
+//! A durable stream survives `kill -9`, a full volume and damage. Conditions and alerts report each of these, and also the loss
 //! of the volume. Needs `dev/kube` (FELIX_KUBE names it).
 
 use std::{cell::Cell, ops::Range};
@@ -24,7 +24,7 @@ const DAMAGED: u64 = 50;
 const LAST_OF_BULK: &str = "there is room again";
 
 #[test]
-fn a_durable_stream_keeps_its_records_and_each_trouble_is_told() -> Result<()> {
+fn a_durable_stream_keeps_its_records_and_each_fault_is_reported() -> Result<()> {
     scenario("durable", async |space| {
         let prometheus = Prometheus::install(space).await?;
         space.install_operator(&[]).await?;
@@ -35,7 +35,7 @@ fn a_durable_stream_keeps_its_records_and_each_trouble_is_told() -> Result<()> {
             space.await_ready(Kind::Stream, name).await?;
         }
         // The cluster learns of its first durable stream without a resync.
-        told(space, CLUSTER, "StorageWritable", ("True", "Writable")).await?;
+        await_reason(space, CLUSTER, "StorageWritable", ("True", "Writable")).await?;
         resync_often(space).await?;
         let node = BrokerNode::of(space, "demo").await?;
 
@@ -61,7 +61,7 @@ async fn killed(space: &Space, node: &BrokerNode<'_>) -> Result<()> {
         numbers.iter().copied().eq(0..RECORDS) && gaps.is_empty(),
         "{numbers:?} {gaps:?}"
     );
-    told(space, ORDERS, "Ready", ("True", "Serving")).await
+    await_reason(space, ORDERS, "Ready", ("True", "Serving")).await
 }
 
 async fn no_alert(prometheus: &Prometheus<'_>) -> Result<()> {
@@ -95,7 +95,7 @@ async fn full(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>)
         .await?;
     let publisher = client.publisher("bulk").open().await?;
     let was_full = Cell::new(false);
-    // The client holds the record that is refused, and gets its ack once there is room.
+    // The client keeps retrying the refused record, and gets its ack once there is free space.
     let publishing = async {
         let large = vec![7; 256 << 10];
         while !was_full.get() {
@@ -105,7 +105,7 @@ async fn full(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>)
     };
     let watching = async {
         for object in [CLUSTER, BULK] {
-            told(space, object, "StorageWritable", ("False", "DiskFull")).await?;
+            await_reason(space, object, "StorageWritable", ("False", "DiskFull")).await?;
         }
         await_alert(prometheus, "FelixVolumeFull", true).await?;
         ensure!(read(space).await?.1.is_empty(), "a reader got a gap");
@@ -114,8 +114,8 @@ async fn full(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>)
     };
     tokio::try_join!(publishing, watching)?;
 
-    told(space, CLUSTER, "StorageWritable", ("True", "Writable")).await?;
-    told(space, BULK, "Ready", ("True", "Serving")).await?;
+    await_reason(space, CLUSTER, "StorageWritable", ("True", "Writable")).await?;
+    await_reason(space, BULK, "Ready", ("True", "Serving")).await?;
     let receipt = publisher.send(Record::new(LAST_OF_BULK)).await?.await?;
     eprintln!("durable: published again, at offset {}", receipt.offset);
     client.close().await;
@@ -123,7 +123,7 @@ async fn full(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>)
 }
 
 async fn damaged(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>) -> Result<()> {
-    // After an orderly stop, neither ring nor journal has a sound copy of the record.
+    // After a clean stop, neither the ring nor the journal has an intact copy of the record.
     while_stopped(space, async || {
         node.damage(&value(DAMAGED)).await?;
         node.make_unreadable(LAST_OF_BULK).await
@@ -146,10 +146,10 @@ async fn damaged(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'
         "{numbers:?}"
     );
     for object in [CLUSTER, ORDERS] {
-        told(space, object, "LogsIntact", ("False", "Damaged")).await?;
+        await_reason(space, object, "LogsIntact", ("False", "Damaged")).await?;
     }
     for object in [CLUSTER, BULK] {
-        told(space, object, "StorageWritable", ("False", "LogUnreadable")).await?;
+        await_reason(space, object, "StorageWritable", ("False", "LogUnreadable")).await?;
     }
     await_alert(prometheus, "FelixLogsDamaged", true).await?;
     await_alert(prometheus, "FelixShardsStopped", true).await
@@ -163,18 +163,18 @@ async fn lost(space: &Space, prometheus: &Prometheus<'_>) -> Result<()> {
     .await?;
     await_alert(prometheus, "FelixStreamsLost", true).await?;
     for (kind, name) in [ORDERS, BULK] {
-        told(space, (kind, name), "RecordsKept", ("False", "RecordsLost")).await?;
+        await_reason(space, (kind, name), "RecordsKept", ("False", "RecordsLost")).await?;
         let stream = space.felix(kind).get(name).await?;
         let accept = json!({ "felix.dev/accept-loss": stream.data["status"]["lostIncarnation"] });
         space
             .patch(kind, name, &json!({ "metadata": { "annotations": accept } }))
             .await?;
-        told(space, (kind, name), "Ready", ("True", "Serving")).await?;
+        await_reason(space, (kind, name), "Ready", ("True", "Serving")).await?;
     }
     await_alert(prometheus, "FelixStreamsLost", false).await
 }
 
-async fn told(
+async fn await_reason(
     space: &Space,
     object: (Kind, &str),
     condition: &str,
@@ -198,7 +198,7 @@ async fn while_stopped(space: &Space, meanwhile: impl AsyncFnOnce() -> Result<()
             .await
     };
     scale(0).await?;
-    told(space, CLUSTER, "Ready", ("False", "Stopped")).await?;
+    await_reason(space, CLUSTER, "Ready", ("False", "Stopped")).await?;
     meanwhile().await?;
     scale(1).await?;
     space.await_ready(Kind::Cluster, "demo").await.map(drop)

@@ -35,7 +35,7 @@ fn two_resyncs_of_an_idle_cluster_write_nothing() -> Result<()> {
             .await?;
         let user = format!("system:serviceaccount:{}:felix-operator", space.name);
 
-        // What Ready sets off (an event, the last status) may still be on its way: begin after a silent resync.
+        // An event or a last status may still follow Ready, so the check begins after one more resync.
         let operator = space.operator_pod().await?;
         let reconciles = async || Ok::<_, anyhow::Error>(of_cluster(&space.scrape(&operator, 8080).await?));
         let await_one_more = async |than: f64| {
@@ -55,7 +55,8 @@ fn two_resyncs_of_an_idle_cluster_write_nothing() -> Result<()> {
         let begin = Timestamp::now();
         let one = await_one_more(settled).await?;
         await_one_more(one).await?;
-        // The API server writes its log before it answers, and a reconcile is counted when it is over: all is there.
+        // The API server writes its audit log before it responds, and a reconcile is counted when it ends. So the log is
+        // complete.
         let writes = audit.writes_of(&user, begin)?;
         ensure!(
             writes.is_empty(),

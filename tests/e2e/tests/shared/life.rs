@@ -1,4 +1,4 @@
-//! What outlives an object or a pod: volume, identity, CA; and how clients live through it.
+//! Volume, identity and CA outlive the FelixCluster and its pods, and clients recover.
 
 use anyhow::{Context, Result, ensure};
 use felix_client::{Client, Delivery, Record, Start, Subscription};
@@ -114,7 +114,7 @@ fn a_cluster_is_stopped_and_started_and_streams_outlive_only_who_wants_that() ->
         );
         space.await_ready(Kind::Stream, "orders").await?;
 
-        // As one command does it, the cluster first.
+        // Deletes in the order of a single `kubectl delete`: the cluster first.
         let (clusters, objects) = (space.felix(Kind::Cluster), space.felix(Kind::Stream));
         clusters.delete("demo", &DeleteParams::default()).await?;
         for name in ["kept", "orders"] {
@@ -194,7 +194,7 @@ async fn next(subscription: &mut Subscription) -> Result<Delivery> {
     delivery.context("the subscription ended")
 }
 
-/// Publishes one record; what was refused as "retry" or lost with the old connection is sent again.
+/// Publishes one record. It retries after a retryable error or a lost connection.
 async fn publish_one(client: &Client) -> Result<()> {
     let publisher = client.publisher("orders").open().await?;
     publisher.send(Record::new("x")).await?.await?;

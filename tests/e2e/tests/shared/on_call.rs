@@ -1,5 +1,5 @@
-//! What somebody on call does and sees with three brokers: the CA is replaced under load, and the dashboard's first row is right
-//! when all serve, when one is dead, and during a roll. Needs `dev/kube` (FELIX_KUBE names it).
+//! On-call work with three brokers. The CA is replaced under load, and the dashboard's first row is right when all brokers serve,
+//! when one is dead, and during a rolling restart. Needs `dev/kube` (FELIX_KUBE names it).
 
 mod new_ca;
 
@@ -53,7 +53,7 @@ fn a_ca_is_replaced_under_load_and_the_first_row_of_the_dashboard_is_right() -> 
 }
 
 async fn with_one_dead(space: &Space, prometheus: &Prometheus<'_>) -> Result<()> {
-    // The quota keeps the pod away until that was seen.
+    // The quota prevents a new pod until the dashboard has been checked.
     allow_pods(space, "0").await?;
     let node = BrokerNode::of(space, "demo").await?;
     node.kill_container(&space.broker_container("demo").await?)
@@ -64,7 +64,7 @@ async fn with_one_dead(space: &Space, prometheus: &Prometheus<'_>) -> Result<()>
     let_pods_return(space, "killed").await
 }
 
-/// A finalizer holds the roll at its first pod. With a quota, the operator would rightly report a failure.
+/// A finalizer holds the rolling restart at its first pod. With a quota, the operator would rightly report a failure.
 async fn during_a_roll(space: &Space, prometheus: &Prometheus<'_>) -> Result<()> {
     let hold = async |finalizers: Value| {
         let patch = Patch::Merge(json!({ "metadata": { "finalizers": finalizers } }));

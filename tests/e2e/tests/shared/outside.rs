@@ -62,7 +62,7 @@ async fn node_port(space: &Space) -> Result<()> {
             .ca_pem(ca.as_bytes())
             .connect_timeout(QUICK)
     };
-    // Nodes without the broker lead to it, too.
+    // Nodes without the broker forward to it, too.
     for host in &hosts {
         let address = address.replace(&hosts[0], host);
         round_trip(
@@ -126,7 +126,7 @@ async fn load_balancer(space: &Space) -> Result<()> {
     Ok(())
 }
 
-/// Writes the Service's status as a cloud would, and awaits that the cluster serves under that name.
+/// Writes the Service's status as a cloud would, and waits until the cluster serves under that name.
 async fn report_address(space: &Space, field: &str, name: &str) -> Result<()> {
     let parameters = PatchParams::default();
     let status = json!({ "status": { "loadBalancer": { "ingress": [{ field: name }] } } });

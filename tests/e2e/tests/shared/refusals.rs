@@ -1,5 +1,5 @@
-//! An admission policy refuses each write of the operator in turn. The status says so, and follows a broker's death all the same.
-//! The policy also forbids `maxUnavailable: 0`, and three brokers are restarted under it.
+//! An admission policy refuses each write of the operator in turn. The status reports that, and still reflects the death of a
+//! broker. The policy also forbids `maxUnavailable: 0`, and three brokers are restarted under it.
 
 use anyhow::{Context, Result, ensure};
 use felix_e2e::{Kind, QUICK, Space, USUAL, await_list, await_object, cluster, poll, run, scenario, stream};
@@ -22,7 +22,7 @@ const MARK: &str = "felix-e2e-refuse";
 const REFUSAL: &str = "the test refuses it";
 const NO_ZERO: &str = "zero is not allowed";
 
-/// The refusals add up. So each object stands before those that it depends on, which would hold it back.
+/// The refusals accumulate. So each object is listed before those that it depends on, whose refusal would block it.
 const CHILDREN: [(&str, &str); 13] = [
     ("Service", "demo-outside"),
     ("PodDisruptionBudget", "demo-broker"),
@@ -190,7 +190,7 @@ async fn warned(space: &Space, words: &[&str]) -> Result<()> {
     .await
 }
 
-/// Policy and binding hold for this namespace alone, and go with it.
+/// The policy and its binding apply to this namespace only, and are deleted with it.
 async fn install_policy(space: &Space) -> Result<()> {
     let namespace = Api::<Namespace>::all(space.client.clone())
         .get(&space.name)

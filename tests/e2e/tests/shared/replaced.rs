@@ -1,4 +1,4 @@
-//! Objects that are deleted and made again under their name, faster than the operator follows.
+//! Objects are deleted and recreated under the same name, faster than the operator reconciles them.
 
 use anyhow::{Result, ensure};
 use felix_e2e::{Kind, QUICK, await_object, cluster, scenario, stream};

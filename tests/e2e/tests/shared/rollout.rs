@@ -1,4 +1,4 @@
-//! Changes of a FelixCluster arrive without a person deleting anything, and those that need no restart cause none.
+//! Changes of a FelixCluster roll out without manual steps, and restart brokers only if they have to.
 
 use anyhow::{Context, Result, ensure};
 use felix_e2e::{Kind, SLOW, USUAL, await_object, cluster, scenario};

@@ -1,4 +1,4 @@
-//! A subscriber that does not read: what it is told and what is counted, through the client Service.
+//! The slow-subscriber policies, through the client Service: the gaps that a stalled subscriber receives, and the metrics.
 
 use std::{
     collections::VecDeque,
@@ -21,12 +21,12 @@ const RECORD_BYTES: usize = 4096;
 const WINDOW_BYTES: u32 = 1 << 20;
 /// Bytes that the broker keeps.
 const RING_BYTES: u64 = 8 << 20;
-/// Records that are published before one looks again.
+/// Number of records that are published between two checks.
 const ROUND: u64 = 512;
-/// What is published against a subscriber that blocks: more than ring, window and QUIC's buffers hold together.
+/// Bytes to publish while a subscriber blocks: more than ring, window and QUIC's buffers hold together.
 const BLOCKED_BYTES: u64 = 64 << 20;
-/// No client buffers more than this many bytes unread: after so much, a policy must have begun to work.
-const MOST_BYTES: u64 = 256 << 20;
+/// No client buffers more unread bytes than this, so a policy must have taken effect by then.
+const MAX_BYTES: u64 = 256 << 20;
 
 #[test]
 fn drop_new_counts_while_nobody_reads_and_tells_every_loss() -> Result<()> {
@@ -60,11 +60,11 @@ fn block_paces_the_publisher_and_loses_nothing() -> Result<()> {
             "all {total} records were acked although nobody reads"
         );
 
-        let heard = read(&mut subscription, total).await?;
+        let received = read(&mut subscription, total).await?;
         ensure!(
-            heard.gaps.is_empty(),
+            received.gaps.is_empty(),
             "block is lossless, yet there were gaps: {:?}",
-            heard.gaps
+            received.gaps
         );
         publishing.await??;
         ensure!(
@@ -85,7 +85,7 @@ async fn drops(space: &Space, policy: SlowPolicy, label: &str) -> Result<()> {
 
     let publisher = client.publisher(STREAM).open().await?;
     let mut published = 0;
-    while published * RECORD_BYTES as u64 <= MOST_BYTES {
+    while published * RECORD_BYTES as u64 <= MAX_BYTES {
         published = publish(&publisher, ROUND).await?;
         if space
             .scrape(&broker(), 8080)
@@ -104,15 +104,15 @@ async fn drops(space: &Space, policy: SlowPolicy, label: &str) -> Result<()> {
         "no drop was counted while {published} records went by unread"
     );
 
-    let heard = read(&mut subscription, published).await?;
-    let lost: u64 = heard.gaps.iter().filter_map(Gap::records).sum();
+    let received = read(&mut subscription, published).await?;
+    let lost: u64 = received.gaps.iter().filter_map(Gap::records).sum();
     ensure!(
         lost > 0,
         "the counter says {while_not_reading}, the subscription was told of no gap"
     );
     if policy == SlowPolicy::DropNew {
         ensure!(
-            heard.ends_with_gap,
+            received.ends_with_gap,
             "the newest records were dropped, yet the last delivery was a record"
         );
     }
@@ -123,7 +123,7 @@ async fn drops(space: &Space, policy: SlowPolicy, label: &str) -> Result<()> {
         after - before
     );
 
-    // It must be alone with its loss, or the other one's would hide what becomes of it.
+    // The next subscription must be the only one, or this one's drops would hide its count.
     drop(subscription);
     nobody_subscribes(space).await?;
     leaves_with_an_open_gap(space, &client, (policy, label), &publisher).await
@@ -140,7 +140,7 @@ async fn nobody_subscribes(space: &Space) -> Result<()> {
         .await
 }
 
-/// A subscriber that leaves instead of reading on: what it was not given stays counted.
+/// A subscriber disconnects instead of reading on. Its dropped records stay counted.
 async fn leaves_with_an_open_gap(
     space: &Space,
     client: &Client,
@@ -149,7 +149,7 @@ async fn leaves_with_an_open_gap(
 ) -> Result<()> {
     let before = counted(space, label).await?;
     let subscription = subscribe(client, policy).await?;
-    let most = MOST_BYTES / RECORD_BYTES as u64;
+    let most = MAX_BYTES / RECORD_BYTES as u64;
     let mut sent = 0;
     while counted(space, label).await? == before && sent < most {
         publish(publisher, ROUND).await?;
@@ -167,15 +167,15 @@ async fn leaves_with_an_open_gap(
     Ok(())
 }
 
-/// Finds that more than the window was acked and then, over ten looks, nothing, although more waits to be sent.
+/// A probe that succeeds once more than the window was acked, and then nothing during ten polls, although more waits to be sent.
 fn standing_still() -> impl FnMut(&Samples) -> Option<()> {
-    const LOOKS: usize = 10;
+    const POLLS: usize = 10;
     let (mut before, mut same) = (0.0, 0);
     move |samples| {
         let now = samples.value("felix_publish_records_total", &[])?;
         same = if now == before { same + 1 } else { 0 };
         before = now;
-        (same >= LOOKS && now * RECORD_BYTES as f64 >= f64::from(WINDOW_BYTES)).then_some(())
+        (same >= POLLS && now * RECORD_BYTES as f64 >= f64::from(WINDOW_BYTES)).then_some(())
     }
 }
 
@@ -216,7 +216,7 @@ async fn counted(space: &Space, policy: &str) -> Result<f64> {
     dropped(&space.scrape(&broker(), 8080).await?, policy).context("the counter's series is gone")
 }
 
-/// Publishes so many records and returns how many offsets the shard has given out when the last was acked.
+/// Publishes this number of records. Returns the shard's next offset after the last ack.
 async fn publish(publisher: &Publisher, records: u64) -> Result<u64> {
     let value = vec![7; RECORD_BYTES];
     let mut acks = Vec::new();
@@ -249,16 +249,16 @@ async fn publish_counted(publisher: Publisher, records: u64, acked: Arc<AtomicU6
     Ok(())
 }
 
-/// What a subscription yielded.
+/// What a subscription has received.
 #[derive(Default)]
-struct Heard {
+struct Received {
     gaps: Vec<Gap>,
     ends_with_gap: bool,
 }
 
-/// Reads until records and gaps account for every offset below `end`, in order and without a hole that no gap tells.
-async fn read(subscription: &mut Subscription, end: u64) -> Result<Heard> {
-    let mut heard = Heard::default();
+/// Reads until records and gaps cover every offset below `end`, in order and without a hole.
+async fn read(subscription: &mut Subscription, end: u64) -> Result<Received> {
+    let mut received = Received::default();
     let mut next = 0;
     while next < end {
         let delivery = tokio::time::timeout(QUICK, subscription.next())
@@ -273,7 +273,7 @@ async fn read(subscription: &mut Subscription, end: u64) -> Result<Heard> {
                     record.offset
                 );
                 next += 1;
-                heard.ends_with_gap = false;
+                received.ends_with_gap = false;
             }
             Delivery::Gap(gap) => {
                 ensure!(gap.from == next, "expected a gap from {next}, got {gap:?}");
@@ -282,11 +282,11 @@ async fn read(subscription: &mut Subscription, end: u64) -> Result<Heard> {
                     Some(next - gap.from) == gap.records(),
                     "the gap's count is not its range: {gap:?}"
                 );
-                heard.gaps.push(gap);
-                heard.ends_with_gap = true;
+                received.gaps.push(gap);
+                received.ends_with_gap = true;
             }
         }
     }
     ensure!(next == end, "told of offset {next}, but only {end} exist");
-    Ok(heard)
+    Ok(received)
 }

@@ -1,5 +1,6 @@
-//! One broker grows to three, and a client that knows one address finds the owners of 64 shards. Then, under a load whose history is
-//! checked, brokers are killed, evicted, given another image, scaled and robbed of a volume. Needs `dev/kube` (FELIX_KUBE names it).
+//! One broker grows to three, and a client that knows one address finds the leaders of 64 shards. Then, under a load whose
+//! history is checked, brokers are killed, evicted, upgraded and scaled, and one loses its volume. Needs `dev/kube` (FELIX_KUBE
+//! names it).
 //!
 //! `IMAGE_CHANGES=10` asks for the long form, which must run alone: it limits the pauses, drains a node, and scales a second time.
 
@@ -55,7 +56,7 @@ async fn grow(space: &Space) -> Result<()> {
     space
         .apply(Kind::Stream, &stream("payments", "demo", &quorum))
         .await?;
-    told(space, (Kind::Stream, "payments"), "Ready", "TooFewBrokers").await?;
+    await_reason(space, (Kind::Stream, "payments"), "Ready", "TooFewBrokers").await?;
     let load = start_load(space, "ledger", LIGHT).await?;
     space
         .change(Kind::Cluster, "demo", json!({ "replicas": 3 }))
@@ -134,13 +135,13 @@ async fn goes_direct(space: &Space) -> Result<()> {
 
 async fn command_line_shows_the_cluster(space: &Space) -> Result<()> {
     let expected = [
-        // A broker's copies and leaders.
+        // The number of replicas and leaders on a broker.
         ("brokers", format!(" {QUORUM_SHARDS} {} ", QUORUM_SHARDS / 3)),
-        // A stream's copies, and its leaders on the first broker.
+        // The number of replicas of a stream, and its leaders on the first broker.
         ("streams", format!(" 3 demo-broker-0={},", QUORUM_SHARDS / 3)),
     ];
     for (command, cells) in expected {
-        poll("kubectl felix shows copies and leaders", QUICK, async || {
+        poll("kubectl felix shows replicas and leaders", QUICK, async || {
             let table = run("kubectl", &["felix", "--namespace", &space.name, command]).await?;
             let words = Vec::from_iter(table.split_whitespace()).join(" ");
             ensure!(words.contains(&cells), "'{cells}' is not in\n{table}");
@@ -160,16 +161,16 @@ async fn killed(space: &Space, prometheus: &Prometheus<'_>, quorum: &Load) -> Re
         .await?;
     pods.delete(PODS[0], &at_once).await?;
     quorum.until_acks().await?;
-    told(space, CLUSTER, "BrokersConnected", "BrokerAway").await?;
-    told(space, (Kind::Stream, "spread"), "Ready", "ShardsWaiting").await?;
+    await_reason(space, CLUSTER, "BrokersConnected", "BrokerAway").await?;
+    await_reason(space, (Kind::Stream, "spread"), "Ready", "ShardsWaiting").await?;
     make_stream(space, "meanwhile", "durable", 2).await?;
     await_alerts(prometheus, &["FelixShardsWaiting", "FelixTooFewCopies"]).await?;
-    // Its shards on the killed broker begin anew on the others.
+    // Its shards on the killed broker restart empty on the others.
     takes_records(space, "wide").await?;
 
     pods.delete(PODS[1], &at_once).await?;
-    told(space, CLUSTER, "BrokersConnected", "NoMajority").await?;
-    told(space, CLUSTER, "ShardsReplicated", "NoLeader").await?;
+    await_reason(space, CLUSTER, "BrokersConnected", "NoMajority").await?;
+    await_reason(space, CLUSTER, "ShardsReplicated", "NoLeader").await?;
     await_alerts(
         prometheus,
         &[
@@ -186,7 +187,7 @@ async fn killed(space: &Space, prometheus: &Prometheus<'_>, quorum: &Load) -> Re
     await_alerts(prometheus, &[]).await
 }
 
-/// Awaits that these alerts about several brokers are active, and the others silent.
+/// Waits until these alerts about several brokers are active, and the others silent.
 async fn await_alerts(prometheus: &Prometheus<'_>, active: &[&str]) -> Result<()> {
     for alert in [
         "FelixShardsWaiting",
@@ -201,7 +202,7 @@ async fn await_alerts(prometheus: &Prometheus<'_>, active: &[&str]) -> Result<()
 
 pub(crate) async fn let_pods_return(space: &Space, after: &str) -> Result<()> {
     allow_pods(space, "20").await?;
-    // The operator notes a new generation on the StatefulSet, which ends the back-off of its controller.
+    // The operator writes the new generation to the StatefulSet, which ends the back-off of the StatefulSet controller.
     space
         .change(
             Kind::Cluster,
@@ -239,7 +240,7 @@ async fn make_stream(space: &Space, name: &str, class: &str, shards: u32) -> Res
     space.await_ready(Kind::Stream, name).await.map(drop)
 }
 
-async fn told(space: &Space, object: (Kind, &str), condition: &str, reason: &str) -> Result<()> {
+async fn await_reason(space: &Space, object: (Kind, &str), condition: &str, reason: &str) -> Result<()> {
     space
         .await_condition(object, condition, ("False", Some(reason)), USUAL)
         .await?;
@@ -284,7 +285,7 @@ async fn finish(load: Load, stream: &str) -> Result<()> {
     Ok(())
 }
 
-/// Publishes with so many keys that they reach each shard.
+/// Publishes with enough keys to reach every shard.
 async fn takes_records(space: &Space, stream: &str) -> Result<()> {
     let client = connect(space).await?;
     let publisher = client.publisher(stream).open().await?;

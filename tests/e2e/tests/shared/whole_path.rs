@@ -1,4 +1,4 @@
-//! From `helm install` to figures: the whole path in a restricted namespace with a quota, with a cluster named `felix`.
+//! From `helm install` to benchmark results and dashboards, in a restricted namespace with a quota. The cluster is named `felix`.
 
 use anyhow::{Context, Result, ensure};
 use felix_client::{Client, Record, SlowPolicy, Start};
@@ -61,7 +61,7 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
     })
 }
 
-/// The alert is silent now, and comes for keys that are an hour older.
+/// The alert is inactive now, and would fire for keys that are an hour older.
 async fn check_alert_for_old_keys(prometheus: &Prometheus<'_>) -> Result<()> {
     const ALERT: &str = "FelixIssuerKeysOld";
     const AGE: &str = "felix_issuer_keys_age_seconds";

@@ -66,7 +66,7 @@ impl<'a> Brokers<'a> {
             .await?)
     }
 
-    /// Waits until all copies have caught up. Returns how many shards each broker leads.
+    /// Waits until all replicas have caught up. Returns how many shards each broker leads.
     pub(super) async fn until_caught_up(&self) -> Result<Vec<usize>> {
         self.until_each_leads(0).await
     }
@@ -82,7 +82,7 @@ impl<'a> Brokers<'a> {
             for address in &self.addresses {
                 let samples = scrape(address).await?;
                 let short = samples.value("felix_quorum_shards_short_of_copies", &[]);
-                ensure!(short == Some(0.0), "{short:?} shards lack copies at {address}");
+                ensure!(short == Some(0.0), "{short:?} shards lack replicas at {address}");
                 ensure!(
                     samples.value("felix_ready", &[]) == Some(1.0),
                     "{address} is not ready"

@@ -1,4 +1,4 @@
-//! The manual's procedure for a new CA, and what the keys from before open afterwards.
+//! Replaces the CA as the manual describes, and checks that the old keys are no longer accepted.
 
 use std::{
     fs,
@@ -75,7 +75,7 @@ pub(super) async fn replace_under_load(space: &Space, prometheus: &Prometheus<'_
     Ok(())
 }
 
-/// Replaces the file at once, as Kubernetes does.
+/// Replaces the file atomically, as Kubernetes does.
 async fn renew_copy(space: &Space, copy: &Path) -> Result<()> {
     let next = copy.with_extension("next");
     fs::write(&next, space.ca_bundle("demo").await?)?;
@@ -117,7 +117,7 @@ async fn hasten_kubelets(space: &Space) -> Result<()> {
     Ok(())
 }
 
-/// What the present CA has signed for the brokers: it has all names that anybody with the CA's key could want.
+/// The brokers' current certificate and key. The certificate has all names that an attacker with the CA's key could want.
 async fn certificate_and_key(space: &Space) -> Result<Arc<SingleCertAndKey>> {
     let data = space
         .api::<Secret>()
@@ -132,7 +132,8 @@ async fn certificate_and_key(space: &Space) -> Result<Arc<SingleCertAndKey>> {
     ))
 }
 
-/// Whether each of the three brokers takes it for a peer, and whether a client with the present bundle takes it for a broker.
+/// Whether each of the three brokers accepts the certificate from a peer, and whether a client with the current bundle accepts it
+/// from a broker.
 async fn what_it_opens(space: &Space, shown: &Arc<SingleCertAndKey>) -> Result<Vec<bool>> {
     let bundle = space.ca_bundle("demo").await?;
     let mut opened = Vec::new();
@@ -165,7 +166,7 @@ async fn passes_as_peer(port: SocketAddr, bundle: &str, shown: &Arc<SingleCertAn
     let endpoint = Endpoint::new(EndpointConfig::default(), None, UdpSocket::bind("0.0.0.0:0")?)?;
     // The client's part of the handshake ends before the broker checks its certificate.
     let connection = endpoint.connect_with(config, port, "demo")?.established().await?;
-    // A broker that has let it in closes the connection itself, when no greeting comes.
+    // A broker that accepts the certificate closes the connection itself when no hello arrives.
     if let Ok((mut greeting, _)) = connection.open_bi().await {
         greeting.finish();
     }

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use serde_json::json;
 
-use super::{PODS, QUORUM_SHARDS, of_each, settled, told};
+use super::{PODS, QUORUM_SHARDS, await_reason, of_each, settled};
 
 pub(super) async fn one_broker_is_refused(space: &Space) -> Result<()> {
     let one = Patch::Merge(json!({ "spec": { "replicas": 1 } }));
@@ -35,9 +35,9 @@ pub(super) async fn to_five_and_back(space: &Space) -> Result<()> {
             |pods| (pods.len() == replicas).then_some(()),
         )
         .await?;
-        let copies = spread_over(space, replicas).await?;
+        let counts = spread_over(space, replicas).await?;
         eprintln!(
-            "three-brokers: scaled to {replicas} in {:.0?}; copies {copies:?}",
+            "three-brokers: scaled to {replicas} in {:.0?}; replicas {counts:?}",
             begun.elapsed()
         );
     }
@@ -60,29 +60,29 @@ pub(super) async fn delete_volume(space: &Space) -> Result<()> {
         .api::<Pod>()
         .delete(PODS[1], &DeleteParams::default().grace_period(1))
         .await?;
-    told(space, (Kind::Stream, "spread"), "RecordsKept", "RecordsLost").await?;
-    let copies = spread_over(space, 3).await?;
+    await_reason(space, (Kind::Stream, "spread"), "RecordsKept", "RecordsLost").await?;
+    let counts = spread_over(space, 3).await?;
     space.await_ready(Kind::Stream, "spread").await?;
     eprintln!(
-        "three-brokers: a deleted volume was replaced in {:.0?}; copies {copies:?}",
+        "three-brokers: a deleted volume was replaced in {:.0?}; replicas {counts:?}",
         begun.elapsed()
     );
     Ok(())
 }
 
-/// Awaits that each broker has about its part of the quorum shards' copies, and returns how many.
+/// Waits until each broker has about its share of the quorum replicas, and returns the counts.
 async fn spread_over(space: &Space, brokers: usize) -> Result<Vec<f64>> {
     let all = f64::from(3 * QUORUM_SHARDS);
-    let copies = poll("each broker has its part of the copies", USUAL, async || {
-        let copies = of_each(space, brokers, "felix_quorum_copies").await?;
-        let is_even = copies.iter().all(|count| *count >= all / brokers as f64 - 2.0);
+    let counts = poll("each broker has its share of the replicas", USUAL, async || {
+        let counts = of_each(space, brokers, "felix_quorum_copies").await?;
+        let is_even = counts.iter().all(|count| *count >= all / brokers as f64 - 2.0);
         ensure!(
-            is_even && copies.iter().sum::<f64>() == all,
-            "they have {copies:?}"
+            is_even && counts.iter().sum::<f64>() == all,
+            "they have {counts:?}"
         );
-        Ok(Some(copies))
+        Ok(Some(counts))
     });
-    let copies = copies.await?;
+    let counts = counts.await?;
     settled(space).await?;
-    Ok(copies)
+    Ok(counts)
 }

@@ -1,4 +1,4 @@
-//! Brokers that stop in good order, for a new image or for a drained node.
+//! Brokers stop gracefully, for a new image or for a drained node.
 
 use std::time::Duration;
 
@@ -12,15 +12,16 @@ use kube::{
 };
 use serde_json::json;
 
-use super::{CLUSTER, PODS, allow_pods, let_pods_return, of_each, settled, told};
+use super::{CLUSTER, PODS, allow_pods, await_reason, let_pods_return, of_each, settled};
 
 const REPOSITORY: &str = "localhost/felix-broker";
-/// What a hand-over may cost at the 99th percentile.
+/// Maximum pause of a leader transfer at the 99th percentile.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
-/// No pause at any time of a roll may be as long as a failover.
+/// No pause during a rolling restart may be as long as a failover.
 const FAILOVER: Duration = Duration::from_millis(900);
 
-/// An image change hands each shard over twice or more. Returns the pause at each hand-over, which includes the interval of the load.
+/// An image change transfers the leadership of each shard twice or more. Returns the pause at each transfer, which includes the
+/// interval of the load.
 pub(super) async fn measure_image_changes(space: &Space, load: &Load, rounds: usize) -> Result<Times> {
     let mut pauses = Times::default();
     // The end of a container syncs this machine's file system. What a build has left there would stall the volumes of all nodes.
@@ -30,17 +31,17 @@ pub(super) async fn measure_image_changes(space: &Space, load: &Load, rounds: us
         pauses.append(change_image(space, load, round).await?);
     }
     eprintln!("three-brokers: {rounds} image changes; longest pause of each shard in each: {pauses}");
-    let hand_overs = load.take_leader_changes().await?;
-    eprintln!("three-brokers: {rounds} image changes; pause at each hand-over: {hand_overs}");
-    ensure!(!hand_overs.percentile(1).is_zero(), "no hand-over was seen");
+    let transfers = load.take_leader_changes().await?;
+    eprintln!("three-brokers: {rounds} image changes; pause at each leader transfer: {transfers}");
+    ensure!(!transfers.percentile(1).is_zero(), "no leader transfer was seen");
     ensure!(pauses.percentile(100) < FAILOVER, "a shard stood still: {pauses}");
-    Ok(hand_overs)
+    Ok(transfers)
 }
 
 pub(super) fn check_pauses(pauses: &Times) -> Result<()> {
     ensure!(
         pauses.percentile(99) <= LONGEST_PAUSE,
-        "hand-overs took too long: {pauses}"
+        "leader transfers took too long: {pauses}"
     );
     Ok(())
 }
@@ -109,7 +110,7 @@ pub(super) async fn drain_node(space: &Space, load: &Load) -> Result<()> {
     settled(space).await
 }
 
-/// What draining does to a broker, without taking the node from other scenarios.
+/// Evicts a broker as a drain would, without taking the node from other scenarios.
 pub(super) async fn evict(space: &Space, load: &Load) -> Result<()> {
     allow_pods(space, "0").await?;
     load.take_pauses();
@@ -123,7 +124,7 @@ pub(super) async fn evict(space: &Space, load: &Load) -> Result<()> {
 }
 
 async fn goes_on_without_one(space: &Space, load: &Load, what: &str) -> Result<()> {
-    told(space, CLUSTER, "ShardsReplicated", "TooFewCopies").await?;
+    await_reason(space, CLUSTER, "ShardsReplicated", "TooFewCopies").await?;
     evictions_are_forbidden(space).await?;
     load.until_acks().await?;
     let mut pauses = Times::default();
