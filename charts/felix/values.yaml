@@ -5,15 +5,15 @@ nameOverride: ""
 # Replaces the whole prefix of object names.
 fullnameOverride: ""
 
-# Put before every repository below: the one value to change for a private registry. Empty leaves the repositories alone.
+# Prefix of every repository below: the only value to change for a private registry. Empty adds no prefix.
 imageRegistry: localhost
 # Secrets for pulling the operator's and the node tuner's image. Brokers and benchmark Jobs take theirs from the
 # FelixCluster, because a pull secret is read from the pod's own namespace.
 imagePullSecrets: []
 
-# Labels for every object of this chart and its pods, the definitions apart, for example those that an admission policy demands.
-# Keys that begin with app.kubernetes.io/ or helm.sh/ are the chart's own. What the operator makes for a FelixCluster gets
-# spec.commonLabels of that.
+# Labels for the pods and objects of this chart except the CRDs, for example those that an admission policy demands.
+# Keys that begin with app.kubernetes.io/ or helm.sh/ are reserved. The objects of a FelixCluster get its
+# spec.commonLabels instead.
 commonLabels: {}
 
 # A digest wins over a tag; an empty tag is the chart's appVersion.
@@ -24,41 +24,42 @@ images:
     tag: ""
     digest: ""
     pullPolicy: IfNotPresent
-  # What a FelixCluster without spec.image runs. The choice is stored in its status; an upgrade of this chart does not move it.
+  # Image of a FelixCluster without spec.image. The cluster stores it in its status, so an upgrade of this chart does
+  # not change it.
   broker:
     repository: felix-broker
     tag: ""
     digest: ""
-  # What the Job of a FelixBenchmark runs.
+  # Image of the Job of a FelixBenchmark.
   bench:
     repository: felix-bench
     tag: ""
     digest: ""
 
-# Namespaces whose Felix resources this operator serves: a list of names, or the word all. An empty list is the release's
-# own namespace. For each name the chart makes a Role there (the namespace must exist). The word all makes a ClusterRole
-# instead, with rights on the Secrets of every namespace. Two operators must not watch the same namespace.
+# Namespaces whose Felix resources this operator watches: a list of names, or the word all. An empty list is the
+# release's own namespace. For each name the chart creates a Role there (the namespace must exist). The word all creates
+# a ClusterRole instead, with access to the Secrets of every namespace. Two operators must not watch the same namespace.
 watchNamespaces: []
 
-# Install and upgrade the resource definitions with the release. They carry helm.sh/resource-policy: keep, so an uninstall
-# leaves them and every FelixCluster in place. A release of another name takes over what another one left with
-# helm install --take-ownership (Helm 3.17 or later); beside a release that owns them, set this to false.
+# Install and upgrade the CRDs with the release. They carry helm.sh/resource-policy: keep, so an uninstall leaves them
+# and every FelixCluster in place. A release of another name adopts them with helm install --take-ownership (Helm 3.17
+# or later). If another release still owns them, set this to false.
 crds:
   enabled: true
 
 rbac:
-  # Make the operator's Roles and bindings. Without them, somebody else has to. With the resource definitions come two
-  # ClusterRoles as well, by which Kubernetes' own roles view, edit and admin cover Felix's resources.
+  # Create the operator's Roles and bindings; otherwise you have to. With the CRDs, the chart also creates two
+  # ClusterRoles that add Felix's resources to Kubernetes' roles view, edit and admin.
   create: true
 
 serviceAccount:
   create: true
-  # Name to make or, with create: false, to use. Empty is made from the release's name.
+  # Name to create or, with create: false, to use. Empty derives it from the release's name.
   name: ""
   annotations: {}
 
 operator:
-  # One pod works, elected by a Lease that is named after the release; further replicas stand by.
+  # One pod is the leader, elected through a Lease that is named after the release. Further replicas stand by.
   replicas: 1
   # One of error, warn, info, debug, trace, or a filter such as info,kube=debug.
   logLevel: info
@@ -80,8 +81,9 @@ operator:
   affinity: {}
   priorityClassName: ""
 
-# What the chart tells Prometheus. The monitors need the Prometheus operator's API and are left out where it is absent.
-# kube-prometheus-stack only uses monitors with the label release: NAME, the name of its own Helm release; add it to labels.
+# Prometheus monitors and alerts. They need the Prometheus operator's API and are left out if it is absent.
+# kube-prometheus-stack only uses monitors with the label release: NAME, the name of its own Helm release; add it to
+# labels.
 monitoring:
   # Scrapes the operator, which also exports which clusters and streams are ready, and the results of finished benchmarks.
   serviceMonitor:
@@ -90,7 +92,7 @@ monitoring:
     # At most the interval. Empty is Prometheus' own default.
     scrapeTimeout: ""
     labels: {}
-    # As the Prometheus operator has them: for the labels of what is scraped, and for the samples.
+    # In the Prometheus operator's format: relabelings of the target, and of the samples.
     relabelings: []
     metricRelabelings: []
   # Scrapes the brokers and the running benchmark Jobs in the watched namespaces.
@@ -100,7 +102,7 @@ monitoring:
     # At most the interval. Empty is Prometheus' own default.
     scrapeTimeout: ""
     labels: {}
-    # As the Prometheus operator has them: for the labels of what is scraped, and for the samples.
+    # In the Prometheus operator's format: relabelings of the target, and of the samples.
     relabelings: []
     metricRelabelings: []
   # Alerts: clusters or streams that are down or not ready, lost records, full or failing volumes, refused clients, an
@@ -122,19 +124,21 @@ dashboards:
     grafana_dashboard: "1"
   annotations: {}
 
-# A privileged DaemonSet, in a namespace of its own, that raises net.core.rmem_max and net.core.wmem_max on the nodes to
-# what the FelixClusters ask for in spec.udpBuffers. It never lowers them. Off unless asked for: it changes nodes.
+# A privileged DaemonSet, in its own namespace, that raises net.core.rmem_max and net.core.wmem_max on the nodes to what
+# the FelixClusters request in spec.udpBuffers. It never lowers them. It is off by default, because it changes nodes.
 nodeTuner:
   enabled: false
-  # Namespace that the chart makes for it, labelled for privileged pods. Empty is made from the release's namespace and name.
+  # Namespace that the chart creates for it, labelled for privileged pods. Empty derives it from the release's namespace
+  # and name.
   namespace: ""
-  # false: the namespace is there already, for example because the Secret to pull the image with had to be put into it. It
-  # needs the label pod-security.kubernetes.io/enforce: privileged.
+  # false: the namespace exists already, for example because it has to hold the image pull secret. It needs the label
+  # pod-security.kubernetes.io/enforce: privileged.
   createNamespace: true
-  # The most bytes to which it raises a limit. Who may make a FelixCluster in a watched namespace asks for as much as he likes.
+  # Maximum in bytes to which it raises a limit. Anybody who may create a FelixCluster in a watched namespace can
+  # request any size.
   maxBytes: 33554432
-  # Path on the node of the network namespace whose limits are raised. Empty is the node's own (host network). Another path
-  # is for nodes that do not live in the machine's first network namespace, and names a file bound to that namespace.
+  # Path on the node of the network namespace whose limits are raised. Empty is the node's own (host network). For a
+  # node that does not run in the machine's initial network namespace, name a file that is bound to that namespace.
   netns: ""
   resources:
     requests:

@@ -28,9 +28,9 @@ use crate::{
         name = "Phase",
         type_ = "string",
         json_path = ".status.phase",
-        description = "How far the run has come"
+        description = "Phase of the run"
     ),
-    printcolumn(name = "Reason", type_ = "string", json_path = ".status.reason", description = "Why it is there"),
+    printcolumn(name = "Reason", type_ = "string", json_path = ".status.reason", description = "Reason for the phase"),
     printcolumn(
         name = "Cluster",
         type_ = "string",
@@ -65,19 +65,19 @@ pub struct FelixBenchmarkSpec {
         "latency cannot change: make another FelixBenchmark instead"
     ))]
     pub latency: LatencySpec,
-    /// Longest time that the run may take, for example 1h30m. 30m by default. It cannot change.
+    /// Timeout for the run, for example 1h30m. 30m by default. It cannot change.
     #[serde(default = "half_an_hour")]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "deadline cannot change: make another FelixBenchmark instead"
     ))]
     pub deadline: DurationText,
-    /// Processor time and memory of the Job, with the defaults of a broker. It cannot change.
+    /// CPU and memory of the Job, with the defaults of a broker. It cannot change.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "resources cannot change: make another FelixBenchmark instead"
     ))]
     pub resources: ResourceSpec,
-    /// While this is true, the Job is stopped. A run that had begun starts anew.
+    /// While this is true, the Job is stopped. A run that had begun starts over.
     #[serde(default)]
     pub suspend: bool,
 }
@@ -117,7 +117,7 @@ pub enum LatencyPreset {
 }
 
 impl LatencyPreset {
-    /// As the benchmark's command line writes it.
+    /// The name on the benchmark's command line.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Quick => "quick",
@@ -126,7 +126,7 @@ impl LatencyPreset {
     }
 }
 
-/// One row: so many records of one size, to so many subscribers.
+/// One row of the matrix: a record size, a number of subscribers and a batch size.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LatencyRow {
@@ -143,13 +143,13 @@ pub struct LatencyRow {
     #[serde(default = "five_thousand")]
     #[schemars(range(min = 1, max = 100_000_000))]
     pub records: i32,
-    /// Number of records that are sent before, and not measured. 500 by default.
+    /// Number of warm-up records, which are not measured. 500 by default.
     #[serde(default = "five_hundred")]
     #[schemars(range(min = 0, max = 10_000_000))]
     pub warmup_records: i32,
 }
 
-/// What a run has come to.
+/// Observed state of a run.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FelixBenchmarkStatus {
@@ -162,14 +162,14 @@ pub struct FelixBenchmarkStatus {
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     pub conditions: Vec<Condition>,
-    /// How far the run has come. Succeeded and Failed are final.
+    /// Phase of the run. Succeeded and Failed are final.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<BenchmarkPhase>,
     /// Reason for this phase in one word, for example DeadlineExceeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub reason: Option<String>,
-    /// Reason for this phase, for people.
+    /// Human-readable reason for this phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 2048))]
     pub message: Option<String>,
@@ -201,23 +201,23 @@ pub struct FelixBenchmarkStatus {
     pub result_refs: Vec<ResultReference>,
 }
 
-/// How far the run has come. Succeeded and Failed are final.
+/// Phase of the run. Succeeded and Failed are final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum BenchmarkPhase {
-    /// It waits: for its cluster, its stream or a node.
+    /// The run waits for its cluster, its stream or a node.
     Pending,
-    /// It measures.
+    /// The Job is running.
     Running,
-    /// spec.suspend holds it.
+    /// spec.suspend is true.
     Suspended,
     /// Every row passed.
     Succeeded,
-    /// A row did not pass, or the Job did not end well.
+    /// A row did not pass, or the Job failed.
     Failed,
 }
 
 impl BenchmarkPhase {
-    /// Whether nothing follows.
+    /// Whether the phase can no longer change.
     pub fn is_final(self) -> bool {
         matches!(self, Self::Succeeded | Self::Failed)
     }
@@ -257,10 +257,10 @@ pub struct LatencyResult {
     /// Records published per second.
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub published_per_second: i64,
-    /// Records that subscribers missed and were told about.
+    /// Records that subscribers missed, reported as gaps.
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub dropped: i64,
-    /// Records that subscribers missed without being told.
+    /// Records that subscribers missed without a gap being reported.
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub lost: i64,
     /// Records that arrived more than once.

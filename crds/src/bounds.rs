@@ -1,8 +1,8 @@
-//! Schemas of bounded maps and names that several resources share.
+//! JSON schemas with size limits for labels, annotations and timestamps, which several resources share.
 
 use schemars::{Schema, SchemaGenerator, json_schema};
 
-/// Up to 32 labels; a value is at most 63 bytes, as Kubernetes has it.
+/// Up to 32 labels. Kubernetes limits a value to 63 bytes.
 pub(crate) fn labels(_: &mut SchemaGenerator) -> Schema {
     map_of_strings(32, 63)
 }

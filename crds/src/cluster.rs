@@ -1,4 +1,4 @@
-//! FelixCluster: a cluster of brokers, its storage, its certificates and what it reports.
+//! The FelixCluster resource: its spec, printer columns and validation rules.
 
 mod authentication;
 mod broker_config;
@@ -35,11 +35,11 @@ use crate::{
     shared::ResourceSpec,
 };
 
-/// The longest name of a FelixCluster in bytes: what is derived from it must still fit 63 (and 52 for the
-/// StatefulSet, to whose name Kubernetes appends a revision of 11).
+/// Maximum length of a FelixCluster's name in bytes. Derived names must fit 63 bytes, and the StatefulSet's 52, because
+/// Kubernetes appends a revision of 11 to it.
 pub const MAX_CLUSTER_NAME: usize = 40;
 
-/// What a cluster of Felix brokers should be.
+/// Desired state of a cluster of Felix brokers.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "felix.dev",
@@ -85,13 +85,13 @@ pub const MAX_CLUSTER_NAME: usize = 40;
         name = "Access",
         type_ = "string",
         json_path = ".status.authentication",
-        description = "What the brokers ask of clients: Open, Audit or Token"
+        description = "Authentication mode of the brokers: Open, Audit or Token"
     ),
     printcolumn(
         name = "UDP-Buffers",
         type_ = "string",
         json_path = r#".status.conditions[?(@.type=="UdpBuffersGranted")].status"#,
-        description = "Whether the node grants the UDP buffers that were asked for"
+        description = "Whether the node grants the UDP buffers that were requested"
     ),
     printcolumn(
         name = "Kept-Streams",
@@ -154,8 +154,8 @@ pub struct FelixClusterSpec {
     /// (status.defaultImage).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageSpec>,
-    /// A release that the brokers must stay able to return to, such as 0.2.0. They then write no newer formats. Set it
-    /// before or with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
+    /// A release that the brokers must be able to roll back to, such as 0.2.0. They then write no newer formats. Set it before or
+    /// with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     #[x_kube(validation = Rule::new("self.matches('^v?0[.][23]([.][0-9]+)?$')").message(
@@ -166,20 +166,20 @@ pub struct FelixClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub image_pull_secrets: Vec<SecretReference>,
-    /// Processor time and memory of a broker, as in a pod; at least 64Mi. By default it requests 250m and 512Mi, and
-    /// is limited to 2 cores and 1Gi; what you set replaces all of that. A broker has one thread for each core of its
-    /// limit, and half of its memory limit is its memory budget.
+    /// CPU and memory of a broker, as in a pod; at least 64Mi. By default it requests 250m and 512Mi, and is limited to 2 cores
+    /// and 1Gi; what you set replaces all of that. A broker has one thread for each core of its limit, and half of its memory
+    /// limit is its memory budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceSpec>,
     /// The volume of each broker.
     pub storage: StorageSpec,
-    /// The UDP socket buffers that brokers ask for. Condition UdpBuffersGranted tells what the node grants.
+    /// The UDP socket buffer sizes that brokers request. Condition UdpBuffersGranted reports what the node grants.
     #[serde(default)]
     pub udp_buffers: UdpBufferSpec,
     /// The server certificate and the CA that signs it.
     #[serde(default)]
     pub tls: TlsSpec,
-    /// How clients prove who they are. A change restarts nothing.
+    /// Authentication and authorization of clients. A change restarts nothing.
     #[serde(default)]
     pub authentication: AuthenticationSpec,
     /// The Service that clients connect to.
@@ -209,8 +209,8 @@ pub struct FelixClusterSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "bounds::annotations")]
     pub pod_annotations: BTreeMap<String, String>,
-    /// While this is true, the operator only writes the status of this cluster. It does not renew the server
-    /// certificate either, which expires after 30 to 90 days, or hand new signing keys to the brokers.
+    /// While this is true, the operator only writes the status of this cluster. It does not send new signing keys to the brokers
+    /// either, or renew the server certificate, which expires after 30 to 90 days.
     #[serde(default)]
     pub paused: bool,
     /// Settings of the brokers. A change restarts them, one at a time, which empties their memory streams.
@@ -222,10 +222,11 @@ fn one() -> i32 {
     1
 }
 
-/// The rule that a founded cluster keeps three brokers. An unchanged number passes, or the status of such a cluster could not be written.
+/// CEL rule: a bootstrapped cluster keeps at least three brokers. An unchanged number passes, because the status of such a
+/// cluster could not be written otherwise.
 const STAYS_SEVERAL: &str = "self.spec.replicas != 1 || oldSelf.spec.replicas == 1 || !has(oldSelf.status) || !has(oldSelf.status.minReplicas)";
 
-/// The rule that a volume does not shrink, unless it has not got that size yet.
+/// CEL rule: the size does not shrink, unless no volume has that size yet.
 fn keeps_its_size() -> String {
     format!(
         "({}) || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, \
@@ -234,7 +235,7 @@ fn keeps_its_size() -> String {
     )
 }
 
-/// The rule that the memory budget is below the memory limit.
+/// CEL rule: the memory budget is below the memory limit.
 fn budget_fits_memory() -> String {
     let (limit, budget) = ("self.resources.limits.memory", "self.config.memoryBudgetBytes");
     format!(

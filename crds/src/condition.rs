@@ -1,11 +1,11 @@
-//! Conditions, as every kind carries them in its status, and the words that appear in them.
+//! Status conditions, which all three resources share, and how new ones are merged with the stored ones.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::bounds;
 
-/// The longest message of a condition, in bytes.
+/// Maximum length of a condition's message, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 2048;
 
 /// One aspect of an object's state.
@@ -27,7 +27,7 @@ pub struct Condition {
     /// The reason in one word, for programs.
     #[schemars(length(min = 1, max = 64))]
     pub reason: String,
-    /// The reason and what to do, for people.
+    /// The reason and the remedy, human-readable.
     #[schemars(length(max = 2048))]
     pub message: String,
 }
@@ -39,7 +39,7 @@ pub enum ConditionStatus {
     True,
     /// It does not hold.
     False,
-    /// Nobody can tell at present.
+    /// It cannot be determined at present.
     Unknown,
 }
 
@@ -50,10 +50,10 @@ impl ConditionStatus {
     }
 }
 
-/// A condition before it has a generation and a time: what a reconcile found out.
+/// A condition as a reconcile determines it, without generation and transition time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What it is about.
+    /// The type of the condition.
     pub kind: &'static str,
     /// Whether it holds.
     pub status: ConditionStatus,
@@ -64,7 +64,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// A finding that holds.
+    /// A finding with status True.
     pub fn yes(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             kind,
@@ -74,7 +74,7 @@ impl Finding {
         }
     }
 
-    /// A finding that does not hold.
+    /// A finding with status False.
     pub fn no(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             kind,
@@ -84,7 +84,7 @@ impl Finding {
         }
     }
 
-    /// A finding that cannot be made at present.
+    /// A finding with status Unknown.
     pub fn unknown(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             kind,
@@ -95,7 +95,7 @@ impl Finding {
     }
 }
 
-/// Joins findings with the conditions that stood before: `lastTransitionTime` moves only where `status` does.
+/// Turns findings into conditions. `lastTransitionTime` is taken from `before` unless `status` has changed.
 ///
 /// `now` is an RFC 3339 time stamp. Conditions of `before` that have no finding are dropped.
 pub fn merge(before: &[Condition], findings: &[Finding], generation: i64, now: &str) -> Vec<Condition> {

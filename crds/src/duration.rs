@@ -14,7 +14,7 @@ const REMEDY: &str = "write a duration as hours, minutes and seconds, for exampl
 #[serde(transparent)]
 pub struct DurationText(String);
 
-/// A text that is not a duration.
+/// The error for an invalid duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a duration: {REMEDY}")]
 pub struct DurationError {
@@ -23,7 +23,7 @@ pub struct DurationError {
 }
 
 impl DurationText {
-    /// Takes the text as it is; [`DurationText::duration`] tells whether it has a value.
+    /// Wraps the text without checking it. [`DurationText::duration`] parses it.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
@@ -31,7 +31,7 @@ impl DurationText {
     /// The value.
     ///
     /// # Errors
-    /// Where the text is empty or not of the form 1h30m45s.
+    /// If the text is empty or not of the form 1h30m45s.
     pub fn duration(&self) -> Result<Duration, DurationError> {
         parse(&self.0, &[('h', 3600), ('m', 60), ('s', 1)])
             .ok_or_else(|| DurationError { text: self.0.clone() })

@@ -1,18 +1,18 @@
-//! Quantities as users write them (`10Gi`, `500m`, `2`): checked text that has one value and one canonical spelling. Fields that count
-//! bytes take them too and keep a number.
+//! Kubernetes quantities of bytes and CPU (`10Gi`, `500m`, `2`): parsing, a canonical spelling, and CEL rules that compare them.
+//! Fields that count bytes also accept a quantity, and keep it as a number.
 
 use std::{borrow::Cow, fmt};
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
-/// The longest text of a quantity, in bytes.
+/// Maximum length of a quantity, in bytes.
 const MAX_TEXT: u32 = 24;
 
 /// The grammar of an amount of bytes, as the API server checks it.
 const BYTES_PATTERN: &str = r"^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$";
 
-/// The grammar of an amount of processor time, as the API server checks it.
+/// The grammar of an amount of CPU, as the API server checks it.
 const CPU_PATTERN: &str = r"^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$";
 
 /// An amount of bytes: digits, optionally a fraction, optionally k, M, G, T, P (powers of 1000) or Ki, Mi, Gi,
@@ -23,12 +23,12 @@ const CPU_PATTERN: &str = r"^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$";
 #[serde(from = "TextOrNumber", into = "String")]
 pub struct ByteQuantity(String);
 
-/// An amount of processor time: cores with up to three decimals (`0.5`, `2`) or thousandths of a core (`500m`).
+/// An amount of CPU: cores with up to three decimals (`0.5`, `2`) or thousandths of a core (`500m`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "TextOrNumber", into = "String")]
 pub struct CpuQuantity(String);
 
-/// A quantity as it may stand in a manifest: YAML reads `cpu: 2` as a number.
+/// A quantity in a manifest. YAML reads `cpu: 2` as a number.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum TextOrNumber {
@@ -36,7 +36,7 @@ enum TextOrNumber {
     Number(serde_json::Number),
 }
 
-/// A text that is not a quantity of the kind that was asked for.
+/// The error for an invalid quantity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a quantity: {remedy}")]
 pub struct QuantityError {
@@ -99,10 +99,11 @@ pub(crate) fn optional_byte_count<'de, D: Deserializer<'de>>(
         .transpose()
 }
 
-/// A CEL rule: one amount is at most the other, both as they may be written. What is no amount is refused by the field's own rule.
+/// A CEL rule: one amount is at most the other. Each may be a number or a string. An invalid amount passes, because the field's
+/// own rule refuses it.
 ///
-/// A field that holds a number or a text is compared with its own text to tell which it is. The API server's estimate of what a rule
-/// costs needs the field itself in each call, and the evaluator of [`crate::check`] has no `type()`.
+/// To tell a number from a string, the rule compares the field with `string(field)`. The API server's cost estimate needs the
+/// field itself in each call, and the evaluator of [`crate::check`] has no `type()`.
 pub(crate) fn at_most(lower: &str, higher: &str) -> String {
     let (low, high) = (amount(lower), amount(higher));
     format!(
@@ -126,7 +127,7 @@ pub(crate) fn amount(field: &str) -> String {
     format!("({field} == string({field}) ? quantity({field}) : quantity('0').add({field}))")
 }
 
-/// CEL for whether a field has a value.
+/// CEL for whether a field is a valid amount.
 pub(crate) fn is_amount(field: &str) -> String {
     format!("({field} != string({field}) || isQuantity({field}))")
 }
@@ -151,7 +152,7 @@ pub(crate) fn byte_count_schema(least: i64, most: i64) -> Schema {
 }
 
 impl ByteQuantity {
-    /// Takes the text as it is; [`ByteQuantity::bytes`] tells whether it has a value.
+    /// Wraps the text without checking it. [`ByteQuantity::bytes`] parses it.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
@@ -159,7 +160,7 @@ impl ByteQuantity {
     /// The value in bytes, rounded up to a whole byte.
     ///
     /// # Errors
-    /// Where the text is not an amount of bytes, or more than fits 63 bits.
+    /// If the text is not an amount of bytes, or the value does not fit 63 bits.
     pub fn bytes(&self) -> Result<i64, QuantityError> {
         parse_bytes(&self.0).ok_or_else(|| QuantityError {
             text: self.0.clone(),
@@ -167,8 +168,7 @@ impl ByteQuantity {
         })
     }
 
-    /// The one spelling of this value that Kubernetes keeps as it is, so that two spellings of one amount never
-    /// look like a change.
+    /// The canonical spelling, which Kubernetes stores unchanged. Two spellings of one amount then never look like a change.
     ///
     /// # Errors
     /// As [`ByteQuantity::bytes`].
@@ -178,7 +178,7 @@ impl ByteQuantity {
 }
 
 impl CpuQuantity {
-    /// Takes the text as it is; [`CpuQuantity::millicores`] tells whether it has a value.
+    /// Wraps the text without checking it. [`CpuQuantity::millicores`] parses it.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
@@ -186,7 +186,7 @@ impl CpuQuantity {
     /// The value in thousandths of a core.
     ///
     /// # Errors
-    /// Where the text is not an amount of processor time.
+    /// If the text is not an amount of CPU.
     pub fn millicores(&self) -> Result<i64, QuantityError> {
         parse_millicores(&self.0).ok_or_else(|| QuantityError {
             text: self.0.clone(),
@@ -194,7 +194,7 @@ impl CpuQuantity {
         })
     }
 
-    /// The one spelling of this value that Kubernetes keeps as it is.
+    /// The canonical spelling, which Kubernetes stores unchanged.
     ///
     /// # Errors
     /// As [`CpuQuantity::millicores`].
@@ -251,7 +251,7 @@ impl JsonSchema for CpuQuantity {
     }
 }
 
-/// A CEL rule rather than a `pattern`: its message says what to write instead.
+/// Uses a CEL rule instead of a `pattern`, because a rule's message can name the remedy.
 fn quantity_schema(pattern: &str, remedy: &str) -> Schema {
     json_schema!({
         "x-kubernetes-int-or-string": true,

@@ -1,4 +1,4 @@
-//! The reference page of the resources, written from their schemas.
+//! Generates the manual's reference page of the resources from their schemas.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::schema::open_api_schema;
 
-/// Objects that are as in a pod or in every status: Kubernetes documents their fields, so the page does not.
+/// Fields that Kubernetes documents, because pods or all statuses have them. The page leaves out their subfields.
 const KNOWN: [&str; 5] = [
     "conditions",
     "imagePullSecrets",
@@ -71,7 +71,7 @@ fn rules(page: &mut String, schema: &Value) {
     }
 }
 
-/// A field and where it stands.
+/// A field with its path.
 struct Field<'a> {
     path: String,
     schema: &'a Value,
@@ -106,7 +106,7 @@ fn description(field: &Value) -> String {
     text(field, "description").replace('\n', " ").replace('|', "\\|")
 }
 
-/// The description, with the default where it does not name that.
+/// The description, with the default appended unless it is mentioned already.
 fn meaning(field: &Value) -> String {
     let meaning = description(field);
     let default = &field["default"];
@@ -145,7 +145,8 @@ fn type_name(field: &Value) -> String {
     }
 }
 
-/// Bounds of numbers and lists. Those of texts are what Kubernetes has for names and labels.
+/// The limits of numbers and lists. Those of strings are left out, because they are Kubernetes' usual limits for names and
+/// labels.
 fn bounds(field: &Value) -> String {
     let number = |key: &str| field[key].as_f64();
     if let (Some(low), Some(high)) = (number("minimum"), number("maximum")) {

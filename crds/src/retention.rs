@@ -1,4 +1,4 @@
-//! How long and how much a durable stream keeps.
+//! `spec.retention` of a FelixStream: the maximum age and size of its log.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use crate::{
 const AGE_PATTERN: &str = "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$";
 /// The units of an age, each with its seconds.
 const AGE_UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3600), ('m', 60), ('s', 1)];
-/// The shortest age that brokers take.
+/// The minimum age that brokers accept.
 const MIN_AGE_SECONDS: u64 = 60;
-/// The longest age that brokers take: 100 years.
+/// The maximum age that brokers accept: 100 years.
 const MAX_AGE_SECONDS: u64 = 36_500 * 86_400;
 
 /// The limits beyond which the oldest records of a durable stream are deleted.
@@ -28,7 +28,7 @@ pub struct RetentionSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "age")]
     pub age: Option<String>,
-    /// Number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. No limit by default.
+    /// Maximum number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. No limit by default.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -39,7 +39,7 @@ pub struct RetentionSpec {
 }
 
 impl RetentionSpec {
-    /// The value of `age`. `None` if it is absent, or a text that [`crate::check`] refuses as no age.
+    /// The value of `age`. `None` if it is absent or invalid.
     pub fn max_age(&self) -> Option<Duration> {
         parse(self.age.as_deref()?, &AGE_UNITS)
     }

@@ -14,17 +14,17 @@ pub struct ClusterReference {
     pub name: String,
 }
 
-/// What becomes of what an object stands for when the object is deleted.
+/// What happens to the data when the object is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum DeletionPolicy {
-    /// It stays, and an object of the same name finds it again.
+    /// The data stays, and a new object of the same name adopts it.
     #[default]
     Retain,
-    /// It is deleted too.
+    /// The data is deleted, too.
     Delete,
 }
 
-/// What a container asks for and may use at most.
+/// Resource requests and limits of a container.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new(request_fits("memory")).message("resources: lower requests.memory to at most limits.memory"))]
@@ -53,11 +53,11 @@ impl Default for ResourceSpec {
     }
 }
 
-/// Amounts of processor time and memory.
+/// Amounts of CPU and memory.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceAmounts {
-    /// Processor time in cores, for example 2 or 500m.
+    /// CPU in cores, for example 2 or 500m.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu: Option<CpuQuantity>,
     /// Memory, for example 2Gi; at least 64Mi.
@@ -68,7 +68,7 @@ pub struct ResourceAmounts {
     pub memory: Option<ByteQuantity>,
 }
 
-/// The rule that a container asks for no more of something than it may use.
+/// CEL rule: the request for a resource is at most its limit.
 fn request_fits(what: &str) -> String {
     format!(
         "!has(self.requests) || !has(self.limits) || !has(self.requests.{what}) || !has(self.limits.{what}) || {}",

@@ -12,7 +12,7 @@ use crate::{
     shared::{ClusterReference, DeletionPolicy},
 };
 
-/// What a stream should be.
+/// Desired state of a stream.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[kube(
     group = "felix.dev",
@@ -29,13 +29,13 @@ use crate::{
         name = "Ready",
         type_ = "string",
         json_path = r#".status.conditions[?(@.type=="Ready")].status"#,
-        description = "Whether the stream exists as it is written here"
+        description = "Whether the stream exists as the spec says"
     ),
     printcolumn(
         name = "Reason",
         type_ = "string",
         json_path = r#".status.conditions[?(@.type=="Ready")].reason"#,
-        description = "Why it does, or not"
+        description = "Why it is ready, or not"
     ),
     printcolumn(
         name = "Cluster",
@@ -95,50 +95,49 @@ pub struct FelixStreamSpec {
         "streamName cannot change: make another FelixStream instead"
     ))]
     pub stream_name: Option<String>,
-    /// How safely an acknowledged record is stored. memory (the default): it is lost when the broker stops. durable:
-    /// it is on the broker's volume. quorum: it is on the volumes of two of three brokers, and the stream goes on when
-    /// one fails; the cluster needs 3 replicas or more. It cannot change.
+    /// Durability of an acknowledged record. memory (the default): it is lost when the broker stops. durable: it is synced to the
+    /// broker's volume. quorum: it is synced on two of three replicas, and the stream stays available when one broker fails; the
+    /// cluster needs 3 brokers or more. It cannot change.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "class cannot change: make another FelixStream instead"
     ))]
     pub class: StreamClass,
-    /// Number of shards, among which records are divided by their keys. 1 by default. It cannot change.
+    /// Number of shards (partitions), among which records are divided by their keys. 1 by default. It cannot change.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 64))]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "shards cannot change: records would move between shards; make another FelixStream instead"
     ))]
     pub shards: i32,
-    /// When the oldest records of a durable or quorum stream are deleted: beyond either limit, by whole files, so somewhat more
-    /// is kept. It can change at any time.
+    /// When the oldest records of a durable or quorum stream are deleted: beyond either limit, by whole segments, so somewhat
+    /// more is kept. It can change at any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionSpec>,
-    /// Number of bytes that each shard keeps in memory, the newest ones. 64 MiB by default, fewer while the broker is
-    /// short of memory. Durable and quorum streams read older ones from the disk.
+    /// Size in bytes of each shard's ring, the buffer in memory with its newest records. 64 MiB by default, less while the broker
+    /// is short of memory. Durable and quorum streams read older records from the disk.
     #[serde(default = "sixty_four_mebibytes", deserialize_with = "byte_count")]
     #[schemars(schema_with = "ring")]
     pub ring_bytes: i64,
-    /// What happens to publishers when the broker is out of memory. pace (the default): they wait. shed: their
-    /// records are refused, with an error that says to try again.
+    /// What happens to publishers when the broker is out of memory. pace (the default): they wait (backpressure). shed: their
+    /// records are refused with a retryable error.
     #[serde(default)]
     pub overload: OverloadPolicy,
-    /// What happens to subscribers that cannot keep up. It holds for those that do not ask for something else.
-    /// Only for memory streams.
+    /// What happens to subscribers that cannot keep up. A subscription can override it. Only for memory streams.
     #[serde(default)]
     pub slow_subscriber: SlowSubscriberSpec,
     /// Whether the stream stays on the broker or is deleted with this FelixStream.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-    /// Who may use the stream if its FelixCluster asks for tokens, beside those whom the cluster's own rules allow. By
-    /// default every pod of this namespace may publish and subscribe; an empty list allows nobody.
+    /// Who may use the stream if its FelixCluster requires tokens, in addition to the cluster's own rules. By default every pod
+    /// of this namespace may publish and subscribe; an empty list allows nobody.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub access: Option<Vec<AccessRule>>,
 }
 
 impl FelixStream {
-    /// `spec.access`, or the rule that stands for it where it is absent.
+    /// `spec.access`, or the default rule if it is absent.
     pub fn rules(&self) -> Vec<AccessRule> {
         let namespace = self.metadata.namespace.as_deref().unwrap_or_default();
         self.spec.access.clone().unwrap_or_else(|| {
@@ -169,7 +168,7 @@ pub enum StreamClass {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OverloadPolicy {
-    /// They are paced.
+    /// Publishers wait (backpressure).
     #[default]
     Pace,
     /// Their batches are refused, to be sent again later.
@@ -177,7 +176,7 @@ pub enum OverloadPolicy {
 }
 
 impl OverloadPolicy {
-    /// As the broker's API writes it.
+    /// The name in the admin API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Pace => "pace",
@@ -215,21 +214,21 @@ impl Default for SlowSubscriberSpec {
     }
 }
 
-/// What a slow subscription gives up.
+/// Which records a slow subscription misses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SlowPolicy {
-    /// The oldest undelivered bytes are kept, newer records are skipped and told as a gap.
+    /// The oldest undelivered bytes are kept. Newer records are skipped and reported as a gap.
     #[default]
     DropNew,
-    /// The newest bytes are kept, older records are skipped and told as a gap.
+    /// The newest bytes are kept. Older records are skipped and reported as a gap.
     DropOld,
-    /// Nothing: the publishers are paced.
+    /// None: the publishers wait.
     Block,
 }
 
 impl SlowPolicy {
-    /// As the broker's API writes it.
+    /// The name in the admin API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::DropNew => "drop_new",
@@ -239,7 +238,7 @@ impl SlowPolicy {
     }
 }
 
-/// What was found out about a stream.
+/// Observed state of a stream.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FelixStreamStatus {
@@ -257,7 +256,8 @@ pub struct FelixStreamStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 255))]
     pub stream_name: Option<String>,
-    /// ID of this life of the stream. A memory stream gets a new one when its broker restarts.
+    /// ID of this incarnation of the stream. It changes when the stream starts empty again, as a memory stream does when its
+    /// broker restarts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub incarnation: Option<String>,
@@ -268,7 +268,8 @@ pub struct FelixStreamStatus {
     pub lost_incarnation: Option<String>,
 }
 
-/// The API server fills in a window for durable streams too, where it means nothing.
+/// CEL rule: the window fits into the ring. Only memory streams are checked, because the API server also fills in a default
+/// window for the others, which ignore it.
 fn window_fits() -> String {
     let fits = at_most("self.slowSubscriber.windowBytes", "self.ringBytes");
     format!("self.class != 'memory' || {fits}")

@@ -1,5 +1,4 @@
-//! Leaving a group of settings out, leaving it empty and setting it to null give the same values, and those are the
-//! ones that the API server stores.
+//! An absent, an empty and a null group of settings all give the same defaults, which equal those that the API server stores.
 
 use felix_crds::{FelixBenchmarkSpec, FelixClusterSpec, FelixStreamSpec};
 use serde::{Serialize, de::DeserializeOwned};
@@ -15,7 +14,7 @@ fn spec_schema(kind: &str) -> Value {
     schema["openAPIV3Schema"]["properties"]["spec"].clone()
 }
 
-/// What the API server does before it stores an object.
+/// Drops nulls and applies defaults, as the API server does before it stores an object.
 fn stored(schema: &Value, value: &Value) -> Value {
     let Some(fields) = value.as_object() else {
         return value.clone();

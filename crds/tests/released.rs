@@ -1,5 +1,5 @@
-//! Manifests and stored objects of released versions stay valid, mean what they did, and are read whole. What was made for a
-//! version is kept in `tests/released`.
+//! Manifests and stored objects of released versions stay valid, keep their meaning, and lose no field when they are read. The
+//! samples are in `tests/released`.
 
 use std::{fs, path::Path};
 
@@ -18,7 +18,7 @@ fn documents(path: &Path) -> Vec<Value> {
         .collect()
 }
 
-/// Everything in `released` is in `today` as well; there may be more.
+/// Adds to `found` each value of `released` that is missing or different in `today`.
 fn lost(released: &Value, today: &Value, place: &str, found: &mut Vec<String>) {
     match (released, today) {
         (Value::Object(released), Value::Object(today)) => {
@@ -37,7 +37,7 @@ fn lost(released: &Value, today: &Value, place: &str, found: &mut Vec<String>) {
     }
 }
 
-/// An object as a user wrote it, and as the API server stored it.
+/// Checks an object both as a user wrote it and as the API server stored it.
 fn stays_valid<K>(written: &Value, stored: &Value)
 where
     K: Clone + Serialize + DeserializeOwned + CustomResourceExt,
@@ -54,7 +54,7 @@ where
         "",
         &mut found,
     );
-    // With the defaults of today the manifest means what it did.
+    // Today's defaults must give the manifest the same meaning.
     let specs = [
         &json!({ "spec": stored["spec"] }),
         &serde_json::to_value(&from_manifest).unwrap(),
@@ -82,10 +82,10 @@ fn manifests_and_stored_objects_are_valid_and_mean_the_same() {
     }
 }
 
-/// Words of a schema that allow more the larger, or the smaller, they are.
+/// Schema keywords that are upper limits, and those that are lower limits.
 const MOST: [&str; 4] = ["maximum", "maxLength", "maxItems", "maxProperties"];
 const LEAST: [&str; 4] = ["minimum", "minLength", "minItems", "minProperties"];
-/// Words that must not change.
+/// Schema keywords that must not change.
 const FIXED: [&str; 7] = [
     "type",
     "default",
@@ -97,7 +97,7 @@ const FIXED: [&str; 7] = [
 ];
 const INT_OR_STRING: &str = "x-kubernetes-int-or-string";
 
-/// Where today's schema refuses what the released one took, or fills in another default.
+/// Adds to `found` each place where today's schema is stricter than the released one, or has another default.
 fn refuses(released: &Value, today: &Value, place: &str, found: &mut Vec<String>) {
     let mut differs = |word: &str| {
         found.push(format!(
@@ -105,7 +105,7 @@ fn refuses(released: &Value, today: &Value, place: &str, found: &mut Vec<String>
             released[word], today[word]
         ));
     };
-    // A field that takes numbers and texts takes all that one for either of them took.
+    // An int-or-string field accepts everything that an integer or a string field accepted.
     let takes_both =
         today[INT_OR_STRING] == true && (released["type"] == "integer" || released["type"] == "string");
     for word in FIXED {
@@ -114,7 +114,7 @@ fn refuses(released: &Value, today: &Value, place: &str, found: &mut Vec<String>
             differs(word);
         }
     }
-    // How long a text may be says nothing about numbers.
+    // Length limits do not apply to numbers.
     let is_meant = |word: &&str| !(released["type"] == "integer" && word.ends_with("Length"));
     let number = |schema: &Value, word: &str| schema[word].as_f64();
     for word in MOST.into_iter().filter(is_meant) {

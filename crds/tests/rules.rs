@@ -1,4 +1,4 @@
-//! The rules of creation and of change, evaluated as the API server evaluates them.
+//! The CEL rules for new and for updated objects, evaluated as the API server evaluates them.
 
 use felix_crds::{FelixBenchmark, FelixCluster, FelixStream, check, check_update};
 use kube::CustomResourceExt;
@@ -79,7 +79,7 @@ fn full() -> Value {
     })
 }
 
-/// Nodes that meet all of these are needed, and preferred.
+/// A node affinity that both requires and prefers these expressions.
 fn node_affinity(expressions: &Value) -> Value {
     let term = json!({ "matchExpressions": expressions });
     json!({
@@ -208,7 +208,7 @@ fn amounts_are_taken_as_numbers_and_with_units() {
     assert_eq!(stored["ringBytes"], 64 << 20, "who reads numbers still does");
 }
 
-/// The rules as the API server evaluates them: on what was written, not on what this crate made of it.
+/// The rules run on the raw JSON, as in the API server, and not on what this crate has parsed.
 #[test]
 fn amounts_that_cannot_be_are_refused_with_the_right_spelling() {
     use kube::core::cel::{Validator, compile_schema};
@@ -372,7 +372,7 @@ fn a_volume_does_not_shrink_once_it_is_bound() {
 }
 
 #[test]
-fn a_founded_cluster_keeps_three_brokers() {
+fn a_bootstrapped_cluster_keeps_three_brokers() {
     let of = |replicas: i32| cluster(&with(small(), "/replicas", json!(replicas)));
     check_update(&of(1), &of(3)).unwrap();
     for before in [0, 1, 5, 9] {

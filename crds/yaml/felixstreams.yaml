@@ -16,11 +16,11 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Whether the stream exists as it is written here
+    - description: Whether the stream exists as the spec says
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - description: Why it does, or not
+    - description: Why it is ready, or not
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
       type: string
@@ -49,12 +49,12 @@ spec:
         description: 'A stream in a FelixCluster of the same namespace: a named, sharded log of records.'
         properties:
           spec:
-            description: What a stream should be.
+            description: Desired state of a stream.
             properties:
               access:
                 description: |-
-                  Who may use the stream if its FelixCluster asks for tokens, beside those whom the cluster's own rules allow. By
-                  default every pod of this namespace may publish and subscribe; an empty list allows nobody.
+                  Who may use the stream if its FelixCluster requires tokens, in addition to the cluster's own rules. By default every pod
+                  of this namespace may publish and subscribe; an empty list allows nobody.
                 items:
                   description: Allows one ServiceAccount, user or group to publish, to subscribe, or both.
                   properties:
@@ -103,9 +103,9 @@ spec:
               class:
                 default: memory
                 description: |-
-                  How safely an acknowledged record is stored. memory (the default): it is lost when the broker stops. durable:
-                  it is on the broker's volume. quorum: it is on the volumes of two of three brokers, and the stream goes on when
-                  one fails; the cluster needs 3 replicas or more. It cannot change.
+                  Durability of an acknowledged record. memory (the default): it is lost when the broker stops. durable: it is synced to the
+                  broker's volume. quorum: it is synced on two of three replicas, and the stream stays available when one broker fails; the
+                  cluster needs 3 brokers or more. It cannot change.
                 enum:
                 - memory
                 - durable
@@ -138,16 +138,16 @@ spec:
               overload:
                 default: pace
                 description: |-
-                  What happens to publishers when the broker is out of memory. pace (the default): they wait. shed: their
-                  records are refused, with an error that says to try again.
+                  What happens to publishers when the broker is out of memory. pace (the default): they wait (backpressure). shed: their
+                  records are refused with a retryable error.
                 enum:
                 - pace
                 - shed
                 type: string
               retention:
                 description: |-
-                  When the oldest records of a durable or quorum stream are deleted: beyond either limit, by whole files, so somewhat more
-                  is kept. It can change at any time.
+                  When the oldest records of a durable or quorum stream are deleted: beyond either limit, by whole segments, so somewhat
+                  more is kept. It can change at any time.
                 properties:
                   age:
                     description: |-
@@ -161,7 +161,7 @@ spec:
                     - message: 'retention.age: use at least 1m (one minute) and at most 36500d (100 years), or leave it out for 7 days'
                       rule: '!self.matches(''^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$'') || [int(''0'' + self.find(''[0-9]+d'').replace(''d'', '''')) * 86400 + int(''0'' + self.find(''[0-9]+h'').replace(''h'', '''')) * 3600 + int(''0'' + self.find(''[0-9]+m'').replace(''m'', '''')) * 60 + int(''0'' + self.find(''[0-9]+s'').replace(''s'', '''')) * 1].all(s, s >= 60 && s <= 3153600000)'
                   bytes:
-                    description: Number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. No limit by default.
+                    description: Maximum number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. No limit by default.
                     maxLength: 24
                     maximum: 1125899906842624.0
                     minimum: 1048576.0
@@ -173,8 +173,8 @@ spec:
               ringBytes:
                 default: 67108864
                 description: |-
-                  Number of bytes that each shard keeps in memory, the newest ones. 64 MiB by default, fewer while the broker is
-                  short of memory. Durable and quorum streams read older ones from the disk.
+                  Size in bytes of each shard's ring, the buffer in memory with its newest records. 64 MiB by default, less while the broker
+                  is short of memory. Durable and quorum streams read older records from the disk.
                 maxLength: 24
                 maximum: 68719476736.0
                 minimum: 65536.0
@@ -184,7 +184,7 @@ spec:
                   rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0)
               shards:
                 default: 1
-                description: Number of shards, among which records are divided by their keys. 1 by default. It cannot change.
+                description: Number of shards (partitions), among which records are divided by their keys. 1 by default. It cannot change.
                 format: int32
                 maximum: 64.0
                 minimum: 1.0
@@ -197,9 +197,7 @@ spec:
                   allowBlock: false
                   policy: drop_new
                   windowBytes: 8388608
-                description: |-
-                  What happens to subscribers that cannot keep up. It holds for those that do not ask for something else.
-                  Only for memory streams.
+                description: What happens to subscribers that cannot keep up. A subscription can override it. Only for memory streams.
                 properties:
                   allowBlock:
                     default: false
@@ -252,7 +250,7 @@ spec:
             - message: 'streamName cannot be added or removed later: make another FelixStream instead'
               rule: has(self.streamName) == has(oldSelf.streamName)
           status:
-            description: What was found out about a stream.
+            description: Observed state of a stream.
             properties:
               conditions:
                 description: |-
@@ -267,7 +265,7 @@ spec:
                       maxLength: 40
                       type: string
                     message:
-                      description: The reason and what to do, for people.
+                      description: The reason and the remedy, human-readable.
                       maxLength: 2048
                       type: string
                     observedGeneration:
@@ -307,7 +305,9 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               incarnation:
-                description: ID of this life of the stream. A memory stream gets a new one when its broker restarts.
+                description: |-
+                  ID of this incarnation of the stream. It changes when the stream starts empty again, as a memory stream does when its
+                  broker restarts.
                 maxLength: 64
                 type: string
               lostIncarnation:

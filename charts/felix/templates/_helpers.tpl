@@ -12,7 +12,7 @@
 {{- printf "%s-operator" (include "felix.fullname" . | trimSuffix "-operator") -}}
 {{- end -}}
 
-{{/* Name of cluster-scoped objects: the release's namespace is part of it, so that two releases never meet. */}}
+{{/* Name of cluster-scoped objects: the release's namespace is part of it, so that two releases never collide. */}}
 {{- define "felix.clusterScopedName" -}}
 {{- printf "felix:%s:%s" .Release.Namespace (include "felix.operatorName" .) -}}
 {{- end -}}
@@ -41,7 +41,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end -}}
 
-{{/* Labels for one object beside the common ones, which must not stand there twice: call with (list . labels). */}}
+{{/* Additional labels of one object, without the keys of commonLabels: call with (list . labels). */}}
 {{- define "felix.moreLabels" -}}
 {{- $common := (index . 0).Values.commonLabels -}}
 {{- $more := dict -}}
@@ -54,7 +54,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ include "felix.commonLabels" . }}
 {{- end -}}
 
-{{/* What may be set for the scrapes of a monitor, as the Prometheus operator writes it: call with the values of the monitor. */}}
+{{/* The scrape settings of a monitor, in the Prometheus operator's format: call with the values of the monitor. */}}
 {{- define "felix.scrapeSettings" -}}
 {{- $set := dict -}}
 {{- range $key := list "scrapeTimeout" "relabelings" "metricRelabelings" -}}
@@ -74,7 +74,7 @@ app.kubernetes.io/component: node-tuner
 {{ include "felix.commonLabels" . }}
 {{- end -}}
 
-{{/* The node tuner's namespace. A long one is cut and kept apart from its like by a hash. */}}
+{{/* The node tuner's namespace. A long name is truncated, and a hash keeps it unique. */}}
 {{- define "felix.tunerNamespace" -}}
 {{- $made := printf "%s-%s-node-tuner" .Release.Namespace (include "felix.fullname" .) -}}
 {{- if gt (len $made) 63 -}}
@@ -120,7 +120,7 @@ covers the tuner's namespace.
 {{- if and .Values.nodeTuner.enabled (not (or (include "felix.watchesAll" .) $watched)) -}}true{{- end -}}
 {{- end -}}
 
-{{/* "true" where replicas stand by. */}}
+{{/* "true" if the operator has standby replicas. */}}
 {{- define "felix.hasReplicas" -}}
 {{- if gt (.Values.operator.replicas | int64) 1 -}}true{{- end -}}
 {{- end -}}

@@ -1,10 +1,10 @@
 {{/*
 What the operator may do in a namespace that it watches. Written by hand from what it calls: no wildcard, no pods/exec,
-no pods/log, no escalate, no bind. A Role that the operator makes (for brokers, for a benchmark's Job) can hold only
-rights that stand here.
+no pods/log, no escalate, no bind. A Role that the operator creates (for brokers, for a benchmark's Job) can hold only
+permissions that are listed here.
 */}}
 {{- define "felix.rules" -}}
-# Its own kinds: read and watched; patched for the finalizer alone, the spec belongs to the user.
+# Felix's own resources. They are patched only for metadata such as the finalizer; the spec belongs to the user.
 - apiGroups: [felix.dev]
   resources: [felixclusters, felixstreams, felixbenchmarks]
   verbs: [get, list, watch, patch]
@@ -15,7 +15,7 @@ rights that stand here.
 - apiGroups: [felix.dev]
   resources: [felixclusters/finalizers, felixstreams/finalizers, felixbenchmarks/finalizers]
   verbs: [update]
-# Children. Secrets hold a cluster's CA key, its certificate and its admin token.
+# The objects of a cluster. Secrets hold its CA key, its certificate and its admin token.
 - apiGroups: [""]
   resources: [configmaps, secrets, services, serviceaccounts]
   verbs: [get, list, watch, create, patch, delete]
@@ -31,23 +31,22 @@ rights that stand here.
 - apiGroups: [rbac.authorization.k8s.io]
   resources: [roles, rolebindings]
   verbs: [get, list, watch, create, patch, delete]
-# The StatefulSet makes the claims; the operator asks for larger volumes in them, and deletes them only when the FelixCluster
-# says so.
+# The StatefulSet creates the claims. The operator expands them, and deletes them only if the FelixCluster says so.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, patch, delete]
-# Pods are deleted one at a time to bring a new revision.
+# A rolling restart deletes pods one at a time.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, delete]
-# Its own namespace object, to see that it is being deleted.
+# To detect that the namespace is being deleted.
 - apiGroups: [""]
   resources: [namespaces]
   verbs: [get]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
-# Why a claim has no volume, or a StatefulSet no pod.
+# Events explain why a claim has no volume, or a StatefulSet no pod.
 - apiGroups: [""]
   resources: [events]
   verbs: [list]

@@ -8,14 +8,14 @@ metadata:
 spec:
   replicas: {{ .Values.operator.replicas | int64 }}
   strategy:
-    {{- /* An election needs rights on Leases, which an account that somebody else manages may lack. */}}
+    {{- /* Leader election needs permissions on Leases, which an account that somebody else manages may lack. */}}
     {{- $elects := or .Values.rbac.create (include "felix.hasReplicas" .) }}
     {{- $installed := lookup "apps/v1" "Deployment" .Release.Namespace (include "felix.operatorName" .) }}
     {{- if or (not $elects) (and $installed (not (contains "FELIX_OPERATOR_LEADER_ELECTION" (toJson $installed)))) }}
-    # An operator that knows no election must be gone before the next one works.
+    # Without leader election, the old pod must be gone before the new one starts.
     type: Recreate
     {{- else }}
-    # The old pod works until the new one is ready. They elect the one that works, so never two do.
+    # The old pod runs until the new one is ready. Leader election keeps them from reconciling at the same time.
     type: RollingUpdate
     rollingUpdate:
       maxSurge: 1
@@ -62,7 +62,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # It tells whether pods have IPv4 or IPv6 addresses here.
+            # The operator learns from it whether pods have IPv4 or IPv6 addresses.
             - name: FELIX_OPERATOR_POD_IP
               valueFrom:
                 fieldRef:

@@ -20,7 +20,7 @@ spec:
       {{- with include "felix.scrapeSettings" .Values.monitoring.serviceMonitor }}
       {{- . | nindent 6 }}
       {{- end }}
-      # What it tells of a cluster or a benchmark names the namespace of that, not the operator's.
+      # The metrics of a cluster or a benchmark keep its namespace label, not the operator's.
       honorLabels: true
 {{- end }}
 {{- if and .Values.monitoring.podMonitor.enabled (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PodMonitor") }}

@@ -7,7 +7,7 @@ metadata:
   name: {{ $namespace | quote }}
   labels:
     {{- include "felix.tunerLabels" . | nindent 4 }}
-    # Here and nowhere else: the tuner writes the node's settings.
+    # Only this namespace is privileged, because the tuner writes the node's sysctls.
     pod-security.kubernetes.io/enforce: privileged
 ---
 {{- end }}
@@ -25,14 +25,15 @@ spec:
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
-      # Nobody misses a tuner for a moment, and one that cannot raise its node's limits is never ready.
+      # All pods may update at once: a short absence does no harm, and a tuner that cannot raise the limits is never
+      # ready.
       maxUnavailable: 100%
   template:
     metadata:
       labels:
         {{- include "felix.tunerLabels" . | nindent 8 }}
     spec:
-      # It reads a mounted file and talks to nobody.
+      # The tuner reads a mounted file and does not call the API server.
       automountServiceAccountToken: false
       enableServiceLinks: false
       {{- if not .Values.nodeTuner.netns }}
@@ -56,7 +57,7 @@ spec:
             {{- if .Values.nodeTuner.netns }}
             - --netns=/run/felix/netns
             {{- end }}
-          # A node whose limits cannot be raised is seen: the pod is not ready, and its event says why.
+          # If the limits cannot be raised, the pod is not ready, and its event says why.
           readinessProbe:
             exec:
               command:
@@ -93,7 +94,7 @@ spec:
         - name: udp-buffers
           configMap:
             name: felix-udp-buffers
-            # The operator makes it when it starts.
+            # The operator creates this ConfigMap when it starts.
             optional: true
         {{- with .Values.nodeTuner.netns }}
         - name: netns

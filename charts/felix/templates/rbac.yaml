@@ -10,7 +10,7 @@ metadata:
     {{- include "felix.labels" . | nindent 4 }}
 rules:
   {{- include "felix.rules" . | nindent 2 }}
-  # To tell a storage class that does not exist from one that has no volume. They belong to no namespace.
+  # To tell a missing StorageClass from one that provides no volume. StorageClasses are cluster-scoped.
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get]
@@ -64,7 +64,7 @@ subjects:
 {{- end }}
 {{- if include "felix.buffersRole" . }}
 ---
-# One ConfigMap: the largest UDP buffers that any FelixCluster asks for. Creating cannot be limited by name.
+# One ConfigMap, with the largest UDP buffers that any FelixCluster requests. RBAC cannot limit create by name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -99,7 +99,7 @@ subjects:
 {{- end }}
 {{- if not (or (include "felix.watchesAll" .) (has .Release.Namespace (splitList "\n" (include "felix.watchedNamespaces" .)))) }}
 ---
-# The operator's own namespace where it is not watched: to see, when it stops, whether that is being deleted.
+# The operator's own namespace, if it is not watched. On shutdown the operator checks whether it is being deleted.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -129,7 +129,7 @@ subjects:
     namespace: {{ $subject.namespace | quote }}
 {{- end }}
 ---
-# The Lease by which the operator's pods elect the one that works. Creating cannot be limited by name.
+# The Lease for leader election. RBAC cannot limit create by name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -10,6 +10,6 @@ metadata:
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
-# The pod asks for its token by name.
+# The pod mounts its token explicitly.
 automountServiceAccountToken: false
 {{- end }}

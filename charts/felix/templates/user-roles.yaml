@@ -1,6 +1,6 @@
 {{- if and .Values.crds.enabled .Values.rbac.create }}
-# With the definitions come their users' rights: who may view or edit the objects of a namespace by Kubernetes' own roles may do
-# so with these.
+# Aggregated roles: whoever may view or edit a namespace through Kubernetes' own roles may do the same with Felix's
+# resources.
 {{- range $role, $verbs := dict "view" (list "get" "list" "watch") "edit" (list "create" "delete" "deletecollection" "patch" "update") }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

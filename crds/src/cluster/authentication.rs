@@ -1,4 +1,4 @@
-//! How the clients of a cluster prove who they are, and who issues their tokens.
+//! `spec.authentication` of a FelixCluster: the mode, cluster-wide access rules and token issuers.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::AccessRule;
 
-/// How clients prove who they are.
+/// Authentication and authorization of clients.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new(issuer_is_known("user")).message(
@@ -16,8 +16,8 @@ use crate::access::AccessRule;
     "access[].group: the name before the colon is not in authentication.issuers; correct it, or add that issuer"
 ))]
 pub struct AuthenticationSpec {
-    /// None: everybody who can reach UDP port 5000 may use every stream. Token: a client needs a token, and a rule
-    /// that allows what it does. Audit: everybody gets in, and the broker tells whom Token would refuse.
+    /// None: everybody who can reach UDP port 5000 may use every stream. Token: a client needs a token, and a rule that allows
+    /// what it does. Audit: all clients are admitted, and the broker reports those that Token would refuse.
     #[serde(rename = "type", default)]
     pub kind: AuthenticationKind,
     /// Rules for all streams of this cluster, in addition to those of each FelixStream.
@@ -33,10 +33,10 @@ pub struct AuthenticationSpec {
     pub issuers: Vec<IssuerSpec>,
 }
 
-/// The ways of authentication.
+/// The authentication modes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum AuthenticationKind {
-    /// Nobody is asked.
+    /// Clients need no token.
     #[default]
     None,
     /// Tokens and rights are checked, but nobody is refused.
@@ -45,10 +45,10 @@ pub enum AuthenticationKind {
     Token,
 }
 
-/// What the brokers ask of clients at present.
+/// The authentication mode that the brokers report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum AuthenticationStatus {
-    /// Nobody is asked.
+    /// Clients need no token.
     Open,
     /// Tokens and rights are checked, but nobody is refused.
     Audit,
@@ -60,7 +60,7 @@ pub enum AuthenticationStatus {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct IssuerSpec {
-    /// What rules call it: `company` in `user: company:ann`.
+    /// Name of the issuer in access rules: `company` in `user: company:ann`.
     #[schemars(length(max = 63))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')").message(
         "name: use lower-case letters, digits and '-', with a letter or a digit at both ends"
@@ -72,7 +72,7 @@ pub struct IssuerSpec {
         r"self.matches(r'^https://([-a-zA-Z0-9._]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?(/[-a-zA-Z0-9._~%/:@+=]*)?$')"
     ).message("url: write the claim iss of the provider's tokens, such as https://login.example.com; only HTTPS, and no query"))]
     pub url: String,
-    /// What the claim `aud` of a token must contain.
+    /// The value that the claim `aud` of a token must contain.
     #[schemars(length(min = 1, max = 253))]
     pub audience: String,
     /// The claim that names the user. `sub` by default.
@@ -93,7 +93,7 @@ pub struct IssuerSpec {
     pub ca_config_map: Option<String>,
 }
 
-/// The rule that this field of every access rule begins with the name of an issuer.
+/// CEL rule: this field of every access rule begins with the name of an issuer.
 fn issuer_is_known(field: &str) -> String {
     format!(
         "!has(self.access) || self.access.all(r, !has(r.{field}) || (has(self.issuers) && \

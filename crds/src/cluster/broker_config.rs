@@ -1,4 +1,4 @@
-//! Settings of the brokers.
+//! The broker settings in `spec.config` of a FelixCluster.
 
 use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -13,17 +13,17 @@ use crate::quantity::{byte_count, byte_count_schema, optional_byte_count};
     "!has(self.initialMtu) || !has(self.mtuUpperBound) || self.initialMtu <= self.mtuUpperBound"
 ).message("config: lower initialMtu to at most mtuUpperBound"))]
 pub struct BrokerConfigSpec {
-    /// Number of threads that serve clients. By default one for each core of the limit, at most 16.
+    /// Number of lanes: threads that serve clients. By default one for each core of the limit, at most 16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 64))]
     pub lanes: Option<i32>,
-    /// Size in bytes of the first datagrams to clients on other machines, at most mtuUpperBound. By default what the
-    /// smallest network interface carries.
+    /// Size in bytes of the first datagrams to clients on other machines, at most mtuUpperBound. By default it follows the
+    /// smallest MTU of the network interfaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1200, max = 6500))]
     pub initial_mtu: Option<i32>,
-    /// Size in bytes of the largest datagrams that are tried. By default what the largest network interface carries,
-    /// at most 6500.
+    /// Maximum datagram size in bytes that path MTU discovery tries. By default it follows the largest MTU of the network
+    /// interfaces, at most 6500.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1200, max = 6500))]
     pub mtu_upper_bound: Option<i32>,
@@ -40,22 +40,22 @@ pub struct BrokerConfigSpec {
     )]
     #[schemars(schema_with = "memory_budget")]
     pub memory_budget_bytes: Option<i64>,
-    /// Size of the largest record in bytes, with key and headers. 1 MiB by default.
+    /// Maximum size of a record in bytes, with key and headers. 1 MiB by default.
     #[serde(default = "one_mebibyte", deserialize_with = "byte_count")]
     #[schemars(schema_with = "record")]
     pub max_record_bytes: i64,
-    /// Number of clients that may be connected to a broker. 10000 by default.
+    /// Maximum number of client connections to a broker. 10000 by default.
     #[serde(default = "ten_thousand")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub max_connections: i32,
-    /// Time in seconds that subscribers have to read what is stored when a broker stops. 20 by default.
+    /// Timeout in seconds for subscribers to read the stored records when a broker stops. 20 by default.
     #[serde(default = "twenty")]
     #[schemars(range(min = 1, max = 600))]
     pub drain_timeout_seconds: i32,
     /// Format of the log. json by default.
     #[serde(default)]
     pub log_format: LogFormat,
-    /// Least severe log lines that are written. info by default.
+    /// Minimum level of log lines. info by default.
     #[serde(default)]
     pub log_level: LogLevel,
 }
@@ -77,31 +77,31 @@ impl Default for BrokerConfigSpec {
     }
 }
 
-/// The form of log lines.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
     /// One JSON object a line.
     #[default]
     Json,
-    /// For people.
+    /// Human-readable text.
     Text,
 }
 
-/// How severe a log line must be to be written.
+/// The minimum level of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LogLevel {
     /// Errors alone.
     Error,
-    /// And warnings.
+    /// Warnings, too.
     Warn,
-    /// And what happens.
+    /// Normal events, too.
     #[default]
     Info,
-    /// And how it happens.
+    /// Details for debugging, too.
     Debug,
-    /// And each step of it.
+    /// Everything.
     Trace,
 }
 

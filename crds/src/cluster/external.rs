@@ -33,12 +33,12 @@ pub struct ExternalSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "bounds::annotations")]
     pub annotations: BTreeMap<String, String>,
-    /// The loadBalancerClass of the Service, which chooses the controller of the load balancer. A change makes the Service
-    /// anew, usually with another address.
+    /// The loadBalancerClass of the Service, which selects the load balancer's controller. A change recreates the Service,
+    /// usually with another address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub class_name: Option<String>,
-    /// The networks from which the load balancer takes clients, such as 192.0.2.0/24. By default all.
+    /// The networks from which the load balancer accepts clients, such as 192.0.2.0/24. By default all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 49)))]
     #[x_kube(validation = Rule::new("self.all(r, isCIDR(r))")

@@ -1,4 +1,4 @@
-//! The image of the brokers, and what it takes to pull it.
+//! The container image of the brokers, and its pull settings.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -19,7 +19,7 @@ pub struct ImageSpec {
          a field of its own"
     ))]
     pub repository: Option<String>,
-    /// The tag, for example 0.1.0.
+    /// The tag, usually the version of a Felix release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     #[x_kube(validation = Rule::new(r"self.matches(r'^[A-Za-z0-9_][A-Za-z0-9._-]*$')").message(
@@ -43,7 +43,7 @@ pub struct ImageSpec {
 pub enum PullPolicy {
     /// At each start.
     Always,
-    /// Where the node does not have it.
+    /// If the node does not have it.
     #[default]
     IfNotPresent,
     /// Never: the node must have it.
@@ -51,7 +51,7 @@ pub enum PullPolicy {
 }
 
 impl PullPolicy {
-    /// As Kubernetes writes it.
+    /// The name in the Kubernetes API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Always => "Always",

@@ -11,7 +11,7 @@ use crate::{
     quantity::{byte_count, byte_count_schema},
 };
 
-/// The UDP socket buffers that a broker asks for, in bytes.
+/// The UDP socket buffer sizes that a broker requests, in bytes.
 ///
 /// There is no field for sysctls: no pod can raise net.core.rmem_max. The node must be tuned.
 #[derive(KubeSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Which nodes broker pods need or prefer, as a pod says it (core/v1 NodeAffinity).
+//! The node affinity of broker pods: a bounded subset of core/v1 NodeAffinity.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -45,7 +45,7 @@ pub struct NodeSelectorTermSpec {
     pub match_expressions: Vec<NodeRequirementSpec>,
 }
 
-/// What a label of a node must be.
+/// A requirement on a label of a node.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(validation = Rule::new(
     "self.operator in ['In', 'NotIn'] ? has(self.values) && size(self.values) > 0 : \
@@ -76,16 +76,16 @@ pub struct NodeRequirementSpec {
 /// How a label of a node is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum NodeOperator {
-    /// It has one of the values.
+    /// The label has one of the values.
     In,
-    /// It has none of the values, or is not there.
+    /// The label has none of the values, or is absent.
     NotIn,
-    /// It is there.
+    /// The label exists.
     Exists,
-    /// It is not there.
+    /// The label is absent.
     DoesNotExist,
-    /// It is a larger number.
+    /// The label is a larger number.
     Gt,
-    /// It is a smaller number.
+    /// The label is a smaller number.
     Lt,
 }

@@ -30,7 +30,7 @@ pub struct SchedulingSpec {
     pub priority_class_name: Option<String>,
 }
 
-/// A taint that the pods accept.
+/// A toleration, as in a pod.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("self.operator == 'Exists' || (has(self.key) && self.key != '')").message(
@@ -57,7 +57,7 @@ pub struct TolerationSpec {
     /// Effect of the taint. By default every effect is tolerated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effect: Option<TaintEffect>,
-    /// Time in seconds that a pod stays after a NoExecute taint was added. By default it stays for good.
+    /// Time in seconds that a pod stays after a NoExecute taint was added. By default it stays forever.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 31_536_000))]
     pub toleration_seconds: Option<i64>,
@@ -69,17 +69,17 @@ pub enum TolerationOperator {
     /// Key and value are equal.
     #[default]
     Equal,
-    /// The key is there.
+    /// The key exists.
     Exists,
 }
 
 /// Effect of the tolerated taint. By default every effect is tolerated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum TaintEffect {
-    /// They are not scheduled there.
+    /// Pods are not scheduled on the node.
     NoSchedule,
-    /// They are rather scheduled elsewhere.
+    /// Pods are scheduled on other nodes if possible.
     PreferNoSchedule,
-    /// They are evicted.
+    /// Pods are evicted from the node.
     NoExecute,
 }

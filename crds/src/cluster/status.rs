@@ -1,4 +1,4 @@
-//! What was found out about a cluster.
+//! The status of a FelixCluster.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::AuthenticationStatus;
 use crate::condition::Condition;
 
-/// What was found out about a cluster.
+/// Observed state of a cluster.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FelixClusterStatus {
@@ -43,8 +43,8 @@ pub struct FelixClusterStatus {
     #[serde(default)]
     #[schemars(range(min = 0, max = 99))]
     pub ready_replicas: i32,
-    /// Number of pods that it takes to run all brokers that have joined. It follows a lower spec.replicas as brokers are
-    /// drained, and is absent until a cluster of several brokers is founded.
+    /// Number of pods needed to run all brokers that have joined. It follows a lower spec.replicas as brokers are drained, and is
+    /// absent until a cluster of several brokers is bootstrapped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 99))]
     pub min_replicas: Option<i32>,
@@ -60,7 +60,7 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub external_address: Option<String>,
-    /// What the brokers ask of clients, by their own word.
+    /// The authentication mode that the brokers report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<AuthenticationStatus>,
     /// Number of streams that stay on the brokers although their FelixStream was deleted. Clients can still use them.
@@ -79,7 +79,7 @@ pub struct FelixClusterStatus {
     pub brokers: Vec<BrokerStatus>,
 }
 
-/// What one broker says of itself.
+/// The state that one broker reports.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BrokerStatus {
@@ -106,11 +106,11 @@ pub struct UdpBufferStatus {
     pub send: BufferStatus,
 }
 
-/// What was asked for and what the kernel granted, the least over the broker's sockets.
+/// The requested and the granted size of a buffer; the minimum over the broker's sockets.
 #[derive(KubeSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BufferStatus {
-    /// Bytes that the broker asked for.
+    /// Bytes that the broker requested.
     #[schemars(range(min = 0, max = 1_099_511_627_776_i64))]
     pub asked_bytes: i64,
     /// Bytes that the kernel granted: half of what getsockopt shows.
@@ -119,7 +119,7 @@ pub struct BufferStatus {
 }
 
 impl BufferStatus {
-    /// Whether the kernel gave less than was asked for.
+    /// Whether the kernel granted less than was requested.
     pub fn is_clamped(&self) -> bool {
         self.granted_bytes < self.asked_bytes
     }

@@ -18,8 +18,8 @@ pub struct StorageSpec {
         "storage.size: ask for at least 16Mi; the catalogue, keys and certificates of a broker live there"
     ))]
     pub size: ByteQuantity,
-    /// The StorageClass. By default that of this Kubernetes cluster; an empty text means volumes without a class.
-    /// A change holds for new volumes only.
+    /// The StorageClass. By default that of this Kubernetes cluster; an empty string means volumes without a class. A change
+    /// applies to new volumes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub class_name: Option<String>,

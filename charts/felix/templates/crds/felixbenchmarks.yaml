@@ -19,11 +19,11 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: How far the run has come
+    - description: Phase of the run
       jsonPath: .status.phase
       name: Phase
       type: string
-    - description: Why it is there
+    - description: Reason for the phase
       jsonPath: .status.reason
       name: Reason
       type: string
@@ -62,7 +62,7 @@ spec:
                   rule: self == oldSelf
               deadline:
                 default: 30m
-                description: Longest time that the run may take, for example 1h30m. 30m by default. It cannot change.
+                description: Timeout for the run, for example 1h30m. 30m by default. It cannot change.
                 maxLength: 20
                 minLength: 1
                 type: string
@@ -83,7 +83,7 @@ spec:
                   rows:
                     description: Rows of your own, measured one after the other.
                     items:
-                      description: 'One row: so many records of one size, to so many subscribers.'
+                      description: 'One row of the matrix: a record size, a number of subscribers and a batch size.'
                       properties:
                         batch:
                           description: Records in a batch. With 1, each record waits for the acknowledgement of the one before.
@@ -112,7 +112,7 @@ spec:
                           type: integer
                         warmupRecords:
                           default: 500
-                          description: Number of records that are sent before, and not measured. 500 by default.
+                          description: Number of warm-up records, which are not measured. 500 by default.
                           format: int32
                           maximum: 10000000.0
                           minimum: 0.0
@@ -139,13 +139,13 @@ spec:
                   requests:
                     cpu: 250m
                     memory: 512Mi
-                description: Processor time and memory of the Job, with the defaults of a broker. It cannot change.
+                description: CPU and memory of the Job, with the defaults of a broker. It cannot change.
                 properties:
                   limits:
                     description: The most that may be used. Requests must not be higher.
                     properties:
                       cpu:
-                        description: Processor time in cores, for example 2 or 500m.
+                        description: CPU in cores, for example 2 or 500m.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
@@ -165,7 +165,7 @@ spec:
                     description: What the scheduler reserves.
                     properties:
                       cpu:
-                        description: Processor time in cores, for example 2 or 500m.
+                        description: CPU in cores, for example 2 or 500m.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
@@ -205,7 +205,7 @@ spec:
                   rule: self == oldSelf
               suspend:
                 default: false
-                description: While this is true, the Job is stopped. A run that had begun starts anew.
+                description: While this is true, the Job is stopped. A run that had begun starts over.
                 type: boolean
             required:
             - clusterRef
@@ -213,7 +213,7 @@ spec:
             - streamRef
             type: object
           status:
-            description: What a run has come to.
+            description: Observed state of a run.
             properties:
               completionTime:
                 description: When the Job ended.
@@ -231,7 +231,7 @@ spec:
                       maxLength: 40
                       type: string
                     message:
-                      description: The reason and what to do, for people.
+                      description: The reason and the remedy, human-readable.
                       maxLength: 2048
                       type: string
                     observedGeneration:
@@ -323,7 +323,7 @@ spec:
                 maxLength: 253
                 type: string
               message:
-                description: Reason for this phase, for people.
+                description: Human-readable reason for this phase.
                 maxLength: 2048
                 type: string
               observedGeneration:
@@ -336,7 +336,7 @@ spec:
                 description: Whether every record was delivered once, in order and unchanged.
                 type: boolean
               phase:
-                description: How far the run has come. Succeeded and Failed are final.
+                description: Phase of the run. Succeeded and Failed are final.
                 enum:
                 - Pending
                 - Running
@@ -393,7 +393,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     dropped:
-                      description: Records that subscribers missed and were told about.
+                      description: Records that subscribers missed, reported as gaps.
                       format: int64
                       maximum: 9007199254740991.0
                       minimum: 0.0
@@ -411,7 +411,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     lost:
-                      description: Records that subscribers missed without being told.
+                      description: Records that subscribers missed without a gap being reported.
                       format: int64
                       maximum: 9007199254740991.0
                       minimum: 0.0

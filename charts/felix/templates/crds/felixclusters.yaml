@@ -35,11 +35,11 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Available")].reason
       name: Health
       type: string
-    - description: 'What the brokers ask of clients: Open, Audit or Token'
+    - description: 'Authentication mode of the brokers: Open, Audit or Token'
       jsonPath: .status.authentication
       name: Access
       type: string
-    - description: Whether the node grants the UDP buffers that were asked for
+    - description: Whether the node grants the UDP buffers that were requested
       jsonPath: .status.conditions[?(@.type=="UdpBuffersGranted")].status
       name: UDP-Buffers
       type: string
@@ -70,12 +70,12 @@ spec:
         description: 'A cluster of Felix brokers: publish and subscribe over QUIC.'
         properties:
           spec:
-            description: What a cluster of Felix brokers should be.
+            description: Desired state of a cluster of Felix brokers.
             properties:
               authentication:
                 default:
                   type: None
-                description: How clients prove who they are. A change restarts nothing.
+                description: Authentication and authorization of clients. A change restarts nothing.
                 properties:
                   access:
                     description: Rules for all streams of this cluster, in addition to those of each FelixStream.
@@ -130,7 +130,7 @@ spec:
                       description: An OpenID Connect provider.
                       properties:
                         audience:
-                          description: What the claim `aud` of a token must contain.
+                          description: The value that the claim `aud` of a token must contain.
                           maxLength: 253
                           minLength: 1
                           type: string
@@ -149,7 +149,7 @@ spec:
                           minLength: 1
                           type: string
                         name:
-                          description: 'What rules call it: `company` in `user: company:ann`.'
+                          description: 'Name of the issuer in access rules: `company` in `user: company:ann`.'
                           maxLength: 63
                           type: string
                           x-kubernetes-validations:
@@ -180,8 +180,8 @@ spec:
                   type:
                     default: None
                     description: |-
-                      None: everybody who can reach UDP port 5000 may use every stream. Token: a client needs a token, and a rule
-                      that allows what it does. Audit: everybody gets in, and the broker tells whom Token would refuse.
+                      None: everybody who can reach UDP port 5000 may use every stream. Token: a client needs a token, and a rule that allows
+                      what it does. Audit: all clients are admitted, and the broker reports those that Token would refuse.
                     enum:
                     - None
                     - Audit
@@ -241,21 +241,21 @@ spec:
                     type: integer
                   drainTimeoutSeconds:
                     default: 20
-                    description: Time in seconds that subscribers have to read what is stored when a broker stops. 20 by default.
+                    description: Timeout in seconds for subscribers to read the stored records when a broker stops. 20 by default.
                     format: int32
                     maximum: 600.0
                     minimum: 1.0
                     type: integer
                   initialMtu:
                     description: |-
-                      Size in bytes of the first datagrams to clients on other machines, at most mtuUpperBound. By default what the
-                      smallest network interface carries.
+                      Size in bytes of the first datagrams to clients on other machines, at most mtuUpperBound. By default it follows the
+                      smallest MTU of the network interfaces.
                     format: int32
                     maximum: 6500.0
                     minimum: 1200.0
                     type: integer
                   lanes:
-                    description: Number of threads that serve clients. By default one for each core of the limit, at most 16.
+                    description: 'Number of lanes: threads that serve clients. By default one for each core of the limit, at most 16.'
                     format: int32
                     maximum: 64.0
                     minimum: 1.0
@@ -269,7 +269,7 @@ spec:
                     type: string
                   logLevel:
                     default: info
-                    description: Least severe log lines that are written. info by default.
+                    description: Minimum level of log lines. info by default.
                     enum:
                     - error
                     - warn
@@ -279,14 +279,14 @@ spec:
                     type: string
                   maxConnections:
                     default: 10000
-                    description: Number of clients that may be connected to a broker. 10000 by default.
+                    description: Maximum number of client connections to a broker. 10000 by default.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
                     type: integer
                   maxRecordBytes:
                     default: 1048576
-                    description: Size of the largest record in bytes, with key and headers. 1 MiB by default.
+                    description: Maximum size of a record in bytes, with key and headers. 1 MiB by default.
                     maxLength: 24
                     maximum: 16777216.0
                     minimum: 1024.0
@@ -307,8 +307,8 @@ spec:
                       rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('32Mi')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0)
                   mtuUpperBound:
                     description: |-
-                      Size in bytes of the largest datagrams that are tried. By default what the largest network interface carries,
-                      at most 6500.
+                      Maximum datagram size in bytes that path MTU discovery tries. By default it follows the largest MTU of the network
+                      interfaces, at most 6500.
                     format: int32
                     maximum: 6500.0
                     minimum: 1200.0
@@ -329,8 +329,8 @@ spec:
                     type: object
                   className:
                     description: |-
-                      The loadBalancerClass of the Service, which chooses the controller of the load balancer. A change makes the Service
-                      anew, usually with another address.
+                      The loadBalancerClass of the Service, which selects the load balancer's controller. A change recreates the Service,
+                      usually with another address.
                     maxLength: 317
                     minLength: 1
                     type: string
@@ -354,7 +354,7 @@ spec:
                     minimum: 1.0
                     type: integer
                   sourceRanges:
-                    description: The networks from which the load balancer takes clients, such as 192.0.2.0/24. By default all.
+                    description: The networks from which the load balancer accepts clients, such as 192.0.2.0/24. By default all.
                     items:
                       maxLength: 49
                       minLength: 1
@@ -380,8 +380,8 @@ spec:
                   rule: self.type == 'LoadBalancer' || !(has(self.className) || has(self.sourceRanges))
               holdFormatsAt:
                 description: |-
-                  A release that the brokers must stay able to return to, such as 0.2.0. They then write no newer formats. Set it
-                  before or with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
+                  A release that the brokers must be able to roll back to, such as 0.2.0. They then write no newer formats. Set it before or
+                  with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
                 maxLength: 16
                 type: string
                 x-kubernetes-validations:
@@ -417,7 +417,7 @@ spec:
                     - message: 'image.repository: write the repository alone, for example registry.example.com/felix-broker; the tag has a field of its own'
                       rule: self.matches(r'^[a-zA-Z0-9][a-zA-Z0-9._:/-]*$') && !self.contains('@')
                   tag:
-                    description: The tag, for example 0.1.0.
+                    description: The tag, usually the version of a Felix release.
                     maxLength: 128
                     minLength: 1
                     type: string
@@ -446,8 +446,8 @@ spec:
               paused:
                 default: false
                 description: |-
-                  While this is true, the operator only writes the status of this cluster. It does not renew the server
-                  certificate either, which expires after 30 to 90 days, or hand new signing keys to the brokers.
+                  While this is true, the operator only writes the status of this cluster. It does not send new signing keys to the brokers
+                  either, or renew the server certificate, which expires after 30 to 90 days.
                 type: boolean
               podAnnotations:
                 additionalProperties:
@@ -479,15 +479,15 @@ spec:
                   rule: self != 2 && self <= 9
               resources:
                 description: |-
-                  Processor time and memory of a broker, as in a pod; at least 64Mi. By default it requests 250m and 512Mi, and
-                  is limited to 2 cores and 1Gi; what you set replaces all of that. A broker has one thread for each core of its
-                  limit, and half of its memory limit is its memory budget.
+                  CPU and memory of a broker, as in a pod; at least 64Mi. By default it requests 250m and 512Mi, and is limited to 2 cores
+                  and 1Gi; what you set replaces all of that. A broker has one thread for each core of its limit, and half of its memory
+                  limit is its memory budget.
                 properties:
                   limits:
                     description: The most that may be used. Requests must not be higher.
                     properties:
                       cpu:
-                        description: Processor time in cores, for example 2 or 500m.
+                        description: CPU in cores, for example 2 or 500m.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
@@ -507,7 +507,7 @@ spec:
                     description: What the scheduler reserves.
                     properties:
                       cpu:
-                        description: Processor time in cores, for example 2 or 500m.
+                        description: CPU in cores, for example 2 or 500m.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
@@ -546,7 +546,7 @@ spec:
                                 matchExpressions:
                                   description: A node must match all of these expressions.
                                   items:
-                                    description: What a label of a node must be.
+                                    description: A requirement on a label of a node.
                                     properties:
                                       key:
                                         description: Key of the label, for example topology.kubernetes.io/zone.
@@ -614,7 +614,7 @@ spec:
                                 matchExpressions:
                                   description: A node must match all of these expressions.
                                   items:
-                                    description: What a label of a node must be.
+                                    description: A requirement on a label of a node.
                                     properties:
                                       key:
                                         description: Key of the label, for example topology.kubernetes.io/zone.
@@ -681,7 +681,7 @@ spec:
                   tolerations:
                     description: Taints that the pods tolerate, as in a pod.
                     items:
-                      description: A taint that the pods accept.
+                      description: A toleration, as in a pod.
                       properties:
                         effect:
                           description: Effect of the tolerated taint. By default every effect is tolerated.
@@ -703,7 +703,7 @@ spec:
                           - Exists
                           type: string
                         tolerationSeconds:
-                          description: Time in seconds that a pod stays after a NoExecute taint was added. By default it stays for good.
+                          description: Time in seconds that a pod stays after a NoExecute taint was added. By default it stays forever.
                           format: int64
                           maximum: 31536000.0
                           minimum: 0.0
@@ -728,8 +728,8 @@ spec:
                 properties:
                   className:
                     description: |-
-                      The StorageClass. By default that of this Kubernetes cluster; an empty text means volumes without a class.
-                      A change holds for new volumes only.
+                      The StorageClass. By default that of this Kubernetes cluster; an empty string means volumes without a class. A change
+                      applies to new volumes only.
                     maxLength: 253
                     type: string
                   deletionPolicy:
@@ -784,7 +784,7 @@ spec:
                 default:
                   receiveBytes: 8388608
                   sendBytes: 8388608
-                description: The UDP socket buffers that brokers ask for. Condition UdpBuffersGranted tells what the node grants.
+                description: The UDP socket buffer sizes that brokers request. Condition UdpBuffersGranted reports what the node grants.
                 properties:
                   receiveBytes:
                     default: 8388608
@@ -816,14 +816,14 @@ spec:
             - message: 'external: set authentication.type to Token, or remove external; otherwise everybody outside could use every stream'
               rule: '!has(self.external) || self.authentication.type == ''Token'''
           status:
-            description: What was found out about a cluster.
+            description: Observed state of a cluster.
             properties:
               address:
                 description: Host and UDP port for clients in this Kubernetes cluster.
                 maxLength: 512
                 type: string
               authentication:
-                description: What the brokers ask of clients at present.
+                description: The authentication mode that the brokers report.
                 enum:
                 - Open
                 - Audit
@@ -832,7 +832,7 @@ spec:
               brokers:
                 description: State of each broker.
                 items:
-                  description: What one broker says of itself.
+                  description: The state that one broker reports.
                   properties:
                     id:
                       description: ID of the broker, from its data directory.
@@ -851,7 +851,7 @@ spec:
                           description: Receive buffer.
                           properties:
                             askedBytes:
-                              description: Bytes that the broker asked for.
+                              description: Bytes that the broker requested.
                               format: int64
                               maximum: 1099511627776.0
                               minimum: 0.0
@@ -870,7 +870,7 @@ spec:
                           description: Send buffer.
                           properties:
                             askedBytes:
-                              description: Bytes that the broker asked for.
+                              description: Bytes that the broker requested.
                               format: int64
                               maximum: 1099511627776.0
                               minimum: 0.0
@@ -924,7 +924,7 @@ spec:
                       maxLength: 40
                       type: string
                     message:
-                      description: The reason and what to do, for people.
+                      description: The reason and the remedy, human-readable.
                       maxLength: 2048
                       type: string
                     observedGeneration:
@@ -997,8 +997,8 @@ spec:
                 type: array
               minReplicas:
                 description: |-
-                  Number of pods that it takes to run all brokers that have joined. It follows a lower spec.replicas as brokers are
-                  drained, and is absent until a cluster of several brokers is founded.
+                  Number of pods needed to run all brokers that have joined. It follows a lower spec.replicas as brokers are drained, and is
+                  absent until a cluster of several brokers is bootstrapped.
                 format: int32
                 maximum: 99.0
                 minimum: 0.0

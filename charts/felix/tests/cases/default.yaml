@@ -1,2 +1,2 @@
-# What a plain install makes, the dashboards apart.
+# A default install, without the dashboards.
 dashboards: {enabled: false}

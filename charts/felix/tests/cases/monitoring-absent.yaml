@@ -1,4 +1,4 @@
-# Monitors are asked for where the API that takes them is absent: they are left out.
+# Monitors are enabled, but the Prometheus operator's API is absent: they are left out.
 monitoring:
   serviceMonitor: {enabled: true}
   podMonitor: {enabled: true}

@@ -1,4 +1,4 @@
-# Account and rights are somebody else's; all that can be set on the pod is set, numbers from a file included.
+# ServiceAccount and RBAC are managed elsewhere. Every setting of the pod is set, including numbers from a file.
 serviceAccount: {create: false, name: felix-account}
 rbac: {create: false}
 fullnameOverride: broker-team

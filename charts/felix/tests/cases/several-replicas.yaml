@@ -1,3 +1,3 @@
-# Replicas that elect one among them: a Lease, a right on it, and pods on different nodes.
+# Several replicas with leader election: a Lease, its permissions, and pods on different nodes.
 operator: {replicas: 2}
 dashboards: {enabled: false}

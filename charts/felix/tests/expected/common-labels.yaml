@@ -14,7 +14,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
-    # Here and nowhere else: the tuner writes the node's settings.
+    # Only this namespace is privileged, because the tuner writes the node's sysctls.
     pod-security.kubernetes.io/enforce: privileged
 ---
 # Source: felix/templates/disruption-budget.yaml
@@ -59,7 +59,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     cost-centre: "7"
     team: a
-# The pod asks for its token by name.
+# The pod mounts its token explicitly.
 automountServiceAccountToken: false
 ---
 # Source: felix/templates/rbac.yaml
@@ -79,7 +79,7 @@ metadata:
     cost-centre: "7"
     team: a
 rules:
-  # Its own kinds: read and watched; patched for the finalizer alone, the spec belongs to the user.
+  # Felix's own resources. They are patched only for metadata such as the finalizer; the spec belongs to the user.
   - apiGroups: [felix.dev]
     resources: [felixclusters, felixstreams, felixbenchmarks]
     verbs: [get, list, watch, patch]
@@ -90,7 +90,7 @@ rules:
   - apiGroups: [felix.dev]
     resources: [felixclusters/finalizers, felixstreams/finalizers, felixbenchmarks/finalizers]
     verbs: [update]
-  # Children. Secrets hold a cluster's CA key, its certificate and its admin token.
+  # The objects of a cluster. Secrets hold its CA key, its certificate and its admin token.
   - apiGroups: [""]
     resources: [configmaps, secrets, services, serviceaccounts]
     verbs: [get, list, watch, create, patch, delete]
@@ -106,29 +106,28 @@ rules:
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [roles, rolebindings]
     verbs: [get, list, watch, create, patch, delete]
-  # The StatefulSet makes the claims; the operator asks for larger volumes in them, and deletes them only when the FelixCluster
-  # says so.
+  # The StatefulSet creates the claims. The operator expands them, and deletes them only if the FelixCluster says so.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, patch, delete]
-  # Pods are deleted one at a time to bring a new revision.
+  # A rolling restart deletes pods one at a time.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, delete]
-  # Its own namespace object, to see that it is being deleted.
+  # To detect that the namespace is being deleted.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # Why a claim has no volume, or a StatefulSet no pod.
+  # Events explain why a claim has no volume, or a StatefulSet no pod.
   - apiGroups: [""]
     resources: [events]
     verbs: [list]
 ---
 # Source: felix/templates/rbac.yaml
-# One ConfigMap: the largest UDP buffers that any FelixCluster asks for. Creating cannot be limited by name.
+# One ConfigMap, with the largest UDP buffers that any FelixCluster requests. RBAC cannot limit create by name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -154,7 +153,7 @@ rules:
     verbs: [get, list, watch, patch]
 ---
 # Source: felix/templates/rbac.yaml
-# The Lease by which the operator's pods elect the one that works. Creating cannot be limited by name.
+# The Lease for leader election. RBAC cannot limit create by name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -308,7 +307,8 @@ spec:
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
-      # Nobody misses a tuner for a moment, and one that cannot raise its node's limits is never ready.
+      # All pods may update at once: a short absence does no harm, and a tuner that cannot raise the limits is never
+      # ready.
       maxUnavailable: 100%
   template:
     metadata:
@@ -323,7 +323,7 @@ spec:
         cost-centre: "7"
         team: a
     spec:
-      # It reads a mounted file and talks to nobody.
+      # The tuner reads a mounted file and does not call the API server.
       automountServiceAccountToken: false
       enableServiceLinks: false
       hostNetwork: true
@@ -338,7 +338,7 @@ spec:
             - --receive-file=/etc/felix/udp-buffers/receiveBytes
             - --send-file=/etc/felix/udp-buffers/sendBytes
             - --max-bytes=33554432
-          # A node whose limits cannot be raised is seen: the pod is not ready, and its event says why.
+          # If the limits cannot be raised, the pod is not ready, and its event says why.
           readinessProbe:
             exec:
               command:
@@ -372,7 +372,7 @@ spec:
         - name: udp-buffers
           configMap:
             name: felix-udp-buffers
-            # The operator makes it when it starts.
+            # The operator creates this ConfigMap when it starts.
             optional: true
       nodeSelector:
         kubernetes.io/os: linux
@@ -398,7 +398,7 @@ metadata:
 spec:
   replicas: 2
   strategy:
-    # The old pod works until the new one is ready. They elect the one that works, so never two do.
+    # The old pod runs until the new one is ready. Leader election keeps them from reconciling at the same time.
     type: RollingUpdate
     rollingUpdate:
       maxSurge: 1
@@ -445,7 +445,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # It tells whether pods have IPv4 or IPv6 addresses here.
+            # The operator learns from it whether pods have IPv4 or IPv6 addresses.
             - name: FELIX_OPERATOR_POD_IP
               valueFrom:
                 fieldRef:
@@ -576,5 +576,5 @@ spec:
   endpoints:
     - port: metrics
       interval: 30s
-      # What it tells of a cluster or a benchmark names the namespace of that, not the operator's.
+      # The metrics of a cluster or a benchmark keep its namespace label, not the operator's.
       honorLabels: true

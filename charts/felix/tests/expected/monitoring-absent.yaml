@@ -13,7 +13,7 @@ metadata:
     app.kubernetes.io/part-of: felix
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-# The pod asks for its token by name.
+# The pod mounts its token explicitly.
 automountServiceAccountToken: false
 ---
 # Source: felix/templates/rbac.yaml
@@ -31,7 +31,7 @@ metadata:
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 rules:
-  # Its own kinds: read and watched; patched for the finalizer alone, the spec belongs to the user.
+  # Felix's own resources. They are patched only for metadata such as the finalizer; the spec belongs to the user.
   - apiGroups: [felix.dev]
     resources: [felixclusters, felixstreams, felixbenchmarks]
     verbs: [get, list, watch, patch]
@@ -42,7 +42,7 @@ rules:
   - apiGroups: [felix.dev]
     resources: [felixclusters/finalizers, felixstreams/finalizers, felixbenchmarks/finalizers]
     verbs: [update]
-  # Children. Secrets hold a cluster's CA key, its certificate and its admin token.
+  # The objects of a cluster. Secrets hold its CA key, its certificate and its admin token.
   - apiGroups: [""]
     resources: [configmaps, secrets, services, serviceaccounts]
     verbs: [get, list, watch, create, patch, delete]
@@ -58,29 +58,28 @@ rules:
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [roles, rolebindings]
     verbs: [get, list, watch, create, patch, delete]
-  # The StatefulSet makes the claims; the operator asks for larger volumes in them, and deletes them only when the FelixCluster
-  # says so.
+  # The StatefulSet creates the claims. The operator expands them, and deletes them only if the FelixCluster says so.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, patch, delete]
-  # Pods are deleted one at a time to bring a new revision.
+  # A rolling restart deletes pods one at a time.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, delete]
-  # Its own namespace object, to see that it is being deleted.
+  # To detect that the namespace is being deleted.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # Why a claim has no volume, or a StatefulSet no pod.
+  # Events explain why a claim has no volume, or a StatefulSet no pod.
   - apiGroups: [""]
     resources: [events]
     verbs: [list]
 ---
 # Source: felix/templates/rbac.yaml
-# The Lease by which the operator's pods elect the one that works. Creating cannot be limited by name.
+# The Lease for leader election. RBAC cannot limit create by name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -193,7 +192,7 @@ metadata:
 spec:
   replicas: 1
   strategy:
-    # The old pod works until the new one is ready. They elect the one that works, so never two do.
+    # The old pod runs until the new one is ready. Leader election keeps them from reconciling at the same time.
     type: RollingUpdate
     rollingUpdate:
       maxSurge: 1
@@ -237,7 +236,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # It tells whether pods have IPv4 or IPv6 addresses here.
+            # The operator learns from it whether pods have IPv4 or IPv6 addresses.
             - name: FELIX_OPERATOR_POD_IP
               valueFrom:
                 fieldRef:

@@ -43,7 +43,7 @@ metadata:
 spec:
   replicas: 1
   strategy:
-    # An operator that knows no election must be gone before the next one works.
+    # Without leader election, the old pod must be gone before the new one starts.
     type: Recreate
   selector:
     matchLabels:
@@ -86,7 +86,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # It tells whether pods have IPv4 or IPv6 addresses here.
+            # The operator learns from it whether pods have IPv4 or IPv6 addresses.
             - name: FELIX_OPERATOR_POD_IP
               valueFrom:
                 fieldRef:
