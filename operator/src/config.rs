@@ -1,4 +1,4 @@
-//! The settings of the operator: one struct, each value by a flag or an environment variable.
+//! The operator's command line. Each setting is a flag or an environment variable.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -7,14 +7,14 @@ use std::{
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-/// The image of a default installation, without its tag.
+/// The broker image of a default installation.
 const BROKER_IMAGE: &str = concat!("localhost/felix-broker:", env!("CARGO_PKG_VERSION"));
 const BENCH_IMAGE: &str = concat!("localhost/felix-bench:", env!("CARGO_PKG_VERSION"));
 
-/// The port of /livez, /readyz and /metrics unless said otherwise.
+/// The default port of /livez, /readyz and /metrics.
 const HTTP_PORT: u16 = 8080;
 
-/// How many objects of a kind are worked on at once.
+/// Maximum number of concurrent reconciles of one kind.
 pub(crate) const CONCURRENCY: u16 = 8;
 
 /// The Felix operator.
@@ -29,25 +29,25 @@ pub struct Cli {
 /// What the binary can do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Keep FelixClusters, FelixStreams and FelixBenchmarks as they are written.
+    /// Reconcile FelixClusters, FelixStreams and FelixBenchmarks.
     Run(Box<RunArgs>),
-    /// Raise the UDP buffer limits of a node to what the FelixClusters ask for, and keep them there.
+    /// Raise the UDP buffer limits of a node to what the FelixClusters request, and keep them there.
     TuneNode(TuneNodeArgs),
 }
 
-/// The form of log lines.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
     /// One JSON object a line.
     Json,
-    /// For people.
+    /// Human-readable text.
     Text,
 }
 
 /// Settings of `run`.
 #[derive(Clone, Debug, Args)]
 pub struct RunArgs {
-    /// Namespaces to look after, separated by commas, or `all`. Unset: the operator's own.
+    /// Namespaces to watch, separated by commas, or `all`. Unset: the operator's own.
     #[arg(long, env = "FELIX_OPERATOR_WATCH_NAMESPACES", value_delimiter = ',')]
     pub watch_namespaces: Vec<String>,
     /// The operator's own namespace. Unset: that of its pod, or of the kubeconfig.
@@ -62,44 +62,42 @@ pub struct RunArgs {
     /// The domain of this Kubernetes, for example cluster.local. Unset: found in the resolver's search list.
     #[arg(long, env = "FELIX_OPERATOR_CLUSTER_DOMAIN")]
     pub cluster_domain: Option<String>,
-    /// How often everything is looked at again although nothing changed, in seconds.
+    /// Resync period in seconds: every object is reconciled this often, even without a change.
     #[arg(long, env = "FELIX_OPERATOR_RESYNC_SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub resync_seconds: u64,
     /// The namespace in which to keep the ConfigMap felix-udp-buffers for the node tuner that mounts it. Unset: there is
     /// no tuner, and it is not kept.
     #[arg(long, env = "FELIX_OPERATOR_UDP_BUFFERS_NAMESPACE")]
     pub udp_buffers_namespace: Option<String>,
-    /// The most bytes to which that tuner raises a node's limits (its `--max-bytes`), for the advice about buffers that were not
-    /// granted.
+    /// That tuner's maximum in bytes (its `--max-bytes`). The status uses it in its advice about buffers that were not granted.
     #[arg(long, env = "FELIX_OPERATOR_UDP_BUFFERS_MAX_BYTES")]
     pub udp_buffers_max_bytes: Option<i64>,
-    /// The address of the operator's pod. Where it is an IPv6 one, operator and brokers listen on `[::]`, else on 0.0.0.0.
+    /// The address of the operator's pod. If it is an IPv6 address, operator and brokers listen on `[::]`, else on 0.0.0.0.
     #[arg(long, env = "FELIX_OPERATOR_POD_IP")]
     pub pod_ip: Option<IpAddr>,
     /// Where /livez, /readyz and /metrics are served. Unset: at port 8080 of every address.
     #[arg(long, env = "FELIX_OPERATOR_HTTP_BIND")]
     pub http_bind: Option<SocketAddr>,
-    /// Elect one working operator among several by a Lease in the operator's namespace. Without it there must be one
-    /// replica only, which is gone before another starts.
+    /// Elect a leader among the operator's replicas, through a Lease in its namespace. Without it there must be only one replica,
+    /// which is gone before another starts.
     #[arg(long, env = "FELIX_OPERATOR_LEADER_ELECTION", default_value_t = false, action = clap::ArgAction::Set)]
     pub leader_election: bool,
-    /// The name of the Lease by which they elect it. Two installations in one namespace need two names.
+    /// The name of that Lease. Two installations in one namespace need two names.
     #[arg(long, env = "FELIX_OPERATOR_LEASE_NAME", default_value = "felix-operator", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub lease_name: String,
     /// The name of the operator's pod, its identity in the election. Unset: made from host name and process id.
     #[arg(long, env = "FELIX_OPERATOR_POD_NAME")]
     pub pod_name: Option<String>,
-    /// The form of the log lines.
+    /// The format of log lines.
     #[arg(long, env = "FELIX_OPERATOR_LOG_FORMAT", value_enum, default_value_t = LogFormat::Json)]
     pub log_format: LogFormat,
-    /// The least severe log lines that are written: error, warn, info, debug or trace, or a filter such as
-    /// `info,felix_operator=debug`.
+    /// The minimum level of log lines: error, warn, info, debug or trace, or a filter such as `info,felix_operator=debug`.
     #[arg(long, env = "FELIX_OPERATOR_LOG_LEVEL", default_value = "info")]
     pub log_level: String,
 }
 
 impl RunArgs {
-    /// What to listen on to be reached at every address of a pod in this Kubernetes.
+    /// The wildcard address of the IP family that pods use here.
     pub(crate) fn any_address(&self) -> IpAddr {
         match self.pod_ip {
             Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
@@ -126,7 +124,7 @@ pub struct TuneNodeArgs {
     /// A file with the wanted net.core.wmem_max in bytes (key sendBytes of the ConfigMap felix-udp-buffers).
     #[arg(long)]
     pub send_file: PathBuf,
-    /// The most bytes to which a limit is raised, whatever the files ask for: who may write a FelixCluster decides about them.
+    /// Maximum in bytes to which a limit is raised. Anybody who may write a FelixCluster controls the values in the files.
     #[arg(long, default_value_t = 32 << 20)]
     pub max_bytes: i64,
     /// Raise the limits once and exit.
@@ -134,17 +132,17 @@ pub struct TuneNodeArgs {
     pub once: bool,
 }
 
-/// Which namespaces are looked after.
+/// Which namespaces are watched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     /// Every namespace.
     All,
-    /// These.
+    /// These namespaces.
     Namespaces(Vec<String>),
 }
 
 impl Scope {
-    /// From the setting; `own` is the operator's namespace.
+    /// Parses `--watch-namespaces`. `own` is the operator's namespace.
     pub(crate) fn new(watch_namespaces: &[String], own: &str) -> Self {
         let mut names: Vec<String> = watch_namespaces
             .iter()

@@ -1,4 +1,4 @@
-//! The `tune-node` command: raises the UDP buffer limits of a node to what the FelixClusters ask for. Never lowers them.
+//! The `tune-node` command: raises the UDP buffer limits of a node to what the FelixClusters request. It never lowers them.
 
 use std::{
     fs::File,
@@ -17,11 +17,11 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// Where the kernel shows the limits of the network namespace that the reading thread is in.
 const SYSCTLS: &str = "/proc/sys/net/core";
 
-/// One limit and the file that says what it should be at least.
+/// One sysctl, and the file with its requested minimum.
 struct Limit {
     sysctl: PathBuf,
     wanted: PathBuf,
-    /// What it is raised to at most, in bytes.
+    /// Maximum in bytes to which it is raised.
     most: i64,
 }
 
@@ -30,7 +30,7 @@ struct Limit {
 /// # Errors
 /// Where the network namespace cannot be entered; with `--once` also where a limit cannot be raised.
 pub fn tune_node(args: &TuneNodeArgs) -> anyhow::Result<()> {
-    // Before any other thread exists: the namespace belongs to the thread.
+    // This must happen before another thread exists, because the network namespace is a property of the thread.
     if let Some(path) = &args.netns {
         enter(path)?;
     }
@@ -82,7 +82,7 @@ async fn keep_raised(limits: &[Limit]) -> anyhow::Result<()> {
     }
 }
 
-/// What was written, where something was.
+/// Raises one limit if needed, and returns the value that it wrote.
 fn raise(limit: &Limit) -> anyhow::Result<Option<i64>> {
     let Some(wanted) = wanted_bytes(&limit.wanted)? else {
         return Ok(None);
@@ -97,12 +97,12 @@ fn raise(limit: &Limit) -> anyhow::Result<Option<i64>> {
     Ok(Some(bytes))
 }
 
-/// The new value, where the limit must be raised.
+/// The new value, if the limit must be raised.
 fn raised(now: i64, wanted: i64) -> Option<i64> {
     (wanted > now).then_some(wanted)
 }
 
-/// What the file asks for; nothing where there is no such file (the operator has not made it yet).
+/// The size in the file. `None` if the operator has not created the file yet.
 fn wanted_bytes(path: &Path) -> anyhow::Result<Option<i64>> {
     match path.try_exists() {
         Ok(false) => Ok(None),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn no_wish_raises_a_limit_above_the_highest_that_is_allowed() {
+    fn no_request_raises_a_limit_above_the_maximum() {
         let folder = tempfile::tempdir().unwrap();
         let greedy = limit(folder.path(), "212992", Some("1073741824"));
         assert_eq!(raise(&greedy).unwrap(), Some(32 << 20));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_wish_nothing_is_done() {
+    fn without_a_request_nothing_is_done() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(raise(&limit(folder.path(), "212992", None)).unwrap(), None);
     }

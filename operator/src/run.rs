@@ -1,4 +1,4 @@
-//! The `run` command: client, probes, access check, controllers, shutdown.
+//! The `run` command: creates the client, serves probes, checks permissions, runs the controllers as the leader, and shuts down.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -26,18 +26,18 @@ use crate::{
     stream,
 };
 
-/// The wait before the access check is tried again; it doubles from time to time.
+/// The first back-off after a failed access check. It doubles with each failure.
 const ACCESS_RETRY: Duration = Duration::from_secs(5);
-/// The longest wait.
+/// The maximum of that back-off.
 const LONGEST_ACCESS_RETRY: Duration = Duration::from_secs(60);
 
-/// After this time without a byte a connection to the API server that is waited for is given up.
+/// Read timeout of a connection to the API server.
 const LONGEST_SILENCE: Duration = Duration::from_secs(300);
 
 /// Runs the operator until SIGTERM or SIGINT.
 ///
 /// # Errors
-/// Where it cannot start: no access to an API server, address in use.
+/// If it cannot start, for example without access to an API server or with its address in use.
 pub fn run(args: RunArgs) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(run_until_stopped(args))
@@ -63,7 +63,7 @@ async fn run_until_stopped(args: RunArgs) -> anyhow::Result<()> {
     } else {
         None
     };
-    // Probes are answered until the work has come to its end.
+    // Probes are served until the controllers have stopped.
     let served = CancellationToken::new();
     let mut probing = tokio::spawn(probes::serve(
         args.http_address(),
@@ -79,7 +79,7 @@ async fn run_until_stopped(args: RunArgs) -> anyhow::Result<()> {
         "starting"
     );
     let work = async {
-        // One namespace that answers is enough to begin with.
+        // One accessible namespace is enough to become ready.
         if !wait_for_access(&context, &context.places(), &stop).await {
             return Ok(());
         }
@@ -98,13 +98,13 @@ async fn run_until_stopped(args: RunArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Without the client's own retries: a reconcile that fails is tried again as a whole, with fresh reads.
+/// The client's own retries are off, because a failed reconcile is retried as a whole, with fresh reads.
 async fn client_config() -> anyhow::Result<Config> {
     let mut config = Config::infer()
         .await
         .context("no access to a Kubernetes API server")?;
     config.default_retry = false;
-    // The longest silence of a watch that lives is some 290 s, after which the API server ends it.
+    // A healthy watch can be idle for about 290 s, after which the API server ends it.
     config.read_timeout = Some(LONGEST_SILENCE);
     config.reset_reader_on_write = true;
     Ok(config)
@@ -144,7 +144,7 @@ fn stop_on_signal(stop: CancellationToken) -> std::io::Result<impl Future<Output
     })
 }
 
-/// Waits until every watched kind can be listed in one of these places. False: the operator was stopped before.
+/// Waits until every watched kind can be listed in one of these targets. Returns false if the operator was stopped before.
 async fn wait_for_access(context: &Context, places: &[Place], stop: &CancellationToken) -> bool {
     let mut wait = ACCESS_RETRY;
     loop {
@@ -170,7 +170,7 @@ async fn check_access(context: &Context, place: &Place) -> Result<(), kube::Erro
     benchmark::check_access(context, place).await
 }
 
-/// Works while elected, or at once where nobody is elected.
+/// Runs the controllers while this replica is the leader, or at once without leader election.
 async fn work_when_elected(
     context: &Arc<Context>,
     candidate: Option<Candidate>,
@@ -193,13 +193,13 @@ async fn work_when_elected(
         std::future::pending::<Infallible>().await
     };
     tokio::select! {
-        // A lost Lease drops what is under way and ends the process.
+        // Losing the Lease cancels the running reconciles and ends the process.
         held = candidate.hold(&released) => Ok(held?),
         never = working => match never {},
     }
 }
 
-/// Everything, until `stop`; what is under way is finished.
+/// Runs all controllers until `stop`, and lets running reconciles finish.
 async fn work(context: &Arc<Context>, stop: &CancellationToken) {
     let places = context.places();
     let serving = places.iter().map(|place| serve(context, place, stop));
@@ -212,8 +212,8 @@ async fn work(context: &Arc<Context>, stop: &CancellationToken) {
     }
 }
 
-/// The controllers of one place, from when it can be listed: a namespace that was deleted, and the operator's rights with
-/// it, keeps no other from being served.
+/// Runs the controllers of one target once it can be listed. A namespace that was deleted, with the operator's Role in it, must
+/// not block the others.
 async fn serve(context: &Arc<Context>, place: &Place, stop: &CancellationToken) {
     context.metrics.add_unserved(1);
     if !wait_for_access(context, std::slice::from_ref(place), stop).await {
@@ -261,7 +261,7 @@ mod tests {
             "metadata": { "name": "orders", "namespace": "b" }, "spec": { "clusterRef": { "name": "demo" } },
         });
         api.put(STREAM, stream);
-        // The first in the list is the one that is gone.
+        // The first namespace is the deleted one.
         api.refuse(&format!("GET {}", CLUSTERS[0]), 403, "Forbidden");
         let arguments = "felix-operator run --watch-namespaces a,b --udp-buffers-namespace b";
         let Command::Run(args) = Cli::parse_from(arguments.split(' ')).command else {

@@ -1,4 +1,4 @@
-//! The dashboards and alerts of the chart: well formed, and each query asks for metrics that something of ours exposes.
+//! The chart's dashboards and alerts are well formed, and query only metrics that Felix exports.
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
@@ -24,7 +24,7 @@ fn dashboards() -> Vec<(String, Value)> {
     found
 }
 
-/// Names from the tables of the reference pages, histograms also with what their series are called.
+/// The metric names from the reference pages, with the names of the series of each histogram.
 fn known_metrics() -> BTreeSet<String> {
     let read = |page: &str| fs::read_to_string(root().join("docs/src").join(page)).unwrap();
     let pages = read("metrics.md") + &read("metrics-operator.md");
@@ -42,7 +42,7 @@ fn known_metrics() -> BTreeSet<String> {
     known
 }
 
-/// Every word in a query that begins as our metrics do, except for the label.
+/// The words in a query that have the prefix of Felix's metrics, except for the label `felix_cluster`.
 fn metrics_in(query: &str) -> impl Iterator<Item = &str> {
     let words = query.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
     words.filter(|word| word.starts_with("felix_") && *word != "felix_cluster")

@@ -1,4 +1,4 @@
-//! Command lines, variables, metrics and installed objects of released versions are there today.
+//! The flags, environment variables, metrics and installed objects of released versions still exist.
 
 use std::{fs, path::PathBuf};
 
@@ -57,7 +57,7 @@ fn objects(text: &str) -> Vec<Value> {
     objects.filter(|object| !object.is_null()).collect()
 }
 
-/// An upgrade changes objects in place: they have the names that they had, and select the pods that they selected.
+/// An upgrade changes objects in place, so they must keep their names and selectors.
 #[test]
 fn an_installation_can_be_upgraded() {
     for file in ["operator.yaml", "operator-all-namespaces.yaml"] {

@@ -1,4 +1,4 @@
-//! From a checked run to the objects that carry it out. Pure.
+//! Builds the Job of a validated benchmark run, with its ServiceAccount, RBAC and results ConfigMap. Pure.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -37,16 +37,16 @@ const UID: i64 = 65532;
 /// Where the Job serves its progress as metrics.
 const METRICS_PORT: u16 = 8080;
 
-/// What a run consists of, in the order in which it is made.
+/// The objects of a run, in the order in which they are created.
 #[derive(Clone, Debug)]
 pub(crate) struct RunObjects {
-    /// What the pod acts as.
+    /// The pod's ServiceAccount.
     pub(crate) account: ServiceAccount,
-    /// The right to patch the one ConfigMap.
+    /// The permission to patch the results ConfigMap.
     pub(crate) role: Role,
-    /// Joins the two.
+    /// Binds the Role to the ServiceAccount.
     pub(crate) binding: RoleBinding,
-    /// Takes the results. It has no data of ours, so that nothing here ever overwrites a result.
+    /// Receives the results. The operator applies no data to it, so it never overwrites a result.
     pub(crate) results: ConfigMap,
     /// Runs the benchmark.
     pub(crate) job: Job,
@@ -109,7 +109,7 @@ fn metadata(run: &ValidatedRun) -> ObjectMeta {
     }
 }
 
-/// Patch alone: the Job sends a merge patch and reads nothing back.
+/// Only `patch` is needed: the Job sends a merge patch and reads nothing back.
 fn patch_results(run: &ValidatedRun) -> PolicyRule {
     PolicyRule {
         api_groups: Some(vec![String::new()]),
@@ -120,7 +120,7 @@ fn patch_results(run: &ValidatedRun) -> PolicyRule {
     }
 }
 
-/// An Indexed Job from the start, with one index for now; one attempt, because a second would mix its results in.
+/// An Indexed Job with one index. It has one attempt, because a second one would mix its results with the first.
 fn job(run: &ValidatedRun) -> Job {
     Job {
         metadata: metadata(run),
@@ -143,7 +143,7 @@ fn job(run: &ValidatedRun) -> Job {
     }
 }
 
-/// An eviction, a drain or a lost node then stands in the Job's own status, also after the pod is gone.
+/// Records an eviction, a drain or a lost node in the Job's status, where it outlives the pod.
 fn tell_disruptions() -> PodFailurePolicy {
     PodFailurePolicy {
         rules: vec![PodFailurePolicyRule {
@@ -159,7 +159,7 @@ fn tell_disruptions() -> PodFailurePolicy {
 
 fn pod(run: &ValidatedRun) -> PodSpec {
     let mut scheduled = scheduling(&run.scheduling);
-    // What brokers need holds here, too. What they prefer would draw the Job to where they are.
+    // The brokers' required node affinity applies to the Job, too. Their preferred affinity would draw it to their nodes.
     let on_nodes = scheduled
         .affinity
         .take()
@@ -195,7 +195,7 @@ fn pod(run: &ValidatedRun) -> PodSpec {
     }
 }
 
-/// The CA, and a token unless the cluster is open. Each is mounted under its name in /etc/felix.
+/// The CA, and a token if the cluster checks tokens. Each is mounted under its name in /etc/felix.
 fn volumes(run: &ValidatedRun) -> Vec<Volume> {
     let mut volumes = vec![Volume {
         name: "ca".to_owned(),
@@ -235,7 +235,7 @@ fn mount(volume: Volume) -> VolumeMount {
     }
 }
 
-/// On another node than a broker where there is one, so that the two do not share processors.
+/// Prefers a node without a broker, so that the two do not share CPUs.
 fn away_from_brokers(run: &ValidatedRun) -> PodAntiAffinity {
     let term = PodAffinityTerm {
         label_selector: Some(LabelSelector {
@@ -293,21 +293,22 @@ fn container(run: &ValidatedRun) -> Container {
             }),
             ..SecurityContext::default()
         }),
-        // The last lines of a failed run reach the status this way, without a right to read logs.
+        // This brings the last lines of a failed run into the status, without permission to read logs.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(volumes(run).into_iter().map(mount).collect()),
         ..Container::default()
     }
 }
 
-/// Some policies demand probes of every container. The kernel answers this one, so it neither disturbs a run nor ends a busy one.
+/// Some policies demand probes for every container. The kernel responds to a TCP probe, so it neither disturbs a run nor kills a
+/// busy one.
 fn listens() -> Probe {
     Probe {
         tcp_socket: Some(TCPSocketAction {
             port: IntOrString::Int(METRICS_PORT.into()),
             host: None,
         }),
-        // The process needs a moment to listen, and a probe that fails is a warning.
+        // The process needs a moment to listen, and a failed probe causes a warning event.
         initial_delay_seconds: Some(5),
         timeout_seconds: Some(5),
         failure_threshold: Some(6),

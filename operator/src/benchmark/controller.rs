@@ -1,4 +1,4 @@
-//! Carries out a FelixBenchmark: makes its Job once, follows it to its end, and keeps the figures.
+//! Reconciles a FelixBenchmark: creates its Job once, follows it to its end, and stores the results.
 
 use std::{sync::Arc, time::Duration};
 
@@ -36,10 +36,10 @@ use crate::{
     },
 };
 
-/// How often a run under way is looked at although nothing was heard of it: a pod that cannot start says nothing more.
+/// Requeue time during a run. A pod that cannot start causes no further watch event.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 
-/// Keeps FelixBenchmarks.
+/// Reconciles FelixBenchmarks.
 pub(crate) struct BenchmarkReconciler {
     /// The client and the settings.
     pub(crate) context: Arc<Context>,
@@ -58,7 +58,7 @@ impl Reconciler for BenchmarkReconciler {
 
 impl BenchmarkReconciler {
     async fn steps(&self, benchmark: &FelixBenchmark) -> Result<Action, ReconcileError> {
-        // Everything of a run goes with its benchmark by owner references.
+        // The garbage collector deletes the objects of a run, through their owner references.
         if benchmark.metadata.deletion_timestamp.is_some() {
             return Ok(Action::await_change());
         }
@@ -70,7 +70,7 @@ impl BenchmarkReconciler {
         let mut failures = Failures::default();
         let mut progress = match &run.job {
             None if !has_begun(benchmark) => {
-                // What was written a moment ago may not have come back yet, and a run is made once.
+                // The cache may lack the latest status, and a run must be created only once.
                 if !self.is_current(benchmark).await? {
                     return Ok(Action::await_change());
                 }
@@ -99,7 +99,7 @@ impl BenchmarkReconciler {
         failures.into_result(LOOK_AGAIN)
     }
 
-    /// Writes why a reconcile has ended early. The verdict of a run that is over stays, so only an event can say it then.
+    /// Reports why a reconcile has ended early. The status of a finished run does not change, so it gets an event instead.
     async fn report(&self, benchmark: &FelixBenchmark, obstacle: Obstacle) -> Result<(), ReconcileError> {
         if is_over(benchmark) {
             self.context
@@ -118,7 +118,7 @@ impl BenchmarkReconciler {
             .await
     }
 
-    /// Whether the API server, too, knows this object as one whose run has not begun.
+    /// Whether the API server confirms that the run has not begun.
     async fn is_current(&self, benchmark: &FelixBenchmark) -> Result<bool, ReconcileError> {
         let api = self
             .context
@@ -132,7 +132,7 @@ impl BenchmarkReconciler {
         }))
     }
 
-    /// Makes everything of a run, the Job last: its pod finds its account, its right and its ConfigMap in place.
+    /// Creates the objects of a run. The Job comes last, so that its pod finds its ServiceAccount, Role and ConfigMap.
     async fn begin(&self, benchmark: &FelixBenchmark) -> Result<Progress, ReconcileError> {
         let found = dereference::found(&self.context, benchmark).await?;
         let defaults = Defaults {
@@ -160,7 +160,7 @@ impl BenchmarkReconciler {
         ))
     }
 
-    /// The one field of a Job that follows the spec. All else was decided when the run began.
+    /// Updates `suspend`, the only field of the Job that follows the spec after the run has begun.
     async fn follow_suspend(&self, benchmark: &FelixBenchmark, run: &Run) -> Result<(), ReconcileError> {
         let Some(job) = &run.job else { return Ok(()) };
         let held = job
@@ -186,8 +186,8 @@ impl BenchmarkReconciler {
         Ok(())
     }
 
-    /// Takes away what the attempt before left that was suspended, lest it pass for the results of the next one. False: its
-    /// pod is there still, and may write them yet.
+    /// Deletes the results of a suspended attempt, so that they are not taken for those of the next one. Returns false while its
+    /// pod exists, which may still write them.
     async fn forget_attempt(&self, benchmark: &FelixBenchmark, run: &Run) -> Result<bool, ReconcileError> {
         if run.pods.iter().any(|pod| !verdict::is_over(pod)) {
             return Ok(false);
@@ -207,7 +207,7 @@ impl BenchmarkReconciler {
         Ok(true)
     }
 
-    /// A run that is over needs no Job: one that never ends by itself (its image is missing) is deleted.
+    /// Deletes the Job of a finished run if it would never end by itself, for example because its image is missing.
     async fn end_job(&self, benchmark: &FelixBenchmark, job: Option<Job>) -> Result<(), ReconcileError> {
         let Some(job) = job.filter(|job| !has_ended(job)) else {
             return Ok(());
@@ -218,7 +218,7 @@ impl BenchmarkReconciler {
         Ok(delete_unchanged(&api, &job, PropagationPolicy::Background).await?)
     }
 
-    /// Writes the status where it differs, and an event where the phase does or a step has newly `failed`.
+    /// Writes the status if it has changed. Also writes an event if the phase has changed or a step has newly `failed`.
     async fn write_status(
         &self,
         benchmark: &FelixBenchmark,
@@ -242,7 +242,7 @@ impl BenchmarkReconciler {
             .context
             .api::<FelixBenchmark>(&benchmark.namespace().unwrap_or_default());
         match write(&api, benchmark, benchmark.status.as_ref(), &after).await {
-            // It went meanwhile, and everything of the run goes with it.
+            // The FelixBenchmark was deleted meanwhile.
             Err(error) if is_not_found(&error) => return Ok(()),
             result => result?,
         };
@@ -259,19 +259,19 @@ impl BenchmarkReconciler {
     }
 }
 
-/// Whether a Job was made for it once.
+/// Whether its Job was ever created.
 fn has_begun(benchmark: &FelixBenchmark) -> bool {
     let status = benchmark.status.as_ref();
     status.is_some_and(|status| status.job_name.is_some())
 }
 
-/// Whether its phase is one that nothing follows.
+/// Whether its phase is final.
 fn is_over(benchmark: &FelixBenchmark) -> bool {
     let phase = benchmark.status.as_ref().and_then(|status| status.phase);
     phase.is_some_and(BenchmarkPhase::is_final)
 }
 
-/// Whether the Job will do nothing more.
+/// Whether the Job is complete or has failed.
 fn has_ended(job: &Job) -> bool {
     let conditions = job.status.as_ref().and_then(|status| status.conditions.as_ref());
     let ends = |c: &k8s_openapi::api::batch::v1::JobCondition| {
@@ -307,7 +307,7 @@ mod tests {
         })
     }
 
-    /// A cluster and a stream that are ready.
+    /// Stores a cluster and a stream that are ready.
     fn put_what_it_names(api: &FakeApi) {
         for (kind, name) in [("FelixCluster", "c"), ("FelixStream", "s")] {
             let ready = json!({
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_the_api_server_refuses_to_make_is_told_and_tried_again() {
+    async fn what_the_api_server_refuses_to_make_is_reported_and_tried_again() {
         for object in [
             "/apis/batch/v1/namespaces/ns/jobs/b-1",
             "/apis/rbac.authorization.k8s.io/v1/namespaces/ns/roles/b-1",
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_during_a_run_is_told_and_the_phase_still_follows_the_job() {
+    async fn a_refusal_during_a_run_is_reported_and_the_phase_still_follows_the_job() {
         const JOB: &str = "/apis/batch/v1/namespaces/ns/jobs/b-1";
         for (method, phase) in [("PATCH", "Suspended"), ("GET", "Running")] {
             let api = FakeApi::default();
@@ -455,7 +455,7 @@ mod tests {
             api.remove(PATH);
             api.collect_garbage();
             api.put(PATH, benchmark(&next.to_string(), &json!({})));
-            // The operator's cache still holds the one before, whose Job is gone.
+            // The operator's cache still holds the previous benchmark, whose Job is gone.
             let error = reconcile(&api, replaced).await.unwrap_err();
             assert!(error.is_race(), "{error}");
             assert_eq!(api.get(PATH).unwrap()["status"], json!({}), "after {next}");

@@ -1,4 +1,4 @@
-//! What a FelixBenchmark points at, and what there is of its run.
+//! Reads the cluster and the stream that a FelixBenchmark refers to, and the objects of its run.
 
 use felix_crds::{FelixBenchmark, FelixCluster, FelixStream};
 use k8s_openapi::api::{
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::runtime::context::Context;
 
-/// What there is of a run.
+/// The live objects of a run.
 #[derive(Default)]
 pub(crate) struct Run {
     /// The Job.
@@ -24,7 +24,7 @@ pub(crate) struct Run {
     pub(crate) summary: Option<Result<Summary, SummaryError>>,
 }
 
-/// The cluster and the stream that a benchmark names.
+/// Reads the cluster and the stream that a benchmark names.
 pub(crate) async fn found(context: &Context, benchmark: &FelixBenchmark) -> Result<Found, kube::Error> {
     let namespace = benchmark.namespace().unwrap_or_default();
     Ok(Found {
@@ -39,7 +39,7 @@ pub(crate) async fn found(context: &Context, benchmark: &FelixBenchmark) -> Resu
     })
 }
 
-/// The Job of a benchmark with all that hangs on it.
+/// Reads the Job of a benchmark, its pods and its results.
 pub(crate) async fn run(context: &Context, benchmark: &FelixBenchmark) -> Result<Run, kube::Error> {
     let namespace = benchmark.namespace().unwrap_or_default();
     let name = run_name(benchmark);

@@ -1,4 +1,4 @@
-//! FelixBenchmark: one Job that measures, and its results in the status.
+//! The controller of FelixBenchmarks. It runs one Job, and copies the results into the status.
 
 mod build;
 mod controller;

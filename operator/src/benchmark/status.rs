@@ -1,4 +1,4 @@
-//! From what a run has come to, to the status of its FelixBenchmark. Pure.
+//! Computes the status of a FelixBenchmark from the progress of its run. Pure.
 
 use felix_crds::{BenchmarkPhase, FelixBenchmarkStatus, Finding, ResultReference, merge};
 use k8s_openapi::{api::batch::v1::Job, jiff::Timestamp};
@@ -7,7 +7,7 @@ use super::{summary::Summary, verdict::Progress};
 
 /// What a reconcile found out about a run.
 pub(crate) struct Findings<'a> {
-    /// How far it has come.
+    /// The phase and its reason.
     pub(crate) progress: &'a Progress,
     /// Name of the Job and its ConfigMap, once they were made.
     pub(crate) run_name: Option<&'a str>,
@@ -21,7 +21,7 @@ pub(crate) struct Findings<'a> {
     pub(crate) now: Timestamp,
 }
 
-/// The status that follows `before`. Figures are kept: a Job that is gone takes none of them along.
+/// The status that follows `before`. Results stay in it after the Job is deleted.
 pub(crate) fn status(before: &FelixBenchmarkStatus, findings: &Findings<'_>) -> FelixBenchmarkStatus {
     let progress = findings.progress;
     let mut status = FelixBenchmarkStatus {
@@ -47,7 +47,7 @@ pub(crate) fn status(before: &FelixBenchmarkStatus, findings: &Findings<'_>) -> 
     if progress.phase.is_final() {
         status.passed = Some(progress.phase == BenchmarkPhase::Succeeded);
     }
-    // Before the end it can only be what an attempt left that was suspended, and thrown away.
+    // Before the run has ended, a summary can only be left over from a suspended attempt.
     if let Some(summary) = findings.summary.filter(|_| progress.phase.is_final()) {
         status.rows = summary.rows.clone();
         status.environment = Some(summary.environment.clone());
@@ -56,7 +56,7 @@ pub(crate) fn status(before: &FelixBenchmarkStatus, findings: &Findings<'_>) -> 
     status
 }
 
-/// In whole seconds, as Kubernetes writes its own.
+/// Formats a time in whole seconds, as Kubernetes does.
 fn rfc3339(time: Timestamp) -> String {
     time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
@@ -68,7 +68,7 @@ fn results(name: &str) -> ResultReference {
     }
 }
 
-/// Complete and Failed, as a Job has them: a script can wait for either.
+/// The conditions Complete and Failed, as in a Job, so that a script can wait for either.
 fn conditions(before: &FelixBenchmarkStatus, findings: &Findings<'_>) -> Vec<felix_crds::Condition> {
     let Progress {
         phase,

@@ -1,4 +1,4 @@
-//! `summary.json`, as the benchmark's Job leaves it in the results ConfigMap, and its copy for the status.
+//! Parses `summary.json`, which the benchmark's Job writes to the results ConfigMap, into the fields of the status.
 
 use felix_crds::{BenchmarkEnvironment, LatencyResult};
 use serde::Deserialize;
@@ -6,10 +6,10 @@ use serde::Deserialize;
 /// The key of the results ConfigMap that holds the summary.
 pub(crate) const SUMMARY_KEY: &str = "summary.json";
 
-/// The version of the document that is understood.
+/// The schema version that this operator reads.
 const SCHEMA: u32 = 1;
 
-/// The most rows that a status holds.
+/// Maximum number of rows in a status.
 const MAX_ROWS: usize = 64;
 
 /// A summary that cannot be used.
@@ -18,7 +18,7 @@ pub(crate) enum SummaryError {
     /// The text is not the document that was expected.
     #[error("{SUMMARY_KEY} cannot be read: {0}")]
     Unreadable(#[from] serde_json::Error),
-    /// A later benchmark wrote it.
+    /// Another version of the benchmark wrote it.
     #[error("{SUMMARY_KEY} has schema {found}, this operator reads {SCHEMA}: use images of one version")]
     OtherSchema {
         /// The schema that it names.
@@ -81,7 +81,7 @@ struct Environment {
     mtu: i64,
 }
 
-/// What the Job could not find out it left empty; the status then leaves it out.
+/// The Job leaves unknown values empty or 0, and the status omits them.
 fn environment(tool: Tool, found: Environment) -> BenchmarkEnvironment {
     BenchmarkEnvironment {
         tool_version: text(tool.version, 64),

@@ -1,4 +1,4 @@
-//! From a FelixBenchmark and what it points at to a checked run. Pure.
+//! Validates a FelixBenchmark against its cluster and stream, and resolves the settings of its run. Pure.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -15,19 +15,19 @@ use kube::{Resource, ResourceExt};
 use super::verdict::Progress;
 use crate::k8s::names::ClusterNames;
 
-/// The longest part of a benchmark's own name in the names of its objects: an Indexed Job's host names (name, hyphen,
-/// index) must fit 63 bytes beside the uid of 36.
+/// Maximum number of characters of a benchmark's name in the names of its objects. The host name of an Indexed Job's pod (name,
+/// hyphen, index) must fit 63 bytes, of which the uid takes 36.
 const NAME_PART: usize = 20;
 
-/// What of the operator's settings decides about a run.
+/// The operator's settings that affect a run.
 pub(crate) struct Defaults<'a> {
     /// The image.
     pub(crate) image: &'a str,
-    /// What to listen on to be reached at every address of a pod.
+    /// The wildcard address to listen on.
     pub(crate) any_address: IpAddr,
 }
 
-/// What the benchmark points at.
+/// The objects that the benchmark refers to.
 pub(crate) struct Found {
     /// The FelixCluster, where it exists.
     pub(crate) cluster: Option<FelixCluster>,
@@ -35,42 +35,42 @@ pub(crate) struct Found {
     pub(crate) stream: Option<FelixStream>,
 }
 
-/// A run that can be made.
+/// A run that can start.
 #[derive(Clone, Debug)]
 pub(crate) struct ValidatedRun {
-    /// Name of the Job and of everything beside it; it carries the uid, so that a namesake never meets it.
+    /// Name of the Job and the other objects. It contains the uid, so that it never collides with that of a recreated benchmark.
     pub(crate) name: String,
     /// Name of the FelixBenchmark.
     pub(crate) benchmark: String,
-    /// Namespace of all of it.
+    /// Namespace of all objects.
     pub(crate) namespace: String,
-    /// Makes the objects go with the FelixBenchmark.
+    /// The owner reference to the FelixBenchmark.
     pub(crate) owner: OwnerReference,
     /// Name of the FelixCluster.
     pub(crate) cluster: String,
     /// Host and UDP port to dial.
     pub(crate) address: String,
-    /// The audience of its token, unless the cluster is open.
+    /// The audience of its token, if the cluster checks tokens.
     pub(crate) audience: Option<String>,
     /// The stream's name at the broker.
     pub(crate) stream: String,
     /// Command-line arguments that say which rows to run.
     pub(crate) rows: Vec<String>,
-    /// Seconds from the Job's start to its end at the latest.
+    /// The Job's deadline in seconds.
     pub(crate) deadline_seconds: i64,
-    /// What the pod may use.
+    /// The pod's requests and limits.
     pub(crate) resources: ResourceRequirements,
     /// The image.
     pub(crate) image: String,
-    /// When the kubelet pulls it: as it pulls the cluster's brokers.
+    /// The pull policy, from the FelixCluster.
     pub(crate) pull_policy: PullPolicy,
     /// Secrets to pull it with, from the FelixCluster.
     pub(crate) pull_secrets: Vec<LocalObjectReference>,
-    /// Labels that the FelixCluster wants on everything.
+    /// `spec.commonLabels` of the FelixCluster.
     pub(crate) common_labels: BTreeMap<String, String>,
-    /// Where it may run: where the brokers may, whose priority it does not take.
+    /// The brokers' scheduling, without their priority class.
     pub(crate) scheduling: SchedulingSpec,
-    /// What its metrics are served on.
+    /// The address on which the Job serves metrics.
     pub(crate) any_address: IpAddr,
     /// Whether the Job begins suspended.
     pub(crate) suspend: bool,
@@ -87,8 +87,7 @@ pub(crate) fn run_name(benchmark: &FelixBenchmark) -> String {
     )
 }
 
-/// Checks everything that a run needs. What is missing and may still come is a pending progress; what cannot become
-/// right is a failed one.
+/// Checks everything that a run needs. The error is Pending if something may still appear, and Failed if the spec is invalid.
 pub(crate) fn validate(
     benchmark: &FelixBenchmark,
     found: &Found,
@@ -143,7 +142,8 @@ pub(crate) fn validate(
     })
 }
 
-/// A run waits for its rule. The operator adds none, or everybody who may make a benchmark could write to every stream.
+/// A run waits until an access rule allows it. The operator adds none, because then anybody who may create a benchmark could
+/// write to every stream.
 fn check_rights(
     benchmark: &FelixBenchmark,
     cluster: &FelixCluster,
@@ -216,7 +216,8 @@ fn ready_stream(benchmark: &FelixBenchmark, stream: Option<&FelixStream>) -> Res
     }
 }
 
-/// Whether an object is ready as it is written now: a change that is not seen yet may restart the brokers under the run.
+/// Whether an object is Ready for its current generation. A change that is not observed yet may restart the brokers during the
+/// run.
 fn holds_ready(object: &impl Resource, conditions: &[Condition]) -> bool {
     conditions.iter().any(|c| {
         c.kind == "Ready"

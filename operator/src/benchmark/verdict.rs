@@ -1,4 +1,4 @@
-//! What a benchmark's Job has come to: decided from the Job, its pods and the summary, without asking anybody.
+//! Decides the phase of a benchmark run from its Job, its pods and its summary. Pure.
 
 use felix_crds::BenchmarkPhase;
 use k8s_openapi::{
@@ -11,10 +11,10 @@ use k8s_openapi::{
 
 use super::summary::{Summary, SummaryError};
 
-/// How long an image may fail to be pulled before the run is given up: a registry may hiccup.
+/// Timeout for pulling the image. It allows for a short outage of the registry.
 const IMAGE_PATIENCE: SignedDuration = SignedDuration::from_secs(30);
 
-/// Everything that the verdict rests on.
+/// The inputs of the decision.
 pub(crate) struct Evidence<'a> {
     /// The Job, where it exists.
     pub(crate) job: Option<&'a Job>,
@@ -26,7 +26,7 @@ pub(crate) struct Evidence<'a> {
     pub(crate) now: Timestamp,
 }
 
-/// How far a run has come, and why.
+/// The phase of a run, and its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     /// The phase.
@@ -52,7 +52,7 @@ impl Progress {
     }
 }
 
-/// Decides how far the run has come. A Job that was made and is gone counts as deleted: a run has one attempt.
+/// Decides the phase. A Job that was created and is missing now fails the run, because a run has only one attempt.
 pub(crate) fn progress(evidence: &Evidence<'_>) -> Progress {
     let Some(job) = evidence.job else {
         return Progress::failed(
@@ -69,7 +69,7 @@ pub(crate) fn progress(evidence: &Evidence<'_>) -> Progress {
     under_way(job, evidence)
 }
 
-/// The condition of this type, where it holds.
+/// The condition of this type, if it is True.
 fn condition<'a>(job: &'a Job, kind: &str) -> Option<&'a JobCondition> {
     let conditions = job.status.as_ref()?.conditions.as_ref()?;
     conditions.iter().find(|c| c.type_ == kind && c.status == "True")
@@ -156,7 +156,7 @@ fn failed(failure: &JobCondition, evidence: &Evidence<'_>) -> Progress {
     }
 }
 
-/// Why a pod was taken away, where the kubelet, the scheduler or a drain did that.
+/// Why a pod was evicted, if the kubelet, the scheduler or a drain did that.
 fn evicted(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     if status.reason.as_deref() == Some("Evicted") {
@@ -167,7 +167,7 @@ fn evicted(pod: &Pod) -> Option<String> {
     Some(disrupted.message.clone().unwrap_or_default())
 }
 
-/// Whether the containers of a pod have ended for good.
+/// Whether a pod has reached a final phase.
 pub(crate) fn is_over(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     matches!(phase, Some("Succeeded" | "Failed"))
@@ -254,7 +254,7 @@ fn pod_under_way(pod: &Pod, now: Timestamp) -> Progress {
     }
 }
 
-/// How long a pod has had its node, for which it may have waited long; no image is pulled before.
+/// The time since a pod was scheduled. It may have waited long for a node, and no image is pulled before that.
 fn time_on_node(pod: &Pod, now: Timestamp) -> SignedDuration {
     let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_ref());
     let scheduled = conditions
@@ -296,7 +296,7 @@ mod tests {
         ] }))
     }
 
-    /// One that was made at 00:00 and got its node at 00:05.
+    /// A pod that was created at 00:00 and scheduled at 00:05.
     fn waiting_pod(reason: &str) -> Pod {
         let scheduled =
             json!({ "type": "PodScheduled", "status": "True", "lastTransitionTime": "2026-01-01T00:05:00Z" });

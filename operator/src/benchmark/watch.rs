@@ -1,4 +1,4 @@
-//! What makes the operator look at a FelixBenchmark: itself, its Job, the pod of that, and what it waits for.
+//! The watches that trigger the reconcile of a FelixBenchmark: itself, its Job and pod, and its cluster and stream.
 
 use std::sync::Arc;
 
@@ -26,13 +26,13 @@ use crate::{
 
 type Reference = ObjectRef<Guarded<FelixBenchmark>>;
 
-/// Fails with what is missing unless everything that is watched can be listed there.
+/// Checks that every watched kind can be listed in the target.
 pub(crate) async fn check_access(context: &Context, place: &Place) -> Result<(), kube::Error> {
     controllers::check_access::<FelixBenchmark>(context.api_in(place)).await?;
     controllers::check_access::<Job>(context.api_in(place)).await
 }
 
-/// Keeps the FelixBenchmarks of a place until `stop`, and shows their results.
+/// Reconciles the FelixBenchmarks of a target until `stop`, and exports their results.
 pub(crate) async fn run(context: Arc<Context>, place: &Place, stop: CancellationToken) {
     let controller = controller(&context, place);
     context.metrics.results.0.add(controller.store());
@@ -84,7 +84,7 @@ fn of_run<K: Resource<DynamicType = ()>>(child: &K) -> Option<Reference> {
     Some(ObjectRef::new(name).within(&child.namespace()?))
 }
 
-/// The benchmarks of a namespace that have not begun and wait for what is looked for.
+/// The unfinished benchmarks of a namespace that match the predicate.
 fn waiting(
     store: &Store<Guarded<FelixBenchmark>>,
     namespace: Option<String>,

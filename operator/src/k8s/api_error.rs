@@ -1,4 +1,4 @@
-//! What the API server's refusals mean, and what to show of them.
+//! Classifies the errors of the Kubernetes API server, and extracts their message.
 
 use kube::Error;
 
@@ -7,7 +7,7 @@ pub(crate) fn is_not_found(error: &Error) -> bool {
     matches!(error, Error::Api(status) if status.is_not_found())
 }
 
-/// Whether the API server says that the object would not be a valid one.
+/// Whether the API server rejects the object as invalid.
 pub(crate) fn is_invalid(error: &Error) -> bool {
     matches!(error, Error::Api(status) if status.is_invalid())
 }
@@ -22,12 +22,12 @@ pub(crate) fn is_denied(error: &Error) -> bool {
     matches!(error, Error::Api(status) if [400, 403, 422].contains(&status.code))
 }
 
-/// Whether the API server says that the object is not what the request takes it for: changed, replaced, or there already.
+/// Whether the request conflicts with the stored object, which has changed, was replaced, or already exists.
 pub(crate) fn is_conflict(error: &Error) -> bool {
     matches!(error, Error::Api(status) if status.is_conflict() || status.is_already_exists())
 }
 
-/// The error for people: the API server's own message where there is one, without the structure around it.
+/// The human-readable message of an error: the API server's own if it has one.
 pub(crate) fn message(error: &Error) -> String {
     let Error::Api(status) = error else {
         return error.to_string();

@@ -1,7 +1,7 @@
-//! Server-side apply that writes only where something differs, and deletion with preconditions.
+//! Server-side apply that writes only if the object differs, and deletion with preconditions.
 //!
-//! A change names the uid and the resource version that were read: without the uid an apply would make anew what somebody
-//! has deleted in between.
+//! An update names the uid and the resource version that were read. Without the uid, an apply would recreate an object that was
+//! deleted in between.
 
 use std::fmt::Debug;
 
@@ -19,11 +19,11 @@ use crate::k8s::{
     names::{APPLIED_HASH, CLUSTER_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL},
 };
 
-/// The first version of the API server's store, in which there is no object yet. An apply that names it makes an object that is not
-/// there, and is refused where there is one: forced, it would take that one over.
+/// A resource version that no object has: the first of the API server's store. An apply with it creates a missing object, and
+/// fails if one exists. A plain forced apply would take that object over.
 const NO_OBJECTS_VERSION: &str = "1";
 
-/// An object as it should be, of any kind.
+/// The desired state of an object of any kind.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Desired {
     resource: ApiResource,
@@ -35,9 +35,9 @@ pub(crate) struct Desired {
 pub(crate) enum Outcome {
     /// The object is as it should be; nothing was written.
     Unchanged,
-    /// It was made.
+    /// The object was created.
     Created,
-    /// It was changed.
+    /// The object was updated.
     Changed,
 }
 
@@ -49,7 +49,7 @@ pub(crate) enum ApplyError {
     Api {
         /// Kind and name.
         object: String,
-        /// The API server's answer.
+        /// The API server's error.
         source: kube::Error,
     },
     /// An object of that name exists and is not ours.
@@ -58,19 +58,19 @@ pub(crate) enum ApplyError {
         /// Kind and name.
         object: String,
     },
-    /// The object is on its way out; it is made again when it is gone.
+    /// The object is terminating. It is recreated once it is gone.
     #[error("{object} is being deleted and is made again when it is gone")]
     Leaving {
         /// Kind and name.
         object: String,
     },
-    /// What was decided rests on a reading that is not true any more.
+    /// The object has changed since the read that its content was derived from.
     #[error("{object} was made, changed or deleted by somebody else meanwhile; it is looked at again")]
     Overtaken {
         /// Kind and name.
         object: String,
     },
-    /// The object is no JSON object; a fault of the builder.
+    /// The object cannot be serialized or has no name. This is a bug in the operator.
     #[error("{object} cannot be written: {message}")]
     Malformed {
         /// Kind and name.
@@ -81,7 +81,7 @@ pub(crate) enum ApplyError {
 }
 
 impl ApplyError {
-    /// Whether a fresh look decides anew, without anything being wrong.
+    /// Whether this is a race with another writer, which the next reconcile resolves.
     pub(crate) fn is_race(&self) -> bool {
         match self {
             Self::Overtaken { .. } => true,
@@ -92,7 +92,7 @@ impl ApplyError {
 }
 
 impl Desired {
-    /// Of a typed object, which must have a name and a namespace.
+    /// Converts a typed object, which must have a name and a namespace.
     ///
     /// # Errors
     /// Where the object cannot be written as JSON or has no name.
@@ -119,7 +119,7 @@ impl Desired {
         Ok(Self { resource, value })
     }
 
-    /// The same object, as one that goes with its owner.
+    /// The same object with an owner reference.
     pub(crate) fn owned_by(&self, owner: &OwnerReference) -> Self {
         let mut value = self.value.clone();
         value["metadata"]["ownerReferences"] = json!([owner]);
@@ -161,7 +161,7 @@ impl Desired {
     }
 }
 
-/// Writes down the hash of what is applied: a field that is applied no more then is a difference, too.
+/// Adds an annotation with the hash of the object, so that removing a field also counts as a difference.
 fn mark(value: &mut Value) {
     if let Some(annotations) = value
         .pointer_mut("/metadata/annotations")
@@ -178,7 +178,7 @@ fn mark(value: &mut Value) {
     value["metadata"]["annotations"][APPLIED_HASH] = Value::String(hash);
 }
 
-/// Makes an object as it should be. Reads it first, fresh; writes only where it differs.
+/// Reads the object from the API server, and creates or updates it if it differs.
 ///
 /// # Errors
 /// See [`ApplyError`].
@@ -189,8 +189,8 @@ pub(crate) async fn apply(client: &Client, desired: &Desired) -> Result<Outcome,
     }
 }
 
-/// The same for an object whose content was decided from `read`, what there was of it: a key that has been deleted since
-/// must not come back out of the operator's memory, and one that somebody else has made is not overwritten.
+/// Like [`apply`], for an object whose content was derived from `read`. It fails if the object has changed since then, so that a
+/// deleted key does not come back from the operator's memory, and somebody else's key is not overwritten.
 ///
 /// # Errors
 /// See [`ApplyError`].
@@ -223,7 +223,7 @@ pub(crate) async fn find(client: &Client, desired: &Desired) -> Result<Option<Dy
     Ok(live)
 }
 
-/// Fails where an object is not the one that was read, in the state in which it was read.
+/// Fails unless `live` has the uid and the resource version of `read`.
 ///
 /// # Errors
 /// [`ApplyError::Overtaken`].
@@ -242,7 +242,7 @@ pub(crate) fn check_unchanged<K: Resource>(
     }
 }
 
-/// Makes an object that was not there. One that somebody else makes in the same moment is left alone.
+/// Creates a missing object. It fails if somebody else creates the object at the same time.
 ///
 /// # Errors
 /// See [`ApplyError`].
@@ -255,7 +255,7 @@ pub(crate) async fn create(client: &Client, desired: &Desired) -> Result<Outcome
     Ok(Outcome::Created)
 }
 
-/// Changes a live object where it differs, unless it has changed or gone since it was read.
+/// Updates a live object if it differs. It fails if the object has changed or was deleted since it was read.
 ///
 /// # Errors
 /// See [`ApplyError`].
@@ -272,7 +272,7 @@ pub(crate) async fn change(
     Ok(Outcome::Changed)
 }
 
-/// Where a live object is not as it should be.
+/// The path of the first field in which a live object differs.
 ///
 /// # Errors
 /// [`ApplyError::Malformed`].
@@ -284,7 +284,7 @@ pub(crate) fn differs(desired: &Desired, live: &DynamicObject) -> Result<Option<
     Ok(difference(&live, &desired.value))
 }
 
-/// Fails where the object is not as it was when it was read.
+/// Sends the apply, with the uid and the resource version of `read` as preconditions.
 async fn patch(client: &Client, desired: &Desired, read: &ObjectMeta) -> Result<(), ApplyError> {
     let mut body = desired.value.clone();
     body["metadata"]["uid"] = json!(read.uid);
@@ -326,7 +326,7 @@ fn check_ours(live: &DynamicObject, desired: &Desired) -> Result<(), ApplyError>
         .owner_references()
         .iter()
         .any(|owner| owner.controller == Some(true) && wanted_owner.is_some_and(|uid| uid != owner.uid));
-    // The owner of that name before: its objects go with it.
+    // The object belongs to an earlier owner of the same name, and the garbage collector is about to delete it.
     if other_owner {
         Err(ApplyError::Leaving {
             object: desired.label(),
@@ -336,10 +336,10 @@ fn check_ours(live: &DynamicObject, desired: &Desired) -> Result<(), ApplyError>
     }
 }
 
-/// Deletes the object of this identity, whatever has become of it since it was read. One that is gone is fine.
+/// Deletes the object with this uid, even if it has changed since it was read. A missing object is no error.
 ///
 /// # Errors
-/// Where the API server refuses, for one because another object has the name now.
+/// If the API server refuses, for example because another object has the name now.
 pub(crate) async fn delete_same<K>(
     api: &Api<K>,
     object: &K,
@@ -360,10 +360,10 @@ where
     .await
 }
 
-/// Deletes the object only if it is as it was read. One that is gone is fine.
+/// Deletes the object only if it has not changed since it was read. A missing object is no error.
 ///
 /// # Errors
-/// Where the API server refuses, for one because the object has changed.
+/// If the API server refuses, for example because the object has changed.
 pub(crate) async fn delete_unchanged<K>(
     api: &Api<K>,
     object: &K,

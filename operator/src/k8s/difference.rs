@@ -1,10 +1,10 @@
-//! Whether a live object already is what it should be, decided without asking the API server.
+//! Compares a live Kubernetes object with the desired one, and hashes objects. Pure.
 
 use ring::digest::{Context, SHA256};
 use serde_json::{Map, Value};
 
-/// Lists that Kubernetes merges by a key: other managers may add entries of their own.
-/// (List field, key of its entries.)
+/// Lists that Kubernetes merges by key, so other field managers may add entries. Each pair is the list's field and the keys of
+/// its entries.
 const KEYED_LISTS: [(&str, &[&str]); 8] = [
     ("containers", &["name"]),
     ("initContainers", &["name"]),
@@ -16,8 +16,8 @@ const KEYED_LISTS: [(&str, &[&str]); 8] = [
     ("ownerReferences", &["uid"]),
 ];
 
-/// Where `live` is not what `desired` says: the path of the first difference. What `desired` does not say may be
-/// anything: defaults of the API server and fields of others are not a difference.
+/// The path of the first field in which `live` differs from `desired`. Fields that `desired` does not have are ignored, such as
+/// defaults of the API server and fields of other managers.
 pub(crate) fn difference(live: &Value, desired: &Value) -> Option<String> {
     in_field("", live, desired).map(|path| path.join("."))
 }
@@ -34,7 +34,7 @@ fn in_field(field: &str, live: &Value, desired: &Value) -> Option<Vec<String>> {
 }
 
 fn in_key(key: &str, live: Option<&Value>, desired: &Value) -> Option<Vec<String>> {
-    // The API server does not tell an empty list from none.
+    // The API server does not distinguish an empty list from an absent one.
     let inner = match live.filter(|live| !live.is_null()) {
         None => (!is_empty_list(desired)).then(Vec::new),
         Some(live) => in_field(key, live, desired),

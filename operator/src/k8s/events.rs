@@ -1,4 +1,4 @@
-//! Events on our objects: what happened, for people who look with `kubectl describe`.
+//! Writes Kubernetes events about Felix's resources, which `kubectl describe` shows.
 
 mod transitions;
 
@@ -27,22 +27,22 @@ use tokio::time::Instant;
 
 use crate::k8s::{api_error::is_not_found, names::FIELD_MANAGER};
 
-/// Most bytes of an event's note; the API server refuses more than 1 kB.
+/// Maximum length of an event's note in bytes. The API server refuses more than 1 kB.
 const MAX_NOTE_BYTES: usize = 1000;
-/// Most bytes of an object's name.
+/// Maximum length of an object's name in bytes.
 const MAX_NAME_BYTES: usize = 253;
-/// The same about the same object within this time is one event that is counted.
+/// A repeated event within this time raises the count of the first one.
 const SAME_EVENT: Duration = Duration::from_secs(360);
-/// Most events that are remembered, 1 MB of notes: what is told beyond them is not counted but told again.
+/// Maximum number of remembered events, about 1 MB of notes. Repetitions of further events are written as new events.
 const MAX_TOLD: usize = 1024;
 
 /// Writes events. A failure to write one is logged and changes nothing else.
 ///
-/// kube's own recorder appends a number to the object's whole name, which the API server refuses where that is long.
+/// kube's own recorder appends a number to the object's whole name, which the API server refuses if that name is long.
 #[derive(Clone)]
 pub(crate) struct Events {
     client: Client,
-    /// The host, which is the pod.
+    /// The host name, which is the pod's name.
     instance: String,
     told: Arc<Mutex<HashMap<Key, Told>>>,
 }
@@ -74,7 +74,7 @@ impl Events {
         }
     }
 
-    /// Something happened as it should.
+    /// Writes an event of type Normal.
     pub(crate) async fn normal<K: Resource<DynamicType = ()>>(
         &self,
         object: &K,
@@ -84,7 +84,7 @@ impl Events {
         self.publish(object, EventType::Normal, reason, note.into()).await;
     }
 
-    /// Something needs a look.
+    /// Writes an event of type Warning.
     pub(crate) async fn warning<K: Resource<DynamicType = ()>>(
         &self,
         object: &K,
@@ -95,7 +95,7 @@ impl Events {
             .await;
     }
 
-    /// Conditions that turned. `planned`: brokers start or restart because somebody has asked for it.
+    /// Writes an event for each condition that has changed. `planned`: brokers start or restart on request.
     pub(crate) async fn transitions<K>(
         &self,
         object: &K,
@@ -149,7 +149,7 @@ impl Events {
                 .patch(&name, &PatchParams::default(), &Patch::Merge(&body))
                 .await
             {
-                // Somebody has deleted it.
+                // The event was deleted, so a new one is written.
                 Err(error) if is_not_found(&error) => {}
                 result => return result.map(drop),
             }
@@ -184,7 +184,7 @@ impl Events {
         Ok(())
     }
 
-    /// Counts one more where the same was told a short while ago: the name of that event, and how often with this one.
+    /// If the same event was written recently, raises its count, and returns its name and the new count.
     fn count(&self, key: &Key) -> Option<(String, i32)> {
         let mut all = self.lock();
         all.retain(|_, told| told.last.elapsed() < SAME_EVENT);
@@ -200,7 +200,7 @@ impl Events {
     }
 }
 
-/// The name of an event: its object's, as much of it as fits, and the time, which no other event of that object has.
+/// The name of an event: as much of the object's name as fits, and the time, which makes it unique.
 fn event_name(object: &str, time: Timestamp) -> String {
     let time = format!("{:x}", time.as_nanosecond());
     let room = MAX_NAME_BYTES - 1 - time.len();
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_more_events_are_remembered_than_there_is_room_for() {
+    async fn the_number_of_remembered_events_is_bounded() {
         let api = FakeApi::default();
         let events_of = Events::new(api.client());
         for number in 0..1030 {
@@ -309,7 +309,7 @@ mod tests {
             (&json!("Warning"), &json!("no"))
         );
         assert_eq!(event["series"]["count"], 3);
-        // One that somebody has deleted is told anew, and so is another reason.
+        // A deleted event is written again, and another reason is another event.
         let name = event["metadata"]["name"].as_str().unwrap();
         api.remove(&format!("/apis/events.k8s.io/v1/namespaces/ns/events/{name}"));
         events_of.warning(&stream, "ReadyRefused", "no").await;

@@ -1,4 +1,4 @@
-//! The name and the labels of every object, from the cluster that it belongs to.
+//! The names of a cluster's Kubernetes objects, and all labels, annotations and ports that the operator uses.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ pub(crate) const FIELD_MANAGER: &str = "felix-operator";
 pub(crate) const FINALIZER: &str = "felix.dev/operator";
 /// The label that names the FelixCluster that an object belongs to.
 pub(crate) const CLUSTER_LABEL: &str = "felix.dev/cluster";
-/// The label with the identity of a cluster, on what outlives the FelixCluster object.
+/// The label with a cluster's ID, on the objects that outlive the FelixCluster.
 pub(crate) const CLUSTER_ID_LABEL: &str = "felix.dev/cluster-id";
 /// The label that names the instance of an application, here the FelixCluster.
 pub(crate) const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
@@ -23,11 +23,11 @@ pub(crate) const APPLIED_HASH: &str = "felix.dev/applied-hash";
 pub(crate) const CONFIG_HASH: &str = "felix.dev/config-hash";
 /// The generation of the FelixCluster that a StatefulSet was last applied for.
 pub(crate) const SPEC_GENERATION: &str = "felix.dev/spec-generation";
-/// The hash of what in that spec decides about pods.
+/// The hash of those fields of that spec that affect the pods.
 pub(crate) const SPEC_HASH: &str = "felix.dev/spec-hash";
 /// The hash of a StatefulSet's pod template as an operator has rendered it, on the StatefulSet, the template and so each pod.
 pub(crate) const TEMPLATE_HASH: &str = "felix.dev/template-hash";
-/// On a FelixCluster: any new value restarts its brokers. On their pods: the value for which they were made.
+/// On a FelixCluster: any new value restarts its brokers. On their pods: the value that they were created with.
 pub(crate) const RESTARTED_AT: &str = "felix.dev/restarted-at";
 /// On a FelixCluster: the number of the latest restore of its volumes from a backup.
 pub(crate) const RESTORES: &str = "felix.dev/restores";
@@ -37,15 +37,16 @@ pub(crate) const ROLLOUT_RESTART: &str = "kubectl.kubernetes.io/restartedAt";
 pub(crate) const DELETE_STREAMS: &str = "felix.dev/delete-streams";
 /// On a FelixCluster: any new value replaces its CA.
 pub(crate) const REPLACE_CA: &str = "felix.dev/replace-ca";
-/// On a FelixCluster: the time that clients get to learn of that CA, before the brokers switch to it.
+/// On a FelixCluster: the time that clients get to trust the new CA, before the brokers switch to it.
 pub(crate) const REPLACE_CA_DELAY: &str = "felix.dev/replace-ca-delay";
-/// On a FelixStream: the incarnation whose loss somebody has seen, so that the status need not tell it any longer.
+/// On a FelixStream: acknowledges the loss of this incarnation, so that the status stops reporting it.
 pub(crate) const ACCEPT_LOSS: &str = "felix.dev/accept-loss";
-/// On the CA's Secret, which outlives pods, volumes and the FelixCluster: the cluster was founded, and needs so many brokers.
+/// On the CA's Secret, which outlives pods, volumes and the FelixCluster: the cluster was bootstrapped, and needs this number of
+/// brokers.
 pub(crate) const MIN_REPLICAS: &str = "felix.dev/min-replicas";
-/// What a claim was made for (class and size), on the claim template and so on each claim.
+/// The class and size that a claim was created with. It is on the claim template, and so on each claim.
 pub(crate) const REQUESTED_STORAGE: &str = "felix.dev/requested-storage";
-/// On the Service for outside clients: the class of load balancer that it was made for.
+/// On the external Service: the load balancer class that it was created with.
 pub(crate) const REQUESTED_CLASS: &str = "felix.dev/requested-class";
 /// The ConfigMap with the largest UDP buffers that any FelixCluster asks for, in the namespace of the node tuner.
 pub(crate) const UDP_BUFFERS_CONFIG_MAP: &str = "felix-udp-buffers";
@@ -57,7 +58,7 @@ pub(crate) const BROKER_CONTAINER: &str = "broker";
 
 /// UDP port of QUIC.
 pub(crate) const QUIC_PORT: u16 = 5000;
-/// UDP port for brokers among themselves.
+/// UDP port for traffic between brokers.
 pub(crate) const PEER_PORT: u16 = 5001;
 /// TCP port of /livez, /readyz and /metrics.
 pub(crate) const METRICS_PORT: u16 = 8080;
@@ -72,7 +73,7 @@ pub(crate) struct ClusterNames {
 }
 
 impl ClusterNames {
-    /// Of the FelixCluster `cluster` in `namespace`.
+    /// The names for the FelixCluster `cluster` in `namespace`.
     pub(crate) fn new(namespace: impl Into<String>, cluster: impl Into<String>) -> Self {
         Self {
             cluster: cluster.into(),
@@ -80,7 +81,7 @@ impl ClusterNames {
         }
     }
 
-    /// The FelixCluster itself.
+    /// The name of the FelixCluster.
     pub(crate) fn cluster(&self) -> &str {
         &self.cluster
     }
@@ -105,7 +106,7 @@ impl ClusterNames {
         self.cluster.clone()
     }
 
-    /// The Service for clients outside of Kubernetes. Users may have a `-external` of their own.
+    /// The external Service, for clients outside of Kubernetes. Users may already have one with the suffix `-external`.
     pub(crate) fn outside_service(&self) -> String {
         format!("{}-outside", self.cluster)
     }
@@ -145,7 +146,7 @@ impl ClusterNames {
         format!("{CLAIM_TEMPLATE}-{}", self.pod(ordinal))
     }
 
-    /// Whether a pod of this name is a broker's. Anybody can put our labels on a pod of his own.
+    /// Whether this is the name of a broker's pod. Labels do not suffice, because anybody can put them on a pod.
     pub(crate) fn is_pod(&self, name: &str) -> bool {
         self.ordinal(name).is_some()
     }
@@ -156,7 +157,7 @@ impl ClusterNames {
         (pod == self.pod(number)).then_some(number)
     }
 
-    /// Whether a claim of this name is a broker's. A copy that somebody made of one carries our labels, too.
+    /// Whether this is the name of a broker's claim. Labels do not suffice, because a clone of a claim has them, too.
     pub(crate) fn is_claim(&self, name: &str) -> bool {
         let rest = name.strip_prefix(CLAIM_TEMPLATE);
         rest.and_then(|rest| rest.strip_prefix('-'))
@@ -178,8 +179,8 @@ impl ClusterNames {
         format!("{}.{}.svc:{QUIC_PORT}", self.client_service(), self.namespace)
     }
 
-    /// What selects the broker pods. These labels never change: a StatefulSet's selector cannot. Kubernetes puts them on the
-    /// claims too, see [`Self::lasting_labels`].
+    /// The labels that select the broker pods. They must never change, because a StatefulSet's selector is immutable. Kubernetes
+    /// also puts them on the claims; see [`Self::lasting_labels`].
     pub(crate) fn selector(&self) -> BTreeMap<String, String> {
         string_map([
             ("app.kubernetes.io/name", "felix"),
@@ -196,8 +197,8 @@ impl ClusterNames {
         labels
     }
 
-    /// The labels of what outlives the FelixCluster. Without the instance: by that label Argo CD may take it for a part of an
-    /// application of the cluster's name, and prune what has no owner.
+    /// The labels of objects that outlive the FelixCluster. They lack the instance label: Argo CD may take an object with it for
+    /// part of an application of that name, and prune it because it has no owner.
     pub(crate) fn lasting_labels(&self, cluster_id: &str) -> BTreeMap<String, String> {
         let mut labels = self.labels();
         labels.remove(INSTANCE_LABEL);
@@ -215,8 +216,8 @@ pub(crate) fn stream_name(stream: &FelixStream) -> String {
         .unwrap_or_else(|| stream.name_any())
 }
 
-/// How a broker records the FelixStream that a stream belongs to: by name, so that one that was deleted and made again takes its
-/// stream back.
+/// The owner that a broker records for the stream of a FelixStream. It has no uid, so that a recreated FelixStream adopts its
+/// stream.
 pub(crate) fn owner_of(namespace: &str, stream: &str) -> String {
     format!("FelixStream/{namespace}/{stream}")
 }

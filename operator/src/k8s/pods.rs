@@ -1,4 +1,4 @@
-//! What the pods of brokers and benchmarks have in common.
+//! Pod settings that brokers and benchmark Jobs share: scheduling, and opting out of service meshes.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
-/// Labels and annotations of a pod that no service mesh puts its proxy into: a proxy does not carry QUIC, would refuse the
-/// operator's calls to a broker, and would keep a Job alive after its end.
+/// Adds the labels and annotations that keep service meshes from injecting a proxy. A proxy does not carry QUIC, would refuse the
+/// operator's requests to a broker, and would keep a finished Job alive.
 pub(crate) fn outside_of_meshes(
     mut labels: BTreeMap<String, String>,
     mut annotations: BTreeMap<String, String>,
 ) -> ObjectMeta {
     labels.insert("sidecar.istio.io/inject".to_owned(), "false".to_owned());
-    // Istio without sidecars redirects the traffic of a pod on its node instead.
+    // Istio's ambient mode redirects a pod's traffic on the node, without a sidecar.
     labels.insert("istio.io/dataplane-mode".to_owned(), "none".to_owned());
     annotations.insert("linkerd.io/inject".to_owned(), "disabled".to_owned());
     ObjectMeta {
@@ -31,7 +31,7 @@ pub(crate) fn outside_of_meshes(
     }
 }
 
-/// A pod that may run on the Linux nodes where the spec says, and says nothing else.
+/// A pod spec with only the scheduling fields set. It selects Linux nodes by default.
 pub(crate) fn scheduling(scheduling: &SchedulingSpec) -> PodSpec {
     let on_nodes = |spec| Affinity {
         node_affinity: Some(node_affinity(spec)),
@@ -112,7 +112,7 @@ fn toleration(spec: &TolerationSpec) -> Toleration {
     }
 }
 
-/// Kubernetes leaves empty lists out, so what is sent is what comes back.
+/// Turns an empty list into `None`. Kubernetes omits empty lists, so the stored object then equals the one that was sent.
 pub(crate) fn not_empty<T>(list: Vec<T>) -> Option<Vec<T>> {
     Some(list).filter(|list| !list.is_empty())
 }

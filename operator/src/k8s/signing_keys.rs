@@ -1,4 +1,4 @@
-//! The issuer and the public keys of ServiceAccount tokens, as the API server names them. All clusters share one reading.
+//! Fetches the issuer and the public keys of ServiceAccount tokens from the API server, and caches them for all clusters.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use tokio::{
 
 use crate::k8s::api_error::message;
 
-/// Where the API server names the issuer.
+/// The API server's OpenID discovery document, which names the issuer.
 pub(crate) const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
-/// Where it has the keys. The `jwks_uri` that it names may lead nowhere in a managed Kubernetes.
+/// The API server's public keys. The `jwks_uri` of the discovery document may be unreachable in a managed Kubernetes.
 pub(crate) const KEYS_PATH: &str = "/openid/v1/jwks";
 
-/// How long a reading is shared. Each cluster asks once a minute, so a new key is this much later at worst.
+/// How long a result is cached. Each cluster reads it once a minute, and this adds to the delay of a new key.
 const SHARED_FOR: Duration = Duration::from_secs(10);
-/// How long a reading may take. A changed rule may be waiting behind it.
+/// Timeout for fetching the keys. It is short, because a changed access rule may be waiting for it.
 const TIME_LIMIT: Duration = Duration::from_secs(3);
 
 /// What is needed to check the token of a ServiceAccount.
@@ -32,21 +32,21 @@ pub(crate) struct Signer {
     pub(crate) keys: Vec<Value>,
 }
 
-/// What is known after a reading.
+/// The result of fetching the keys.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reading {
-    /// The result of the last reading that succeeded.
+    /// The result of the last successful fetch.
     pub(crate) last_good: Option<Signer>,
-    /// Why the newest reading failed.
+    /// Why the latest fetch failed.
     pub(crate) failure: Option<String>,
 }
 
-/// The newest reading and its time.
+/// The cached result and its time.
 #[derive(Default)]
 pub(crate) struct SigningKeys(Mutex<(Option<Instant>, Reading)>);
 
 impl SigningKeys {
-    /// Asks the API server, unless that was done a moment ago.
+    /// Fetches the keys, unless the cached result is recent.
     pub(crate) async fn read(&self, client: &Client) -> Reading {
         let mut newest = self.0.lock().await;
         let (read_at, reading) = &mut *newest;

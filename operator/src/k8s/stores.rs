@@ -1,4 +1,4 @@
-//! What the running controllers know of their objects, for metrics that are made at each scrape.
+//! Gives the metrics access to the controllers' caches of objects, which they read at each scrape.
 
 use std::{
     fmt,
@@ -7,15 +7,15 @@ use std::{
 
 use kube::{Resource, core::DeserializeGuard, runtime::reflector::Store};
 
-/// An object of ours, or what is left of one that cannot be read.
+/// One of Felix's resources, or its metadata and the error if it cannot be deserialized.
 pub(crate) type Guarded<K> = DeserializeGuard<K>;
 
-/// The stores of one kind, one for each place where a controller runs. A replica that does no work has none.
+/// The caches of one kind, one for each running controller. A standby operator has none.
 #[derive(Clone)]
 pub(crate) struct Stores<K: Resource<DynamicType = ()> + 'static>(Arc<Mutex<Vec<Store<Guarded<K>>>>>);
 
 impl<K: Resource<DynamicType = ()> + Clone> Stores<K> {
-    /// From now on also has the objects of this store.
+    /// Adds a controller's cache.
     pub(crate) fn add(&self, store: Store<Guarded<K>>) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(store);
     }

@@ -1,5 +1,5 @@
-//! A limit for how long the API server may take to begin an answer. Lists and watches of the controllers have no other: one that hangs
-//! would keep a kind from ever being looked after again.
+//! Client middleware: a timeout for the start of the API server's response. The controllers' lists and watches have no other
+//! timeout, and one that hangs would stop the reconciling of its kind forever.
 
 use std::{
     task::{Context, Poll},
@@ -11,15 +11,15 @@ use hyper::Request;
 use kube::client::Body;
 use tower::{BoxError, Layer, Service};
 
-/// After this time the API server itself gives up a request. A watch is answered at once, and its events come later.
+/// The API server's own request timeout. The response to a watch starts at once, and its events come later.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A request that was given up.
+/// The error for a request that has timed out.
 #[derive(Debug, thiserror::Error)]
 #[error("the API server did not answer within {LIMIT:?}")]
 pub(crate) struct NoAnswer;
 
-/// Puts the limit on a client's requests.
+/// Adds the timeout to a client's requests.
 pub(crate) struct PatienceLayer;
 
 impl<S> Layer<S> for PatienceLayer {
@@ -30,7 +30,7 @@ impl<S> Layer<S> for PatienceLayer {
     }
 }
 
-/// A client's requests with the limit.
+/// The service that enforces the timeout.
 pub(crate) struct Patient<S>(S);
 
 impl<S> Service<Request<Body>> for Patient<S>

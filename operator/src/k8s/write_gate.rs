@@ -1,4 +1,4 @@
-//! The gate before every write: shut unless this operator holds the Lease for long enough still.
+//! Client middleware that fences writes: they fail unless this operator is the leader, with enough time left on its Lease.
 
 use std::{
     sync::{Arc, Mutex},
@@ -11,7 +11,7 @@ use kube::client::Body;
 use tokio::time::Instant;
 use tower::{BoxError, Layer, Service};
 
-/// Until when writes may pass.
+/// The deadline until which writes may pass.
 #[derive(Debug)]
 pub(crate) struct Gate(Mutex<Option<Until>>);
 
@@ -21,18 +21,18 @@ enum Until {
     Time(Instant),
 }
 
-/// A write that was held back: the Lease may be another's.
+/// The error for a write that was blocked, because another operator may hold the Lease.
 #[derive(Debug, thiserror::Error)]
 #[error("not written: this operator does not hold the Lease for long enough")]
 pub(crate) struct Shut;
 
 impl Gate {
-    /// Lets nothing through yet.
+    /// A gate that blocks writes until [`Self::open_until`] is called.
     pub(crate) fn closed() -> Self {
         Self(Mutex::new(None))
     }
 
-    /// Lets everything through: there is no other operator.
+    /// A gate that is always open, for an operator without leader election.
     pub(crate) fn open() -> Self {
         Self(Mutex::new(Some(Until::Always)))
     }
@@ -57,7 +57,7 @@ impl Gate {
     }
 }
 
-/// Puts the gate before a client's requests.
+/// Adds the gate to a client's requests.
 pub(crate) struct GateLayer(pub(crate) Arc<Gate>);
 
 impl<S> Layer<S> for GateLayer {
@@ -71,7 +71,7 @@ impl<S> Layer<S> for GateLayer {
     }
 }
 
-/// A client's requests behind the gate.
+/// The service that checks the gate.
 pub(crate) struct Gated<S> {
     inner: S,
     gate: Arc<Gate>,

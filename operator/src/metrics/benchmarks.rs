@@ -1,5 +1,5 @@
-//! The figures of finished benchmarks as metrics: a Job's own endpoint is gone by then, so the operator shows them for as
-//! long as the FelixBenchmark exists.
+//! Exports the results of finished benchmarks as metrics. A Job's own endpoint is gone by then, so the operator exports them for
+//! as long as the FelixBenchmark exists.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use crate::k8s::stores::Stores;
 /// Nanoseconds of a second.
 const NANOSECONDS: f64 = 1e9;
 
-/// Where the figures are read at each scrape.
+/// A collector that reads the results from the controllers' caches at each scrape.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Results(pub(crate) Stores<FelixBenchmark>);
 
@@ -26,7 +26,7 @@ impl Results {
         results
     }
 
-    /// All benchmarks that have figures, in the order of their names.
+    /// All benchmarks that have results, sorted by name.
     fn benchmarks(&self) -> Vec<FelixBenchmark> {
         let objects = self.0.objects().into_iter();
         let mut found: Vec<FelixBenchmark> = objects.filter_map(|object| object.0.clone().ok()).collect();
@@ -47,7 +47,7 @@ impl Collector for Results {
     }
 }
 
-/// A metric that has one value a row.
+/// A metric with one value for each row.
 struct RowMetric {
     name: &'static str,
     help: &'static str,
@@ -72,7 +72,7 @@ const ROW_METRICS: [RowMetric; 4] = [
     },
     RowMetric {
         name: "felix_benchmark_dropped_records",
-        help: "Records that subscribers were told they did not get",
+        help: "Records that subscribers missed, reported as gaps",
         value: |row| row.dropped,
     },
 ];

@@ -1,4 +1,4 @@
-//! What the operator counts and measures of itself and tells of its objects, in the registry that /metrics shows.
+//! The operator's Prometheus metrics: about its own reconciles, and about the resources that it manages.
 
 mod benchmarks;
 mod readiness;
@@ -13,7 +13,7 @@ use prometheus_client::{
 
 use self::{benchmarks::Results, readiness::ReadyMetrics};
 
-/// Upper bounds of a reconcile's duration in seconds: from one without a write to one that ran into the time limit.
+/// Histogram buckets for the duration of a reconcile, in seconds.
 const DURATION_BUCKETS: [f64; 10] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
 
 /// Kind of the object.
@@ -44,7 +44,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Registers everything: under `felix_operator_` what the operator measures of itself.
+    /// Registers all metrics. Those about the operator itself begin with `felix_operator_`.
     pub(crate) fn register(registry: &mut Registry) -> Self {
         let metrics = Self {
             reconciles: Family::default(),
@@ -73,7 +73,7 @@ impl Metrics {
         );
         operator.register(
             "leader",
-            "1 where this replica does the work",
+            "1 if this replica is the leader",
             metrics.leader.clone(),
         );
         operator.register(
@@ -84,7 +84,7 @@ impl Metrics {
         metrics
     }
 
-    /// One reconcile ended.
+    /// Records a finished reconcile.
     pub(crate) fn observe_reconcile(&self, kind: &'static str, result: &'static str, took: Duration) {
         self.reconciles
             .get_or_create(&ResultLabels { kind, result })
@@ -94,17 +94,17 @@ impl Metrics {
             .observe(took.as_secs_f64());
     }
 
-    /// A watch failed and is tried again.
+    /// Counts a failed watch.
     pub(crate) fn observe_watch_error(&self, kind: &'static str) {
         self.watch_errors.get_or_create(&KindLabel { kind }).inc();
     }
 
-    /// So many more of the watched namespaces could not be listed yet.
+    /// Adds to the number of watched namespaces that could not be listed yet.
     pub(crate) fn add_unserved(&self, more: i64) {
         self.unserved.inc_by(more);
     }
 
-    /// Whether this replica does the work.
+    /// Sets whether this replica is the leader.
     pub(crate) fn set_leader(&self, leads: bool) {
         self.leader.set(i64::from(leads));
     }

@@ -1,4 +1,5 @@
-//! Whether clusters and streams are ready, as metrics: a broker that crashes, finds no node or has no image exports none.
+//! Exports whether clusters and streams are ready. The operator has to, because a broker that crashes, is unschedulable or has no
+//! image exports no metrics.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +15,7 @@ use prometheus_client::{
 
 use crate::k8s::stores::{Guarded, Stores};
 
-/// Where the conditions are read at each scrape.
+/// A collector that reads the conditions from the controllers' caches at each scrape.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadyMetrics {
     /// The clusters that are shown.
@@ -41,10 +42,10 @@ impl Collector for ReadyMetrics {
     }
 }
 
-/// What is told of a cluster.
+/// The values that are exported for a cluster and its streams.
 #[derive(Default)]
 struct Told {
-    /// Absent where streams name a cluster that does not exist.
+    /// `None` if streams refer to a cluster that does not exist.
     cluster: Option<ToldOfCluster>,
     ready_streams: i64,
     other_streams: i64,
@@ -70,10 +71,10 @@ const CONDITIONS: [(&str, &str, &str); 3] = [
     ),
 ];
 
-/// What spec and status of a cluster say.
+/// The values from the spec and status of a cluster.
 struct ToldOfCluster {
     conditions: Vec<Condition>,
-    /// Absent where the object cannot be read: its brokers may well serve.
+    /// `None` if the object cannot be deserialized; its brokers may still serve.
     ready_brokers: Option<i32>,
     desired_brokers: Option<i32>,
 }
@@ -84,8 +85,8 @@ impl ToldOfCluster {
     }
 }
 
-/// By namespace and name of the cluster, those left out that are being deleted or stopped: nobody is to be woken by them. An object that cannot be read is not ready; the
-/// cluster of such a stream is unknown.
+/// Summarizes the clusters by namespace and name. Clusters that are stopped or being deleted are left out, so that they cause no
+/// alert. A cluster that cannot be deserialized is not ready. Such a stream is skipped, because its cluster is unknown.
 fn summary(
     clusters: &[Arc<Guarded<FelixCluster>>],
     streams: &[Arc<Guarded<FelixStream>>],
@@ -219,7 +220,8 @@ fn encode_clusters(
     Ok(())
 }
 
-/// `cluster` is released, but many installations use that label for the Kubernetes cluster, and overwrite it.
+/// The label `cluster` stays for compatibility. Many installations overwrite it with the Kubernetes cluster, hence
+/// `felix_cluster`.
 fn labels((namespace, cluster): &(String, String)) -> Vec<(&'static str, &str)> {
     vec![
         ("namespace", namespace),

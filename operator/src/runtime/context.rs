@@ -1,4 +1,4 @@
-//! What every reconcile needs: the client, the settings, and where to count and tell.
+//! The state that all reconciles share: the Kubernetes client, settings, events, metrics and caches.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -11,26 +11,26 @@ use crate::{
     metrics::Metrics,
 };
 
-/// Where one controller runs.
+/// The namespaces that one controller watches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
-    /// In every namespace.
+    /// All namespaces.
     Everywhere,
-    /// In this one.
+    /// One namespace.
     Namespace(String),
 }
 
 /// Shared by all controllers.
 pub(crate) struct Context {
-    /// The API server.
+    /// The client for the API server.
     pub(crate) client: Client,
-    /// Which namespaces are looked after.
+    /// Which namespaces are watched.
     pub(crate) scope: Scope,
     /// The operator's own namespace.
     pub(crate) operator_namespace: String,
-    /// The namespace of the ConfigMap with the largest UDP buffers, where there is a node tuner that reads it.
+    /// The namespace of the ConfigMap with the largest UDP buffers, if a node tuner reads it.
     pub(crate) udp_buffers_namespace: Option<String>,
-    /// The most bytes to which that tuner raises a node's limits, where it is known.
+    /// Maximum in bytes to which that tuner raises a node's limits, if it is known.
     pub(crate) udp_buffers_max_bytes: Option<i64>,
     /// The broker image of FelixClusters that name none.
     pub(crate) broker_image: String,
@@ -38,26 +38,26 @@ pub(crate) struct Context {
     pub(crate) bench_image: String,
     /// The domain of this Kubernetes, for example cluster.local, where it is known.
     pub(crate) cluster_domain: Option<String>,
-    /// What brokers and benchmarks listen on, to be reached at every address of their pods.
+    /// The wildcard address that brokers and benchmarks listen on.
     pub(crate) any_address: IpAddr,
-    /// How often everything is looked at again although nothing changed.
+    /// The resync period: every object is reconciled this often, even without a change.
     pub(crate) resync: Duration,
-    /// The TCP port of the brokers' admin API; another one in tests only.
+    /// The TCP port of the brokers' admin API. Only tests change it.
     pub(crate) admin_port: u16,
-    /// Events on our objects.
+    /// Writes Kubernetes events.
     pub(crate) events: Events,
     /// Counters of the operator.
     pub(crate) metrics: Metrics,
-    /// The brokers that the streams of a cluster share.
+    /// The admin connections and stream lists that the FelixStreams of a cluster share.
     pub(crate) brokers: Brokers,
-    /// The brokers that are not asked about themselves for a while.
+    /// The back-off for brokers that do not respond.
     pub(crate) silences: Silences,
     /// The keys with which the API server signs tokens.
     pub(crate) signing_keys: SigningKeys,
 }
 
 impl Context {
-    /// From the settings; finds the operator's namespace and the cluster's domain where they are not set.
+    /// Builds it from the settings. It detects the operator's namespace and the cluster domain unless they are set.
     pub(crate) fn new(client: Client, args: &RunArgs, metrics: Metrics) -> Self {
         let operator_namespace = args
             .operator_namespace
@@ -83,7 +83,7 @@ impl Context {
         }
     }
 
-    /// Where controllers run: one for each namespace that is looked after, or one for all.
+    /// The targets of the controllers: one for each watched namespace, or one for all.
     pub(crate) fn places(&self) -> Vec<Place> {
         match &self.scope {
             Scope::All => vec![Place::Everywhere],
@@ -91,7 +91,7 @@ impl Context {
         }
     }
 
-    /// Access to a place.
+    /// The API of a kind in a target.
     pub(crate) fn api_in<K>(&self, place: &Place) -> Api<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -102,7 +102,7 @@ impl Context {
         }
     }
 
-    /// One access for each place.
+    /// The API of a kind in each target.
     pub(crate) fn apis<K>(&self) -> Vec<Api<K>>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -110,7 +110,7 @@ impl Context {
         self.places().iter().map(|place| self.api_in(place)).collect()
     }
 
-    /// Access to one namespace.
+    /// The API of a kind in one namespace.
     pub(crate) fn api<K>(&self, namespace: &str) -> Api<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,

@@ -1,4 +1,4 @@
-//! Running controllers: one loop for every kind, with back-off, metrics and unreadable objects handled once.
+//! Runs a controller for any kind, with back-off, metrics, and the handling of objects that cannot be deserialized.
 
 use std::{fmt::Debug, sync::Arc, time::Duration};
 
@@ -31,12 +31,12 @@ use crate::{
     },
 };
 
-/// How long one reconcile may take: longer means that the API server or a broker hangs.
+/// Timeout for one reconcile. If it expires, the API server or a broker hangs.
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(60);
-/// Changes of one object within this time are one.
+/// Changes of an object within this time cause only one reconcile.
 const DEBOUNCE: Duration = Duration::from_millis(200);
 
-/// A kind that the operator keeps: what to do with one object of it.
+/// The reconcile logic for one kind.
 pub(crate) trait Reconciler: Send + Sync + 'static {
     /// The kind.
     type Object: Resource<DynamicType = (), Scope = NamespaceResourceScope>
@@ -49,7 +49,7 @@ pub(crate) trait Reconciler: Send + Sync + 'static {
     /// Its name, for metrics and messages.
     const KIND: &'static str;
 
-    /// Brings one object to what it should be, through [`crate::runtime::failure::reporting`].
+    /// Brings one object to its desired state. Implementations use [`crate::runtime::failure::reporting`].
     fn reconcile(
         &self,
         object: Arc<Self::Object>,
@@ -92,7 +92,7 @@ pub(crate) async fn run<R: Reconciler>(
         .for_each(|result| {
             match result {
                 Ok(_) | Err(controller::Error::ReconcilerFailed(..)) => {}
-                // What has failed is looked for again; here ends what is kept about one that is gone.
+                // The retry of a failed object ends up here once the object is deleted. This drops its retry count.
                 Err(controller::Error::ObjectNotFound(gone)) => {
                     retries.succeeded(&(gone.namespace, gone.name))
                 }
@@ -117,14 +117,14 @@ async fn reconcile<R: Reconciler>(
     let result = match &object.0 {
         Ok(readable) => shared.reconciler.reconcile(Arc::new(readable.clone())).await,
         Err(invalid) => {
-            // Where even that is refused, the log has it.
+            // If this write is refused too, only the log reports the error.
             if let Err(error) = status::write_unreadable(&shared.context, &object, &invalid.error).await {
                 tracing::warn!(%error, object = %object.name_any(), "the status of an unreadable object was not written");
             }
             Err(ReconcileError::Unreadable(invalid.error.clone()))
         }
     };
-    // That an object has changed meanwhile is no failure: it is looked at again at once.
+    // A race with another writer is no failure: the object is reconciled again shortly.
     let is_fine = result.as_ref().err().is_none_or(ReconcileError::is_race);
     let outcome = if is_fine { "ok" } else { "error" };
     shared
@@ -137,7 +137,7 @@ async fn reconcile<R: Reconciler>(
     result
 }
 
-/// Gives up what takes longer: a request to the API server has no limit of its own.
+/// Runs `work` with a timeout.
 pub(crate) async fn within<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, ReconcileError>>,
@@ -153,7 +153,7 @@ fn error_policy<R: Reconciler>(
 ) -> Action {
     let (kind, name, namespace) = (R::KIND, object.name_any(), object.namespace());
     if error.is_race() {
-        tracing::info!(kind, object = name, namespace, %error, "something has changed meanwhile; looking again");
+        tracing::info!(kind, object = name, namespace, %error, "something has changed meanwhile; reconciling again");
     } else {
         tracing::warn!(kind, object = name, namespace, %error, "reconcile failed");
     }
@@ -162,12 +162,12 @@ fn error_policy<R: Reconciler>(
         .failed((object.namespace(), object.name_any()), error, rand::random())
 }
 
-/// What is watched of child kinds: the objects that carry the operator's label.
+/// The watch of owned objects: those with the operator's managed-by label.
 pub(crate) fn ours() -> watcher::Config {
     watcher::Config::default().labels(&format!("{MANAGED_BY_LABEL}={FIELD_MANAGER}"))
 }
 
-/// Also reconciles the root of each changed child; `root` reads it off the child's metadata, which is all that is read.
+/// Watches the metadata of owned objects. When one changes, the resource that `root` derives from it is reconciled.
 pub(crate) fn watch<K, R>(
     controller: Controller<Guarded<R>>,
     api: Api<PartialObjectMeta<K>>,
@@ -180,10 +180,10 @@ where
     controller.watches(api, ours(), move |child| root(&child))
 }
 
-/// Fails with what is missing unless the kind can be listed: a missing right must not look like emptiness.
+/// Checks that the kind can be listed, so that a missing permission does not look like an empty list.
 ///
 /// # Errors
-/// The API server's answer.
+/// The API server's error.
 pub(crate) async fn check_access<K>(api: Api<K>) -> Result<(), kube::Error>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_object_that_cannot_be_read_is_told_so_and_waits_for_a_change() {
+    async fn an_object_that_cannot_be_read_gets_a_condition_and_waits_for_a_change() {
         let api = FakeApi::default();
         let mut odd = json!({
             "apiVersion": "felix.dev/v1alpha1", "kind": "FelixCluster",
@@ -278,7 +278,7 @@ mod tests {
         for kept in ["defaultImage", "clusterID"] {
             assert_eq!(status[kept], odd["status"][kept], "{kept}");
         }
-        // Said again in the same words: for the API server that is no change.
+        // A second reconcile writes nothing, because the status is unchanged.
         let _ = reconcile(object, shared).await;
         assert_eq!(api.get(CLUSTER).unwrap()["status"], status);
     }

@@ -1,4 +1,4 @@
-//! Steps of a reconcile that fail. They stop no independent step, and the object's status or an event names them.
+//! Collects the failures of a reconcile's steps. A failure stops no independent step, and the status or an event reports it.
 
 use std::time::Duration;
 
@@ -10,15 +10,15 @@ use crate::runtime::{
     retry::ReconcileError,
 };
 
-/// How long it may take to write a failure into the status.
+/// Timeout for writing a failure into the status.
 const REPORT_LIMIT: Duration = Duration::from_secs(10);
 
-/// Something that keeps the operator from going on.
+/// Why a reconcile cannot reach the desired state, in the form of a condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Obstacle {
-    /// In one word.
+    /// The reason of the condition.
     pub(crate) reason: &'static str,
-    /// What and what to do.
+    /// The cause and the remedy.
     pub(crate) message: String,
 }
 
@@ -36,10 +36,10 @@ impl From<&ReconcileError> for Obstacle {
 pub(crate) struct Failures(Vec<ReconcileError>);
 
 impl Failures {
-    /// Records the error of a step, and returns `None` then.
+    /// Returns the value of a step, or records its error and returns `None`.
     ///
     /// # Errors
-    /// A race, after which no step may go on with what was read.
+    /// A race with another writer. The reconcile must end then, because what it has read is stale.
     pub(crate) fn record<T>(
         &mut self,
         result: Result<T, impl Into<ReconcileError>>,
@@ -54,7 +54,7 @@ impl Failures {
         }
     }
 
-    /// All messages, beginning with that of `other`, under the first reason.
+    /// Joins all messages, beginning with that of `other`. The reason is that of the first.
     pub(crate) fn obstacle(&self, other: Option<Obstacle>) -> Option<Obstacle> {
         let all = other.into_iter().chain(self.0.iter().map(Obstacle::from));
         all.reduce(|first, next| Obstacle {
@@ -78,11 +78,11 @@ impl Failures {
     }
 }
 
-/// Runs the steps of a reconcile within the time limit. If they end before the status is written, `report` writes why. If that
-/// fails too, an event says so.
+/// Runs the steps of a reconcile with a timeout. If they end before the status is written, `report` writes the cause. If that
+/// fails too, an event reports it.
 ///
 /// # Errors
-/// That of the steps.
+/// The error of the steps.
 pub(crate) async fn reporting<K, F>(
     context: &Context,
     object: &K,
@@ -101,7 +101,7 @@ where
     if reported.is_err_and(|again| !again.is_race()) {
         let note = format!("the status is out of date, because the operator cannot write it: {error}");
         let event = context.events.warning(object, "StatusNotWritten", note);
-        // The API server may not answer at all. The log has the error then.
+        // The API server may not respond at all. Only the log has the error then.
         let _ = tokio::time::timeout(REPORT_LIMIT, event).await;
     }
     Err(error)

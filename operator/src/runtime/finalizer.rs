@@ -1,4 +1,4 @@
-//! Our finalizer: put on objects whose deletion needs the operator, and taken off where nobody will be there for it.
+//! Adds the operator's finalizer to objects whose deletion needs cleanup, and removes it when their namespace is being deleted.
 
 use std::fmt::Debug;
 
@@ -21,16 +21,16 @@ use crate::{
     runtime::context::Context,
 };
 
-/// Whether an object has it.
+/// Whether an object has the finalizer.
 pub(crate) fn is_on<K: Resource>(object: &K) -> bool {
     object.finalizers().iter().any(|finalizer| finalizer == FINALIZER)
 }
 
-/// Puts it on or takes it off, where it is not so already; `object` is then as the API server has it. In a namespace that is
-/// being deleted it is not put on any more: an operator in that namespace goes before the object does.
+/// Adds or removes the finalizer if needed, and updates `object` to the stored version. It is not added in a terminating
+/// namespace, because an operator in that namespace would be deleted before the object.
 ///
 /// # Errors
-/// Where the API server refuses, for one because the object has changed since it was read: no other finalizer is lost.
+/// If the API server refuses, for example because the object has changed since it was read. That check protects other finalizers.
 pub(crate) async fn keep<K>(context: &Context, object: &mut K, wanted: bool) -> Result<(), kube::Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
@@ -63,16 +63,15 @@ where
     Ok(())
 }
 
-/// Whether a namespace is being deleted, and with it all that is in it.
+/// Whether a namespace is being deleted.
 pub(crate) async fn namespace_ends(context: &Context, namespace: &str) -> Result<bool, kube::Error> {
     let namespaces: Api<Namespace> = Api::all(context.client.clone());
     let found = namespaces.get_opt(namespace).await?;
     Ok(found.is_none_or(|namespace| namespace.metadata.deletion_timestamp.is_some()))
 }
 
-/// Takes the finalizers off in a namespace that is being deleted, and tells whether it is. All that they stand for goes
-/// with it, and the operator's rights may go before the objects do: they can be in a Role there. Whoever may not even ask
-/// for the namespace goes on as if it stayed.
+/// If the namespace is being deleted, removes the finalizers in it and returns true. All that they protect is deleted anyway, and
+/// the operator's Role there may be deleted before the objects. Without permission to read the namespace, this returns false.
 pub(crate) async fn let_go_where_namespace_ends(
     context: &Context,
     namespace: &str,
@@ -84,8 +83,8 @@ pub(crate) async fn let_go_where_namespace_ends(
     }
 }
 
-/// The last thing an operator does whose own namespace is being deleted: its pod goes before the other objects there,
-/// and nobody would be left to take the finalizers off.
+/// On shutdown: if the operator's own namespace is being deleted, removes the finalizers there. Its pod is deleted before the
+/// other objects, so nobody could remove them later.
 pub(crate) async fn let_go_with_own_namespace(context: &Context) -> Result<(), kube::Error> {
     let namespace = &context.operator_namespace;
     if namespace_ends(context, namespace).await? {
@@ -100,7 +99,7 @@ async fn take_off_everywhere(context: &Context, namespace: &str) -> Result<(), k
     streams.and(clusters)
 }
 
-/// As many as can be: one that fails keeps no other.
+/// Removes the finalizer from all objects of a kind, and continues after a failure.
 async fn take_off_all<K>(context: &Context, namespace: &str) -> Result<(), kube::Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
@@ -112,7 +111,7 @@ where
         .await?
     {
         if is_on(&object) {
-            tracing::info!(object = %object.name_any(), namespace, "let go of with its namespace");
+            tracing::info!(object = %object.name_any(), namespace, "removing the finalizer in a terminating namespace");
             result = result.and(keep(context, &mut object, false).await);
         }
     }

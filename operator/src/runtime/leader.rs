@@ -1,10 +1,10 @@
-//! Election of the one working operator among several, by a Lease.
+//! Leader election among the operator's replicas, through a Kubernetes Lease.
 //!
-//! The Lease is taken and renewed by replacing it with its resource version, so two cannot take it at once. Whether a
-//! holder is gone is judged by how long this process has seen its record unchanged on its own monotonic clock: the clocks
-//! of two machines need not agree. Who cannot renew in time ends at once; until then the gate (see `gate.rs`) lets no
-//! write through that could come after the end of the Lease. Deletions carry preconditions besides, so that even a
-//! leader that does not know that it is none does no harm.
+//! The Lease is acquired and renewed by an update that names its resource version, so two replicas cannot acquire it at once. A
+//! holder counts as gone when this process has seen its record unchanged for the Lease's duration, on its own monotonic clock. So
+//! the clocks of two machines need not agree. A leader that cannot renew in time exits. Until then the gate (see
+//! `k8s/write_gate.rs`) blocks each write that could arrive after the Lease has expired. Deletions also carry preconditions, so
+//! even a deposed leader does no harm.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,21 +26,21 @@ use crate::k8s::{
     write_gate::Gate,
 };
 
-/// After this time without a renewal others take the Lease.
+/// After this time without a renewal, others may acquire the Lease.
 const DURATION: Duration = Duration::from_secs(15);
-/// After this time without a renewal the holder gives up; what it has sent by then arrives before the Lease ends.
+/// After this time without a renewal, the leader gives up. Its requests in flight then arrive before the Lease expires.
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
-/// Between two renewals, and between two looks at another's Lease.
+/// Interval between two renewals, and between two polls of another replica's Lease.
 const PERIOD: Duration = Duration::from_secs(2);
 const _: () =
     assert!(PERIOD.as_secs() < RENEW_DEADLINE.as_secs() && RENEW_DEADLINE.as_secs() < DURATION.as_secs());
 
-/// A candidate.
+/// A replica that takes part in the election.
 pub(crate) struct Candidate {
     leases: Api<Lease>,
     /// The name of the Lease.
     lease: String,
-    /// Differs between processes, unless it is the name of a pod: that runs one process at a time.
+    /// Unique for each process. A pod's name will do, because a pod runs one operator process at a time.
     identity: String,
     gate: Arc<Gate>,
 }
@@ -51,18 +51,18 @@ struct Seen {
     since: Instant,
 }
 
-/// What came of a renewal.
+/// The result of a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Renewal {
-    /// It is ours for longer.
+    /// The Lease was renewed.
     Done,
-    /// It was changed between look and renewal, perhaps only its labels: the next look tells whose it is.
+    /// The Lease changed between read and update, perhaps only in its labels. The next read shows who holds it.
     Overtaken,
-    /// It is gone or another's.
+    /// The Lease was deleted, or has another holder.
     NotOurs,
 }
 
-/// The Lease is lost.
+/// The error for a lost Lease.
 #[derive(Debug, thiserror::Error)]
 #[error("the Lease {lease} is gone, another's, or could not be renewed for {RENEW_DEADLINE:?}")]
 pub(crate) struct Lost {
@@ -70,7 +70,7 @@ pub(crate) struct Lost {
 }
 
 impl Candidate {
-    /// For the Lease of this namespace and name. `client` must not be behind the gate.
+    /// A candidate for the Lease with this namespace and name. `client` must not be behind the gate.
     pub(crate) fn new(
         client: Client,
         (namespace, lease): (&str, &str),
@@ -85,7 +85,7 @@ impl Candidate {
         }
     }
 
-    /// Waits until the Lease is ours. False: stopped before.
+    /// Waits until this replica holds the Lease. Returns false if it was stopped before.
     pub(crate) async fn acquire(&self, stop: &CancellationToken) -> bool {
         let mut seen = Seen {
             record: None,
@@ -100,7 +100,7 @@ impl Candidate {
             match tried {
                 Ok(Ok(true)) => {
                     self.gate.open_until(started + RENEW_DEADLINE);
-                    tracing::info!(identity = self.identity, "this operator works from now on");
+                    tracing::info!(identity = self.identity, "this operator is the leader now");
                     return true;
                 }
                 Ok(Ok(false)) => {}
@@ -167,7 +167,7 @@ impl Candidate {
         self.replace(&lease).await
     }
 
-    /// Whether nobody holds it, we do, or its holder has not stirred for its whole duration.
+    /// Whether the Lease is free, ours, or has not been renewed for its whole duration.
     fn may_take(&self, record: Option<&LeaseSpec>, seen: &mut Seen) -> bool {
         if seen.record.as_ref() != record {
             *seen = Seen {
@@ -210,7 +210,7 @@ impl Candidate {
         }
     }
 
-    /// Best effort: who takes over otherwise waits for the end of the Lease.
+    /// Best effort. If it fails, the next leader waits until the Lease expires.
     async fn release(&self) {
         let release = async {
             let Some(mut lease) = self.leases.get_opt(&self.lease).await? else {
@@ -232,7 +232,7 @@ impl Candidate {
         }
     }
 
-    /// With the resource version that was read. False: somebody was faster.
+    /// Updates the Lease with the resource version that was read. Returns false on a conflict.
     async fn replace(&self, lease: &Lease) -> Result<bool, kube::Error> {
         match self.leases.replace(&self.lease, &self.params(), lease).await {
             Ok(_) => Ok(true),

@@ -1,4 +1,4 @@
-//! /livez, /readyz and /metrics.
+//! The operator's HTTP server, with /livez, /readyz and /metrics.
 
 use std::{
     net::SocketAddr,
@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) struct Readiness(Arc<AtomicBool>);
 
 impl Readiness {
-    /// From now on it can.
+    /// Marks the operator as ready.
     pub(crate) fn set(&self) {
         self.0.store(true, Ordering::Release);
     }

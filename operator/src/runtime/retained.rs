@@ -1,8 +1,8 @@
-//! Objects that outlive the object they are made for, so that no owner reference may stand on them.
+//! Applies objects that must outlive their FelixCluster, such as the CA's Secret, and so must have no owner reference.
 //!
-//! Nothing would ever take one away that is made a moment after that object was deleted. So it is born with an owner
-//! reference: if its owner is gone by then, the garbage collector takes it. Only after another look at the owner is the
-//! reference taken off, by a change of the very object that was born.
+//! An object that is created just after the FelixCluster was deleted would leak. So it is created with an owner reference, and
+//! the garbage collector deletes it if the owner is gone by then. The operator then checks the owner again, and only then removes
+//! the reference, with the object's uid as a precondition.
 
 use felix_crds::FelixCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -13,7 +13,7 @@ use crate::{
     runtime::{context::Context, retry::ReconcileError},
 };
 
-/// The FelixCluster that something is made for.
+/// The FelixCluster that an object is created for.
 pub(crate) struct Owner<'a> {
     context: &'a Context,
     namespace: &'a str,
@@ -30,10 +30,10 @@ impl<'a> Owner<'a> {
         }
     }
 
-    /// Fails unless the owner is there now, the same one, and not about to go.
+    /// Fails unless the owner exists with the same uid, and is not being deleted.
     ///
     /// # Errors
-    /// [`ReconcileError::OwnerGone`], or the API server's answer.
+    /// [`ReconcileError::OwnerGone`], or the API server's error.
     pub(crate) async fn must_live(&self) -> Result<(), ReconcileError> {
         let api: Api<FelixCluster> = self.context.api(self.namespace);
         let lives = api
@@ -51,7 +51,7 @@ impl<'a> Owner<'a> {
     }
 }
 
-/// Makes an object that outlives its owner as it should be. Its content was decided from `read`.
+/// Applies an object that outlives its owner. Its content was derived from `read`.
 ///
 /// # Errors
 /// See [`ReconcileError`].
@@ -89,8 +89,8 @@ pub(crate) async fn apply_lasting<K: Resource>(
     Ok(())
 }
 
-/// Whether an object that should outlive its owner was born for another one and is about to go with that: what it says is
-/// of no account.
+/// Whether such an object still has the owner reference of an earlier FelixCluster. The garbage collector is about to delete it,
+/// so its content must not be used.
 pub(crate) fn goes_with_another<K: Resource>(object: &K, owner_uid: &str) -> bool {
     object
         .owner_references()

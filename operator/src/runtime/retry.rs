@@ -1,4 +1,4 @@
-//! From a failed reconcile to the next try: how long to wait, per object, and when waiting is no use.
+//! The errors of a reconcile, and the exponential back-off for each object that fails.
 
 use std::{collections::HashMap, hash::Hash, sync::Mutex, time::Duration};
 
@@ -12,47 +12,47 @@ use crate::{
     },
 };
 
-/// The wait after the first failure.
+/// The back-off after the first failure.
 const FIRST_WAIT: Duration = Duration::from_millis(500);
-/// The longest wait: what failed for long is looked at about once a minute.
+/// The maximum back-off.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
-/// Why a reconcile did not come to its end.
+/// Why a reconcile has failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReconcileError {
     /// The API server refused or could not be reached.
     #[error("Kubernetes API: {}", message(.0))]
     Kube(#[from] kube::Error),
-    /// A child could not be applied.
+    /// An owned object could not be applied.
     #[error(transparent)]
     Apply(#[from] ApplyError),
     /// A broker refused or could not be reached.
     #[error(transparent)]
     Broker(#[from] BrokerApiError),
-    /// It took too long.
+    /// The reconcile timed out.
     #[error("not finished within {0:?}")]
     TimedOut(Duration),
     /// The object cannot be read by this version of the operator; only a change of it can help.
     #[error("the object cannot be read: {0}")]
     Unreadable(String),
-    /// The object that something was to be made for is gone, or about to go.
+    /// The FelixCluster that an object was to be created for is deleted, or being deleted.
     #[error("FelixCluster {0} was deleted meanwhile")]
     OwnerGone(String),
     /// A step has failed, and the status says so.
     #[error("{error}")]
     Reported {
-        /// Why.
+        /// The error of the step.
         error: Box<Self>,
-        /// The longest wait for the next try: the other steps and the status must not fall behind.
+        /// The maximum back-off, so that the other steps and the status do not fall behind.
         requeue: Duration,
     },
-    /// A fault of ours, with what is known about it.
+    /// A bug in the operator.
     #[error("{0}")]
     Internal(String),
 }
 
 impl ReconcileError {
-    /// Whether the world has moved while it was looked at: nothing is wrong, a fresh look decides anew.
+    /// Whether this is a race with another writer, which the next reconcile resolves.
     pub(crate) fn is_race(&self) -> bool {
         match self {
             Self::OwnerGone(_) => true,
@@ -66,7 +66,7 @@ impl ReconcileError {
         }
     }
 
-    /// In one word, for a status.
+    /// The reason for a condition.
     pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::Reported { error, .. } => error.reason(),
@@ -101,7 +101,7 @@ impl<K: Eq + Hash> Retries<K> {
         self.lock().remove(key);
     }
 
-    /// Counts a failure and says when to try again. `jitter` is a random number from 0 to 1.
+    /// Counts a failure and returns when to retry. `jitter` is a random number from 0 to 1.
     pub(crate) fn failed(&self, key: K, error: &ReconcileError, jitter: f64) -> Action {
         if matches!(error, ReconcileError::Unreadable(_)) {
             return Action::await_change();
@@ -122,7 +122,7 @@ impl<K: Eq + Hash> Retries<K> {
     }
 }
 
-/// Doubles with each failure up to the longest wait; the jitter takes up to half of it away.
+/// Doubles with each failure, up to the maximum. The jitter shortens it by up to half.
 fn wait_after(failures: u32, jitter: f64) -> Duration {
     let doubled = FIRST_WAIT.saturating_mul(1 << (failures.clamp(1, 16) - 1));
     doubled

@@ -1,4 +1,4 @@
-//! Writing a status: server-side apply to the status subresource, only where it differs from what is there.
+//! Writes the status of a resource by server-side apply, only if it has changed.
 
 use std::fmt::Debug;
 
@@ -13,21 +13,21 @@ use serde_json::{Value, json};
 
 use crate::runtime::context::Context;
 
-/// The field manager of the status: what the spec's manager owns is no concern of it.
+/// The field manager of the status. It is separate, so that applying the status does not touch the operator's other fields.
 const STATUS_MANAGER: &str = "felix-operator-status";
 
-/// The time now, as conditions carry it: RFC 3339 in whole seconds.
+/// The current time as conditions need it: RFC 3339 in whole seconds.
 pub(crate) fn now() -> String {
     jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// Writes `status` to the object, unless `before` (its status as it was read) is the same. Tells whether it wrote.
+/// Writes `status` to the object unless it equals `before`, the status that was read. Returns whether it wrote.
 ///
 /// The request names the resource version that was read. A uid would not do: the API server ignores it when it writes the
 /// status of a custom resource, so the status of a deleted object would end up on its successor of the same name.
 ///
 /// # Errors
-/// Where the API server refuses, for one because the object has changed or was replaced since it was read.
+/// If the API server refuses, for example because the object has changed or was replaced since it was read.
 pub(crate) async fn write<K, S>(
     api: &Api<K>,
     object: &K,
@@ -56,7 +56,8 @@ where
     Ok(true)
 }
 
-/// Says in its status that an object cannot be read. One that has been changed or replaced since is looked at anew anyway.
+/// Reports in its status that an object cannot be deserialized. It skips an object that has changed or was replaced, because that
+/// is reconciled again anyway.
 ///
 /// # Errors
 /// Where the API server refuses.
@@ -95,7 +96,7 @@ where
         .map(drop)
 }
 
-/// All that is known stays, since applying less would take it away: a cluster's image and identity, a benchmark's Job.
+/// Keeps all other fields, because an apply without them would delete them: a cluster's image and ID, or a benchmark's Job.
 fn unreadable(before: &Value, error: &str, generation: i64) -> Value {
     let message = format!("this operator cannot read the object: {error}");
     let finding = Finding::no("Ready", "Unreadable", message);

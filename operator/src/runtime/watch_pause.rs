@@ -6,8 +6,8 @@ use kube::runtime::utils::Backoff;
 
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// A pause that does not grow. It stops all watches of a controller, and after a restart of the API server each of them fails once. With
-/// kube's own pause, which doubles, a controller with a dozen watches would see no change for minutes.
+/// A constant back-off. The pause stops all watches of a controller, and after a restart of the API server each of them fails
+/// once. With kube's default, which doubles, a controller with a dozen watches would see no change for minutes.
 pub(crate) struct WatchPause;
 
 impl Iterator for WatchPause {

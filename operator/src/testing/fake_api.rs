@@ -1,6 +1,6 @@
-//! An API server in memory for tests: objects by path, resource versions, preconditions, server-side apply that takes
-//! away what is applied no more, watches, a crash at any write, and somebody else's deed before any request. It knows
-//! neither defaults nor controllers; what needs those is tested on a real one.
+//! A fake Kubernetes API server for tests. It has objects by path, resource versions, preconditions, server-side apply and
+//! watches. A test can crash the operator at any write, or change objects before any request. It has neither defaults nor
+//! controllers; the end-to-end tests cover those.
 
 mod watch;
 
@@ -20,12 +20,12 @@ use tower::service_fn;
 
 use self::watch::{Event, Watchers};
 
-/// When the process dies at a write.
+/// When the operator crashes, relative to a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Moment {
     /// Before the server has seen it.
     Before,
-    /// After it was done, without an answer.
+    /// After the server has applied it, but before the response.
     After,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct FakeApi {
     changed: latest::Sender<()>,
 }
 
-/// What somebody else does.
+/// A change by another client.
 type Deed = Box<dyn FnOnce(&mut State) + Send>;
 
 /// An admission policy. It may change the body of a write like `PATCH /path`, or return the message with which it denies it.
@@ -85,20 +85,20 @@ impl FakeApi {
         Client::new(service, "ns")
     }
 
-    /// Puts an object there.
+    /// Stores an object.
     pub(crate) fn put(&self, path: &str, object: Value) {
         self.lock().store(path, object);
         self.changed.send_replace(());
     }
 
-    /// Takes an object away as somebody else would.
+    /// Deletes an object, as another client would.
     pub(crate) fn remove(&self, path: &str) -> Option<Value> {
         let gone = self.lock().remove(path);
         self.changed.send_replace(());
         gone
     }
 
-    /// Waits until this is asked, as `GET /path`.
+    /// Waits for a request like `GET /path`.
     pub(crate) async fn until_asked(&self, request: &str) {
         let mut changed = self.changed.subscribe();
         let asked = async {
@@ -110,7 +110,7 @@ impl FakeApi {
         assert!(asked.is_ok(), "{request} is not asked");
     }
 
-    /// Waits until the object is as it is hoped to be.
+    /// Waits until the object satisfies the predicate.
     pub(crate) async fn until(&self, path: &str, hoped: impl Fn(Option<&Value>) -> bool) {
         let mut changed = self.changed.subscribe();
         let seen = async {
@@ -122,7 +122,7 @@ impl FakeApi {
         assert!(seen.is_ok(), "{path} is still {:#?}", self.get(path));
     }
 
-    /// Takes away what belongs to an object that is no more, as Kubernetes' garbage collector does.
+    /// Deletes the objects whose owner is gone, as Kubernetes' garbage collector does.
     pub(crate) fn collect_garbage(&self) {
         loop {
             let mut state = self.lock();
@@ -158,7 +158,7 @@ impl FakeApi {
         self.lock().objects.clone()
     }
 
-    /// Every path at which there is an object, events apart.
+    /// The paths of all objects except events.
     pub(crate) fn paths(&self) -> Vec<String> {
         self.lock()
             .objects
@@ -168,53 +168,53 @@ impl FakeApi {
             .collect()
     }
 
-    /// The writes since the last call of this.
+    /// The writes since the last call.
     pub(crate) fn take_writes(&self) -> Vec<String> {
         std::mem::take(&mut self.lock().writes)
     }
 
-    /// From now on: no answer to any request from the given write on.
+    /// Simulates a crash: no request succeeds from this write on.
     pub(crate) fn crash_at(&self, write: usize, moment: Moment) {
         let mut state = self.lock();
         state.writes.clear();
         state.crash = Some((write, moment));
     }
 
-    /// The process is started again.
+    /// Simulates the restart of the operator.
     pub(crate) fn recover(&self) {
         self.lock().crash = None;
     }
 
-    /// Somebody does something right before the request of this number (1 is the next) is served.
+    /// Runs a change just before the request with this number is served. 1 is the next request.
     pub(crate) fn before_request(&self, number: usize, deed: impl FnOnce(&mut State) + Send + 'static) {
         let mut state = self.lock();
         let number = state.requests.len() + number;
         state.deed = Some((number, Box::new(deed)));
     }
 
-    /// The requests since the last call of this, watches apart.
+    /// The requests since the last call, except watches.
     pub(crate) fn take_requests(&self) -> Vec<String> {
         std::mem::take(&mut self.lock().requests)
     }
 
-    /// From now on: refuses requests like `PATCH /path` with this code and message.
+    /// Refuses all later requests like `PATCH /path` with this code and message.
     pub(crate) fn refuse(&self, request: &str, code: u16, message: &str) {
         self.lock()
             .refusals
             .push((request.to_owned(), code, message.to_owned()));
     }
 
-    /// From now on: each write passes this admission policy.
+    /// Passes all later writes through this admission policy.
     pub(crate) fn admit(&self, policy: impl Fn(&str, &mut Value) -> Option<String> + Send + 'static) {
         self.lock().policy = Some(Box::new(policy));
     }
 
-    /// From now on: refuses nothing.
+    /// Stops refusing requests.
     pub(crate) fn refuse_no_more(&self) {
         self.lock().refusals.clear();
     }
 
-    /// From now on: takes requests like `GET /path` and never answers; those of before it no longer.
+    /// Never responds to later requests like `GET /path`. It replaces the request of an earlier call.
     pub(crate) fn leave_unanswered(&self, request: Option<&str>) {
         self.lock().unanswered = request.map(str::to_owned);
     }
@@ -319,8 +319,8 @@ impl State {
         self.patch(path, &body, applying_manager(uri.query().unwrap_or_default()))
     }
 
-    /// A merge patch, or with `manager` a server-side apply: that one makes what is not there, whatever resource version it names,
-    /// unless it names a uid. What is there must have the version that is named.
+    /// A merge patch, or with `manager` a server-side apply. An apply creates a missing object whatever resource version it
+    /// names, unless it names a uid. An existing object must have the named version.
     fn patch(&mut self, path: &str, body: &Value, manager: Option<String>) -> (u16, Value) {
         let live = self.objects.get(path).cloned();
         if live.is_none() && manager.is_none() {
@@ -352,8 +352,7 @@ impl State {
         (200, self.store(path, object))
     }
 
-    /// The same for the status alone, of an object that is there. As for all custom resources, the uid that a request names
-    /// is ignored.
+    /// The same for the status of an existing object. As for all custom resources, the uid in the request is ignored.
     fn patch_status(&mut self, path: &str, body: &Value, manager: Option<String>) -> (u16, Value) {
         let Some(mut object) = self.objects.get(path).cloned() else {
             return refusal(404, "NotFound");
@@ -384,7 +383,7 @@ impl State {
         (200, self.remove(path).unwrap_or_default())
     }
 
-    /// Takes an object away.
+    /// Deletes an object.
     pub(crate) fn remove(&mut self, path: &str) -> Option<Value> {
         let mut gone = self.objects.remove(path)?;
         self.applied
@@ -396,7 +395,7 @@ impl State {
         Some(gone)
     }
 
-    /// Puts an object there.
+    /// Stores an object.
     pub(crate) fn store(&mut self, path: &str, mut object: Value) -> Value {
         self.version += 1;
         object["metadata"]["resourceVersion"] = json!(self.version.to_string());
@@ -454,7 +453,7 @@ fn refusal(code: u16, message: &str) -> (u16, Value) {
     )
 }
 
-/// Values replace values, null takes them away; objects are joined.
+/// JSON merge patch: objects are merged, null removes a field, and other values replace it.
 fn merge(into: &mut Value, from: &Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {
@@ -470,7 +469,7 @@ fn merge(into: &mut Value, from: &Value) {
     }
 }
 
-/// Takes away the fields that were applied before and are applied no more.
+/// Removes the fields that the previous apply had and this one lacks.
 fn take_away(live: &mut Value, before: &Value, now: &Value) {
     let (Some(live), Some(before), Some(now)) = (live.as_object_mut(), before.as_object(), now.as_object())
     else {

@@ -1,4 +1,4 @@
-//! A broker's admin API for tests: TLS with a certificate of its own CA, and a count of what is asked of it.
+//! A fake admin API of a broker for tests. It serves TLS with its own CA, and records connections and requests.
 
 use std::{
     convert::Infallible,
@@ -22,20 +22,20 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-/// The host name that its certificate is for.
+/// The host name in its certificate.
 pub(crate) const HOST: &str = "demo-broker-0.demo-brokers.ns.svc";
 
 /// One request.
 pub(crate) struct Asked<'a> {
-    /// The ordinal of the pod that is meant. One fake stands for five brokers.
+    /// The ordinal of the addressed pod. One fake stands for five brokers.
     pub(crate) ordinal: usize,
     /// For example GET.
     pub(crate) method: &'a str,
-    /// With the query.
+    /// The path with the query.
     pub(crate) path: &'a str,
     /// The whole Authorization header.
     pub(crate) token: &'a str,
-    /// Null where there is none.
+    /// The JSON body, or null.
     pub(crate) body: Value,
 }
 
@@ -58,7 +58,7 @@ struct Seen {
 }
 
 impl FakeBroker {
-    /// Answers each request with the status and the body that `answer` gives.
+    /// Responds to each request with the status and the body that the closure returns.
     pub(crate) async fn start(answer: impl Fn(Asked<'_>) -> (u16, Value) + Send + Sync + 'static) -> Self {
         let (ca, ca_key, config) = certificates();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -118,23 +118,23 @@ impl FakeBroker {
         }
     }
 
-    /// From now on: takes requests and answers none.
+    /// Stops responding to requests.
     pub(crate) fn fall_silent(&self) {
         self.silent.store(true, Ordering::Relaxed);
     }
 
-    /// The connections since the last call of this.
+    /// The number of connections since the last call.
     pub(crate) fn take_connections(&self) -> usize {
         std::mem::take(&mut self.seen.lock().unwrap().connections)
     }
 
-    /// The requests since the last call of this.
+    /// The requests since the last call.
     pub(crate) fn take_requests(&self) -> Vec<String> {
         std::mem::take(&mut self.seen.lock().unwrap().requests)
     }
 }
 
-/// What a broker says of itself. `mode` is null for one that knows no tokens.
+/// The response to `GET /api/v1/broker`. `mode` is null for a broker without token support.
 pub(crate) fn about_itself(mode: &Value) -> Value {
     let buffer = json!({ "askedBytes": 1, "grantedBytes": 1 });
     json!({
@@ -143,7 +143,7 @@ pub(crate) fn about_itself(mode: &Value) -> Value {
     })
 }
 
-/// What a member says about a cluster whose brokers are up, or not.
+/// The response to `GET /api/v1/cluster`. `up` says for each broker whether it is up.
 pub(crate) fn cluster_view(up: &[bool]) -> Value {
     let member = |(ordinal, up)| json!({ "id": format!("id-{ordinal}"), "name": format!("demo-broker-{ordinal}"), "voter": true, "up": up, "durableShards": 0 });
     let has_majority = up.iter().filter(|up| **up).count() > up.len() / 2;
@@ -176,7 +176,7 @@ pub(crate) fn certificates() -> (String, String, ServerConfig) {
     (ca_pem, ca_key_pem, config)
 }
 
-/// A text as it stands in the data of a Secret.
+/// A text in base64, for the data of a Secret.
 pub(crate) fn in_secret(text: &str) -> Value {
     json!(k8s_openapi::ByteString(text.into()))
 }

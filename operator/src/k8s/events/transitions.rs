@@ -1,9 +1,9 @@
-//! Which events the conditions that have turned are worth, and which of them are warnings. Pure.
+//! Decides which changes of conditions become events, and which of those are warnings. Pure.
 
 use felix_crds::{Condition, ConditionStatus};
 use kube::runtime::events::EventType;
 
-/// Reasons that every start goes through. They are a warning only where the condition held before.
+/// Reasons that every start goes through. They are a warning only if the condition was True before.
 const PASSING: [&str; 8] = [
     "Founding",
     "Joining",
@@ -14,7 +14,7 @@ const PASSING: [&str; 8] = [
     "Starting",
     "WaitingForBrokers",
 ];
-/// Reasons that somebody has asked for.
+/// Reasons that result from a user's request.
 const WANTED: [&str; 6] = [
     "CorrectingStorage",
     "Restarting",
@@ -46,13 +46,14 @@ pub(super) fn events<'a>(
     let mut events = Vec::new();
     for new in after {
         let old = before.iter().find(|old| old.kind == new.kind);
-        // Nothing is told of what nobody can tell at present.
+        // A condition that is Unknown or unchanged causes no event.
         if new.status == ConditionStatus::Unknown || old.is_some_and(|old| is_same(old, new)) {
             continue;
         }
         let warns = match (new.kind.as_str(), new.reason.as_str()) {
             ("Progressing", _) => false,
-            // With all brokers connected, shards elect their first leader or catch up. Trouble with a disk has its own condition.
+            // With all brokers connected, shards are electing their first leader or catching up. A disk failure has its own
+            // condition.
             ("Available", "Degraded") | ("ShardsReplicated", _) if are_connected => false,
             ("Available", "Degraded") | ("StorageBound", "CannotGrow") => true,
             _ => is_trouble(old, new, planned),
@@ -71,7 +72,7 @@ pub(super) fn events<'a>(
     events
 }
 
-/// One refusal can follow another under the same reason.
+/// With the reason ApiRefused, another message is another refusal.
 fn is_same(old: &Condition, new: &Condition) -> bool {
     old.status == new.status
         && old.reason == new.reason
@@ -93,7 +94,7 @@ fn is_trouble(old: Option<&Condition>, new: &Condition, planned: bool) -> bool {
 mod tests {
     use super::*;
 
-    /// From texts like `Ready=False/Starting`.
+    /// Parses conditions like `Ready=False/Starting`.
     fn conditions(text: &str) -> Vec<Condition> {
         let condition = |text: &str| {
             let [kind, status, reason] = text.split(['=', '/']).collect::<Vec<_>>()[..] else {

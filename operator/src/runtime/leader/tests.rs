@@ -1,4 +1,4 @@
-//! The election against an API server in memory that keeps resource versions; the clock stands still unless it is moved.
+//! Leader election against a fake API server with resource versions. The clock is paused unless a test advances it.
 
 use std::{
     convert::Infallible,
@@ -11,7 +11,7 @@ use tower::service_fn;
 
 use super::*;
 
-/// A Lease with its resource version, and whether the server answers.
+/// The fake API server: a Lease with its resource version, and whether requests fail.
 #[derive(Default)]
 struct Server {
     lease: Option<Value>,
@@ -118,7 +118,7 @@ async fn the_first_takes_it_and_the_second_waits_for_a_whole_lease_without_a_ren
     assert_eq!(
         first.renew().await.unwrap(),
         Renewal::NotOurs,
-        "the first must learn that it is none any more"
+        "the first must learn that it is no longer the leader"
     );
 }
 
@@ -161,7 +161,7 @@ async fn a_lease_that_is_given_up_is_free_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_cannot_renew_gives_up_before_the_lease_ends_and_the_gate_is_shut_by_then() {
+async fn a_leader_that_cannot_renew_closes_the_gate_and_gives_up_before_the_lease_expires() {
     let server = Shared::default();
     let first = candidate(&server, "a");
     assert!(first.acquire(&CancellationToken::new()).await);
@@ -193,7 +193,7 @@ async fn a_label_that_somebody_puts_on_the_lease_does_not_end_the_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_stopped_while_the_server_says_nothing_ends() {
+async fn a_candidate_can_be_stopped_while_the_server_does_not_respond() {
     let silent = service_fn(async |_: hyper::Request<Body>| {
         std::future::pending::<Result<hyper::Response<Body>, Infallible>>().await
     });

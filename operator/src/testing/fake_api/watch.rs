@@ -1,4 +1,4 @@
-//! Watches of the API server in memory: each is told what happened after the version that it names.
+//! The watches of the fake API server. Each receives the events after the resource version that it names.
 
 use std::convert::Infallible;
 
@@ -19,7 +19,7 @@ pub(super) struct Event {
     object: Value,
 }
 
-/// Everything that happened, and who is told.
+/// The history of events, and the open watches.
 #[derive(Default)]
 pub(super) struct Watchers {
     past: Vec<Event>,
@@ -43,7 +43,7 @@ impl Event {
 }
 
 impl Watchers {
-    /// Tells all who asked for it.
+    /// Sends an event to all matching watches.
     pub(super) fn tell(&mut self, event: Event) {
         self.open.retain(|(selection, told)| {
             !selection.covers(&event.path, &event.object) || told.unbounded_send(event.line()).is_ok()
@@ -51,7 +51,7 @@ impl Watchers {
         self.past.push(event);
     }
 
-    /// The body of an answer that never ends.
+    /// The body of a watch response, which never ends.
     pub(super) fn open(&mut self, selection: Selection, query: &str) -> UnsyncBoxBody<Bytes, Infallible> {
         let since: u64 = parameter(query, "resourceVersion").parse().unwrap_or_default();
         let (tell, told) = mpsc::unbounded();
