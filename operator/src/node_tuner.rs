@@ -28,7 +28,7 @@ struct Limit {
 /// Raises the limits until SIGTERM, or once.
 ///
 /// # Errors
-/// Where the network namespace cannot be entered; with `--once` also where a limit cannot be raised.
+/// If the network namespace cannot be entered; with `--once` also where a limit cannot be raised.
 pub fn tune_node(args: &TuneNodeArgs) -> anyhow::Result<()> {
     // This must happen before another thread exists, because the network namespace is a property of the thread.
     if let Some(path) = &args.netns {

@@ -1,6 +1,7 @@
-//! The brokers that the streams of a cluster share: one look at the cluster, one connection, and one list of what the broker holds.
+//! A cache that the FelixStreams of a cluster share: the cluster's settings, a connection to one broker, and that broker's stream
+//! list.
 //!
-//! The list is only ever good for finding that nothing has changed: before anything is written, the stream is asked for by name.
+//! The list may only confirm that nothing has changed. Before any write, the stream is read from the broker by name.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,41 +15,40 @@ use tokio::{sync::Mutex, time::Instant};
 
 use crate::{broker_api::BrokerApi, k8s::names::ClusterNames};
 
-/// How long a broker that was found is taken without another look. What changes is told by watches; this is for what they
-/// miss.
+/// Maximum age of a cache entry with a broker. Watches invalidate entries earlier; this covers what they miss.
 const BROKER_AGE: Duration = Duration::from_secs(60);
-/// How long it is taken for granted that no broker can be asked.
+/// Maximum age of a cache entry that says that no broker is reachable.
 const NO_BROKER_AGE: Duration = Duration::from_secs(5);
-/// How old a list of a broker's streams may be.
+/// Maximum age of a stream list.
 const LIST_AGE: Duration = Duration::from_secs(15);
-/// After this time without use a cluster is forgotten: its end may have been missed.
+/// An entry is dropped after this time without use, in case the deletion of its cluster was missed.
 const UNUSED: Duration = Duration::from_secs(300);
 
-/// What a stream's cluster can do for it at present.
+/// The result of looking for a broker of a stream's cluster.
 pub(crate) enum Broker {
     /// There is no such cluster, or it is being deleted.
     ClusterGone,
-    /// The cluster is there; none of its brokers can be asked, for this reason.
+    /// The cluster exists, but no broker is reachable, for this reason.
     NotYet(String),
-    /// A broker can be asked.
+    /// A broker is reachable.
     At(Box<SharedBroker>),
 }
 
-/// A broker that can be asked.
+/// A reachable broker, with the settings of its cluster.
 pub(crate) struct SharedBroker {
     /// Its admin API.
     pub(crate) api: BrokerApi,
-    /// When its cluster was looked at.
+    /// When the lookup began.
     pub(crate) looked_at: Instant,
     /// Whether its cluster is being deleted, and waits only for streams that are to be deleted.
     pub(crate) leaves: bool,
-    /// What it may hold in memory, in bytes, where that is known.
+    /// The broker's memory budget in bytes, if it is known.
     pub(crate) memory: Option<i64>,
     /// How many brokers its cluster should have.
     pub(crate) replicas: u32,
-    /// What its cluster's spec says about tokens.
+    /// `spec.authentication` of its cluster.
     pub(crate) authentication: Arc<AuthenticationSpec>,
-    /// Whether both spec and status of its cluster say that it lets everybody in.
+    /// Whether both spec and status of its cluster say that clients need no token.
     pub(crate) is_open: bool,
     list: Arc<Mutex<Option<List>>>,
     list_age: Duration,
@@ -57,32 +57,33 @@ pub(crate) struct SharedBroker {
 /// The streams of a broker at one time.
 pub(crate) struct List {
     listed_at: Instant,
-    /// Empty where they could not be listed: each is asked for by name then.
+    /// Empty if listing failed. Each stream is then read by name.
     streams: BTreeMap<String, Stream>,
 }
 
-/// How fresh a look at a cluster must be.
+/// How fresh a cache entry must be.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Look {
-    /// One that others have taken a short while ago will do.
+    /// Any entry within its maximum age.
     Shared,
-    /// Not begun before this time. That no broker can be asked may be older: nothing is written on that word.
+    /// The lookup must have begun at this time or later. An entry without a broker may be older, because it leads to no write at
+    /// a broker.
     After(Instant),
 }
 
-/// The clusters that were looked at. There are as many as FelixClusters that streams name.
+/// The cache. It has one entry for each FelixCluster that a stream refers to.
 #[derive(Default)]
 pub(crate) struct Brokers(ShortMutex<HashMap<ClusterNames, Known>>);
 
 struct Known {
     used: Instant,
-    /// Held while the cluster is looked at: who comes meanwhile waits for that look.
+    /// Locked during a lookup, so that concurrent streams wait for its result.
     seen: Arc<Mutex<Option<Seen>>>,
 }
 
-/// A look at a cluster that is there.
+/// The result of a lookup of an existing cluster.
 pub(crate) struct Seen {
-    /// When it was begun.
+    /// When the lookup began.
     pub(crate) looked_at: Instant,
     /// See [`SharedBroker`].
     pub(crate) leaves: bool,
@@ -96,14 +97,14 @@ pub(crate) struct Seen {
     pub(crate) replicas: u32,
     /// Whether its brokers start or restart as planned.
     pub(crate) is_planned: bool,
-    /// Or why none can be asked.
+    /// The broker's admin API, or why none is reachable.
     pub(crate) broker: Result<BrokerApi, String>,
-    /// What the broker holds.
+    /// The broker's stream list.
     pub(crate) list: Arc<Mutex<Option<List>>>,
 }
 
 impl Brokers {
-    /// Forgets a cluster that has changed or gone, and closes the connection to its broker.
+    /// Drops the entry of a cluster that has changed or was deleted, which closes the connection to its broker.
     pub(crate) fn forget(&self, cluster: &ClusterNames) {
         self.lock().remove(cluster);
     }
@@ -113,7 +114,7 @@ impl Brokers {
         self.lock().is_empty()
     }
 
-    /// Where the look at a cluster is kept. It is held while the cluster is looked at: who comes meanwhile waits for that look.
+    /// The entry of a cluster. The caller locks it during a lookup, so that concurrent streams wait for the result.
     pub(crate) fn known(&self, cluster: &ClusterNames) -> Arc<Mutex<Option<Seen>>> {
         let now = Instant::now();
         let mut all = self.lock();
@@ -127,13 +128,13 @@ impl Brokers {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<ClusterNames, Known>> {
-        // Entries come and go whole: a panic elsewhere cannot have left half of one.
+        // A panic cannot leave a partial entry, so a poisoned lock is safe to use.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Seen {
-    /// `resync` is how often the user wants everything to be looked at again.
+    /// Whether the entry may be used. It is never older than the `resync` period.
     pub(crate) fn is_fresh(&self, look: Look, resync: Duration) -> bool {
         let age = if self.broker.is_ok() {
             BROKER_AGE
@@ -147,7 +148,7 @@ impl Seen {
         }
     }
 
-    /// What it has found.
+    /// The broker that the lookup has found.
     pub(crate) fn broker(&self, resync: Duration) -> Broker {
         match self.broker.clone() {
             Err(why) => Broker::NotYet(why),
@@ -167,8 +168,7 @@ impl Seen {
 }
 
 impl SharedBroker {
-    /// A stream as it was listed a short while ago. `None`: it was not there, or could not be listed; only asking for it
-    /// tells.
+    /// A stream from the cached list, which is refreshed when it is too old. `None`: the caller has to read the stream by name.
     pub(crate) async fn listed(&self, name: &str) -> Option<Stream> {
         let mut list = self.list.lock().await;
         let fresh = list

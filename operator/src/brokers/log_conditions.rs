@@ -1,4 +1,4 @@
-//! The conditions about the logs of durable streams, which clusters and streams tell in the same words. Pure.
+//! The conditions StorageWritable and LogsIntact, which FelixClusters and FelixStreams report with the same messages. Pure.
 //!
 //! Messages hold no sizes or offsets: those change all the time, and each change would be a write to the API server.
 
@@ -6,7 +6,7 @@ use felix_crds::{ConditionStatus, Finding};
 
 use crate::k8s::names::{ClusterNames, RESTARTED_AT};
 
-/// Whether all shards take records.
+/// Whether all shards accept records.
 pub(crate) const STORAGE_WRITABLE: &str = "StorageWritable";
 /// Whether all stored records can be read, as far as the broker knows.
 pub(crate) const LOGS_INTACT: &str = "LogsIntact";
@@ -15,11 +15,11 @@ pub(crate) const LOGS_INTACT: &str = "LogsIntact";
 pub(crate) struct Troubles {
     /// Whether the volume is full.
     pub(crate) full: bool,
-    /// Where a write or a sync has failed.
+    /// The shards in which a write or a sync has failed.
     pub(crate) failed: Option<String>,
-    /// Where the log could not be opened.
+    /// The shards whose log could not be opened.
     pub(crate) unreadable: Option<String>,
-    /// Where damage was found.
+    /// The shards in which damage was found.
     pub(crate) damaged: Option<String>,
 }
 
@@ -29,7 +29,7 @@ impl Troubles {
         [self.writable(cluster), self.intact()]
     }
 
-    /// A full volume comes first, because a restart does not help before there is room.
+    /// A full volume comes first, because a restart does not help without free space.
     fn writable(&self, cluster: &ClusterNames) -> Finding {
         let (name, namespace) = (cluster.cluster(), cluster.namespace());
         if self.full {
@@ -85,8 +85,8 @@ impl Troubles {
     }
 }
 
-/// Gives a Ready that holds the reason of the first of `others` that does not, because `kubectl get` shows only Ready. It stays
-/// True: clients can still read, or use other shards.
+/// If Ready is True and one of `others` is False, gives Ready that reason, because `kubectl get` shows only Ready. It stays True:
+/// clients can still read, or use other shards.
 pub(crate) fn point_out(ready: Finding, others: &[Finding]) -> Finding {
     let trouble = others.iter().find(|other| other.status == ConditionStatus::False);
     match trouble.filter(|_| ready.status == ConditionStatus::True) {

@@ -1,4 +1,4 @@
-//! What is known of brokers between reconciles, and the conversions to their admin API. Nothing here knows the controllers.
+//! What the controllers share about brokers: a cache of admin connections, a back-off, and conversions to the admin API's types.
 
 pub(crate) mod convert;
 mod known;

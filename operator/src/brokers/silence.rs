@@ -1,6 +1,6 @@
-//! Brokers whose admin API gives no answer, for one because a NetworkPolicy keeps the operator out. Each try takes as long as
-//! one request may, in one of the few places in which all clusters are worked on: so they are tried less and less often. The streams of a
-//! cluster, which wait to be served, try every few seconds, one of them for all.
+//! A back-off for brokers whose admin API times out, for example because a NetworkPolicy blocks the operator. Each attempt
+//! occupies one of the few reconcile workers for a whole request timeout, so attempts become rarer. FelixStreams wait to be
+//! served, so one of them retries for all every few seconds.
 
 use std::{
     collections::HashMap,
@@ -12,15 +12,15 @@ use tokio::time::Instant;
 
 use crate::broker_api::BrokerApiError;
 
-/// How long a broker is left alone after its first silence. It doubles with each further one.
+/// The back-off after the first timeout. It doubles with each further one.
 const FIRST_WAIT: Duration = Duration::from_secs(30);
-/// How long it is left alone at most.
+/// The maximum back-off.
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
 
-/// How long a broker is left alone by the streams of its cluster.
+/// The fixed back-off for the FelixStreams of the broker's cluster.
 const JUST_NOW: Duration = Duration::from_secs(5);
 
-/// The silent brokers, by the uid of their pod: one that is made again is asked at once.
+/// The brokers in back-off, by the uid of their pod. A recreated pod is therefore tried at once.
 #[derive(Default)]
 pub(crate) struct Silences(Mutex<HashMap<String, Silence>>);
 
@@ -31,12 +31,12 @@ struct Silence {
 }
 
 impl Silences {
-    /// What came of the last try, while a broker is left alone.
+    /// The last error, while a broker is in back-off.
     pub(crate) fn of(&self, pod: &str) -> Option<String> {
         self.within(pod, |silence| silence.wait)
     }
 
-    /// The same for the streams of its cluster.
+    /// The same with the shorter back-off of FelixStreams.
     pub(crate) fn just_now(&self, pod: &str) -> Option<String> {
         self.within(pod, |_| JUST_NOW)
     }
@@ -47,14 +47,14 @@ impl Silences {
         (silence.tried.elapsed() < wait(silence)).then(|| silence.error.clone())
     }
 
-    /// Remembers what came of a try: an answer, or this error.
+    /// Records the result of a request. A timeout starts or doubles the back-off, and anything else ends it.
     pub(crate) fn heed(&self, pod: &str, error: Option<&BrokerApiError>) {
         let mut all = self.lock();
         let before = all.remove(pod);
         let Some(error @ BrokerApiError::Timeout { .. }) = error else {
             return;
         };
-        // Those that were not asked again for so long are gone.
+        // Drops the entries of pods that have not been tried for long, because they are gone.
         all.retain(|_, silence| silence.tried.elapsed() < LONGEST_WAIT * 2);
         let wait = before.map_or(FIRST_WAIT, |silence| (silence.wait * 2).min(LONGEST_WAIT));
         let silence = Silence {
@@ -66,7 +66,7 @@ impl Silences {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Silence>> {
-        // Entries come and go whole: a panic elsewhere cannot have left half of one.
+        // A panic cannot leave a partial entry, so a poisoned lock is safe to use.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

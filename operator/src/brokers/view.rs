@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, ops::Deref};
 
 use felix_admin::{ClusterStatus, Member, MemberState};
 
-/// The fewest brokers of which one may be away.
+/// The minimum number of brokers that keeps a majority when one is down.
 pub(crate) const SMALLEST_CLUSTER: i32 = 3;
 
 /// A cluster as one broker sees it. The name of each member is the name of its pod.
@@ -26,7 +26,7 @@ impl Deref for ClusterView {
 }
 
 impl ClusterView {
-    /// Whether all brokers know quorum streams and draining.
+    /// Whether all brokers support quorum streams and draining.
     pub(crate) fn can_move_shards(&self) -> bool {
         self.level >= 2
     }
@@ -51,7 +51,7 @@ impl ClusterView {
         self.brokers.iter().map(|member| member.name.as_str()).collect()
     }
 
-    /// Whether a broker in this pod answers its peers.
+    /// Whether a member in this pod responds to its peers.
     pub(crate) fn is_up(&self, pod: &str) -> bool {
         self.brokers.iter().any(|member| member.name == pod && member.up)
     }

@@ -1,4 +1,4 @@
-//! Reaching the brokers of a cluster: their addresses, the CA bundle and the token of their admin API.
+//! Connects to the admin API of a cluster's brokers: finds their addresses, the CA bundle and the admin token.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -13,7 +13,7 @@ use crate::{
     runtime::{context::Context, retry::ReconcileError},
 };
 
-/// What proves both ends to each other.
+/// The CA bundle that authenticates a broker, and the token that authenticates the operator.
 pub(crate) struct Credentials {
     bundle: String,
     token: String,
@@ -25,7 +25,7 @@ pub(crate) async fn credentials(
     names: &ClusterNames,
 ) -> Result<Option<Credentials>, kube::Error> {
     let secrets = context.api::<Secret>(names.namespace());
-    // Not from the ConfigMap: whoever may write that would get the token sent to a server of their own.
+    // The bundle is not read from the ConfigMap: whoever may write that could have the token sent to their own server.
     let server = secrets.get_opt(&names.server_certificate()).await?;
     let bundle = secret_text(server.as_ref(), "ca.crt");
     let token = secrets.get_opt(&names.admin_token()).await?;
@@ -35,8 +35,8 @@ pub(crate) async fn credentials(
         .map(|(bundle, token)| Credentials { bundle, token }))
 }
 
-/// The admin API of a broker that serves: `before`, with its connections, where that is still the same. `None`: no broker
-/// of the cluster serves at present.
+/// The admin API of a ready broker. It reuses `before` and its connections if the endpoint is unchanged. `None`: no broker is
+/// ready.
 pub(crate) async fn any_broker(
     context: &Context,
     names: &ClusterNames,
@@ -60,8 +60,8 @@ pub(crate) async fn any_broker(
     Ok(best_of(&brokers).await.cloned())
 }
 
-/// The first broker to answer that it has a majority, else one that answers at all. A pod stays ready while it is cut off from its
-/// peers, and for a while after its node has died.
+/// The first broker that reports a majority, else any that responds. A pod stays ready while it is cut off from its peers, and
+/// for a while after its node has died.
 async fn best_of(brokers: &[BrokerApi]) -> Option<&BrokerApi> {
     if let [only] = brokers {
         return Some(only);
@@ -78,11 +78,11 @@ async fn best_of(brokers: &[BrokerApi]) -> Option<&BrokerApi> {
             Err(_) => {}
         }
     }
-    // Always the same one, because the status of each stream may quote it.
+    // The choice is deterministic, because the status of each stream may quote this broker.
     brokers.get(answering.into_iter().min().unwrap_or_default())
 }
 
-/// By the pod's address: it needs no DNS and no proxy, and the certificate is checked against the pod's name.
+/// Uses the pod's IP address, which needs no DNS and no proxy. The certificate is checked against the pod's host name.
 pub(super) fn endpoint(
     pod: &Pod,
     port: u16,

@@ -1,4 +1,5 @@
-//! Hands `spec.authentication` and the API server's keys to a broker through its admin API, so that no pod restarts.
+//! Sends `spec.authentication` and the API server's signing keys to a broker through its admin API, so that no pod has to
+//! restart.
 
 mod document;
 
@@ -25,30 +26,30 @@ use crate::{
     runtime::{context::Context, retry::ReconcileError},
 };
 
-/// Most bytes of an issuer's CA certificates that a broker takes.
+/// Maximum size in bytes of an issuer's CA certificates that a broker accepts.
 pub(super) const MAX_CA_BYTES: usize = 512 << 10;
 
-/// What a broker asks of clients after a reconcile.
+/// The state of a broker's authentication after a reconcile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Applied {
-    /// What the broker says that it does.
+    /// The mode that the broker reports.
     pub(crate) mode: Mode,
-    /// Why that is not all that the spec asks for.
+    /// Why the broker does not fully match the spec.
     pub(crate) trouble: Option<Trouble>,
 }
 
-/// Why a broker is not as `spec.authentication` says.
+/// Why a broker does not match `spec.authentication`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Trouble {
-    /// Its image knows no tokens.
+    /// Its image does not support tokens.
     BrokerTooOld,
     /// The cluster is paused.
     Paused,
-    /// It goes on asking for tokens while it can be reached from outside.
+    /// It keeps requiring tokens while the external Service exists.
     StillExposed,
     /// The API server's keys cannot be read.
     KeysUnreadable { failure: String, refuses_all_pods: bool },
-    /// The ConfigMap of the issuer at this place in the list holds no CA.
+    /// The ConfigMap of the issuer with this index holds no valid CA.
     CaMissing { index: usize, config_map: String },
     /// A request has failed.
     Failed(String),
@@ -59,11 +60,11 @@ pub(crate) enum Trouble {
 pub(super) struct Limits {
     /// Nothing may be written.
     pub(super) paused: bool,
-    /// The Service for clients outside exists.
+    /// The external Service exists.
     pub(super) exposed: bool,
 }
 
-/// Brings a broker to what the spec says. An open broker that is to stay open is not asked anything.
+/// Makes a broker's authentication match the spec. An open broker (one that needs no token) that stays open gets no request.
 pub(super) async fn keep(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -112,7 +113,7 @@ async fn hand_over(
             trouble: Some(Trouble::Paused),
         });
     }
-    // If the streams' rules came after the new mode, clients would be cut off in between. An open broker has none at all.
+    // The streams' rules are sent together with a new mode, or clients would be cut off in between. An open broker has no rules.
     let streams = if mode == held.mode || mode == Mode::None {
         BTreeMap::new()
     } else {
@@ -131,7 +132,7 @@ async fn hand_over(
     })
 }
 
-/// Reads keys and CAs, and makes the document from what can be had.
+/// Reads keys and CAs, and builds the settings from those that are available.
 async fn wanted(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -165,7 +166,7 @@ async fn wanted(
     Ok((document, missing_keys.or(missing_ca)))
 }
 
-/// It is checked here, because for a bad CA the broker would refuse the whole document.
+/// The CA in a ConfigMap, if it is valid. It is checked here, because the broker would refuse all settings for one bad CA.
 fn ca_in(config_map: ConfigMap) -> Option<String> {
     let pem = felix_text::decode_to_string(config_map.data?.get("ca.crt")?.as_bytes())?;
     let mut roots = RootCertStore::empty();
@@ -175,7 +176,7 @@ fn ca_in(config_map: ConfigMap) -> Option<String> {
     (!roots.is_empty() && pem.len() <= MAX_CA_BYTES).then_some(pem)
 }
 
-/// The rules of the broker's streams. A FelixStream that only asks for the name of another one's stream has no say.
+/// The access rules of the broker's streams. A FelixStream that does not own the stream of its name is ignored.
 async fn rules_of_streams(
     context: &Context,
     names: &ClusterNames,

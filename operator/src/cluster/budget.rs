@@ -16,7 +16,7 @@ use crate::{
     runtime::{context::Context, retry::ReconcileError},
 };
 
-/// Whether the budget forbids evictions when it should. It exists only while it is False.
+/// The condition that says whether the budget forbids evictions when it should. It exists only while it is False.
 const BUDGET_APPLIED: &str = "BudgetApplied";
 
 /// Applies `wanted`. If that is `Forbidden` and a policy does not allow it, applies `fallback` and returns the condition that says so.
@@ -32,7 +32,7 @@ pub(super) async fn keep(
         return Ok(None);
     }
     let said = if let Evictions::Only(_) = cluster.evictions {
-        // Another try would give up the reservation if the policy rewrites it.
+        // Trying `wanted` again would lose the reservation if the policy rewrites it.
         put(context, cluster, fallback).await?;
         let mut conditions = observed
             .cluster
@@ -49,7 +49,8 @@ pub(super) async fn keep(
             Ok(Outcome::Unchanged) => return Ok(None),
             Ok(_) if is_forbidding(context, cluster).await? => return Ok(None),
             Ok(_) => {
-                // It allows one eviction now. Writing that again would change its annotations, and so start another reconcile.
+                // The rewritten budget allows one eviction. Applying the same again would change its annotations, and trigger
+                // another reconcile.
                 if *fallback != Evictions::OneAtATime {
                     put(context, cluster, fallback).await?;
                 }

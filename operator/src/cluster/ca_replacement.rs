@@ -1,4 +1,5 @@
-//! Asks the brokers how far they have followed the replacement of the CA, and words the condition that tells its step.
+//! CA rotation: asks the brokers which CAs they use, and computes the condition CaReplaced. The steps are in
+//! `material/authority.rs`.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,7 @@ pub(crate) const CA_REPLACED: &str = "CaReplaced";
 const WAITING_FOR_CLIENTS: &str = "WaitingForClients";
 const WAITING_FOR_BROKERS: &str = "WaitingForBrokers";
 
-/// What each running broker shows and trusts, by its pod. `None`: the present step does not depend on that.
+/// The certificate and the trusted CAs of each running broker, by pod. `None`: the current step does not depend on them.
 pub(super) async fn ask_brokers(
     context: &Context,
     observed: &Observed,
@@ -42,7 +43,7 @@ pub(super) async fn ask_brokers(
     let Some(credentials) = credentials(context, &observed.names).await? else {
         return Ok(None);
     };
-    // A broker that starts later reads the files as they are then.
+    // A broker that starts later reads the current files anyway.
     let running = observed.workload.pods.iter().filter(|pod| is_running(pod));
     let answers = running.filter_map(|pod| {
         let endpoint = endpoint(pod, context.admin_port, &observed.names, &credentials)?;
@@ -70,7 +71,7 @@ async fn ask(context: &Context, pod: &Pod, endpoint: Endpoint, newest: &str) -> 
     };
     match answer {
         Ok(info) => BrokerTrust::Answered {
-            // The admin API shows the same certificate as the ports for clients and peers.
+            // The admin API presents the same certificate as the ports for clients and peers.
             shows_newest: about_itself(only_newest).await.is_ok(),
             has_peers: has_peers(pod.spec.as_ref()),
             peer_cas: info.peer_cas,
@@ -132,7 +133,7 @@ pub(super) fn finding(observed: &Observed, now: &str) -> Option<Finding> {
     no(reason, format!("{awaited}{obstacle}"))
 }
 
-/// Why a broker has not followed.
+/// The reason and the message for a broker that has not completed the step.
 fn explain(step: &Step, pod: &str, broker: &BrokerTrust) -> (&'static str, String) {
     match broker {
         BrokerTrust::NoAnswer(error) => (

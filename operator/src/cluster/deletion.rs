@@ -1,7 +1,8 @@
-//! What deleting a FelixCluster does beyond the garbage collector: with `deletionPolicy: Delete` claims and CA go, too. Where they stay,
-//! the brokers first delete the streams that are to go with their FelixStreams: one command may delete all of them, in any order.
+//! The cleanup for a deleted FelixCluster, beyond garbage collection. With `deletionPolicy: Delete`, the claims and the CA are
+//! deleted too. With Retain, the brokers first delete the streams whose FelixStreams ask for that, because one command may delete
+//! all these objects in any order.
 //!
-//! Only in these two cases does the object carry our finalizer: else there is nothing to do, and nobody has to be there for it.
+//! Only in these two cases does the FelixCluster have the operator's finalizer. Otherwise its deletion needs no operator.
 
 use felix_crds::{DeletionPolicy, FelixCluster, FelixStream};
 use k8s_openapi::{
@@ -26,15 +27,15 @@ use crate::{
     runtime::{context::Context, finalizer},
 };
 
-/// How long a cluster waits for a stream that is being deleted.
+/// Timeout for a FelixStream that is being deleted.
 const LEAVING_STREAM: SignedDuration = SignedDuration::from_secs(60);
-/// How long it waits for the deletion of one that is not being deleted yet.
+/// Timeout for a FelixStream whose deletion has not begun yet.
 const OTHER_STREAM: SignedDuration = SignedDuration::from_secs(5);
 
-/// How far a deletion has come.
+/// The progress of a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Farewell {
-    /// Nothing is left to do for us.
+    /// The operator has nothing left to do.
     Done,
     /// Pods must stop first.
     Waiting,
@@ -42,7 +43,7 @@ pub(crate) enum Farewell {
     WaitingForStreams,
 }
 
-/// Adds or removes our finalizer, as the policy asks.
+/// Adds or removes the finalizer, according to the deletion policies.
 pub(crate) async fn keep_finalizer(context: &Context, cluster: &mut FelixCluster) -> Result<(), kube::Error> {
     let wanted = match cluster.spec.storage.deletion_policy {
         DeletionPolicy::Delete => true,
@@ -65,13 +66,13 @@ async fn streams_to_delete(
         .collect())
 }
 
-/// Whether the brokers are still needed. Who deletes everything with one command deletes the cluster a moment before or after its
-/// streams; a stream whose deletion does not end keeps the cluster for a minute at most.
+/// Whether the brokers are still needed. A command that deletes everything deletes the cluster just before or after its streams.
+/// A stream whose deletion hangs holds the cluster for a minute at most.
 fn awaits(cluster: &FelixCluster, streams: &[FelixStream], now: Timestamp) -> bool {
     let Some(deleted) = &cluster.metadata.deletion_timestamp else {
         return false;
     };
-    // Negative where the API server's clock is ahead.
+    // The difference is negative if the API server's clock is ahead.
     let since = now.duration_since(deleted.0).abs();
     let leaving = |stream: &FelixStream| stream.metadata.deletion_timestamp.is_some();
     streams.iter().any(|stream| {
@@ -84,7 +85,7 @@ fn awaits(cluster: &FelixCluster, streams: &[FelixStream], now: Timestamp) -> bo
     })
 }
 
-/// Does what the policy asks for an object that is being deleted. May be interrupted anywhere.
+/// Applies the deletion policy to a FelixCluster that is being deleted. It may be interrupted anywhere.
 pub(crate) async fn finish(context: &Context, observed: &Observed) -> Result<Farewell, kube::Error> {
     let cluster = &observed.cluster;
     if !finalizer::is_on(cluster) {
@@ -92,7 +93,7 @@ pub(crate) async fn finish(context: &Context, observed: &Observed) -> Result<Far
     }
     if cluster.spec.storage.deletion_policy == DeletionPolicy::Delete {
         let namespace = observed.names.namespace();
-        // The StatefulSet first: it would make its claims anew.
+        // The StatefulSet goes first, because it would recreate its claims.
         if let Some(stateful_set) = &observed.workload.stateful_set {
             let api: Api<StatefulSet> = context.api(namespace);
             delete_same(&api, stateful_set, PropagationPolicy::Background).await?;
@@ -125,13 +126,13 @@ pub(crate) async fn finish(context: &Context, observed: &Observed) -> Result<Far
     Ok(Farewell::Done)
 }
 
-/// Whether nobody else will delete a pod: a correction of the storage has orphaned it and was not finished.
+/// Whether nobody else will delete a pod, because an unfinished correction of the storage has orphaned it.
 fn is_forsaken(pod: &Pod) -> bool {
     let mut owners = pod.owner_references().iter();
     !restart::is_leaving(pod) && !owners.any(|owner| owner.controller == Some(true))
 }
 
-/// The claims of this very cluster; those of another one with the same name stay.
+/// The claims with this cluster's ID. Those of another cluster with the same name stay.
 fn claims_of<'a>(workload: &'a Workload, id: &'a str) -> impl Iterator<Item = &'a PersistentVolumeClaim> {
     workload.claims.iter().filter(move |claim| {
         let ours = claim
@@ -169,7 +170,7 @@ mod tests {
             ("2026-01-01T00:00:14Z", true, true),
             ("2026-01-01T00:00:15Z", false, true),
             ("2026-01-01T00:01:10Z", false, false),
-            // The clocks of operator and API server have nothing to do with each other.
+            // The clocks of operator and API server may differ by any amount.
             ("2025-12-31T00:00:00Z", false, false),
         ] {
             let now = now.parse().unwrap();

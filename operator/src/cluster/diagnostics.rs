@@ -1,5 +1,5 @@
-//! Reads that only explain a trouble: what Kubernetes says about claims without a volume or with one that
-//! grows, and about pods that do not come.
+//! Reads Kubernetes events and StorageClasses to explain in the status why a claim is unbound or still growing, or a pod is
+//! missing.
 
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim};
 use kube::{ResourceExt, api::ListParams};
@@ -12,18 +12,18 @@ use super::{
 };
 use crate::{k8s::api_error::is_forbidden, runtime::context::Context};
 
-/// What Kubernetes says about claims without a volume and pods that do not come.
+/// What Kubernetes reports about unbound claims and missing pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Explanations {
-    /// The class of an unbound claim that does not exist.
+    /// The StorageClass of an unbound claim, if that class does not exist.
     pub(crate) unknown_class: Option<String>,
-    /// What Kubernetes last said about a claim that is not bound, or grows.
+    /// The latest event of a claim that is unbound or growing.
     pub(crate) claim_event: Option<String>,
-    /// Why the StatefulSet could not make a pod, in Kubernetes' words.
+    /// The latest FailedCreate event of the StatefulSet.
     pub(crate) pod_refused: Option<String>,
 }
 
-/// Reads nothing while all claims are bound and as large as they should be, and all pods exist.
+/// Makes no request while all claims are bound and large enough, and all pods exist.
 pub(crate) async fn gather(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -82,12 +82,12 @@ async fn unknown_class(
     })
 }
 
-/// Which events are looked for.
+/// A filter for events.
 struct About<'a> {
     kind: &'a str,
-    /// Its identity: events of an object that had the name before say nothing about this one.
+    /// The object's uid. Events of an earlier object with the same name do not count.
     uid: Option<String>,
-    /// With this reason.
+    /// Only events with this reason.
     only: Option<&'a str>,
 }
 

@@ -1,6 +1,6 @@
-//! Which of several brokers may stop now, by a restart or by an eviction. Pure.
+//! Decides which of several brokers may stop now, by a restart or by an eviction. Pure.
 //!
-//! Kubernetes sees only that a pod is ready. Whether its copies have caught up is known to the brokers alone.
+//! Kubernetes sees only whether a pod is ready. Only the brokers know whether its replicas have caught up.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -13,17 +13,17 @@ use super::{
     validated::{Evictions, ValidatedCluster},
 };
 
-/// The next step for the pods, as far as the cluster can bear it.
+/// The next step of the rolling restart that the cluster can tolerate.
 pub(super) fn restart(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> RestartStep {
     if views.min_replicas(cluster).is_none() {
-        // New brokers cannot become ready before the single one has restarted. It serves until they are known to run.
+        // New brokers cannot become ready before the single one has restarted. It keeps serving until they are known to run.
         let has_started = |pod: &Pod| is_ready(pod) || views.waits(&pod.name_any());
         return restart::next(workload, cluster.replicas, has_started);
     }
     if !cluster.has_peers() {
-        return RestartStep::Wait("the cluster was founded while spec.replicas was lowered".to_owned());
+        return RestartStep::Wait("the cluster was bootstrapped while spec.replicas was lowered".to_owned());
     }
-    // Scaling down was taken back too late for this one. It joins as a new broker when it starts again.
+    // Scaling down was reverted after this broker had been removed. After a restart it joins as a new member.
     let is_wanted_back =
         |pod: &&Pod| !is_leaving(pod) && cluster.keeps(&pod.name_any()) && views.is_removed(&pod.name_any());
     if let Some(pod) = workload.pods.iter().find(is_wanted_back) {
@@ -50,13 +50,13 @@ fn with_consent(cluster: &ValidatedCluster, workload: &Workload, views: &Views) 
     }
 }
 
-/// Any outdated broker will do: while one lags, it is the only one that may stop, and the restart may be its cure.
+/// Any outdated broker will do. While one lags, it is the only one that may stop, and the restart may repair it.
 fn next_to_restart<'a>(workload: &'a Workload, views: &Views) -> Option<&'a Pod> {
     restart::outdated(workload).find(|pod| views.may_stop(&pod.name_any()))
 }
 
-/// What stands in for `Forbidden` under a policy against `maxUnavailable: 0`. Such a policy wants one broker to be evictable, so
-/// only a restart takes that one eviction. Its pod keeps it until it has caught up.
+/// The fallback for `Forbidden` under an admission policy against `maxUnavailable: 0`. Such a policy wants one broker to be
+/// evictable, so a restart reserves that one eviction for its pod, until the pod has caught up.
 pub(super) fn without_zero(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> Evictions {
     let serves = |name: &str| {
         workload
@@ -75,7 +75,7 @@ pub(super) fn without_zero(cluster: &ValidatedCluster, workload: &Workload, view
     pod.map_or(Evictions::OneAtATime, Evictions::Only)
 }
 
-/// Allows an eviction only while each of the pods may go.
+/// Allows an eviction only while every broker may stop.
 pub(super) fn evictions(cluster: &ValidatedCluster, views: &Views, step: &RestartStep) -> Evictions {
     let has_majority_to_lose = cluster.replicas > 1 && views.min_replicas(cluster).is_some();
     let is_calm = *step == RestartStep::Settled && cluster.pods().all(|pod| views.may_stop(&pod));

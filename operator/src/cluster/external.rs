@@ -1,5 +1,5 @@
-//! The Service for clients outside of Kubernetes. It is made only after a broker has said that it asks for tokens, and it is
-//! gone before that broker is opened again.
+//! Manages the external Service, for clients outside of Kubernetes. It is created only after a broker has confirmed that it
+//! requires tokens, and is gone before that broker stops requiring them.
 
 use felix_admin::Mode;
 use felix_crds::{ExternalKind, ExternalSpec, Finding};
@@ -19,10 +19,10 @@ use crate::{
 /// Whether clients can connect to `status.externalAddress`. Only clusters with `spec.external` have it.
 const EXTERNAL_READY: &str = "ExternalReady";
 
-/// Most names of a load balancer that the certificate gets; each handshake carries them.
+/// Maximum number of a load balancer's names in the certificate. Each handshake carries them.
 const MAX_REPORTED_NAMES: usize = 16;
 
-/// What the status says about access from outside.
+/// The status of access from outside Kubernetes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outside {
     /// Host and port, once they are known.
@@ -49,7 +49,7 @@ async fn remove(context: &Context, service: &Service) -> Result<(), kube::Error>
     delete_same(&api, service, PropagationPolicy::Background).await
 }
 
-/// Makes the Service as the spec says. `broker` is the one that answers, with what it asks of clients.
+/// Applies the Service and checks its address. `broker` is one that has responded, with its authentication mode.
 pub(super) async fn keep(
     context: &Context,
     observed: &Observed,
@@ -109,7 +109,7 @@ pub(super) async fn keep(
     Ok(told(Finding::yes(EXTERNAL_READY, "Serving", message)))
 }
 
-/// Why there must be no Service at present. Kubernetes lets nobody change the class of a load balancer.
+/// Why there must be no Service at present. The class of a load balancer is immutable, so a new class needs a new Service.
 fn why_none(spec: &ExternalSpec, service: Option<&Service>, applied: &Applied) -> Option<&'static str> {
     if applied.mode != Mode::Token {
         return Some("the broker does not ask for tokens yet; condition AuthenticationApplied says why");
@@ -125,7 +125,7 @@ fn why_none(spec: &ExternalSpec, service: Option<&Service>, applied: &Applied) -
         .then_some("the Service is made again for another spec.external.className")
 }
 
-/// The admin API shows the same certificate as the port for clients. The request goes to the pod, not to `host`.
+/// The admin API presents the same certificate as the port for clients. The request goes to the pod, not to `host`.
 async fn has_certificate_for(broker: &BrokerApi, host: &str) -> bool {
     let endpoint = Endpoint {
         host: host.to_owned(),
@@ -148,7 +148,7 @@ pub(super) fn reported_names(service: &Service) -> impl Iterator<Item = &String>
     names.filter(|name| !name.is_empty()).take(MAX_REPORTED_NAMES)
 }
 
-/// Host and port for clients. The user's own name comes first, because it outlasts a load balancer.
+/// Host and port for clients. A name from the spec comes first, because it outlasts a load balancer.
 fn target(spec: &ExternalSpec, service: &Service) -> Option<(String, i32)> {
     match spec.kind {
         ExternalKind::LoadBalancer => {

@@ -1,8 +1,8 @@
-//! Volumes that are bound and smaller than what is asked for: the operator asks for the missing bytes in their claims.
+//! Volume expansion: raises the request of bound claims that are smaller than `spec.storage.size`.
 //!
-//! A claim is never deleted for its size, and never asked for less than its volume has. It is asked for less than before where the size
-//! was put back while the storage had not made the volume larger yet, for example because it refuses. Whether a volume can grow is said by its
-//! StorageClass and, where the operator may not read that, by the API server's answer.
+//! A claim is never deleted for its size, and never requests less than its volume has. Its request is lowered again if the size
+//! in the spec was reverted before the storage expanded the volume, for example because it refuses. The StorageClass says whether
+//! a volume can grow. If the operator may not read that, the API server's response does.
 
 use felix_crds::{ByteQuantity, FelixCluster};
 use k8s_openapi::api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass};
@@ -25,36 +25,36 @@ use crate::{
     runtime::context::Context,
 };
 
-/// The reason of the condition while a volume cannot grow. By this word the rule of the definition lets the size be put back.
+/// The reason of the condition while a volume cannot grow. The CRD's rule allows lowering the size while it has this reason.
 pub(crate) const CANNOT_GROW: &str = "CannotGrow";
 
-/// What there is to do about the size of a claim.
+/// The size of a claim, compared with the spec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Size {
     /// It is large enough, or has no volume yet.
     Enough,
-    /// It has been asked for more and does not have it yet.
+    /// The claim requests enough, but its volume has not grown yet.
     UnderWay {
-        /// What it has, in bytes.
+        /// The size of the volume, in bytes.
         has: i64,
     },
-    /// It must be asked for more.
+    /// The claim must request more.
     Short {
-        /// What it has, in bytes.
+        /// The size of the volume, in bytes.
         has: i64,
     },
 }
 
-/// Why a claim cannot be asked for more, and what to do.
+/// Why a claim cannot be expanded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
-    /// The claim.
+    /// The name of the claim.
     pub(crate) claim: String,
-    /// For people.
+    /// The cause and the remedy.
     pub(crate) why: String,
 }
 
-/// Compares what a claim has and asks for with what is wanted.
+/// Compares the capacity and the request of a claim with the wanted size.
 pub(crate) fn size(claim: &PersistentVolumeClaim, wanted: i64) -> Size {
     let Some(has) = capacity(claim).filter(|has| *has < wanted && is_bound(claim) && !is_leaving(claim))
     else {
@@ -67,15 +67,15 @@ pub(crate) fn size(claim: &PersistentVolumeClaim, wanted: i64) -> Size {
     }
 }
 
-/// What to ask for instead, in bytes, where a claim asks for more than is wanted by now and does not have it yet. Kubernetes takes
-/// nothing below one byte more than the volume has.
+/// The lower request in bytes for a claim whose pending expansion is no longer wanted. Kubernetes accepts nothing below the
+/// volume's size plus one byte.
 fn taken_back(claim: &PersistentVolumeClaim, wanted: i64) -> Option<i64> {
     let has = capacity(claim).filter(|_| is_bound(claim) && !is_leaving(claim))?;
     let least = wanted.max(has.saturating_add(1));
     requested(claim).filter(|asked| *asked > least).map(|_| least)
 }
 
-/// Whether the operator was the last to change the size that a claim asks for. Otherwise that growth is somebody else's.
+/// Whether the operator was the last to change a claim's request. Otherwise the expansion is somebody else's.
 fn is_asked_by_operator(claim: &PersistentVolumeClaim) -> bool {
     claim.managed_fields().iter().any(|entry| {
         entry.manager.as_deref() == Some(FIELD_MANAGER)
@@ -91,7 +91,7 @@ fn capacity(claim: &PersistentVolumeClaim) -> Option<i64> {
     bytes(&amounts.get("storage")?.0)
 }
 
-/// The size that a claim asks for, in bytes.
+/// The size that a claim requests, in bytes.
 fn requested(claim: &PersistentVolumeClaim) -> Option<i64> {
     let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
     bytes(&requests.get("storage")?.0)
@@ -101,8 +101,8 @@ fn bytes(quantity: &str) -> Option<i64> {
     ByteQuantity::new(quantity).bytes().ok()
 }
 
-/// Asks for what is missing in the claims of `workload`, which are as the API server has them afterwards. What
-/// the API server refused before is not asked again before the spec has changed.
+/// Requests the size of the spec in the claims of `workload`, and updates them to the stored versions. A request that the API
+/// server has refused is not repeated until the spec changes.
 pub(crate) async fn grow(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -172,7 +172,7 @@ async fn ask(
              allowVolumeExpansion: true there"
         ))),
         Class::Found(_) => try_to_ask(context, claim, size).await,
-        // Whether that has changed nobody tells: the operator may not read classes here.
+        // The operator may not read classes here, so it cannot see whether the class has changed.
         Class::Hidden if refused_before => Ok(Err(format!(
             "the API server has refused it: set allowVolumeExpansion: true in its StorageClass {name:?} if its driver \
              can make volumes larger, see that no quota is in the way, then make spec.storage.size a little larger: \
@@ -182,13 +182,13 @@ async fn ask(
     }
 }
 
-/// What can be known of a storage class.
+/// The result of reading a StorageClass.
 pub(crate) enum Class {
-    /// It is there.
+    /// It exists.
     Found(Box<StorageClass>),
     /// It does not exist.
     Missing,
-    /// Storage classes belong to no namespace: an operator that looks after some namespaces only may not read them.
+    /// The operator may not read it. StorageClasses are cluster-scoped, and the operator may have only Roles.
     Hidden,
 }
 
@@ -202,7 +202,7 @@ pub(crate) async fn class(context: &Context, name: &str) -> Result<Class, kube::
     }
 }
 
-/// One request, for the claim as it was read.
+/// Patches the request of a claim, unless the claim has changed since it was read.
 async fn try_to_ask(
     context: &Context,
     claim: &PersistentVolumeClaim,
@@ -250,11 +250,11 @@ mod tests {
             Size::UnderWay { has: gibibyte }
         );
         assert_eq!(size(&claim("Bound", "2Gi", "2Gi")), Size::Enough);
-        // A volume may be larger than was asked for; it is never asked to shrink.
+        // A volume may be larger than requested. It is never asked to shrink.
         assert_eq!(size(&claim("Bound", "1Gi", "3Gi")), Size::Enough);
         assert_eq!(size(&claim("Bound", "3Gi", "3Gi")), Size::Enough);
         assert_eq!(size(&claim("Pending", "1Gi", "1Gi")), Size::Enough);
-        // The storage refuses, and the size is put back.
+        // The storage refuses, and the size in the spec is reverted.
         for (asked, has, wanted, instead) in [
             ("9Gi", "1Gi", gibibyte, Some(gibibyte + 1)),
             ("9Gi", "1Gi", 2 * gibibyte, Some(2 * gibibyte)),

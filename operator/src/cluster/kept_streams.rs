@@ -1,5 +1,5 @@
-//! Streams that the brokers keep although their FelixStream is gone: it was deleted with `deletionPolicy: Retain`. Clients still use
-//! them, so the status of the FelixCluster lists them, and an annotation on it deletes those that it names.
+//! Kept streams: those that stay on the brokers after their FelixStream was deleted with `deletionPolicy: Retain`. Clients can
+//! still use them, so the status of the FelixCluster lists them. An annotation on it deletes those that it names.
 
 use std::collections::BTreeSet;
 
@@ -22,16 +22,16 @@ use crate::{
     runtime::{context::Context, retry::ReconcileError},
 };
 
-/// Most names in a status.
+/// Maximum number of names in a status.
 const MOST_NAMES: usize = 100;
-/// Most bytes of names in an event, which has room for 1,000 bytes.
+/// Maximum number of bytes of names in an event, whose note is limited to 1,000 bytes.
 const NAMES_IN_EVENT: usize = 250;
 
 /// The FelixStreams of a cluster.
 struct Objects {
     /// The names that their streams have at the broker.
     names: BTreeSet<String>,
-    /// As the broker records them.
+    /// Their owner strings, as the broker records them.
     owners: BTreeSet<String>,
 }
 
@@ -44,7 +44,7 @@ impl Objects {
             owners: BTreeSet::new(),
         };
         for object in &all.items {
-            // What cannot be read may be of any cluster, and stand for a stream of its own name.
+            // An unreadable FelixStream may belong to any cluster, so it counts, under its own name.
             let ours = match &object.0 {
                 Ok(stream) => stream.spec.cluster_ref.name == names.cluster(),
                 Err(_) => true,
@@ -61,7 +61,8 @@ impl Objects {
     }
 }
 
-/// The names of the streams that no object stands for. One whose owner is no FelixStream belongs to somebody who uses the admin API.
+/// The names of the streams without a FelixStream. A stream with another kind of owner belongs to a user of the admin API, and is
+/// left out.
 fn without_object(held: &StreamList, objects: &Objects) -> Vec<String> {
     let left = held.streams.iter().filter(|stream| {
         let of_an_object = stream
@@ -75,7 +76,8 @@ fn without_object(held: &StreamList, objects: &Objects) -> Vec<String> {
     names
 }
 
-/// Puts the streams that are kept into a status. `held` must be older than the look at the objects: a new stream has its object first.
+/// Writes the kept streams into a status. `held` must be read before the FelixStreams, because a new stream has its FelixStream
+/// first.
 pub(crate) async fn list(
     context: &Context,
     names: &ClusterNames,
@@ -92,7 +94,7 @@ pub(crate) async fn list(
     Ok(())
 }
 
-/// Lists them anew, after a FelixStream has gone or taken one of them over. `broker` is one of the cluster's.
+/// Updates the list after a FelixStream was deleted or has adopted a stream. `broker` is one of the cluster's.
 pub(crate) async fn refresh(
     context: &Context,
     names: &ClusterNames,
@@ -103,7 +105,7 @@ pub(crate) async fn refresh(
     let Some(cluster) = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none()) else {
         return Ok(());
     };
-    // Without a status its first reconcile is still to come.
+    // Without a status, the cluster's first reconcile is still to come.
     let Some(before) = &cluster.status else {
         return Ok(());
     };
@@ -115,7 +117,7 @@ pub(crate) async fn refresh(
     Ok(())
 }
 
-/// An event about the streams that are listed for the first time.
+/// Writes an event about the streams that are listed for the first time.
 pub(crate) async fn tell(context: &Context, cluster: &FelixCluster, after: &FelixClusterStatus) {
     let before = cluster
         .status
@@ -163,7 +165,7 @@ pub(crate) fn how_to_delete(namespace: &str, cluster: &str, names: &str) -> Stri
     )
 }
 
-/// Deletes the streams that the annotation names, and then takes the annotation off. While no broker serves it stays.
+/// Deletes the streams that the annotation names, and then removes the annotation. It stays while no broker is ready.
 pub(crate) async fn delete_asked(
     context: &Context,
     cluster: &mut FelixCluster,
@@ -195,7 +197,7 @@ pub(crate) async fn delete_asked(
     Ok(())
 }
 
-/// Deletes a stream unless it belongs to an object that is there.
+/// Deletes a stream unless an existing FelixStream owns it.
 async fn delete(
     context: &Context,
     cluster: &FelixCluster,

@@ -1,7 +1,8 @@
-//! Keys, certificates and tokens of a cluster: which stay, which must be made, and making them.
+//! The key material of a cluster: its CA, server certificate and admin token. Decides what to keep, and generates what is
+//! missing.
 //!
-//! Deciding is pure (the time comes in); making draws random numbers. Nothing is replaced that is still good, except in the steps
-//! by which a new CA takes over.
+//! The decision is pure and takes the time as an argument; generating uses random numbers. Valid material is only replaced in the
+//! steps of a CA rotation.
 
 mod authority;
 mod certificate;
@@ -24,7 +25,7 @@ use super::{
 const CA_LIFE: Duration = Duration::days(3650);
 /// How long a server certificate is valid.
 const SERVER_LIFE: Duration = Duration::days(90);
-/// Certificates are valid from a little before they are made: clocks differ.
+/// Certificates are valid from shortly before they are created, because clocks differ.
 const CLOCK_SKEW: Duration = Duration::minutes(10);
 
 /// A certificate with its key, both PEM.
@@ -34,11 +35,11 @@ pub(crate) struct KeyPairPem {
     pub(crate) key: String,
 }
 
-/// Everything secret that a cluster is built with.
+/// All key material that a cluster is built with.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Material {
     pub(crate) ca: KeyPairPem,
-    /// The CAs that clients should trust, the present one first.
+    /// The CAs that clients should trust, the newest first.
     pub(crate) bundle: Vec<String>,
     pub(crate) replacement: Replacement,
     pub(crate) server: KeyPairPem,
@@ -52,7 +53,7 @@ impl Material {
     }
 }
 
-/// What is there, as far as it is still good.
+/// The existing material that is still valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Kept {
     authority: Authority,
@@ -62,7 +63,7 @@ pub(crate) struct Kept {
     admin_token: Option<String>,
 }
 
-/// What was made anew, for events.
+/// What was newly generated, for events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Made {
     pub(crate) ca: bool,
@@ -70,10 +71,10 @@ pub(crate) struct Made {
     pub(crate) admin_token: bool,
 }
 
-/// Why a key or certificate could not be made.
+/// Why a key or certificate could not be generated.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MaterialError {
-    /// The library refused, for example a name.
+    /// The library has refused, for example because of an invalid name.
     #[error("cannot make a certificate: {0}")]
     Certificate(#[from] rcgen::Error),
     /// The system gave no random numbers.
@@ -81,7 +82,7 @@ pub(crate) enum MaterialError {
     Random,
 }
 
-/// Decides what stays.
+/// Decides which of the existing material to keep.
 pub(crate) fn keep(observed: &Observed, names: &[String], now: OffsetDateTime) -> Kept {
     let (authority, signer) = Authority::read(observed, now).advance(observed, now);
     let as_before = signer == Signer::AsBefore;
@@ -101,7 +102,7 @@ fn key_pair(secret: Option<&Secret>, certificate: &str, key: &str) -> Option<Key
     })
 }
 
-/// Makes what is missing.
+/// Generates what is missing.
 pub(crate) fn make(
     kept: Kept,
     cluster: &ValidatedCluster,
@@ -153,8 +154,7 @@ pub(crate) fn make(
     ))
 }
 
-/// A successor of the server certificate with the same names, if there is one that is good no more. For a cluster whose
-/// spec says nothing that can be used.
+/// A new server certificate with the same names, if the current one is due. This is for a cluster whose spec is invalid.
 pub(crate) fn renew(observed: &Observed, now: OffsetDateTime) -> Result<Option<KeyPairPem>, MaterialError> {
     let certificate = secret_text(observed.server_certificate.as_ref(), "tls.crt");
     let Some(parsed) = certificate.and_then(|pem| Parsed::from_pem(&pem)) else {
@@ -173,7 +173,8 @@ fn issue_server(ca: &KeyPairPem, names: &[String], now: OffsetDateTime) -> Resul
     issue(ca, names, now - CLOCK_SKEW, now + SERVER_LIFE)
 }
 
-/// Good while it has its key and all names, comes from a CA of the bundle, and is younger than two thirds of its life.
+/// A certificate is kept while it has its key and all names, comes from a CA of the bundle, and is younger than two thirds of its
+/// lifetime.
 fn is_good_server(server: &KeyPairPem, names: &[String], cas: &[String], now: OffsetDateTime) -> bool {
     let Some(parsed) = Parsed::from_pem(&server.certificate) else {
         return false;

@@ -1,5 +1,5 @@
-//! Makes one cluster of several brokers: asks them what they see, has the first one found it, and has it drain and remove members.
-//! The brokers join by themselves.
+//! Membership of a cluster of several brokers, through their admin API: reads their views, bootstraps the cluster, and drains and
+//! removes members. The brokers join by themselves.
 
 mod change;
 mod views;
@@ -58,14 +58,14 @@ pub(super) async fn bootstrap(context: &Context, observed: &Observed, pod: &str,
     match api.bootstrap_cluster().await.map(ClusterView::from) {
         Ok(view) => {
             views.by_pod.insert(pod.to_owned(), view);
-            let note = format!("pod {pod} has founded the cluster");
+            let note = format!("pod {pod} has bootstrapped the cluster");
             context.events.normal(&observed.cluster, "Founded", note).await;
         }
         Err(error) => views.not_founded = Some(error.to_string()),
     }
 }
 
-/// A broker answers once it has passed its startup probe, long before it is ready.
+/// A broker responds once it has passed its startup probe, long before it is ready.
 fn can_be_asked(pod: &Pod) -> bool {
     let mut containers = pod
         .status
@@ -99,7 +99,7 @@ async fn consent(pod: &Pod, broker: &BrokerApi) -> Option<String> {
         return None;
     }
     let reason = match broker.may_stop().await {
-        // A broker that does not know the question has no quorum shards.
+        // A broker without this route is too old to have quorum shards.
         Ok(MayStop { may_stop: true, .. }) | Err(BrokerApiError::Rejected { status: 404, .. }) => {
             return Some(pod.name_any());
         }
@@ -110,7 +110,7 @@ async fn consent(pod: &Pod, broker: &BrokerApi) -> Option<String> {
     None
 }
 
-/// Makes one change at most, because the views are out of date after it.
+/// Makes at most one change, because the views are stale after it. For the same reason it then withdraws all consents to stop.
 pub(super) async fn change_members(
     context: &Context,
     observed: &Observed,
@@ -160,7 +160,7 @@ async fn tell(context: &Context, observed: &Observed, member: &MemberChange) {
         ),
         Change::Replace => (
             "BrokerReplaced",
-            "has lost its volume and is replaced. Its quorum shards are copied again, and its durable shards begin anew",
+            "has lost its volume and is replaced. Its quorum replicas are rebuilt, and its durable shards begin anew",
         ),
     };
     let note = format!("broker {} of pod {} {what}", member.id, member.pod);

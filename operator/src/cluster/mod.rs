@@ -1,4 +1,4 @@
-//! FelixCluster: brokers that are as their object says.
+//! The controller of FelixClusters, with its watches. `reconcile.rs` has the order of the steps.
 
 mod admin_connection;
 mod authentication;
@@ -70,7 +70,7 @@ use crate::{
     },
 };
 
-/// Keeps clusters.
+/// Reconciles FelixClusters.
 struct Clusters {
     context: Arc<Context>,
 }
@@ -84,7 +84,7 @@ impl Reconciler for Clusters {
     }
 }
 
-/// Fails with what is missing unless every kind that a cluster is made of can be listed there.
+/// Checks that every kind that a cluster consists of can be listed in the target.
 pub(crate) async fn check_access(context: &Context, place: &Place) -> Result<(), kube::Error> {
     controllers::check_access::<FelixCluster>(context.api_in(place)).await?;
     controllers::check_access::<StatefulSet>(context.api_in(place)).await?;
@@ -99,7 +99,7 @@ pub(crate) async fn check_access(context: &Context, place: &Place) -> Result<(),
     controllers::check_access::<PodDisruptionBudget>(context.api_in(place)).await
 }
 
-/// Keeps the FelixClusters of a place until `stop`.
+/// Reconciles the FelixClusters of a target until `stop`.
 pub(crate) async fn run(context: Arc<Context>, place: &Place, stop: CancellationToken) {
     let clusters = Clusters {
         context: context.clone(),
@@ -132,7 +132,7 @@ fn controller(context: &Arc<Context>, place: &Place) -> Controller<Guarded<Felix
     watch(roots, context.api_in(place), cluster_of::<PodDisruptionBudget>)
 }
 
-/// The cluster of a stream with logs that was made, unless it tells of such streams already: from then on it asks its brokers regularly.
+/// The cluster to reconcile when it gets its first durable or quorum stream. From then on it polls its brokers by itself.
 fn with_first_log(
     clusters: &Store<Guarded<FelixCluster>>,
     stream: &FelixStream,
@@ -156,8 +156,7 @@ fn with_first_log(
     (has_log && !knows).then_some(name)
 }
 
-/// The cluster of something that brokers are reached through, a pod, a CA or a token: what is known of them is looked at
-/// afresh after a change of it.
+/// Maps a changed pod, Secret or ConfigMap to its cluster, and drops the cached broker connection, which may depend on it.
 pub(crate) fn reached_through<K: Resource<DynamicType = ()>>(
     context: &Arc<Context>,
 ) -> impl Fn(&PartialObjectMeta<K>) -> Option<ObjectRef<Guarded<FelixCluster>>> + use<K> {
@@ -172,7 +171,7 @@ pub(crate) fn reached_through<K: Resource<DynamicType = ()>>(
     }
 }
 
-/// By the label, not by the owner: what outlives a cluster has none.
+/// Uses the label and not the owner reference, which objects that outlive a cluster lack.
 fn cluster_of<K: Resource<DynamicType = ()>>(
     child: &PartialObjectMeta<K>,
 ) -> Option<ObjectRef<Guarded<FelixCluster>>> {

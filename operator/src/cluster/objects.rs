@@ -1,4 +1,4 @@
-//! Step four: applies the objects of a cluster. One that is refused holds back only those that depend on it.
+//! Applies the Kubernetes objects of a cluster. One that is refused holds back only those that depend on it.
 
 use k8s_openapi::{
     ByteString,
@@ -30,7 +30,7 @@ use crate::{
     },
 };
 
-/// What came of applying the objects.
+/// The result of applying the objects.
 #[derive(Debug, Default)]
 pub(super) struct Applied {
     /// Whether the StatefulSet, and all that its pods need, is as the spec says.
@@ -39,7 +39,7 @@ pub(super) struct Applied {
     pub(super) obstacle: Option<Obstacle>,
 }
 
-/// Applies everything but the disruption budget and the Service for outside clients, which depend on the brokers' answers.
+/// Applies everything but the disruption budget and the external Service, which depend on the state of the brokers.
 pub(super) async fn apply_all(
     context: &Context,
     observed: &Observed,
@@ -76,11 +76,11 @@ pub(super) async fn apply_all(
             let reason = FOREIGN_CLAIM;
             applied.obstacle = Some(Obstacle { reason, message });
         }
-        // A pod that is made from the new template with the old settings would count as up to date.
+        // A pod that is created from the new template with the old settings would count as up to date.
         _ if needed_by_pods.contains(&None) => {}
         Ok(_) => {
             if observed.workload.stateful_set.is_none() {
-                // Its claims have no owner either.
+                // The claims of a StatefulSet have no owner, so they would leak if the FelixCluster has just been deleted.
                 owner.must_live().await?;
             }
             applied.has_stateful_set = failures
@@ -94,7 +94,7 @@ pub(super) async fn apply_all(
     Ok(applied)
 }
 
-/// Nobody may get a certificate of a CA that is not stored.
+/// The CA is stored first, so that nobody gets a certificate from a CA that could still be lost.
 async fn apply_certificates(
     context: &Context,
     owner: &Owner<'_>,
@@ -151,7 +151,7 @@ async fn correct_storage(
     })
 }
 
-/// Pods that wait for a claim without a volume; they come back with the StatefulSet.
+/// Deletes the pods that wait for an unbound claim. The new StatefulSet recreates them.
 async fn delete_waiting_pods(context: &Context, observed: &Observed) -> Result<(), kube::Error> {
     let api: Api<Pod> = context.api(observed.names.namespace());
     for pod in &observed.workload.pods {
@@ -162,7 +162,7 @@ async fn delete_waiting_pods(context: &Context, observed: &Observed) -> Result<(
     Ok(())
 }
 
-/// Renews the server certificate alone, from what there is.
+/// Renews only the server certificate, without using the spec.
 pub(super) async fn renew_certificate(context: &Context, observed: &Observed) -> Result<(), ReconcileError> {
     let renewed = material::renew(observed, OffsetDateTime::now_utc()).map_err(internal)?;
     let (Some(before), Some(renewed)) = (&observed.server_certificate, renewed) else {

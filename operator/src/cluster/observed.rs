@@ -1,4 +1,4 @@
-//! Step one: reads everything that decides about a cluster, fresh from the API server. It only reads.
+//! Reads a FelixCluster and its objects at the start of a reconcile, from the API server and not from a cache. It writes nothing.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +18,12 @@ use crate::{
     runtime::{context::Context, retained},
 };
 
-/// What there is of a cluster before anything is written.
+/// A cluster's objects before this reconcile has written anything.
 #[derive(Clone, Debug)]
 pub(crate) struct Observed {
-    /// The object itself.
+    /// The FelixCluster.
     pub(crate) cluster: FelixCluster,
-    /// The names of what belongs to it.
+    /// The names of its objects.
     pub(crate) names: ClusterNames,
     /// CA certificate and key, and every CA that clients may still trust.
     pub(crate) ca: Option<Secret>,
@@ -31,30 +31,30 @@ pub(crate) struct Observed {
     pub(crate) server_certificate: Option<Secret>,
     /// Token of the admin API.
     pub(crate) admin_token: Option<Secret>,
-    /// The CAs that clients are given. The operator takes no trust from it.
+    /// The CA bundle for clients. The operator never trusts its content.
     pub(crate) ca_bundle: Option<ConfigMap>,
     /// The Service for clients outside of Kubernetes.
     pub(crate) outside_service: Option<Service>,
-    /// What limits evictions.
+    /// The disruption budget.
     pub(crate) budget: Option<PodDisruptionBudget>,
     /// The brokers' StatefulSet, pods and claims.
     pub(crate) workload: Workload,
-    /// What the running brokers show and trust, by pod. They are asked only when the replacement of a CA waits for them.
+    /// The CAs that the running brokers use, by pod. They are only asked while a CA replacement waits for them.
     pub(crate) broker_trust: Option<BTreeMap<String, BrokerTrust>>,
 }
 
 /// Which CAs a broker uses.
 #[derive(Clone, Debug)]
 pub(crate) enum BrokerTrust {
-    /// Why it did not say.
+    /// Why the broker did not respond.
     NoAnswer(String),
-    /// What it said.
+    /// The broker's response.
     Answered {
         /// Whether its certificate is from the newest CA.
         shows_newest: bool,
         /// Whether its pod is made for a cluster of several brokers.
         has_peers: bool,
-        /// The fingerprints of the CAs that it accepts from peers. An older broker does not say.
+        /// The fingerprints of the CAs that it accepts from peers. An older broker does not report them.
         peer_cas: Option<Vec<String>>,
     },
 }
@@ -110,8 +110,8 @@ pub(crate) async fn workload(context: &Context, names: &ClusterNames) -> Result<
     let mut pods = context.api::<Pod>(namespace).list(&brokers).await?.items;
     pods.retain(|pod| is_broker(pod, names));
     pods.sort_by_key(ResourceExt::name_any);
-    // Claims of ours carry the label; those that somebody made in advance have only the name. With the label alone it is a
-    // copy of somebody's, which nothing here may touch.
+    // The StatefulSet's claims have the label and the name; those that a user has created in advance have only the name. A claim
+    // with only the label is somebody's clone, which must not be touched.
     let claims: Api<PersistentVolumeClaim> = context.api(namespace);
     let mut found = claims
         .list(&ListParams::default().labels(&of_cluster))
@@ -137,7 +137,7 @@ pub(crate) async fn workload(context: &Context, names: &ClusterNames) -> Result<
     })
 }
 
-/// Whether a pod is one of the StatefulSet's, which may be gone at present. Another one is not ours to restart.
+/// Whether a pod belongs to the StatefulSet, which may be missing at present. Other pods must not be restarted.
 fn is_broker(pod: &Pod, names: &ClusterNames) -> bool {
     let set = names.broker();
     let mut owners = pod
@@ -147,7 +147,7 @@ fn is_broker(pod: &Pod, names: &ClusterNames) -> bool {
     names.is_pod(&pod.name_any()) && owners.all(|owner| owner.kind == "StatefulSet" && owner.name == set)
 }
 
-/// Keys are taken only from objects that this operator made for this cluster, and only those are deleted.
+/// Keeps an object only if this operator created it for this cluster. Keys are read only from those, and only those are deleted.
 fn ours<K: kube::Resource>(object: Option<K>, cluster: &str) -> Option<K> {
     object.filter(|o| {
         let label = |key: &str| o.labels().get(key).map(String::as_str);

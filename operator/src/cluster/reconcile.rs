@@ -41,14 +41,14 @@ const AWAIT_PODS: Duration = Duration::from_secs(15);
 /// Requeue time while a deleted cluster waits for the deletion of its streams.
 const AWAIT_STREAMS: Duration = Duration::from_secs(1);
 
-/// Brings one cluster to what its object says.
+/// Reconciles one cluster. Its status is written whichever step fails.
 pub(crate) async fn reconcile(context: &Context, cluster: &FelixCluster) -> Result<Action, ReconcileError> {
     let report = |obstacle| report(context, cluster, obstacle);
-    // On the stack, the copies of so large a future overflow it in a build without optimisation.
+    // The future is boxed, because its copies would overflow the stack in a build without optimisation.
     reporting(context, cluster, Box::pin(steps(context, cluster)), report).await
 }
 
-/// Writes why a reconcile has ended early, and what the pods alone tell.
+/// Writes why a reconcile has ended early, and what can be concluded from the pods alone.
 async fn report(context: &Context, cluster: &FelixCluster, obstacle: Obstacle) -> Result<(), ReconcileError> {
     let names = ClusterNames::new(cluster.namespace().unwrap_or_default(), cluster.name_any());
     let workload = workload(context, &names).await.ok();
@@ -63,7 +63,7 @@ async fn report(context: &Context, cluster: &FelixCluster, obstacle: Obstacle) -
 
 async fn steps(context: &Context, cluster: &FelixCluster) -> Result<Action, ReconcileError> {
     let namespace = cluster.namespace().unwrap_or_default();
-    // First of all: the rights for it may be gone in a moment. Nothing can be made there any more.
+    // This comes first, because the permissions for it may be gone in a moment. Nothing can be created in such a namespace.
     if finalizer::let_go_where_namespace_ends(context, &namespace).await? {
         return Ok(Action::await_change());
     }
@@ -95,7 +95,7 @@ async fn steps(context: &Context, cluster: &FelixCluster) -> Result<Action, Reco
     Box::pin(keep(context, &mut observed, &validated)).await
 }
 
-/// Takes every step that does not depend on one that has failed, and writes the status.
+/// Reconciles a valid cluster: runs every step that does not depend on a failed one, and writes the status.
 async fn keep(
     context: &Context,
     observed: &mut Observed,
@@ -155,7 +155,7 @@ async fn plan_and_execute(
     Ok(requeue)
 }
 
-/// Says what is wrong with a spec. Its brokers go on: it may have been valid for the operator before this one.
+/// Reports an invalid spec. The brokers keep running, because an earlier operator may have accepted it.
 async fn refuse(
     context: &Context,
     observed: &Observed,
@@ -175,7 +175,7 @@ async fn refuse(
     failures.into_result(context.resync)
 }
 
-/// What a cluster says while its pods stop.
+/// The status of a deleted cluster while its pods stop.
 fn leaving(observed: &Observed) -> FelixClusterStatus {
     let pods: Vec<String> = observed.workload.pods.iter().map(ResourceExt::name_any).collect();
     let obstacle = Obstacle {
@@ -189,7 +189,7 @@ fn leaving(observed: &Observed) -> FelixClusterStatus {
     status::leaving(observed, &obstacle, &crate::runtime::status::now())
 }
 
-/// Writes the status where it differs, and tells what has turned.
+/// Writes the status if it has changed, and events for the conditions that have changed.
 async fn write_status(
     context: &Context,
     cluster: &FelixCluster,

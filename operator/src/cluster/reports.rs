@@ -14,18 +14,18 @@ use super::{
 };
 use crate::{broker_api::BrokerApi, brokers::convert, k8s::names::ClusterNames, runtime::context::Context};
 
-/// What the ready brokers say of themselves.
+/// What the ready brokers report about themselves.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Answers {
-    /// Of one that is ready and does not answer, what it said before stays.
+    /// A ready broker that does not respond keeps its entry from the previous status.
     pub(crate) brokers: Vec<BrokerStatus>,
-    /// The state of the logs, from each broker that has answered and has any.
+    /// The state of the logs, from each broker that has responded and has any.
     pub(crate) storage: Vec<Storage<u64>>,
-    /// Why one does not answer.
+    /// Why a broker did not respond.
     pub(crate) failure: Option<String>,
-    /// All streams, where they could be listed.
+    /// All streams, if they could be listed.
     pub(crate) streams: Option<StreamList>,
-    /// A broker that has answered, if possible on the side of the majority.
+    /// A broker that has responded, if possible on the side of the majority.
     pub(crate) reached: Option<Reached>,
 }
 
@@ -42,16 +42,16 @@ impl Answers {
     }
 }
 
-/// A broker that has just answered.
+/// A broker that has just responded.
 #[derive(Clone, Debug)]
 pub(crate) struct Reached {
     /// Its admin API.
     pub(crate) api: BrokerApi,
-    /// What it asks of clients, unless it is too old to know tokens.
+    /// Its authentication mode, unless it is too old to support tokens.
     pub(crate) mode: Option<Mode>,
 }
 
-/// A new spec may take a right away, which must not wait because of an earlier silence.
+/// A new spec may revoke a permission, which must not wait for a back-off.
 pub(crate) fn end_silences_for_new_spec(context: &Context, cluster: &FelixCluster, pods: &[Pod]) {
     let told = cluster
         .status
@@ -132,7 +132,7 @@ async fn ask(
         (status, info.storage, Reached { api, mode })
     });
     Some(status.map_err(|error| {
-        tracing::warn!(pod = name, %error, "a broker does not answer");
+        tracing::warn!(pod = name, %error, "a broker does not respond");
         error.to_string()
     }))
 }

@@ -1,8 +1,8 @@
-//! Which pod to restart: the StatefulSet leaves that to the operator (OnDelete). Pure.
+//! The rolling restart: decides which pod to restart next. The StatefulSet leaves that to the operator (`OnDelete`). Pure.
 //!
-//! Progress is read off the pods every time, so a crash of the operator loses none. The revision that Kubernetes gives a pod
-//! template does not decide alone: an upgrade of Kubernetes that adds a default to the template changes the revision, and would
-//! restart every broker. So the operator writes a hash of its own into the template, which each pod inherits.
+//! Progress is derived from the pods every time, so a crash of the operator loses none. The StatefulSet's revision does not
+//! decide alone: an upgrade of Kubernetes that adds a default to the template changes the revision, and would restart every
+//! broker. So the operator writes its own hash into the template, which each pod inherits.
 
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
 use kube::ResourceExt;
@@ -12,19 +12,19 @@ use super::{observed::Workload, template::is_made_from_template};
 /// The label with a pod's revision, which the StatefulSet controller sets.
 const REVISION_LABEL: &str = "controller-revision-hash";
 
-/// What to do about pods.
+/// The next step of a rolling restart.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum RestartStep {
-    /// Every pod is made from the present template.
+    /// Every pod exists and has the current template.
     #[default]
     Settled,
-    /// Something must happen first.
+    /// Wait, for this reason.
     Wait(String),
-    /// Delete this pod; it is made again from the present template.
+    /// Delete this pod. The StatefulSet recreates it from the current template.
     Restart(Box<Pod>),
 }
 
-/// Decides the next step for the pods of a StatefulSet. One that serves is restarted only after each new one `has_started`.
+/// Decides the next step for the pods of a StatefulSet. A ready pod is restarted only after each updated one `has_started`.
 pub(crate) fn next(workload: &Workload, replicas: i32, has_started: impl Fn(&Pod) -> bool) -> RestartStep {
     let wait = |why: String| RestartStep::Wait(why);
     let stateful_set = workload.stateful_set.as_ref();
@@ -43,21 +43,21 @@ pub(crate) fn next(workload: &Workload, replicas: i32, has_started: impl Fn(&Pod
             RestartStep::Settled
         };
     };
-    // One that does not serve has nothing to lose, and waiting for it would wait for ever.
+    // A pod that is not ready has nothing to lose, and may never become ready.
     if let Some(stuck) = wrong.iter().find(|pod| !is_ready(pod)) {
         return RestartStep::Restart(Box::new((*stuck).clone()));
     }
     if let Some(starting) = right.iter().find(|pod| !has_started(pod)) {
         return wait(format!("pod {} is starting", starting.name_any()));
     }
-    // One that was restarted is not there for a moment.
+    // A restarted pod is missing for a moment.
     if count(&workload.pods) < replicas {
         return wait("a pod is missing".to_owned());
     }
     RestartStep::Restart(Box::new((*first).clone()))
 }
 
-/// The pods that are made from an earlier template.
+/// The pods that have an earlier template.
 pub(super) fn outdated(workload: &Workload) -> impl Iterator<Item = &Pod> {
     workload.pods.iter().filter(|pod| !is_current(pod, workload))
 }
@@ -91,7 +91,7 @@ fn revision_of(pod: &Pod) -> Option<&str> {
     pod.labels().get(REVISION_LABEL).map(String::as_str)
 }
 
-/// The revision that pods should have, once the controller has seen the present template.
+/// The revision that pods should have, once the StatefulSet controller has seen the current template.
 fn update_revision(stateful_set: &StatefulSet) -> Option<String> {
     let status = stateful_set.status.as_ref()?;
     let seen = status.observed_generation.unwrap_or_default()
@@ -126,7 +126,7 @@ mod tests {
             }
             template
         };
-        // An operator before this one has written no hash into the template.
+        // An older operator wrote no hash into the template.
         for hash in [Some("same"), None] {
             let mut workload = workload(Vec::new());
             let set = workload.stateful_set.as_mut().unwrap();

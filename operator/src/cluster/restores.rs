@@ -1,4 +1,5 @@
-//! The annotation that says that a cluster's volumes were restored from a backup. Brokers get its number as a setting. Pure.
+//! The annotation `felix.dev/restores`, which says that a cluster's volumes were restored from a backup. Brokers get its number
+//! as a setting, and skip ahead in their offsets so that none is used twice. Pure.
 
 use std::ops::RangeInclusive;
 
@@ -9,7 +10,7 @@ use super::observed::Observed;
 use crate::k8s::names::RESTORES;
 
 const VARIABLE: &str = "FELIX_RESTORES";
-/// What brokers accept.
+/// The values that brokers accept.
 const RANGE: RangeInclusive<u32> = 1..=100;
 
 /// The number of the latest restore, if there was one. The error says what is wrong with the annotation.
@@ -25,7 +26,8 @@ pub(super) fn asked(observed: &Observed) -> Result<Option<u32>, String> {
             RANGE.end()
         )
     })?;
-    // All replicas of a shard have to leap together, and a slip must not give the subscribers of a running cluster a gap.
+    // All replicas of a shard have to make the offset jump together, and a mistake must not give the subscribers of a running
+    // cluster a gap.
     let live = observed
         .workload
         .stateful_set
@@ -81,7 +83,7 @@ mod tests {
         cluster
     }
 
-    /// A cluster whose StatefulSet has so many pods, made for restore 1.
+    /// A cluster whose StatefulSet has this number of pods, and was created for restore 1.
     fn after_one_restore(pods: i32, replicas: i32, text: &str) -> Observed {
         let mut set = stateful_set(&validate(&annotated(3, "1"), &defaults()).unwrap());
         set.spec.as_mut().unwrap().replicas = Some(pods);
@@ -114,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn who_tidies_the_annotation_away_restarts_nothing() {
+    fn removing_the_annotation_restarts_nothing() {
         let mut cluster = after_one_restore(3, 3, "1");
         cluster.cluster.annotations_mut().clear();
         let checked = validate(&cluster, &defaults()).unwrap();

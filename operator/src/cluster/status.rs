@@ -1,4 +1,4 @@
-//! Step five: from what is there now to conditions and status. Pure.
+//! Computes the status of a FelixCluster and its conditions from the cluster's state. Pure.
 
 mod authentication;
 mod health;
@@ -35,13 +35,13 @@ use crate::{
 pub(crate) const READY: &str = "Ready";
 /// Whether the operator or Kubernetes is still at work.
 pub(crate) const PROGRESSING: &str = "Progressing";
-/// Whether the nodes grant the UDP buffers that are asked for.
+/// Whether the nodes grant the requested UDP buffers.
 pub(crate) const UDP_BUFFERS_GRANTED: &str = "UdpBuffersGranted";
 
-/// The reason of conditions while the cluster has no brokers because it is to have none.
+/// The reason of conditions while `spec.replicas` is 0.
 pub(crate) const STOPPED: &str = "Stopped";
 
-/// The status of a cluster that was built, without its kept streams.
+/// The status of a valid cluster, without its kept streams.
 pub(crate) fn status(
     observed: &Observed,
     cluster: &ValidatedCluster,
@@ -81,7 +81,8 @@ pub(crate) fn status(
     findings.extend(state.budget.clone());
     let live = state.workload.stateful_set.as_ref();
     let image = live.and_then(|set| template::image(template::template_of(set)?));
-    // One that no broker was ready with may be a mistake in the operator's settings, which is corrected there.
+    // The default image is only stored once a broker was ready with it. Until then, a mistake in the operator's settings can be
+    // corrected there.
     let is_kept = |default: &String| was_kept(observed) || (image == Some(default) && all_serve(state));
     FelixClusterStatus {
         cluster_id: Some(cluster.cluster_id.clone()),
@@ -99,7 +100,7 @@ pub(crate) fn status(
     }
 }
 
-/// The status of a cluster that cannot be built: what is known stays, Ready says why.
+/// The status of an invalid cluster: the known fields stay, and Ready says why.
 pub(crate) fn refused(observed: &Observed, obstacle: &Obstacle, now: &str) -> FelixClusterStatus {
     let progressing = Finding::no(
         PROGRESSING,
@@ -115,7 +116,7 @@ pub(crate) fn refused(observed: &Observed, obstacle: &Obstacle, now: &str) -> Fe
     )
 }
 
-/// The status of a cluster that is being deleted: what is known stays, Ready says what is waited for.
+/// The status of a cluster that is being deleted: the known fields stay, and Ready says what it waits for.
 pub(crate) fn leaving(observed: &Observed, obstacle: &Obstacle, now: &str) -> FelixClusterStatus {
     let progressing = Finding::yes(PROGRESSING, obstacle.reason, "it is being deleted");
     not_kept(
@@ -224,7 +225,7 @@ fn hindrance(
             Finding::no(READY, "ShuttingDown", "spec.replicas is 0: a pod is stopping")
         });
     }
-    // Without its pod a claim may wait for ever: the refusal of the pod is what matters then.
+    // Without its pod a claim may stay unbound forever, so the refusal of the pod is the cause to report.
     let pod_refused = state.workload.pods.len() < cluster.pods().count() && state.said.pod_refused.is_some();
     (storage.status != ConditionStatus::True && !pod_refused)
         .then(|| Finding::no(READY, storage.reason, &storage.message))
@@ -363,7 +364,7 @@ fn was_kept(observed: &Observed) -> bool {
     status.is_some_and(|status| status.default_image.is_some())
 }
 
-/// Whether every broker has the present template and is ready.
+/// Whether every broker has the current template and is ready.
 fn all_serve(state: &ClusterState) -> bool {
     let pods = &state.workload.pods;
     state.restart == RestartStep::Settled && !pods.is_empty() && pods.iter().all(restart::is_ready)

@@ -1,10 +1,10 @@
-//! What to do about claims: they are made by the StatefulSet, whose claim template cannot change. Pure.
+//! Decides how to change the class or size of a cluster's claims. The StatefulSet creates them, and its claim template is
+//! immutable. Pure.
 //!
-//! A bound claim is never made anew (see `growth.rs` for its size), nor one for which somebody has named a source of data
-//! or a volume. Claims that never found a volume are made again when class or size is corrected: the StatefulSet is
-//! orphaned first (its pods stay), then the unbound claims go, then the StatefulSet is made anew. With bound claims alone it is
-//! made anew too, so that later claims get the new class and size.
-//! Each step is decided from what is there, so it may be interrupted anywhere.
+//! A bound claim is never recreated (see `growth.rs` for its size), nor is one with a data source or a named volume. Claims that
+//! were never bound are recreated when class or size is corrected: the StatefulSet is orphaned first (its pods stay), then the
+//! unbound claims are deleted, then the StatefulSet is recreated. If all claims are bound it is recreated too, so that later
+//! claims get the new class and size. Each step is decided from the live objects, so it may be interrupted anywhere.
 
 use felix_crds::ByteQuantity;
 use k8s_openapi::api::{
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::k8s::names::{CLUSTER_ID_LABEL, REQUESTED_STORAGE};
 
-/// Whether every broker has its volume.
+/// The condition that says whether every broker has its volume.
 pub(crate) const STORAGE_BOUND: &str = "StorageBound";
 /// The reason of conditions while a claim of another cluster has the name of one of ours.
 pub(crate) const FOREIGN_CLAIM: &str = "ForeignClaim";
@@ -34,7 +34,7 @@ pub(crate) enum Correction {
     Orphan,
     /// Delete these claims without a volume, and the pods that wait for them.
     DeleteUnbound(Vec<PersistentVolumeClaim>),
-    /// Wait for claims that are on their way out.
+    /// Wait for claims that are being deleted.
     Wait(String),
     /// Claims of another cluster have our names; a person must decide.
     Foreign(String),
@@ -65,7 +65,7 @@ pub(crate) fn plan_for(observed: &Observed, cluster: &ValidatedCluster) -> Resul
     Ok(live)
 }
 
-/// What the operator asked for when it made the StatefulSet.
+/// The size and class that the operator requested when it created the StatefulSet.
 fn made_for(workload: &Workload) -> Option<&String> {
     let templates = workload
         .stateful_set
@@ -77,7 +77,7 @@ fn made_for(workload: &Workload) -> Option<&String> {
     templates.first()?.annotations().get(REQUESTED_STORAGE)
 }
 
-/// The same, as far as the claims that exist decide it.
+/// The part of [`plan_for`] that depends only on the existing claims.
 fn plan(cluster: &ValidatedCluster, workload: &Workload) -> Result<ClaimTemplate, Correction> {
     let wanted = ClaimTemplate::wanted(cluster);
     if let Some(message) = foreign(cluster, workload) {
@@ -93,7 +93,7 @@ fn plan(cluster: &ValidatedCluster, workload: &Workload) -> Result<ClaimTemplate
             Err(Correction::Orphan)
         };
     }
-    // One that a running broker uses stays until somebody deletes the pod.
+    // A deleted claim that a running broker uses stays until the pod is deleted.
     let is_used = |claim: &PersistentVolumeClaim| {
         let ordinals = workload.pods.iter().filter(|pod| is_ready(pod));
         let mut ordinals = ordinals.filter_map(|pod| cluster.names.ordinal(&pod.name_any()));
@@ -123,23 +123,23 @@ fn plan(cluster: &ValidatedCluster, workload: &Workload) -> Result<ClaimTemplate
     }
 }
 
-/// Whether a claim has found its volume.
+/// Whether a claim is bound to a volume.
 pub(crate) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Bound")
         || claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some())
 }
 
-/// Whether a claim is being deleted: it goes with its pod.
+/// Whether a claim is being deleted. It disappears with its pod.
 pub(crate) fn is_leaving(claim: &PersistentVolumeClaim) -> bool {
     claim.metadata.deletion_timestamp.is_some()
 }
 
-/// Whether the volume of a claim is no more. Its name is still in the claim.
+/// Whether the volume of a claim no longer exists. The claim still names it.
 pub(crate) fn is_lost(claim: &PersistentVolumeClaim) -> bool {
     claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Lost")
 }
 
-/// Whether a claim that is bound has another class than is asked for now; tells what.
+/// A message if a bound claim has another class than the spec.
 pub(crate) fn other_class(claim: &PersistentVolumeClaim, wanted: &StorageRequest) -> Option<String> {
     let has = claim.spec.as_ref()?.storage_class_name.as_ref();
     let class = wanted.class.as_ref().filter(|class| has != Some(*class))?;
@@ -181,16 +181,16 @@ fn template_of(stateful_set: &StatefulSet) -> Option<ClaimTemplate> {
     })
 }
 
-/// The size that is asked for, in canonical spelling.
+/// The requested size, in canonical spelling.
 fn size_of(resources: Option<&VolumeResourceRequirements>) -> Option<String> {
     let size = resources?.requests.as_ref()?.get("storage")?;
     let canonical = ByteQuantity::new(size.0.clone()).canonical();
     Some(canonical.unwrap_or_else(|_| size.0.clone()))
 }
 
-/// Whether a claim without a volume may be made again: the StatefulSet made it, empty, for another class or size than is
-/// wanted, and it still asks for that. The annotation alone does not tell: it stays as it was when a volume grows, and
-/// comes back with a claim that is restored.
+/// Whether an unbound claim may be recreated: the StatefulSet created it, empty, for another class or size than is wanted, and it
+/// still requests that. The annotation alone does not suffice, because it is unchanged when a volume grows, and comes back with a
+/// restored claim.
 fn is_wrong(claim: &PersistentVolumeClaim, wanted: &ClaimTemplate) -> bool {
     let Some(made_for) = claim.annotations().get(REQUESTED_STORAGE) else {
         return false;
@@ -198,7 +198,7 @@ fn is_wrong(claim: &PersistentVolumeClaim, wanted: &ClaimTemplate) -> bool {
     !is_filled_by_others(claim) && *made_for != requested_text(wanted) && !asks_for(claim, made_for, wanted)
 }
 
-/// Whether somebody has said which data or which volume a claim is to have.
+/// Whether a claim names a data source, a selector or a volume.
 fn is_filled_by_others(claim: &PersistentVolumeClaim) -> bool {
     claim.spec.as_ref().is_some_and(|spec| {
         spec.data_source.is_some()
@@ -208,8 +208,8 @@ fn is_filled_by_others(claim: &PersistentVolumeClaim) -> bool {
     })
 }
 
-/// Whether a claim asks for what is wanted. Where no class is wanted the API server has put in the default one, which only
-/// the lack of a class in `made_for` tells from one that was written.
+/// Whether a claim requests the wanted class and size. If no class is wanted, the API server has filled in the default one. Only
+/// the absence of a class in `made_for` distinguishes that from an explicit class.
 fn asks_for(claim: &PersistentVolumeClaim, made_for: &str, wanted: &ClaimTemplate) -> bool {
     let Some(spec) = claim.spec.as_ref() else {
         return false;
@@ -320,7 +320,7 @@ mod tests {
         );
     }
 
-    /// What growth leaves: the claim asks for more than it was made for.
+    /// A claim after an expansion: it requests more than it was created with.
     fn grown(mut claim: PersistentVolumeClaim, size: &str) -> PersistentVolumeClaim {
         let spec = claim.spec.as_mut().unwrap();
         spec.resources = serde_json::from_value(json!({ "requests": { "storage": size } })).unwrap();

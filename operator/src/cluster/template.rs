@@ -1,6 +1,6 @@
-//! Which pod template the StatefulSet gets. Pure.
+//! Decides which pod template the StatefulSet gets, so that an upgrade of the operator restarts no broker. Pure.
 //!
-//! An operator of another version may render another template of the same spec. A new template restarts every broker, which
+//! Another version of the operator may render another template for the same spec. A new template restarts every broker, which
 //! empties its memory streams. So it waits for a restart that the user causes, by the spec or by an annotation.
 
 use felix_crds::FelixClusterSpec;
@@ -24,7 +24,7 @@ use crate::k8s::{
     },
 };
 
-/// Fields of the spec that decide nothing about pods. Whether `replicas` gives them peers is read off the template.
+/// Fields of the spec that do not affect pods. Whether `replicas` gives them peers is read from the template.
 const NOT_ABOUT_PODS: [&str; 7] = [
     "authentication",
     "clientService",
@@ -49,7 +49,7 @@ pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> 
     ]);
     let same = |key: &str| live.is_some_and(|set| set.annotations().get(key) == origin.get(key));
     if same(TEMPLATE_HASH) {
-        // One that an older operator wrote has no hash in it, and would be another template with it.
+        // A template of an older operator has no hash in it. Adding one would change the template.
         if live
             .and_then(template_of)
             .is_some_and(|template| hash_in(template).is_none())
@@ -63,11 +63,12 @@ pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> 
         let change = Change::Nothing;
         return Template { pod, origin, change };
     }
-    // The hash alone would change with the default of a field that is new in this version.
+    // The generation is compared too, because the default of a field that is new in this version changes the hash.
     let same_spec = same(SPEC_GENERATION) || same(SPEC_HASH);
     let before = live.and_then(|set| Some((set.annotations().get(TEMPLATE_HASH)?, template_of(set)?)));
     match before {
-        // The default image of a cluster that has never served changes with the operator's settings alone.
+        // The image is compared, because the default image of a cluster that has never served changes with the operator's
+        // settings.
         Some((hash, live))
             if same_spec
                 && image(live) == image(&pod)
@@ -90,8 +91,8 @@ pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> 
     }
 }
 
-/// Whether the StatefulSet can be made anew without a restart that nobody has asked for. It may be the only one to know the
-/// template of an older operator, or a request for a restart.
+/// Whether the StatefulSet can be recreated without an unrequested restart. It may hold the only copy of an older operator's
+/// template, or of a restart request.
 pub(crate) fn is_reproducible(observed: &Observed, cluster: &ValidatedCluster) -> bool {
     let live = observed.workload.stateful_set.as_ref();
     let is_from_spec = |template: &PodTemplateSpec| {
@@ -106,7 +107,7 @@ pub(crate) fn is_reproducible(observed: &Observed, cluster: &ValidatedCluster) -
     }
 }
 
-/// A hash of what decides about pods in a spec.
+/// A hash of the fields of a spec that affect pods.
 pub(crate) fn pods_hash(spec: &FelixClusterSpec) -> String {
     let mut spec = json!(spec);
     if let Some(fields) = spec.as_object_mut() {
@@ -120,9 +121,8 @@ pub(crate) fn template_of(stateful_set: &StatefulSet) -> Option<&PodTemplateSpec
     Some(&stateful_set.spec.as_ref()?.template)
 }
 
-/// Whether a pod was made from the template that the StatefulSet has, whatever Kubernetes adds to either by itself. Pods say so by
-/// the hash that they have from their template. Where an older operator wrote the template there is none: then a pod must be what
-/// the template says.
+/// Whether a pod was created from the StatefulSet's template, ignoring what Kubernetes adds to either. The hash that a pod
+/// inherits decides. A template of an older operator has none, so the pod is compared with it field by field.
 pub(crate) fn is_made_from_template(pod: &Pod, stateful_set: &StatefulSet) -> bool {
     let Some(template) = template_of(stateful_set) else {
         return false;
@@ -174,7 +174,7 @@ pub(crate) fn image(template: &PodTemplateSpec) -> Option<&String> {
         .as_ref()
 }
 
-/// The value of the annotation by which a restart was last asked for.
+/// The value of the annotation that last requested a restart.
 pub(crate) fn restarted_at(template: &PodTemplateSpec) -> Option<&String> {
     template
         .metadata

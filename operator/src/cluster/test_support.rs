@@ -1,4 +1,4 @@
-//! Clusters for the tests of this module's steps.
+//! Sample clusters for the unit tests of the cluster controller.
 
 use felix_crds::FelixCluster;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -48,7 +48,7 @@ pub(super) fn observed(spec: &Value) -> Observed {
     }
 }
 
-/// The StatefulSet of a cluster, as far as its pods go.
+/// The StatefulSet of a cluster, with only its pod template and annotations.
 pub(super) fn stateful_set(cluster: &ValidatedCluster) -> StatefulSet {
     let template = template::choose(None, cluster);
     serde_json::from_value(json!({
@@ -58,7 +58,7 @@ pub(super) fn stateful_set(cluster: &ValidatedCluster) -> StatefulSet {
     .unwrap()
 }
 
-/// The smallest cluster, checked.
+/// The smallest valid cluster.
 pub(super) fn validated() -> ValidatedCluster {
     validate(&observed(&json!({ "storage": { "size": "1Gi" } })), &defaults()).unwrap()
 }

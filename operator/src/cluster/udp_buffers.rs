@@ -1,8 +1,7 @@
-//! The ConfigMap with the largest UDP buffers that any FelixCluster asks for: what the node tuner follows. Without a tuner
-//! there is none: two operators whose own namespace is the same would write it against each other.
+//! Maintains the ConfigMap with the largest UDP buffers that any FelixCluster requests, which the node tuner reads. Without a
+//! tuner it is not written, because two operators in one namespace would overwrite each other.
 //!
-//! It follows FelixClusters by a watch of its own: a cluster that goes is no reason for a reconcile, and when the last one
-//! is gone there is none to be had.
+//! It has its own watch of FelixClusters, because the deletion of a cluster causes no reconcile.
 
 use std::sync::Arc;
 
@@ -33,7 +32,7 @@ use crate::{
 /// The wait after a failed write.
 const RETRY: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// Keeps the ConfigMap after each change of a FelixCluster, until `stop`. Without a node tuner there is nothing to do.
+/// Updates the ConfigMap after each change of a FelixCluster, until `stop`. Without a node tuner it returns at once.
 pub(crate) async fn keep(context: Arc<Context>, stop: CancellationToken) {
     let Some(namespace) = context.udp_buffers_namespace.as_deref() else {
         return;
@@ -47,7 +46,7 @@ pub(crate) async fn keep(context: Arc<Context>, stop: CancellationToken) {
     let api: Api<PartialObjectMeta<ConfigMap>> = context.api(namespace);
     let this_one = watcher::Config::default().fields(&format!("metadata.name={UDP_BUFFERS_CONFIG_MAP}"));
     let mut touched = std::pin::pin!(watcher(api, this_one).default_backoff().touched_objects());
-    // Before every store has seen its list, "the largest of all" is not known.
+    // The maximum is unknown until every cache has its first list.
     let mut unseen = stores.len();
     loop {
         let written = if unseen == 0 {
@@ -72,17 +71,17 @@ pub(crate) async fn keep(context: Arc<Context>, stop: CancellationToken) {
     }
 }
 
-/// What a watch has told.
+/// An event of a watch.
 enum Change {
     /// The first list is complete, or refused.
     FirstList,
-    /// Something has come, changed or gone.
+    /// A cluster was created, changed or deleted.
     Later,
 }
 
 type Changes = std::pin::Pin<Box<dyn Stream<Item = Result<Change, watcher::Error>> + Send>>;
 
-/// The FelixClusters of a place, and their changes. A change is told after the store has it.
+/// The cache of the FelixClusters of a target, and its changes. The cache has a change before the stream yields it.
 fn follow(api: Api<Guarded<FelixCluster>>) -> (Store<Guarded<FelixCluster>>, Changes) {
     let (store, writer) = reflector::store();
     let mut listed = false;
@@ -98,7 +97,7 @@ fn follow(api: Api<Guarded<FelixCluster>>) -> (Store<Guarded<FelixCluster>>, Cha
             Ok(watcher::Event::InitDone | watcher::Event::Apply(_) | watcher::Event::Delete(_)) => {
                 Some(Ok(Change::Later))
             }
-            // It holds up no other: it was perhaps deleted, and the operator's rights with it.
+            // A forbidden namespace must not block the others. It may have been deleted, with the operator's Role in it.
             Err(watcher::Error::InitialListFailed(error))
                 if is_forbidden(&error) && !std::mem::replace(&mut listed, true) =>
             {
@@ -112,7 +111,7 @@ fn follow(api: Api<Guarded<FelixCluster>>) -> (Store<Guarded<FelixCluster>>, Cha
     (store, changes.boxed())
 }
 
-/// What every readable cluster asks for, one that is being deleted included: its brokers may still run.
+/// The requests of all readable clusters. One that is being deleted counts, because its brokers may still run.
 fn asked(stores: &[Store<Guarded<FelixCluster>>]) -> impl Iterator<Item = UdpBufferSpec> {
     let clusters = stores.iter().flat_map(Store::state);
     clusters.filter_map(|cluster| cluster.0.as_ref().ok().map(|cluster| cluster.spec.udp_buffers))
@@ -127,7 +126,7 @@ async fn write(
     apply(&context.client, &desired).await.map(drop)
 }
 
-/// Direction by direction; nothing is asked for where there is no cluster.
+/// The maximum for each direction, or 0 without a cluster.
 fn largest(asked: impl Iterator<Item = UdpBufferSpec>) -> UdpBufferSpec {
     asked.fold(
         UdpBufferSpec {
@@ -211,7 +210,7 @@ mod tests {
         let (small, large) = (cluster("a", "small", 1 << 20), cluster("b", "large", 4 << 20));
         api.put(&small.0, small.1.clone());
         api.put(&large.0, large.1.clone());
-        // What is seen within the test is told by a watch, not by a resync.
+        // The resync period is long, so only a watch can cause the updates in this test.
         let arguments =
             "felix-operator run --watch-namespaces a,b --udp-buffers-namespace tuner --resync-seconds 86400";
         let stop = CancellationToken::new();

@@ -1,4 +1,4 @@
-//! Step two: from the raw object and what was read to a checked cluster. Pure; nothing after it looks at the raw spec.
+//! Validates a FelixCluster, and resolves its defaults and its identity into a `ValidatedCluster`. Pure.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -20,36 +20,36 @@ use crate::{
     k8s::names::{CLUSTER_ID_LABEL, MIN_REPLICAS, RESTARTED_AT},
 };
 
-/// The most brokers that the definition allows.
+/// Maximum number of brokers that the CRD allows.
 const LARGEST_CLUSTER: i32 = 9;
-/// How long a broker stays reachable after it was asked to go, so that clients and endpoints can follow, in seconds.
+/// Time in seconds that a terminating broker stays reachable, so that clients and endpoints can follow.
 const PRE_STOP_SECONDS: i64 = 5;
-/// What is left of the grace period after sleep and drain, in seconds.
+/// Time in seconds that the grace period adds to the pre-stop sleep and the drain.
 const STOP_MARGIN_SECONDS: i64 = 10;
 
-/// What of the operator's settings decides about a cluster.
+/// The operator's settings that affect a cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Defaults {
-    /// The image where the cluster names none.
+    /// The image of a cluster that names none.
     pub(crate) broker_image: String,
     /// The domain of this Kubernetes, where it is known.
     pub(crate) cluster_domain: Option<String>,
-    /// What to listen on to be reached at every address of a pod.
+    /// The wildcard address to listen on.
     pub(crate) any_address: IpAddr,
-    /// The most bytes to which the node tuner raises a limit, where there is one.
+    /// Maximum in bytes to which the node tuner raises a limit, if there is a tuner.
     pub(crate) tuner_max_bytes: Option<i64>,
 }
 
 /// Why a cluster cannot be built.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidCluster {
-    /// A rule of the definition does not hold; an older definition in this Kubernetes let it through.
+    /// A rule of the CRD is violated. An older CRD in this Kubernetes has accepted the object.
     #[error("{0}")]
     Rules(String),
-    /// An annotation cannot be followed.
+    /// An annotation is invalid.
     #[error("{0}")]
     Annotation(String),
-    /// A quantity has no value.
+    /// A quantity is invalid.
     #[error("{field}: {error}")]
     Quantity {
         field: &'static str,
@@ -110,14 +110,14 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         names: observed.names.clone(),
     };
     if validated.has_peers() {
-        // By this name brokers know each other from clients, and from the brokers of other clusters.
+        // This name distinguishes a broker's peers from clients, and from the brokers of other clusters.
         let name = format!("peer.{}.felix.internal", validated.cluster_id);
         validated.certificate_names.push(name);
     }
     Ok(validated)
 }
 
-/// The founding is noted twice, so that either the FelixCluster or its CA may be deleted. The status is written first.
+/// The bootstrap is recorded in the status and on the CA's Secret, so that either may be deleted. The status is written first.
 fn min_replicas(observed: &Observed) -> Option<i32> {
     let on_ca = observed
         .ca
@@ -132,7 +132,8 @@ fn min_replicas(observed: &Observed) -> Option<i32> {
     })
 }
 
-/// The size of the StatefulSet, if a new spec would lower it before the brokers were asked. Its pods may have joined since the last status.
+/// The size of the StatefulSet, if a new spec would lower it before the brokers were asked. Its pods may have joined since the
+/// last status.
 fn unasked_pods(observed: &Observed) -> i32 {
     let cluster = &observed.cluster;
     let told = cluster
@@ -150,9 +151,9 @@ fn unasked_pods(observed: &Observed) -> i32 {
     }
 }
 
-/// The identity of a cluster: that of its CA, else what was written down, else what outlived an object of that name before,
-/// else the first object's own uid. It needs no random number, so a crash before it was stored changes nothing. A cluster
-/// that has an identity never takes that of a claim, which may be another cluster's.
+/// The ID of a cluster: from its CA, else from its status, else from the claims of an earlier FelixCluster of that name, else the
+/// object's uid. It needs no random number, so a crash before it is stored changes nothing. A cluster that has an ID never takes
+/// that of a claim, which may be another cluster's.
 pub(crate) fn identify(observed: &Observed) -> String {
     let of_claims = || {
         let mut claims = observed.workload.claims.iter();
@@ -164,7 +165,7 @@ pub(crate) fn identify(observed: &Observed) -> String {
         .unwrap_or_else(|| id_of_object(observed))
 }
 
-/// Whose volumes may go with this object. Never read off the claims: they may be another cluster's.
+/// The ID of the claims that may be deleted with this object. It is never read from the claims, which may be another cluster's.
 pub(crate) fn identify_to_delete(observed: &Observed) -> String {
     id_of_ca(observed)
         .or_else(|| id_in_status(observed))
@@ -195,7 +196,7 @@ fn owner(cluster: &FelixCluster) -> OwnerReference {
     }
 }
 
-/// Who tidies the annotation away does not ask for another restart.
+/// Removing the annotation requests no restart, so the template's value stays.
 fn restarted_at(observed: &Observed) -> Option<String> {
     let before = || template::restarted_at(template::template_of(observed.workload.stateful_set.as_ref()?)?);
     let asked = observed.cluster.annotations().get(RESTARTED_AT);
@@ -263,13 +264,14 @@ fn storage(spec: &FelixClusterSpec) -> Result<StorageRequest, InvalidCluster> {
     })
 }
 
-/// The Services and the pods behind the headless one, short and long, what the user adds, and what a load balancer reports.
+/// The names of the client Service and of the pods behind the headless one, in short and long forms, the names from the spec, and
+/// those that a load balancer reports.
 fn certificate_names(observed: &Observed, domain: Option<&str>) -> Vec<String> {
     let (names, spec) = (&observed.names, &observed.cluster.spec);
     let namespace = names.namespace();
     let mut all = Vec::new();
     for base in [names.client_service(), format!("*.{}", names.headless_service())] {
-        // TLS libraries ignore a wildcard with only one label behind it.
+        // TLS libraries ignore a wildcard that is followed by only one label.
         if !base.starts_with('*') {
             all.push(base.clone());
         }

@@ -16,21 +16,21 @@ pub(crate) struct ValidatedCluster {
     pub(crate) names: ClusterNames,
     pub(crate) owner: OwnerReference,
     pub(crate) cluster_id: String,
-    /// Of the object that this was checked from.
+    /// The generation of the FelixCluster that was validated.
     pub(crate) generation: i64,
-    /// A hash of what in the spec decides about pods.
+    /// A hash of the fields of the spec that affect pods.
     pub(crate) pods_hash: String,
     /// The last request for a restart, if there was one.
     pub(crate) restarted_at: Option<String>,
     pub(crate) hold_formats_at: Option<String>,
     pub(crate) restores: Option<u32>,
-    /// How many pods are to run now. That is more than the spec says until the other members have left.
+    /// The number of pods to run now. It is above `spec.replicas` until surplus members have left.
     pub(crate) replicas: i32,
-    /// How many are to run in the end.
+    /// The number of pods after scaling down.
     pub(crate) final_replicas: i32,
     /// What the disruption budget allowed before this reconcile.
     pub(crate) evictions: Evictions,
-    /// How many pods it takes to run all members, once a cluster of several is known to be founded.
+    /// The number of pods needed to run all members, once a cluster of several brokers is known to be bootstrapped.
     pub(crate) min_replicas: Option<i32>,
     pub(crate) image: Image,
     pub(crate) pull_secrets: Vec<String>,
@@ -42,7 +42,7 @@ pub(crate) struct ValidatedCluster {
     pub(crate) external: Option<ExternalSpec>,
     /// Every name that the server certificate carries.
     pub(crate) certificate_names: Vec<String>,
-    /// For every object but the claims.
+    /// Labels for every object but the claims.
     pub(crate) common_labels: BTreeMap<String, String>,
     pub(crate) service_labels: BTreeMap<String, String>,
     pub(crate) service_annotations: BTreeMap<String, String>,
@@ -52,7 +52,7 @@ pub(crate) struct ValidatedCluster {
     pub(crate) config: BrokerConfigSpec,
     /// What the brokers listen on.
     pub(crate) any_address: IpAddr,
-    /// The most bytes to which the node tuner raises a limit, where there is one.
+    /// Maximum in bytes to which the node tuner raises a limit, if there is a tuner.
     pub(crate) tuner_max_bytes: Option<i64>,
     pub(crate) stop: StopTimes,
 }
@@ -63,7 +63,7 @@ impl ValidatedCluster {
         self.replicas > 1 || self.min_replicas.is_some()
     }
 
-    /// Whether this pod is to run in the end.
+    /// Whether this pod remains after scaling down.
     pub(crate) fn keeps(&self, pod: &str) -> bool {
         self.names
             .ordinal(pod)
@@ -82,7 +82,7 @@ pub(crate) struct Image {
     /// Repository with tag or digest.
     pub(crate) reference: String,
     pub(crate) pull_policy: PullPolicy,
-    /// The default of this cluster: the one that it keeps, else the operator's where it is needed.
+    /// This cluster's default image: the one stored in its status, else the operator's if the spec names none.
     pub(crate) default: Option<String>,
 }
 
@@ -93,7 +93,7 @@ pub(crate) struct Resources {
     pub(crate) limits: BTreeMap<String, String>,
 }
 
-/// What is asked of the storage.
+/// The requested size and class of each volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StorageRequest {
     /// In canonical spelling.
@@ -108,7 +108,7 @@ pub(crate) struct StorageRequest {
 pub(crate) struct StopTimes {
     pub(crate) pre_stop: i64,
     pub(crate) drain: i64,
-    /// More than both together.
+    /// The pod's termination grace period, which is longer than the other two together.
     pub(crate) grace: i64,
 }
 

@@ -95,7 +95,7 @@ impl Desired {
     /// Converts a typed object, which must have a name and a namespace.
     ///
     /// # Errors
-    /// Where the object cannot be written as JSON or has no name.
+    /// If the object cannot be written as JSON or has no name.
     pub(crate) fn new<K>(object: &K) -> Result<Self, ApplyError>
     where
         K: Resource<DynamicType = ()> + Serialize,

@@ -43,7 +43,7 @@ struct Shown {
 /// Serves until `stop`.
 ///
 /// # Errors
-/// Where the address cannot be bound.
+/// If the address cannot be bound.
 pub(crate) async fn serve(
     bind: SocketAddr,
     readiness: Readiness,

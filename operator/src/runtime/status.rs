@@ -60,7 +60,7 @@ where
 /// is reconciled again anyway.
 ///
 /// # Errors
-/// Where the API server refuses.
+/// If the API server refuses.
 pub(crate) async fn write_unreadable<K>(
     context: &Context,
     object: &DeserializeGuard<K>,

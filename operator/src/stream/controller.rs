@@ -1,4 +1,4 @@
-//! Brings the broker's stream to what a FelixStream says.
+//! Reconciles one FelixStream: makes the broker's stream match the spec, and writes the status.
 
 use std::sync::Arc;
 
@@ -33,10 +33,10 @@ use crate::{
     },
 };
 
-/// How often a change is tried again at once when changes of other streams have come in between.
+/// Maximum number of immediate retries after a version conflict with changes of other streams.
 const CONFLICTS: usize = 16;
 
-/// Keeps FelixStreams.
+/// Reconciles FelixStreams.
 pub(crate) struct StreamReconciler {
     /// The client and the settings.
     pub(crate) context: Arc<Context>,
@@ -75,7 +75,7 @@ impl StreamReconciler {
         failures.into_result(requeue)
     }
 
-    /// Makes the broker's stream as it should be and tells what came of it.
+    /// Makes the broker's stream match the spec. If a cached broker fails, it looks the cluster up again and retries once.
     async fn keep(
         &self,
         stream: &mut FelixStream,
@@ -96,7 +96,7 @@ impl StreamReconciler {
         if broker.looked_at >= begun || !may_have_moved(&error) {
             return self.given_up(stream, wanted, &broker, error);
         }
-        // What it is judged by must not be older than this reconcile.
+        // A failure only counts with a broker that was looked up during this reconcile.
         let found = match self.broker(stream, Look::After(begun)).await? {
             Ok(found) => found,
             Err(outcome) => return Ok(outcome),
@@ -110,7 +110,7 @@ impl StreamReconciler {
         }
     }
 
-    /// Finds the broker, or what to tell where there is none.
+    /// Finds a broker, or returns the outcome to report if there is none.
     async fn broker(
         &self,
         stream: &FelixStream,
@@ -125,7 +125,8 @@ impl StreamReconciler {
         })
     }
 
-    /// One command may take a rule from many streams. Their changes then overtake each other, and none may wait for a back-off.
+    /// Retries version conflicts at once. One command may revoke a rule in many streams; their updates then conflict with each
+    /// other, and a revocation must not wait for a back-off.
     async fn carry_out(
         &self,
         stream: &mut FelixStream,
@@ -142,7 +143,7 @@ impl StreamReconciler {
         self.try_once(stream, wanted, shared).await
     }
 
-    /// With a fresh look at the broker's stream.
+    /// One attempt, which reads the stream from the broker and not from the cache.
     async fn try_once(
         &self,
         stream: &mut FelixStream,
@@ -166,7 +167,8 @@ impl StreamReconciler {
         match plan::plan(wanted, found.as_ref()) {
             Plan::Keep(held) => Ok(ready(stream, wanted, held, shared)),
             Plan::Put(request) => {
-                // First, so that nothing is made that nobody would delete. A change may take a right away, and does not wait.
+                // The finalizer comes first, so that no stream is created that nobody would delete. An update goes ahead without
+                // it, because it may revoke a permission.
                 let kept = deletion::keep_finalizer(&self.context, stream).await;
                 if found.is_none() || kept.as_ref().is_err_and(is_conflict) {
                     kept?;
@@ -212,8 +214,8 @@ impl StreamReconciler {
         }
     }
 
-    /// What comes of a request that is not tried again now. Of a broker's silence all streams tell in the same words, whether they have
-    /// met it themselves or not, so that their status is not written again and again.
+    /// The outcome of a request that is not retried now. All streams report a timeout with the same message, whether they sent
+    /// the request or shared the back-off, so that their status does not flap.
     fn given_up(
         &self,
         stream: &FelixStream,
@@ -229,7 +231,7 @@ impl StreamReconciler {
         refused(wanted, error)
     }
 
-    /// Follows an object that is being deleted to its end.
+    /// Handles a FelixStream that is being deleted.
     async fn finish(&self, stream: &FelixStream) -> Result<Action, ReconcileError> {
         match deletion::finish(&self.context, stream).await? {
             Progress::Done => Ok(Action::await_change()),
@@ -245,7 +247,7 @@ impl StreamReconciler {
         }
     }
 
-    /// Writes the status where it differs, and an event where a condition has another reason than before.
+    /// Writes the status if it has changed, and an event for each condition with a new reason.
     async fn write_status(&self, stream: &FelixStream, outcome: &Outcome) -> Result<(), ReconcileError> {
         let before = stream.status.clone().unwrap_or_default();
         let after = status::next_status(stream, outcome, &now());
@@ -253,7 +255,7 @@ impl StreamReconciler {
             .context
             .api::<FelixStream>(&stream.namespace().unwrap_or_default());
         match write(&api, stream, stream.status.as_ref(), &after).await {
-            // It went while its broker was asked.
+            // The FelixStream was deleted meanwhile.
             Err(error) if is_not_found(&error) => return Ok(()),
             result => result?,
         };
@@ -270,7 +272,7 @@ impl StreamReconciler {
     }
 }
 
-/// Releases the stream of a former object of this name that cannot become this one. It can then be deleted with one command.
+/// Releases the stream of a deleted FelixStream of this name whose immutable fields differ. One command can then delete it.
 async fn let_go(
     stream: &FelixStream,
     broker: &SharedBroker,
@@ -290,8 +292,8 @@ async fn let_go(
     )))
 }
 
-/// Whether the broker takes rules. Its own word decides, because it may be ahead of what is known of its cluster, or behind:
-/// a stream that is put without rules at the wrong moment would lose all its clients.
+/// Whether the broker enforces access rules. The broker is asked, because it may be ahead of or behind the cached state of its
+/// cluster. A stream that is stored without rules at the wrong moment would lose all its clients.
 async fn checks_rights(
     broker: &SharedBroker,
     found: Option<&StreamResponse>,
@@ -303,7 +305,7 @@ async fn checks_rights(
     Ok(broker.api.broker().await?.authentication.unwrap_or_default() != Mode::None)
 }
 
-/// Why the cluster lacks the brokers for a new stream, if it does. It does not matter whether one of them is away at present.
+/// The outcome if too few brokers have joined to place a new stream. It does not matter whether a member is down at present.
 async fn not_placeable(
     stream: &FelixStream,
     broker: &SharedBroker,
@@ -324,7 +326,7 @@ async fn not_placeable(
     }
 }
 
-/// The outcome where the broker's list says of the stream what the status says, which needs no closer look.
+/// The fast path: if the cached stream list confirms the status, returns that outcome without another request.
 async fn listed_as_told(
     stream: &FelixStream,
     wanted: &ValidatedStream,
@@ -335,7 +337,7 @@ async fn listed_as_told(
     let wanted = &wanted.with_rules(stream, !broker.is_open);
     let same = plan::is_kept(wanted, &held) && held.incarnation == told;
     let outcome = same.then(|| ready(stream, wanted, held, broker))?;
-    // The list may be older than the status, and must not bring back a trouble that has ended, or end a new one.
+    // The list may be older than the status, so it must never change the status.
     (stream.status == Some(status::next_status(stream, &outcome, &now()))).then_some(outcome)
 }
 
@@ -343,7 +345,7 @@ fn not_ready(stream: &FelixStream, why: &str) -> Outcome {
     Outcome::ClusterNotReady(format!("FelixCluster {}: {why}", stream.spec.cluster_ref.name))
 }
 
-/// Whether another broker, address, CA or token may be right by now.
+/// Whether the error may come from a stale address, CA or token, so that a new lookup could help.
 fn may_have_moved(error: &BrokerApiError) -> bool {
     match error {
         BrokerApiError::Unreachable { .. }
@@ -355,7 +357,7 @@ fn may_have_moved(error: &BrokerApiError) -> bool {
     }
 }
 
-/// What a broker's refusal means for the stream; a conflict is tried again at once, with a fresh look.
+/// Maps a broker's error to an outcome. A version conflict stays an error, so that the reconcile is retried.
 fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, ReconcileError> {
     let BrokerApiError::Rejected {
         status,
@@ -371,14 +373,14 @@ fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, R
             name: wanted.name.clone(),
             owner: owner.clone(),
         }),
-        // These are the words of released brokers, which cannot read such a request. Their version number does not tell.
+        // This is the error of older brokers, which cannot parse the class. Their version number does not reveal that.
         ("Invalid", _) if refusal.message.contains("unknown variant `durable`") => Ok(Outcome::BrokerTooOld),
         _ if matches!(status, 409 | 422) => Ok(Outcome::Refused(said(refusal))),
         _ => Ok(Outcome::ClusterNotReady(error.to_string())),
     }
 }
 
-/// How to replace a stream that has another value in a field that cannot change.
+/// The message for a stream that differs in an immutable field, with the command that deletes it.
 fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &StreamSpec) -> String {
     let field = refusal.field.as_deref().unwrap_or_default();
     let field = field.trim_start_matches("spec.");
@@ -394,7 +396,7 @@ fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &StreamSpec) -
     )
 }
 
-/// A stream that the broker holds as it is written, and whether it can hold as much as that allows.
+/// The outcome for a stream that matches its spec. It warns if the rings do not fit into a broker's memory.
 fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: Stream, broker: &SharedBroker) -> Outcome {
     let brokers = i64::from(broker.replicas.max(1));
     let shards_each = (i64::from(stream.spec.shards) + brokers - 1) / brokers;
@@ -422,7 +424,7 @@ fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: Stream, broker: &
     }
 }
 
-/// The broker's words, with the field that they are about.
+/// The broker's error message, with the field that it concerns.
 fn said(refusal: &ErrorBody) -> String {
     match &refusal.field {
         Some(field) if !refusal.message.contains(field) => {

@@ -1,8 +1,8 @@
-//! What deleting a FelixStream does: with `deletionPolicy: Delete` the broker's stream goes, with Retain its owner is let
-//! go of.
+//! The deletion of a FelixStream. With `deletionPolicy: Delete` the broker's stream is deleted. With Retain it is released: it
+//! stays, without an owner.
 //!
-//! Only with Delete does the object carry our finalizer. Under Retain nobody has to be there when it goes: its owner is
-//! released when the deletion is seen, or later, when another object wants the name.
+//! Only with Delete does the object have the operator's finalizer. With Retain the operator need not be running: it releases the
+//! stream when it sees the deletion, or later, when another object wants the name.
 
 use felix_admin::StreamResponse;
 use felix_crds::{DeletionPolicy, FelixCluster, FelixStream};
@@ -21,32 +21,32 @@ use crate::{
     runtime::{context::Context, finalizer, retry::ReconcileError},
 };
 
-/// How far a deletion has come.
+/// The progress of a deletion.
 pub(crate) enum Progress {
-    /// Nothing is left to do for us.
+    /// The operator has nothing left to do.
     Done,
-    /// The broker cannot be asked, for this reason.
+    /// No broker is reachable, for this reason.
     Waiting(String),
 }
 
-/// Who holds a stream's name, as the broker recorded it.
+/// The ownership of a stream, as the broker has recorded it.
 pub(crate) struct Claim<'a> {
     /// The name that clients use.
     pub(crate) stream: &'a str,
     /// The owner.
     pub(crate) owner: &'a str,
-    /// The version of the catalogue that says so.
+    /// The catalogue version that this was read from.
     pub(crate) catalogue_version: u64,
 }
 
-/// Adds or removes our finalizer, as the policy asks.
+/// Adds or removes the finalizer, according to the deletion policy.
 pub(crate) async fn keep_finalizer(context: &Context, stream: &mut FelixStream) -> Result<(), kube::Error> {
     let wanted = match stream.spec.deletion_policy {
         DeletionPolicy::Delete => true,
         DeletionPolicy::Retain => false,
     };
     if wanted && !finalizer::is_on(stream) {
-        // Its cluster must not go before it: only a broker can delete the stream.
+        // The cluster gets a finalizer too, because only a running broker can delete the stream.
         let clusters = context.api::<FelixCluster>(&stream.namespace().unwrap_or_default());
         let cluster = clusters.get_opt(&stream.spec.cluster_ref.name).await?;
         if let Some(mut cluster) = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none()) {
@@ -56,7 +56,7 @@ pub(crate) async fn keep_finalizer(context: &Context, stream: &mut FelixStream) 
     finalizer::keep(context, stream, wanted).await
 }
 
-/// Lists the streams of deleted objects anew in the status of the cluster. Its next reconcile makes good what fails here.
+/// Refreshes `status.keptStreams` of the cluster. If that fails, the cluster's next reconcile catches up.
 pub(crate) async fn list_kept_streams(context: &Context, stream: &FelixStream, broker: &BrokerApi) {
     let cluster = ClusterNames::new(
         stream.namespace().unwrap_or_default(),
@@ -67,9 +67,8 @@ pub(crate) async fn list_kept_streams(context: &Context, stream: &FelixStream, b
     }
 }
 
-/// Does what the policy says for an object that is being deleted, then lets it go. With the namespace
-/// goes the stream. With the cluster goes only the broker that would delete it: it stays in the catalogue, and comes back
-/// with that where the volume is kept.
+/// Applies the deletion policy, then removes the finalizer. If the namespace is being deleted, the stream is deleted with it. If
+/// the cluster is gone, no broker can delete the stream: it stays in the catalogue, and comes back if the volume is reused.
 pub(crate) async fn finish(context: &Context, stream: &FelixStream) -> Result<Progress, ReconcileError> {
     if !finalizer::is_on(stream) {
         return Ok(Progress::Done);
@@ -92,7 +91,7 @@ pub(crate) async fn finish(context: &Context, stream: &FelixStream) -> Result<Pr
     }
 }
 
-/// Releases what an object that is gone has owned, if its broker can be asked now.
+/// Releases the stream of a deleted FelixStream, if a broker is reachable now.
 pub(crate) async fn release_what_it_owned(
     context: &Context,
     gone: &FelixStream,
@@ -122,9 +121,9 @@ pub(crate) async fn release_what_it_owned(
     Ok(())
 }
 
-/// Releases a name whose recorded owner does not exist, or is by now another object of that name which has its stream
-/// elsewhere. `stream` is one of the same cluster. A cluster serves the streams of its own namespace alone: an owner in
-/// another one is from before its volume was moved here.
+/// Releases a stream whose recorded owner no longer exists, or has been recreated for another stream or cluster. `stream` is any
+/// FelixStream of the same cluster. A cluster only serves its own namespace, so an owner in another namespace dates from before
+/// the volume was moved here.
 pub(crate) async fn release_if_orphaned(
     context: &Context,
     stream: &FelixStream,
@@ -145,7 +144,11 @@ pub(crate) async fn release_if_orphaned(
     };
     if !owner.is_some_and(holds) {
         let Claim { stream, owner, .. } = claim;
-        tracing::info!(stream, owner, "releasing the stream of an owner that is no more");
+        tracing::info!(
+            stream,
+            owner,
+            "releasing the stream of an owner that no longer exists"
+        );
         broker
             .release_stream(stream, owner, Some(claim.catalogue_version))
             .await?;
@@ -153,7 +156,7 @@ pub(crate) async fn release_if_orphaned(
     Ok(())
 }
 
-/// Asks the broker to delete or release the stream, where it is this owner's.
+/// Asks the broker to delete or release the stream, if this FelixStream owns it.
 async fn say_farewell(stream: &ValidatedStream, broker: &BrokerApi) -> Result<(), BrokerApiError> {
     let found: Option<StreamResponse> = broker.stream(&stream.name).await?;
     let (name, owner) = (&stream.name, &stream.owner);

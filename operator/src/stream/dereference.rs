@@ -1,6 +1,6 @@
-//! What a FelixStream points at: its cluster, and a broker of that, which the streams of a cluster share. A look is forgotten when the
-//! cluster's object, its pods, CA or token change; who is about to delete, or has failed, looks afresh. A broker that gave no answer a
-//! moment ago is left alone by all: streams of other clusters wait meanwhile.
+//! Finds a broker for a FelixStream, through a cache that all streams of a cluster share. An entry is dropped when the
+//! FelixCluster, its pods, its CA or its token change. Deletions and retries bypass the cache. After a timeout, all streams of
+//! the cluster skip that broker for a while, so that they do not block the workers for other clusters.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-/// How long one look at a cluster may take: others wait for it within the time of their own reconciles.
+/// Timeout for one lookup of a cluster. Other streams wait for it within their own reconcile timeout.
 const LOOK_LIMIT: Duration = Duration::from_secs(20);
 const _: () = assert!(LOOK_LIMIT.as_secs() * 2 < TIME_LIMIT.as_secs());
 
@@ -71,7 +71,7 @@ pub(crate) async fn find(
 pub(crate) async fn is_cluster_starting(context: &Context, stream: &FelixStream) -> bool {
     let known = context.brokers.known(&names_of(stream));
     let seen = known.lock().await;
-    // A look is forgotten when a pod changes. If that was a failure, the cluster warns of it.
+    // The cache entry is dropped when a pod changes. If that change was a failure, the cluster has its own warning.
     seen.as_ref().is_none_or(|seen| seen.is_planned)
 }
 
@@ -82,7 +82,8 @@ fn names_of(stream: &FelixStream) -> ClusterNames {
     )
 }
 
-/// A cluster with one of its brokers, or why none can be asked. `None`: there is no such cluster, or it is being deleted.
+/// Reads a cluster and connects to one of its brokers, or says why none is reachable. `None`: the cluster does not exist, or is
+/// being deleted with its volumes.
 async fn look_at(
     context: &Context,
     names: &ClusterNames,
@@ -103,8 +104,8 @@ async fn look_at(
     Ok(Some((cluster, broker)))
 }
 
-/// Whether a cluster is there, or is being deleted and keeps its volumes: it then waits for the streams that are to be deleted. Where
-/// the volumes go, the streams go with them.
+/// Whether a cluster exists, or is being deleted but keeps its volumes. In that case it waits for the deletion of its streams.
+/// Otherwise the streams are deleted with the volumes.
 fn has_use_for_streams(cluster: &FelixCluster) -> bool {
     cluster.metadata.deletion_timestamp.is_none()
         || (finalizer::is_on(cluster) && cluster.spec.storage.deletion_policy == DeletionPolicy::Retain)

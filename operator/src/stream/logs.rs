@@ -1,4 +1,4 @@
-//! What the status of a durable stream says about its logs and about records that are gone. Pure.
+//! The conditions of a FelixStream about its logs, its unavailable shards, and lost records. Pure.
 
 use felix_admin::Storage;
 use felix_crds::{ConditionStatus, FelixStream, Finding, StreamClass};
@@ -9,10 +9,10 @@ use crate::{
     k8s::names::{ACCEPT_LOSS, ClusterNames},
 };
 
-/// Stands between an incarnation and the count of its losses, if only some of its shards were lost.
+/// Separates an incarnation from the count of its losses, if only some of its shards were lost.
 pub(super) const IN_PART: char = '@';
 
-/// Only the conditions that do not hold: thousands of sound streams should not cost thousands of events.
+/// Returns only conditions that are False, so that thousands of healthy streams do not cause thousands of events.
 pub(super) fn troubles(stream: &FelixStream, storage: &Storage<Vec<usize>>) -> Vec<Finding> {
     let troubles = Troubles {
         full: storage.full,
@@ -30,12 +30,12 @@ pub(super) fn troubles(stream: &FelixStream, storage: &Storage<Vec<usize>>) -> V
         .collect()
 }
 
-/// Says which shards wait for a broker that is down, if any do.
+/// The message about shards that wait for a broker that is down, if there are any.
 pub(super) fn waiting(stream: &FelixStream, numbers: &[usize]) -> Option<String> {
     let until = match stream.spec.class {
         StreamClass::Memory => "it is back, or a majority of the brokers has begun them anew elsewhere",
         StreamClass::Durable => "it is back",
-        StreamClass::Quorum => "two of their three copies are connected and have elected a leader",
+        StreamClass::Quorum => "two of their three replicas are connected and have elected a leader",
     };
     // The list comes last, because a long message is cut.
     Some(format!(
@@ -55,7 +55,8 @@ fn shards(numbers: &[usize]) -> Option<String> {
     }
 }
 
-/// The last incarnation that was lost, until somebody accepts that. `present` is the broker's, where it is known.
+/// The last incarnation that was lost, until the user accepts the loss. `present` is the broker's current incarnation, if it is
+/// known.
 pub(super) fn lost_incarnation(
     stream: &FelixStream,
     present: Option<&str>,

@@ -1,4 +1,4 @@
-//! FelixStream: a stream at the broker that is as its object says.
+//! The controller of FelixStreams. It creates, updates and deletes streams through the admin API of their cluster's brokers.
 
 mod controller;
 mod deletion;

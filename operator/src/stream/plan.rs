@@ -1,4 +1,4 @@
-//! What to ask of the broker for a stream: decided from the checked stream and what the broker holds. Pure.
+//! Decides which request a stream needs, from its FelixStream and the broker's current state. Pure.
 
 use felix_admin::{PutStream, Stream, StreamResponse, StreamSpec};
 use felix_crds::{DeletionPolicy, FelixStream, StreamClass};
@@ -9,23 +9,23 @@ use crate::{
     k8s::names::{owner_of, stream_name},
 };
 
-/// A stream that can be asked for.
+/// A FelixStream in the form of the admin API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ValidatedStream {
     /// The name that clients use.
     pub(crate) name: String,
-    /// Who asks: the object by name, so that one that was deleted and made again takes its stream back.
+    /// The owner to record. It has no uid, so that a recreated FelixStream adopts its stream.
     pub(crate) owner: String,
     /// What an ack means.
     pub(crate) class: StreamClass,
-    /// What it should be.
+    /// The desired settings.
     pub(crate) settings: StreamSpec,
-    /// What becomes of it when the object is deleted.
+    /// What happens to the stream when the FelixStream is deleted.
     pub(crate) deletion_policy: DeletionPolicy,
 }
 
 impl ValidatedStream {
-    /// The same with the rules of its object, if the broker `checks` rights.
+    /// A copy with the access rules of `stream`, if the broker `checks` them.
     pub(crate) fn with_rules(&self, stream: &FelixStream, checks: bool) -> Self {
         let mut wanted = self.clone();
         wanted.settings.access = checks.then(|| convert::rules(stream.rules()));
@@ -36,37 +36,37 @@ impl ValidatedStream {
 /// What to do about a stream that should exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Plan {
-    /// Ask the broker to create or change it.
+    /// Create or update the stream.
     Put(PutStream),
-    /// It is as it should be.
+    /// The stream already matches.
     Keep(Stream),
-    /// Another owner was there first, by what the broker recorded.
+    /// The broker has recorded another owner.
     Taken {
         /// That owner.
         owner: String,
-        /// The version of the catalogue that says so.
+        /// The catalogue version that this was read from.
         catalogue_version: u64,
     },
 }
 
-/// What to do about a stream whose object goes.
+/// What to do about the stream of a FelixStream that is being deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Farewell {
     /// Delete it with all its records.
     Delete {
-        /// The version of the catalogue that the decision rests on.
+        /// The catalogue version that the decision is based on.
         catalogue_version: u64,
     },
-    /// Let go of it: it stays, and the next owner adopts it.
+    /// Release it: the stream stays, and the next owner adopts it.
     Release {
-        /// The version of the catalogue that the decision rests on.
+        /// The catalogue version that the decision is based on.
         catalogue_version: u64,
     },
-    /// It is gone, or another's.
+    /// The stream does not exist, or has another owner.
     Nothing,
 }
 
-/// Checks a stream against the rules of its definition: an older definition in the cluster may have let it through.
+/// Checks a FelixStream against the CRD's rules, because an older CRD in Kubernetes may have accepted an invalid one.
 pub(crate) fn validate(stream: &FelixStream) -> Result<ValidatedStream, String> {
     felix_crds::check(stream).map_err(|errors| errors.to_string())?;
     let validated = identify(stream);
@@ -82,7 +82,7 @@ pub(crate) fn validate(stream: &FelixStream) -> Result<ValidatedStream, String> 
     Ok(validated)
 }
 
-/// Name, owner and settings of a stream, unchecked: enough to let go of what it may have made.
+/// Converts a FelixStream without validating it. That is enough to release or delete its stream.
 pub(crate) fn identify(stream: &FelixStream) -> ValidatedStream {
     ValidatedStream {
         owner: owner_of(&stream.namespace().unwrap_or_default(), &stream.name_any()),
@@ -117,7 +117,8 @@ pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamResponse>) -> 
     })
 }
 
-/// The change of the rules alone, if there is one, so that another field that the broker refuses holds up no revocation.
+/// A request that changes only the access rules, if they differ. Another field that the broker refuses must not delay a
+/// revocation.
 pub(crate) fn rules_alone(stream: &ValidatedStream, found: &StreamResponse) -> Option<PutStream> {
     let held = &found.stream;
     let spec = StreamSpec {
@@ -131,12 +132,12 @@ pub(crate) fn rules_alone(stream: &ValidatedStream, found: &StreamResponse) -> O
     })
 }
 
-/// Whether what the broker holds is this owner's and as it should be.
+/// Whether the broker's stream has this owner and the desired settings.
 pub(crate) fn is_kept(stream: &ValidatedStream, held: &Stream) -> bool {
     held.owner.as_ref() == Some(&stream.owner) && held.spec == stream.settings
 }
 
-/// Decides about a stream whose object goes.
+/// Decides about the stream of a FelixStream that is being deleted.
 pub(crate) fn farewell(stream: &ValidatedStream, found: Option<&StreamResponse>) -> Farewell {
     let Some(found) = found else {
         return Farewell::Nothing;
@@ -276,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_policy_decides_what_becomes_of_a_stream() {
+    fn the_deletion_policy_decides_between_delete_and_release() {
         let mut orders = orders();
         let ours = found(Some(&orders.owner), &orders.settings);
         assert_eq!(

@@ -1,4 +1,4 @@
-//! What the status of a FelixStream says about rules that have no effect. Pure.
+//! Finds the access rules of a FelixStream that have no effect, for its status. Pure.
 
 use felix_admin::Stream;
 use felix_crds::{AuthenticationSpec, FelixStream, Finding};
@@ -18,7 +18,7 @@ pub(super) fn unknown_issuer(stream: &FelixStream, cluster: &AuthenticationSpec)
     })
 }
 
-/// Warns a user who has written rules for a stream whose broker lets everybody in.
+/// A warning if the stream has access rules but its broker does not check tokens.
 pub(super) fn unchecked(stream: &FelixStream, held: &Stream) -> Option<Finding> {
     (stream.spec.access.is_some() && held.spec.access.is_none()).then(|| {
         let message = format!(

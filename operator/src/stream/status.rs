@@ -1,4 +1,4 @@
-//! From what came of a stream to the status of its FelixStream. Pure.
+//! Turns the outcome of a reconcile into the status of a FelixStream and its requeue time. Pure.
 
 use std::time::Duration;
 
@@ -8,21 +8,21 @@ use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, merge
 use super::logs;
 use crate::{brokers::log_conditions::point_out, runtime::failure::Obstacle};
 
-/// How often the broker is asked whether a stream still is as it should be: only a look, nothing is written.
+/// Requeue time of a ready stream, to detect drift at the broker.
 const DRIFT_CHECK: Duration = Duration::from_secs(60);
-/// How often a broker that cannot be asked, or a name that is taken, is looked at again.
+/// Requeue time while no broker is reachable, or the name is taken.
 pub(super) const NOT_YET: Duration = Duration::from_secs(5);
-/// How often a stream is looked at while some of its shards wait for their broker.
+/// Requeue time while some shards wait for their broker.
 const SHARDS_WAIT: Duration = Duration::from_secs(15);
 
-/// What came of a reconcile.
+/// The outcome of a reconcile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The broker holds the stream as it is written.
+    /// The broker's stream matches the spec.
     Ready {
         /// The name that clients use.
         name: String,
-        /// The identity of this life of the stream.
+        /// The stream's incarnation, which changes when it starts empty again.
         incarnation: String,
         /// Rises whenever some of its shards lose records with a volume.
         losses: Option<u64>,
@@ -34,14 +34,14 @@ pub(crate) enum Outcome {
         waiting: Option<String>,
         /// Which rule names an issuer that the cluster lacks, if one does.
         bad_rule: Option<String>,
-        /// That the broker checks no rules although the spec has some, if so.
+        /// A warning if the spec has access rules that the broker does not enforce.
         unchecked: Option<Finding>,
     },
-    /// The spec cannot be carried out as it is.
+    /// The spec is invalid.
     Invalid(String),
     /// There is no such FelixCluster.
     ClusterMissing(String),
-    /// The FelixCluster is there but its broker does not answer.
+    /// The FelixCluster exists, but no broker can take the request.
     ClusterNotReady(String),
     /// Another owner holds the name.
     NameTaken {
@@ -52,18 +52,18 @@ pub(crate) enum Outcome {
     },
     /// The broker does not know this class.
     BrokerTooOld,
-    /// A quorum stream is asked of a single broker.
+    /// A quorum stream is requested from a single broker.
     TooFewBrokers,
-    /// The broker refused the request for good.
+    /// The broker has refused the request permanently.
     Refused(String),
-    /// The object is being deleted and the broker cannot be asked.
+    /// The object is being deleted, and no broker is reachable.
     Leaving(String),
-    /// A step has failed. With it comes what the other steps found, if they ran.
+    /// A step has failed. It carries the outcome of the other steps, if they ran.
     Failed(Obstacle, Option<Box<Self>>),
 }
 
 impl Outcome {
-    /// When to look at the stream again.
+    /// The time until the next reconcile.
     pub(super) fn requeue(&self, resync: Duration) -> Duration {
         match self {
             Self::Ready { waiting: Some(_), .. } => resync.min(SHARDS_WAIT),
@@ -116,7 +116,7 @@ impl Outcome {
             Self::TooFewBrokers => Finding::no(
                 "Ready",
                 "TooFewBrokers",
-                "spec.class: a quorum stream keeps its copies on three brokers. Set spec.replicas of the FelixCluster to 3 or more, or \
+                "spec.class: a quorum stream keeps its replicas on three brokers. Set spec.replicas of the FelixCluster to 3 or more, or \
                  make a stream with class durable",
             ),
             Self::Refused(message) => Finding::no("Ready", "Refused", message.as_str()),
@@ -172,7 +172,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
     status
 }
 
-/// Which life of the stream the status tells of, where it says that this spec is served under this name.
+/// The incarnation in the status, if the status says that the current generation is ready under this name.
 pub(crate) fn told<'a>(stream: &'a FelixStream, name: &str) -> Option<&'a str> {
     let status = stream.status.as_ref()?;
     let serves = status.conditions.iter().any(|condition| {
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_served_stream_says_its_name_and_life() {
+    fn a_served_stream_says_its_name_and_incarnation() {
         let status = status(&FelixStreamStatus::default(), &ready(), 3, "2026-01-01T00:00:00Z");
         assert_eq!(status.stream_name.as_deref(), Some("orders"));
         assert_eq!(status.incarnation.as_deref(), Some("1"));

@@ -1,4 +1,4 @@
-//! Reconciles of many streams of one cluster, against an API server and a broker that count what they are asked.
+//! Reconciles of many streams of one cluster, against a fake API server and a fake broker that count their requests.
 
 mod access;
 mod durable;
@@ -37,7 +37,7 @@ use crate::{
 };
 
 const STREAMS: usize = 50;
-/// As many as a controller reconciles at once.
+/// The number of concurrent reconciles of a controller.
 const AT_ONCE: usize = 8;
 const CLUSTER: &str = "/apis/felix.dev/v1alpha1/namespaces/ns/felixclusters/demo";
 const CA: &str = "/api/v1/namespaces/ns/secrets/demo-tls";
@@ -45,7 +45,7 @@ const TOKEN: &str = "/api/v1/namespaces/ns/secrets/demo-admin-token";
 const POD: &str = "/api/v1/namespaces/ns/pods/demo-broker-0";
 const NO_CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----\nbm9uZQ==\n-----END CERTIFICATE-----\n";
 
-/// What the broker holds, by name, and the token that it takes.
+/// The broker's streams by name, and its admin token.
 #[derive(Clone)]
 struct Held(Arc<Mutex<BTreeMap<String, Value>>>, Arc<Mutex<String>>);
 
@@ -118,7 +118,7 @@ async fn lab(streams: usize) -> Lab {
     lab_with(streams, |_| None).await
 }
 
-/// The same with a broker that gives the answer of `first` where that has one.
+/// The same, with a broker that sends the response of `first` if that returns one.
 async fn lab_with(
     streams: usize,
     first: impl Fn(&Asked<'_>) -> Option<(u16, Value)> + Send + Sync + 'static,
@@ -193,7 +193,7 @@ impl Lab {
             .await;
     }
 
-    /// A watch of the cluster's controller tells that an object has changed.
+    /// Simulates the watch event of the cluster's controller for a changed object.
     fn change_is_told(&self, path: &str) {
         let mut object = self.api.get(path).unwrap();
         object["metadata"]["namespace"] = json!("ns");
@@ -202,7 +202,7 @@ impl Lab {
         assert!(reached_through(&self.context)(&child).is_some());
     }
 
-    /// Forgets what was asked until now.
+    /// Resets the request counts.
     fn count_from_here(&self) {
         self.api.take_requests();
         self.broker.take_requests();
@@ -236,7 +236,7 @@ impl Lab {
     }
 }
 
-/// Time goes by; sockets are not waited for meanwhile.
+/// Advances the clock without waiting for sockets.
 async fn pass(time: Duration) {
     tokio::time::pause();
     tokio::time::advance(time).await;
@@ -260,7 +260,7 @@ async fn a_resync_of_fifty_streams_asks_no_more_than_one_of_one() {
 }
 
 #[tokio::test]
-async fn fifty_streams_that_are_looked_at_one_by_one_over_a_minute_ask_a_few_times() {
+async fn fifty_streams_that_are_reconciled_one_by_one_over_a_minute_ask_a_few_times() {
     let lab = lab(STREAMS).await;
     lab.reconcile_all().await;
     pass(Duration::from_secs(60)).await;
@@ -334,7 +334,7 @@ async fn another_spec_is_not_compared_with_an_old_list() {
 }
 
 #[tokio::test]
-async fn an_old_list_does_not_bring_an_old_life_back_into_the_status() {
+async fn an_old_list_does_not_bring_an_old_incarnation_back_into_the_status() {
     let lab = lab(1).await;
     for _ in 0..2 {
         lab.reconcile("stream-0").await;
@@ -381,9 +381,9 @@ async fn a_broker_that_is_where_it_was_and_does_not_answer_is_asked_once() {
     let lab = lab(1).await;
     lab.reconcile("stream-0").await;
     lab.broker.fall_silent();
-    // Not compared with a list.
+    // A new generation bypasses the cached list.
     lab.edit(&path("stream-0"), "/metadata/generation", json!(2));
-    // Nothing moves any more, so time leaps to when the request is given up.
+    // All tasks are idle, so the paused clock jumps to the request's timeout.
     tokio::time::pause();
     let begun = Instant::now();
     lab.reconcile("stream-0").await;
@@ -396,9 +396,9 @@ async fn a_broker_that_does_not_answer_holds_up_its_fifty_streams_once_and_not_e
     let lab = lab(STREAMS).await;
     lab.reconcile_all().await;
     lab.broker.fall_silent();
-    // Nothing moves any more, so time leaps to when a request is given up.
+    // All tasks are idle, so the paused clock jumps to the request's timeout.
     tokio::time::pause();
-    // At first the list is asked for as well, and all of them are to be deleted at last.
+    // The first round also requests the list, and in the last round all streams are being deleted.
     for (wait, seconds, leaves) in [(60, 10, false), (5, 5, false), (5, 5, true)] {
         tokio::time::advance(Duration::from_secs(wait)).await;
         for number in (0..STREAMS).filter(|_| leaves) {
@@ -426,7 +426,7 @@ async fn a_broker_that_does_not_answer_holds_up_its_fifty_streams_once_and_not_e
 }
 
 #[tokio::test]
-async fn a_look_that_is_never_answered_is_given_up_before_the_streams_that_wait_for_it() {
+async fn a_lookup_without_a_response_times_out_before_the_streams_that_wait_for_it() {
     let lab = lab(1).await;
     let asked = format!("GET {CLUSTER}");
     lab.api.leave_unanswered(Some(&asked));
@@ -447,7 +447,7 @@ async fn a_look_that_is_never_answered_is_given_up_before_the_streams_that_wait_
 }
 
 #[tokio::test]
-async fn a_release_that_is_never_answered_is_given_up() {
+async fn a_release_without_a_response_times_out() {
     let lab = lab(1).await;
     lab.reconcile("stream-0").await;
     let (context, gone) = (lab.context.clone(), lab.stream("stream-0"));
@@ -455,7 +455,7 @@ async fn a_release_that_is_never_answered_is_given_up() {
     lab.count_from_here();
     lab.api.leave_unanswered(Some(&asked));
     let release = tokio::spawn(async move { release(&context, &gone).await });
-    // Behind the look at the cluster, which has a limit of its own.
+    // This request comes after the lookup of the cluster, which has its own timeout.
     lab.api.until_asked(&asked).await;
     tokio::time::pause();
     let given_up = timeout(Duration::from_secs(3600), release).await;
@@ -466,7 +466,7 @@ async fn a_release_that_is_never_answered_is_given_up() {
 }
 
 #[tokio::test]
-async fn a_ca_bundle_that_cannot_be_used_is_told_and_looked_at_once_for_all() {
+async fn a_ca_bundle_that_cannot_be_used_is_told_and_read_once_for_all() {
     let lab = lab(3).await;
     lab.reconcile_all().await;
     lab.edit(CA, "/data/ca.crt", in_secret(NO_CERTIFICATE));
@@ -503,14 +503,14 @@ async fn a_stream_that_goes_says_that_the_ca_bundle_cannot_be_used_and_ends_with
     assert!(lab.message("stream-0").contains("CA bundle"));
     let namespace = json!({ "metadata": { "name": "ns", "deletionTimestamp": "2026-01-01T00:00:00Z" } });
     lab.api.put("/api/v1/namespaces/ns", namespace);
-    // The operator's Role goes with the namespace, too, and some rights before others.
+    // The operator's Role is deleted with the namespace, and some permissions end before others.
     lab.api.refuse(&format!("GET {CLUSTER}"), 403, "Forbidden");
     lab.reconcile("stream-0").await;
     assert_eq!(lab.api.get(&stream).unwrap()["metadata"]["finalizers"], json!([]));
 }
 
 #[tokio::test]
-async fn a_name_is_let_go_of_only_where_its_owner_has_no_use_for_it() {
+async fn a_name_is_released_only_if_its_owner_has_no_use_for_it() {
     let lab = lab(2).await;
     let owner = || lab.held.0.lock().unwrap()["stream-0"]["owner"].clone();
     for (spec, keeps) in [
@@ -524,7 +524,7 @@ async fn a_name_is_let_go_of_only_where_its_owner_has_no_use_for_it() {
         ),
         (json!({ "clusterRef": { "name": "demo" } }), false),
     ] {
-        // Made by stream-1, which is by now an object with this spec.
+        // The stream was created by stream-1, which now has this spec.
         lab.held.0.lock().unwrap().clear();
         lab.reconcile("stream-0").await;
         lab.edit_held("stream-0", "/owner", json!("FelixStream/ns/stream-1"));
@@ -543,7 +543,7 @@ async fn a_cluster_that_was_moved_here_serves_the_streams_that_were_moved_with_i
     let lab = lab(1).await;
     lab.reconcile("stream-0").await;
     lab.edit_held("stream-0", "/owner", json!("FelixStream/other/stream-0"));
-    // One of that name elsewhere says nothing about this cluster.
+    // A FelixStream of that name in another namespace is irrelevant for this cluster.
     let elsewhere = path("stream-0").replace("/ns/", "/other/");
     lab.api.put(&elsewhere, lab.api.get(&path("stream-0")).unwrap());
     pass(Duration::from_secs(60)).await;
@@ -584,7 +584,7 @@ async fn a_stream_that_outlives_its_object_is_listed_until_another_object_takes_
 
 #[tokio::test]
 async fn one_command_deletes_the_stream_that_is_in_the_way_of_another_number_of_shards() {
-    // Whether its deletion was seen, or it was applied again at once.
+    // The operator has either seen the deletion, or the object was recreated at once.
     for seen in [true, false] {
         let lab = lab(2).await;
         lab.reconcile_all().await;
@@ -606,7 +606,7 @@ async fn one_command_deletes_the_stream_that_is_in_the_way_of_another_number_of_
             .unwrap_or_else(|| panic!("{told}"));
         let (key, value) = annotation.split_once('=').unwrap();
         let mut cluster = lab.api.get(CLUSTER).unwrap();
-        // One that is in use stays.
+        // A stream that is in use stays.
         cluster["metadata"]["annotations"] = json!({ key: format!("{value}, stream-1") });
         lab.api.put(CLUSTER, cluster.clone());
         let mut cluster = serde_json::from_value(lab.api.get(CLUSTER).unwrap()).unwrap();
@@ -691,7 +691,7 @@ async fn a_stream_that_no_broker_can_hold_is_served_and_says_so() {
 }
 
 #[tokio::test]
-async fn a_stream_that_goes_is_judged_by_a_fresh_look_at_its_cluster() {
+async fn a_stream_that_goes_is_judged_by_a_fresh_lookup_of_its_cluster() {
     let lab = lab(1).await;
     let stream = path("stream-0");
     lab.edit(&stream, "/spec/deletionPolicy", json!("Delete"));
@@ -700,7 +700,7 @@ async fn a_stream_that_goes_is_judged_by_a_fresh_look_at_its_cluster() {
         lab.api.get(&stream).unwrap()["metadata"]["finalizers"],
         json!(["felix.dev/operator"])
     );
-    // No watch has told.
+    // No watch has reported the deletion.
     lab.api.remove(CLUSTER);
     lab.edit(
         &stream,

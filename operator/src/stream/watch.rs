@@ -1,4 +1,4 @@
-//! What makes the operator look at a FelixStream: itself, and its cluster.
+//! The watches that trigger the reconcile of a FelixStream, and the watch that releases the streams of deleted ones.
 
 use std::sync::Arc;
 
@@ -24,15 +24,15 @@ use crate::{
     },
 };
 
-/// How many deleted streams are released at once.
+/// Maximum number of concurrent releases.
 const RELEASES: usize = 4;
 
-/// Fails with what is missing unless everything that is watched can be listed there.
+/// Checks that FelixStreams can be listed in the target.
 pub(crate) async fn check_access(context: &Context, place: &Place) -> Result<(), kube::Error> {
     controllers::check_access::<FelixStream>(context.api_in(place)).await
 }
 
-/// Keeps the FelixStreams of a place until `stop`.
+/// Reconciles the FelixStreams of a target until `stop`.
 pub(crate) async fn run(context: Arc<Context>, place: &Place, stop: CancellationToken) {
     let controller = Controller::new(context.api_in(place), watcher::Config::default());
     let store = controller.store();
@@ -56,8 +56,8 @@ pub(crate) async fn run(context: Arc<Context>, place: &Place, stop: Cancellation
     );
 }
 
-/// Releases what deleted streams have owned, as their deletion is seen. What is missed here is made good when another
-/// stream wants the name.
+/// Releases the stream of each FelixStream whose deletion it sees. One that it misses is released when another FelixStream wants
+/// the name.
 async fn release_deleted(context: Arc<Context>, streams: Api<Guarded<FelixStream>>, stop: CancellationToken) {
     let deleted = watcher(streams, watcher::Config::default())
         .default_backoff()
@@ -80,7 +80,7 @@ async fn release_deleted(context: Arc<Context>, streams: Api<Guarded<FelixStream
         .await;
 }
 
-/// Where nothing answers there is an end: the others wait for their turn.
+/// Releases one stream. It has a timeout, because other releases wait for it.
 pub(crate) async fn release(context: &Context, gone: &FelixStream) -> Result<(), ReconcileError> {
     within(TIME_LIMIT, deletion::release_what_it_owned(context, gone)).await
 }

@@ -1,6 +1,6 @@
-//! What a broker is told about tokens and rules, in the form of its admin API. Pure.
+//! Builds the authentication settings that a broker gets through its admin API. Pure.
 //!
-//! Keys or a CA that cannot be read never hold up the document, because it may take a right away.
+//! Unreadable keys or CAs never delay the settings, because those may revoke a permission.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use felix_crds::{AuthenticationSpec, IssuerSpec};
 
 use crate::{brokers::convert, k8s::signing_keys::Signer};
 
-/// What a document is made from, beside the spec.
+/// The inputs apart from the spec.
 pub(super) struct Sources {
     /// The audience of ServiceAccount tokens.
     pub(super) audience: String,
@@ -19,7 +19,7 @@ pub(super) struct Sources {
     pub(super) cas: BTreeMap<String, String>,
 }
 
-/// The document for `audit` or `token`. What is missing in `sources` stays as the broker has it in `held`.
+/// The settings for the mode `audit` or `token`. What `sources` lacks is kept from `held`, the broker's current settings.
 pub(super) fn document(
     mode: Mode,
     spec: &AuthenticationSpec,

@@ -1,4 +1,4 @@
-//! The claim template of the StatefulSet.
+//! Builds the volume claim template of the brokers' StatefulSet.
 
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements},
@@ -10,10 +10,10 @@ use crate::{
     k8s::names::{CLAIM_TEMPLATE, REQUESTED_STORAGE, string_map},
 };
 
-/// What stands before the class in what a claim was made for.
+/// The text before the class in the annotation `felix.dev/requested-storage`.
 pub(crate) const CLASS_MARK: &str = " class=";
 
-/// What the claim template asks for.
+/// The size and the class of a claim template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClaimTemplate {
     /// In canonical spelling.
@@ -22,7 +22,7 @@ pub(crate) struct ClaimTemplate {
 }
 
 impl ClaimTemplate {
-    /// As the cluster asks now.
+    /// The template that the current spec asks for.
     pub(crate) fn wanted(cluster: &ValidatedCluster) -> Self {
         Self {
             size: cluster.storage.size.clone(),
@@ -31,7 +31,7 @@ impl ClaimTemplate {
     }
 }
 
-/// What a claim says that it was made for.
+/// The value of the annotation that records which size and class a claim was created with.
 pub(crate) fn requested_text(template: &ClaimTemplate) -> String {
     match &template.class {
         Some(class) => format!("size={}{CLASS_MARK}{class:?}", template.size),

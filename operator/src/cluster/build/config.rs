@@ -1,4 +1,4 @@
-//! The settings of the brokers as their configuration file.
+//! Builds the ConfigMap with the brokers' configuration file.
 
 use std::net::SocketAddr;
 
@@ -31,7 +31,7 @@ pub(super) fn config_map(cluster: &ValidatedCluster) -> ConfigMap {
     }
 }
 
-/// A digest of what the brokers read: another digest is another pod template.
+/// A hash of the file. It is in the pod template, so that a changed setting restarts the brokers.
 pub(super) fn digest(config: &ConfigMap) -> String {
     hex_digest(&json!(config.data))
 }
@@ -54,7 +54,7 @@ fn config_file(cluster: &ValidatedCluster) -> String {
     if let Some(bytes) = config.memory_budget_bytes {
         set("memory_budget", json!(bytes));
     }
-    // What is absent is left to the broker, so that the file of a cluster that does not ask for it stays as it is.
+    // Absent settings are left to the broker's defaults, so that the file of a cluster without them does not change.
     for (name, value) in [
         ("ack_eliciting_threshold", config.ack_eliciting_threshold),
         ("initial_mtu", config.initial_mtu),

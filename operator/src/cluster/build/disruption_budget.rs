@@ -14,7 +14,7 @@ use crate::cluster::validated::{Evictions, ValidatedCluster};
 /// The label in which the StatefulSet controller repeats the name of a pod.
 const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 
-/// What a budget allows.
+/// Reads from a live budget which evictions it allows.
 pub(crate) fn evictions_of(budget: Option<&PodDisruptionBudget>) -> Evictions {
     let Some(spec) = budget.and_then(|budget| budget.spec.as_ref()) else {
         return Evictions::OneAtATime;
@@ -35,8 +35,8 @@ pub(crate) fn evictions_of(budget: Option<&PodDisruptionBudget>) -> Evictions {
     }
 }
 
-/// A maximum, because a minimum of one would never let a single broker go. One that is not ready does not keep its own node from
-/// being drained.
+/// The budget uses `maxUnavailable`, because `minAvailable: 1` would never let a single broker be evicted. A pod that is not
+/// ready does not block the drain of its node.
 pub(crate) fn disruption_budget(cluster: &ValidatedCluster, evictions: &Evictions) -> PodDisruptionBudget {
     let (most, left_out) = match evictions {
         Evictions::OneAtATime => (1, None),

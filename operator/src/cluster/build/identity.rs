@@ -1,4 +1,4 @@
-//! The identity of the brokers in Kubernetes: ServiceAccount, Role and RoleBinding. They may do nothing yet.
+//! Builds the brokers' ServiceAccount, Role and RoleBinding. They grant no permission.
 
 use k8s_openapi::api::{
     core::v1::ServiceAccount,
@@ -17,7 +17,7 @@ pub(super) fn service_account(cluster: &ValidatedCluster) -> ServiceAccount {
     }
 }
 
-/// Without rules. It is there so that rules can come later without a change of the pods.
+/// The Role has no rules. It exists so that rules can be added later without restarting the pods.
 pub(super) fn role(cluster: &ValidatedCluster) -> Role {
     Role {
         metadata: owned(cluster, cluster.names.broker()),
@@ -25,7 +25,7 @@ pub(super) fn role(cluster: &ValidatedCluster) -> Role {
     }
 }
 
-/// Gives the role to the account.
+/// Binds the Role to the ServiceAccount.
 pub(super) fn role_binding(cluster: &ValidatedCluster) -> RoleBinding {
     RoleBinding {
         metadata: owned(cluster, cluster.names.broker()),

@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::cluster::validated::ValidatedCluster;
 
-/// Of an object that goes with the FelixCluster.
+/// Metadata of an object that is deleted with the FelixCluster.
 pub(super) fn owned(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
@@ -17,7 +17,7 @@ pub(super) fn owned(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
     }
 }
 
-/// Of an object that outlives the FelixCluster: it has no owner and carries the cluster's identity.
+/// Metadata of an object that outlives the FelixCluster: it has no owner reference, and carries the cluster's ID.
 pub(super) fn lasting(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
@@ -30,7 +30,7 @@ pub(super) fn lasting(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
     }
 }
 
-/// These labels with those that the user wants on everything.
+/// Adds `spec.commonLabels` to these labels.
 pub(super) fn with_common(
     cluster: &ValidatedCluster,
     labels: BTreeMap<String, String>,

@@ -1,5 +1,4 @@
-//! Step three: from a checked cluster, its keys and its claim template to every object, in the order in which they are
-//! applied. Pure: no client, no clock, no random numbers.
+//! Builds the Kubernetes objects of a validated cluster. Pure: no client, no clock, no random numbers.
 
 mod claims;
 mod config;
@@ -24,7 +23,7 @@ pub(crate) use self::{
 use super::{material::Material, validated::ValidatedCluster};
 use crate::k8s::apply::{ApplyError, Desired};
 
-/// The objects of a cluster that do not depend on what its brokers say.
+/// The objects of a cluster that do not depend on the state of its brokers, in the order in which they are applied.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Objects {
     /// The CA with its key, which outlives the cluster.
@@ -35,7 +34,7 @@ pub(crate) struct Objects {
     pub(crate) admin_token: Desired,
     /// The CAs that clients trust.
     pub(crate) ca_bundle: Desired,
-    /// ServiceAccount, Role and RoleBinding, which must not bind an account or a Role of somebody else.
+    /// ServiceAccount, Role and RoleBinding, in this order, so that the binding never refers to somebody else's account or Role.
     pub(crate) identity: [Desired; 3],
     /// The settings of the brokers.
     pub(crate) config: Desired,
@@ -43,16 +42,16 @@ pub(crate) struct Objects {
     pub(crate) headless_service: Desired,
     /// The Service that clients connect to.
     pub(crate) client_service: Desired,
-    /// The brokers, last.
+    /// The StatefulSet of the brokers.
     pub(crate) stateful_set: Desired,
 }
 
-/// What the pods of the brokers would be made from.
+/// The pod template that this operator renders for the spec.
 pub(crate) fn pod_template(cluster: &ValidatedCluster) -> PodTemplateSpec {
     pod::template(cluster, &config::config_map(cluster))
 }
 
-/// Builds them all.
+/// Builds all objects.
 pub(crate) fn build(
     cluster: &ValidatedCluster,
     material: &Material,

@@ -1,7 +1,7 @@
-//! What a pod needs in a cluster of several brokers.
+//! Adds the flags and the anti-affinity that a pod needs in a cluster of several brokers.
 //!
 //! The settings are flags, not lines of the shared configuration file: while a cluster grows from one broker, that broker must be
-//! able to start as before. None depends on the number of brokers, so further growth restarts nothing.
+//! able to start as before. No flag depends on the number of brokers, so further growth restarts nothing.
 
 use std::net::SocketAddr;
 

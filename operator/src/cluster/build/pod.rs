@@ -66,7 +66,7 @@ fn pod(cluster: &ValidatedCluster) -> PodSpec {
         image_pull_secrets: not_empty(secrets.collect()),
         security_context: Some(PodSecurityContext {
             fs_group: Some(UID),
-            // Only the root of the volume is looked at: a walk over all files would delay each start.
+            // Checks only the root of the volume, because a walk over all files would delay each start.
             fs_group_change_policy: Some("OnRootMismatch".to_owned()),
             run_as_group: Some(UID),
             run_as_non_root: Some(true),
@@ -119,7 +119,7 @@ fn container(cluster: &ValidatedCluster) -> Container {
                 ..VolumeMount::default()
             },
         ]),
-        // A broker that reads a large volume at its start gets ten minutes for it; liveness asks for the process alone.
+        // A broker gets ten minutes to read a large volume at its start. Liveness only checks the process.
         startup_probe: Some(probe("/livez", 2, 300)),
         liveness_probe: Some(probe("/livez", 10, 6)),
         readiness_probe: Some(probe("/readyz", 2, 2)),
@@ -145,7 +145,7 @@ fn container(cluster: &ValidatedCluster) -> Container {
     }
 }
 
-/// The settings that must not reach pods which are older than this template, as those of the shared file would.
+/// Settings that must not reach pods of an older template. They would if they were in the shared configuration file.
 fn variables(cluster: &ValidatedCluster) -> Vec<EnvVar> {
     let hold = cluster.hold_formats_at.iter().map(|release| EnvVar {
         name: HOLD_VARIABLE.to_owned(),

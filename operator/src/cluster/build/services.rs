@@ -1,4 +1,4 @@
-//! The Services of a cluster.
+//! Builds the Services of a cluster: headless, client and external.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// One DNS name for each broker pod, also for those that are not ready: brokers must find each other to become so.
+/// The headless Service. It also has DNS names for pods that are not ready, because brokers must find each other to become ready.
 pub(super) fn headless(cluster: &ValidatedCluster) -> Service {
     Service {
         metadata: owned(cluster, cluster.names.headless_service()),

@@ -1,4 +1,4 @@
-//! The StatefulSet of the brokers.
+//! Builds the StatefulSet of the brokers.
 
 use std::collections::BTreeMap;
 
@@ -22,9 +22,9 @@ use crate::cluster::validated::ValidatedCluster;
 /// The pod template for the StatefulSet.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Template {
-    /// What pods are made from.
+    /// The template itself.
     pub(crate) pod: PodTemplateSpec,
-    /// What it comes from: annotations for the StatefulSet.
+    /// Annotations for the StatefulSet that record the generation and the hashes behind the template.
     pub(crate) origin: BTreeMap<String, String>,
     /// How it relates to the one that the StatefulSet has.
     pub(crate) change: Change,
@@ -35,14 +35,14 @@ pub(crate) struct Template {
 pub(crate) enum Change {
     /// It is the same.
     Nothing,
-    /// It is another one, because the user wants other pods or there is no StatefulSet.
+    /// It differs because the spec has changed, or there is no StatefulSet.
     Wanted,
-    /// Only the operator would make another one: the StatefulSet keeps its own.
+    /// It differs only because this operator renders it differently, so the StatefulSet keeps its template.
     Postponed,
 }
 
-/// All pods at once (brokers need each other to become ready), restarted by the operator alone, and claims that outlive
-/// whatever happens to the StatefulSet.
+/// Pods start in parallel, because brokers need each other to become ready. Only the operator restarts them, and the claims are
+/// always retained.
 pub(super) fn stateful_set(
     cluster: &ValidatedCluster,
     claims: &ClaimTemplate,

@@ -99,7 +99,7 @@ fn the_smallest_cluster() {
     insta::assert_yaml_snapshot!(objects(&validated()));
 }
 
-/// Names, keys, ports, and what Kubernetes lets nobody change.
+/// Compares names, keys, ports and immutable fields.
 #[test]
 fn objects_of_a_released_operator_are_taken_over() {
     let released = felix_released::texts("cluster-objects.yaml").concat();
@@ -120,7 +120,7 @@ fn objects_of_a_released_operator_are_taken_over() {
             "/spec/serviceName",
             "/spec/volumeClaimTemplates",
         ] {
-            // That of a Service may change; see the next test.
+            // The selector of a Service may change; see the next test.
             if (kind.as_str(), field) != (Some("Service"), "/spec/selector") {
                 assert_eq!(old.pointer(field), new.pointer(field), "{kind} {name}{field}");
             }

@@ -1,10 +1,10 @@
-//! The CAs of a cluster, and the steps in which a new one replaces the others. Pure.
+//! CA rotation: the CAs of a cluster, and the steps in which a new one replaces the others. Pure.
 //!
-//! 1. The new CA is published beside the old one, which goes on signing.
-//! 2. When clients have had their time and all brokers trust the new CA, it signs the server certificate.
-//! 3. When all brokers show that certificate, the old CA leaves the bundle.
+//! 1. The new CA is published beside the old one, which keeps signing.
+//! 2. After the clients' grace period, and once all brokers trust the new CA, it signs the server certificate.
+//! 3. When all brokers present that certificate, the old CA leaves the bundle.
 //!
-//! The step follows from the Secrets alone, and each write of one is a valid state. So the operator may die at any point.
+//! The step follows from the Secrets alone, and each write of one leaves a valid state. So the operator may crash at any point.
 
 use felix_crds::{DurationError, DurationText};
 use k8s_openapi::api::core::v1::Secret;
@@ -21,11 +21,11 @@ use crate::{
     k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
 };
 
-/// Most CAs in a bundle. More than a few means that somebody deletes the key again and again.
+/// Maximum number of CAs in a bundle. More than a few means that somebody keeps deleting the key.
 const MAX_BUNDLE: usize = 16;
-/// The time that clients get for a CA that nobody has asked for. People have to notice it, and renew their copies.
+/// The clients' grace period for a CA that nobody has requested. People have to notice it, and update their copies of the bundle.
 const RENEWAL_DELAY: Duration = Duration::days(60);
-/// The time that they get by default for a requested one. The kubelet renews a mounted ConfigMap within it.
+/// The default grace period for a requested CA. The kubelet updates a mounted ConfigMap within it.
 const REQUESTED_DELAY: Duration = Duration::minutes(2);
 
 /// Keys of the Secrets' data.
@@ -35,17 +35,17 @@ const PUBLISHED_AT: &str = "published-at";
 const REPLACING: &str = "replacing";
 const REPLACED: &str = "replaced";
 
-/// What the Secrets remember of a replacement.
+/// The state of a replacement, as the Secrets store it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Replacement {
     /// The CA that signs until the new one takes over.
     pub(super) previous: Option<KeyPairPem>,
-    /// Since when clients can know the new CA.
+    /// When the new CA was published to clients.
     published_at: Option<OffsetDateTime>,
     request: Option<Request>,
 }
 
-/// The latest value of the annotation. It stays when it is served, so that it starts only one replacement.
+/// The latest value of the annotation. It is remembered after the replacement, so that it starts only one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Request {
     value: String,
@@ -93,22 +93,22 @@ impl Replacement {
     }
 }
 
-/// How far a replacement has come.
+/// The current step of a replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// There is one CA, and nothing to do.
     Settled,
-    /// There is no CA, it is due, or somebody asks for another one.
+    /// There is no CA, it is due for renewal, or another one is requested.
     Making,
     /// The new CA is not in the ConfigMap and the server's Secret yet.
     Publishing,
-    /// Clients have time to learn of the new CA.
+    /// The clients' grace period is running.
     WaitingForClients { until: OffsetDateTime },
-    /// The annotation with that time is no duration.
+    /// The annotation with that period is not a duration.
     InvalidDelay(DurationError),
-    /// Brokers have to trust the new CA before any of them shows a certificate from it.
+    /// Brokers have to trust the new CA before any of them presents a certificate from it.
     Trusting,
-    /// Brokers have to show the certificate from the new CA.
+    /// Brokers have to present the certificate from the new CA.
     Switching,
     /// Brokers have to stop trusting the old CA. Only a requested replacement waits for that.
     Withdrawing,
@@ -119,7 +119,7 @@ pub(crate) enum Step {
 pub(crate) struct Authority {
     /// The newest CA, if its key is there.
     pub(super) ca: Option<KeyPairPem>,
-    /// All that are trusted, the newest first.
+    /// All trusted CAs, the newest first.
     pub(super) bundle: Vec<String>,
     pub(super) replacement: Replacement,
 }
@@ -134,7 +134,8 @@ impl Authority {
         };
         authority.trust(secret_text(secret, "tls.crt"), now);
         authority.trust(secret_text(secret, "ca.crt"), now);
-        // Only after a loss of the CA's Secret. Otherwise a withdrawn CA would come back from there.
+        // The server's Secret is a source only after the CA's Secret was lost. Otherwise a withdrawn CA would come back from
+        // there.
         if !authority.bundle.iter().any(|ca| has_signed_server(ca, observed)) {
             authority.trust(secret_text(observed.server_certificate.as_ref(), "ca.crt"), now);
         }
@@ -222,12 +223,13 @@ impl Authority {
             (Step::Withdrawing, Some(cas)) => *cas == [newest],
             (Step::Withdrawing, None) => !has_peers,
             (_, Some(cas)) => cas.contains(&newest),
-            // An older broker does not tell. It reads its files all the same, and has had the clients' time for that.
+            // An older broker does not report its CAs. It reloads its files anyway, and has had the clients' grace period for
+            // that.
             (_, None) => true,
         }
     }
 
-    /// Takes the next step if the present one is complete. Without `ca` afterwards, a new one has to be made.
+    /// Takes the next step if the current one is complete. If `ca` is `None` afterwards, a new CA has to be generated.
     pub(super) fn advance(mut self, observed: &Observed, now: OffsetDateTime) -> (Self, Signer) {
         let step = self.step(observed, now);
         let all_follow = observed
@@ -254,7 +256,7 @@ impl Authority {
         (self, Signer::AsBefore)
     }
 
-    /// Makes room for a new CA. The one that clients and brokers rely on at present goes on signing.
+    /// Retires the newest CA. The one that clients and brokers rely on at present keeps signing.
     fn retire(&mut self, observed: &Observed) {
         let (new, former) = (self.new_request(observed), self.replacement.request.take());
         let request = new.or(former);
@@ -284,7 +286,7 @@ impl Authority {
 /// Which CA signs the server certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Signer {
-    /// A good certificate stays. A new one comes from the previous CA while there is one.
+    /// A valid certificate stays. A new one comes from the previous CA while there is one.
     AsBefore,
     /// The newest CA signs a new certificate now.
     NewestAtOnce,

@@ -1,4 +1,4 @@
-//! Making and reading X.509 certificates.
+//! Creates and parses X.509 certificates.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -85,7 +85,7 @@ pub(super) fn split(pem: &str) -> Vec<String> {
         .collect()
 }
 
-/// What is of interest in a certificate.
+/// The fields of a certificate that the operator checks.
 pub(super) struct Parsed {
     is_ca: bool,
     not_before: OffsetDateTime,
@@ -96,7 +96,7 @@ pub(super) struct Parsed {
 }
 
 impl Parsed {
-    /// Of the first certificate of a PEM text.
+    /// Parses the first certificate of a PEM text.
     pub(super) fn from_pem(pem: &str) -> Option<Self> {
         let pem = Pem::iter_from_buffer(pem.as_bytes()).next()?.ok()?;
         let (_, certificate) = parse_x509_certificate(&pem.contents).ok()?;
@@ -125,7 +125,7 @@ impl Parsed {
         hex(digest(&SHA256, &self.der).as_ref())
     }
 
-    /// Whether two thirds of its life have passed.
+    /// Whether two thirds of its lifetime have passed.
     pub(super) fn is_due(&self, now: OffsetDateTime) -> bool {
         now >= self.not_before + (self.not_after - self.not_before) * 2 / 3
     }

@@ -1,4 +1,4 @@
-//! Which keys stay and which are made, checked with the TLS library that brokers and clients use.
+//! Which key material is kept and which is generated, checked with the TLS library that brokers and clients use.
 
 mod replacement;
 
@@ -141,7 +141,7 @@ fn what_is_good_stays_as_it_is() {
 }
 
 #[test]
-fn the_server_certificate_is_renewed_at_two_thirds_of_its_life() {
+fn the_server_certificate_is_renewed_at_two_thirds_of_its_lifetime() {
     let (mut observed, cluster) = cluster();
     let (first, _) = renew(&observed, &cluster, now());
     store(&mut observed, &first);

@@ -1,13 +1,13 @@
-//! The next change to the members of a cluster: scaling down, taking that back, and giving up a lost volume. Pure.
+//! Decides the next change to the members of a cluster: scaling down, reverting that, and giving up a lost volume. Pure.
 //!
-//! The brokers' catalogue holds all progress, and each request may be repeated, so the operator can die at any point.
+//! The brokers' catalogue holds all progress, and each request is idempotent, so the operator may crash at any point.
 
 use felix_admin::Member;
 
 use super::Views;
 use crate::{brokers::ClusterView, cluster::validated::ValidatedCluster};
 
-/// What the cluster is asked to do about one member.
+/// A change to one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     /// Move its shards to the others.
@@ -58,7 +58,7 @@ pub(crate) fn due(cluster: &ValidatedCluster, views: &Views) -> Vec<MemberChange
     changes.collect()
 }
 
-/// Silence proves nothing, and volumes may have been swapped. So every pod must itself say that it has another volume.
+/// A missing response proves nothing, and volumes may have been swapped. So every pod must itself report another broker ID.
 fn is_lost(member: &Member, cluster: &ValidatedCluster, views: &Views) -> bool {
     cluster.pods().all(|pod| {
         let view = views.by_pod.get(&pod);
@@ -72,12 +72,12 @@ fn scale_down<'a>(cluster: &ValidatedCluster, view: &'a ClusterView) -> Option<(
         .pods()
         .filter(|pod| cluster.keeps(pod))
         .all(|pod| view.is_up(&pod));
-    // A lost volume is known only by its successor, which must therefore stay until it is given up.
+    // A lost volume is only recognized by the new member in its pod, which must therefore stay until the old one is removed.
     let is_successor = view.replaced().any(|lost| lost.name == member.name);
     if !view.can_move_shards() || !others_are_up || is_successor {
         return None;
     }
-    // One that is down cannot wait for its turn: no other copy of its shards moves while its own is missing.
+    // A surplus member that is down is drained first: no other replica of its shards can move while its own is missing.
     let is_in_the_way =
         |other: &&Member| is_surplus(cluster, other) && !other.draining && !view.is_up(&other.name);
     let member = view.brokers.iter().find(is_in_the_way).unwrap_or(member);
@@ -88,7 +88,7 @@ fn scale_down<'a>(cluster: &ValidatedCluster, view: &'a ClusterView) -> Option<(
     }
 }
 
-/// The last of the members that the spec has no room for, since a StatefulSet can only give up its last pod.
+/// The surplus member with the highest ordinal, because a StatefulSet can only remove its last pod.
 pub(crate) fn next_to_leave<'a>(cluster: &ValidatedCluster, view: &'a ClusterView) -> Option<&'a Member> {
     view.brokers
         .iter()

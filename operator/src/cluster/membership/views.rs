@@ -1,4 +1,4 @@
-//! What follows from the brokers' views of their cluster: whether to found it, how small it may be, and who may stop. Pure.
+//! Conclusions from the brokers' views of their cluster: whether to bootstrap it, how many pods it needs, and who may stop. Pure.
 
 use std::{
     cmp::Reverse,
@@ -14,20 +14,20 @@ use crate::{
     cluster::validated::ValidatedCluster,
 };
 
-/// What the brokers with peers have answered.
+/// The responses of the brokers with peers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Views {
-    /// The answers, by the name of the pod.
+    /// The views, by the name of the pod.
     pub(crate) by_pod: BTreeMap<String, ClusterView>,
     /// The admin API of each of those pods.
     pub(super) apis: BTreeMap<String, BrokerApi>,
-    /// Why one of them gave no answer.
+    /// Why one of the brokers did not respond.
     pub(crate) failure: Option<String>,
-    /// Why the request to found the cluster failed.
+    /// Why the request to bootstrap the cluster failed.
     pub(crate) not_founded: Option<String>,
     /// The ready pods whose brokers do not object to being stopped.
     pub(crate) consenting: BTreeSet<String>,
-    /// The changes of members that were refused, with the brokers' words.
+    /// The changes of members that were refused, with the brokers' messages.
     pub(super) refusals: Vec<(Change, String)>,
 }
 
@@ -40,26 +40,26 @@ impl Views {
             .min_by_key(|(_, view)| Reverse(view.catalogue_version))
     }
 
-    /// Whether this pod has said that it is no member.
+    /// Whether the broker in this pod reports that it is not a member yet.
     pub(crate) fn waits(&self, pod: &str) -> bool {
         self.by_pod
             .get(pod)
             .is_some_and(|view| view.state == MemberState::Waiting)
     }
 
-    /// Whether every pod has said so.
+    /// Whether all brokers report that.
     pub(crate) fn all_wait(&self, cluster: &ValidatedCluster) -> bool {
         cluster.pods().all(|pod| self.waits(&pod))
     }
 
-    /// The pod that is to found the cluster now: the first, which has the streams of a single broker. All must have answered, since
-    /// volumes can come back from a backup without the note of their founding.
+    /// The pod that should bootstrap the cluster now: the first, which has the streams of a former single broker. All brokers
+    /// must have responded, because volumes can be restored from a backup while the record of the bootstrap is lost.
     pub(crate) fn founder(&self, cluster: &ValidatedCluster) -> Option<String> {
         let is_new = cluster.replicas > 1 && self.min_replicas(cluster).is_none();
         (is_new && self.all_wait(cluster)).then(|| cluster.names.pod(0))
     }
 
-    /// How many pods it takes to run all members, once the cluster is founded. Only the word of a majority lowers it.
+    /// The number of pods needed to run all members. `None`: the cluster is not bootstrapped. Only a majority's view lowers it.
     pub(crate) fn min_replicas(&self, cluster: &ValidatedCluster) -> Option<i32> {
         let needed = |view: &ClusterView| {
             let ordinals = view

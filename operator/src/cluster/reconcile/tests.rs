@@ -1,4 +1,4 @@
-//! Whole reconciles against an API server in memory: idle, healed, interrupted at every write.
+//! Whole reconciles against the fake API server: when idle, after drift, and with a crash at every write.
 
 mod authentication;
 mod ca;
@@ -85,7 +85,7 @@ impl Lab {
         reconcile(&self.context, &cluster).await
     }
 
-    /// Until nothing is written any more.
+    /// Reconciles until nothing is written any more.
     async fn settle(&self) {
         for _ in 0..10 {
             self.api.take_writes();
@@ -97,7 +97,7 @@ impl Lab {
         panic!("it does not settle");
     }
 
-    /// Another spec of the cluster is another generation, as the API server has it.
+    /// Changes one field. A change of the cluster's spec raises its generation, as in the API server.
     fn edit(&self, path: &str, pointer: &str, value: Value) {
         let mut object = self.api.get(path).unwrap();
         *object.pointer_mut(pointer).unwrap() = value;
@@ -113,7 +113,7 @@ impl Lab {
         conditions.into_iter().find(|c| c.kind == kind).unwrap()
     }
 
-    /// Reason and note of each event of this type, which is taken away.
+    /// Removes the events of this type, and returns the reason and note of each.
     fn take_events(&self, type_: &str) -> Vec<String> {
         let mut events = self.api.all();
         events.retain(|path, event| path.contains("/events/") && event["type"] == type_);
@@ -134,7 +134,7 @@ impl Lab {
         format!("{:?} {}", condition.status, condition.reason)
     }
 
-    /// Until its broker serves on a volume, as Kubernetes would bring it about.
+    /// Reconciles and simulates Kubernetes until the broker is ready on a bound volume.
     async fn serve(&self) {
         self.settle().await;
         put_pending_pod(self);
@@ -192,7 +192,7 @@ impl Lab {
         self.api.paths().into_iter().map(without_chance).collect()
     }
 
-    /// Disturbs `act` at each of its writes, at both moments, and expects what the undisturbed run leaves.
+    /// Crashes a reconcile before and after each of its writes, and expects the same objects in the end as without a crash.
     async fn survives_every_crash(prepare: impl AsyncFn(&Self), spec: &Value) {
         let clean = lab(spec);
         prepare(&clean).await;
@@ -207,7 +207,8 @@ impl Lab {
                 let disturbed = lab(spec);
                 prepare(&disturbed).await;
                 disturbed.api.crash_at(write, moment);
-                // Events and logs do not fail a reconcile; whatever it says, the process is gone.
+                // The result does not matter, because the simulated process is dead. A failed event does not even fail a
+                // reconcile.
                 let _ = disturbed.reconcile().await;
                 disturbed.api.recover();
                 disturbed.settle().await;
@@ -270,7 +271,7 @@ async fn every_child_that_is_deleted_comes_back_as_it_was() {
 }
 
 #[tokio::test]
-async fn what_somebody_else_changes_is_put_right_and_what_he_adds_stays() {
+async fn foreign_changes_are_reverted_and_foreign_additions_stay() {
     let lab = lab(&spec());
     lab.settle().await;
     lab.edit(STATEFUL_SET, "/spec/updateStrategy/type", json!("RollingUpdate"));
@@ -302,7 +303,7 @@ async fn a_crash_at_any_write_of_a_change_changes_nothing_in_the_end() {
     Lab::survives_every_crash(prepare, &spec()).await;
 }
 
-/// What the StatefulSet controller would have made, with a claim that has no volume.
+/// Creates the pod and the unbound claim that the StatefulSet controller would.
 fn put_pending_pod(lab: &Lab) {
     let template = lab.api.get(STATEFUL_SET).unwrap()["spec"]["volumeClaimTemplates"][0].clone();
     let mut claim = json!({ "metadata": template["metadata"], "spec": template["spec"], "status": { "phase": "Pending" } });

@@ -1,4 +1,4 @@
-//! What the status says about tokens and rules. Pure.
+//! Computes `status.authentication` and the condition AuthenticationApplied. Pure.
 
 use felix_admin::Mode;
 use felix_crds::{AuthenticationKind, AuthenticationStatus, ConditionStatus, Finding};
@@ -13,10 +13,10 @@ use crate::{
     k8s::names::{ADMIN_PORT, ClusterNames},
 };
 
-/// Whether the brokers have the keys and rules of the spec. A cluster that is open and is to be open lacks it.
+/// Whether the brokers have the keys and rules of the spec. A cluster without authentication lacks this condition.
 pub(crate) const AUTHENTICATION_APPLIED: &str = "AuthenticationApplied";
 
-/// What the brokers ask of clients. While none answers, what was known stays: they keep it over a restart.
+/// The brokers' authentication mode. While none responds, the last known mode stays, because they keep it over a restart.
 pub(super) fn column(
     observed: &Observed,
     cluster: &ValidatedCluster,
@@ -33,7 +33,7 @@ pub(super) fn column(
     };
     Some(match applied.mode {
         Mode::None => AuthenticationStatus::Open,
-        // A later mode is not known to reject anybody.
+        // A mode of a newer broker counts as one that rejects nobody.
         Mode::Audit | Mode::Unknown => AuthenticationStatus::Audit,
         Mode::Token => AuthenticationStatus::Token,
     })

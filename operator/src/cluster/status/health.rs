@@ -1,6 +1,6 @@
-//! The condition Available, which tells a planned start or restart from a failure, and degraded from down. Pure.
+//! Computes the condition Available, which distinguishes a planned start or restart from a failure, and degraded from down. Pure.
 //!
-//! The last pod of a restart looks like one that has failed. So the reason that the condition had before decides, too.
+//! The last pod of a rolling restart looks like one that has failed. So the previous reason of the condition is an input, too.
 
 use felix_crds::{Condition, ConditionStatus, FelixCluster, Finding};
 use jiff::{SignedDuration, Timestamp};
@@ -22,7 +22,7 @@ const AVAILABLE: &str = "Available";
 const STARTING: &str = "Starting";
 const RESTARTING: &str = "Restarting";
 
-/// How long a broker may take to stop, start or catch up before that counts as a failure.
+/// Timeout for a broker to stop, start or catch up. After it, its absence counts as a failure.
 const PLANNED_FOR: SignedDuration = SignedDuration::from_mins(5);
 
 /// Whether these conditions of a cluster say that brokers are away because somebody has asked for a start or a restart.
@@ -35,11 +35,11 @@ fn reason_in(conditions: &[Condition]) -> Option<&str> {
     Some(&available.reason)
 }
 
-/// Why brokers are away.
+/// The planned reason for which brokers are away.
 #[derive(Debug, PartialEq, Eq)]
 enum Plan {
     Start,
-    /// With its progress in words.
+    /// A rolling restart, with its progress as text.
     Restart(String),
 }
 
@@ -52,9 +52,9 @@ pub(super) struct Health {
     /// The same, each with its node.
     away_text: String,
     outdated: Vec<String>,
-    /// Whether the catalogue has a leader, or needs none. If no broker answers, the ready pods decide.
+    /// Whether the catalogue has a leader, or needs none. If no broker responds, the ready pods decide.
     has_majority: bool,
-    /// Whether quorum shards lack a copy or a leader.
+    /// Whether quorum shards lack a replica or a leader.
     lacks_copies: bool,
     lost_nodes: Option<String>,
     plan: Option<Plan>,
@@ -112,7 +112,7 @@ impl Health {
         health
     }
 
-    /// Whether a pod has been away, or copies have been behind, for longer than a start explains.
+    /// Whether a pod has been away, or replicas have lagged, for longer than a start explains.
     fn is_overdue(&self, before: &[Condition], pods: &[Pod], now: &str) -> bool {
         let is_old = |time: Option<Timestamp>| {
             let both = time.zip(now.parse::<Timestamp>().ok());
@@ -157,7 +157,7 @@ impl Health {
             },
             _ => false,
         };
-        // A restart that is held back disturbs nobody.
+        // A restart that is held back affects no client.
         let is_held = is_over
             && (paused || state.obstacle.is_some())
             && !matches!(state.restart, RestartStep::Restart(_));

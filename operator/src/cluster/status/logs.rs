@@ -1,4 +1,4 @@
-//! The conditions StorageWritable and LogsIntact of a cluster.
+//! Computes the conditions StorageWritable and LogsIntact of a cluster from its brokers' reports. Pure.
 
 use felix_admin::Storage;
 use felix_crds::{FelixClusterStatus, Finding};

@@ -1,4 +1,4 @@
-//! The condition BrokersConnected, which only clusters of several brokers have. Pure.
+//! Computes the condition BrokersConnected, which only clusters of several brokers have. Pure.
 
 use felix_admin::MemberState;
 use felix_crds::{ConditionStatus, Finding};
@@ -44,7 +44,7 @@ pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Optio
     )
 }
 
-/// Ready tells what is wrong between the brokers, unless a pod or a claim shows the cause.
+/// Ready takes the reason of BrokersConnected, unless a pod or a claim already shows the cause.
 pub(super) fn readiness(
     ready: Finding,
     connected: Option<&Finding>,
@@ -79,7 +79,8 @@ fn too_old(state: &ClusterState, is_founded: bool) -> Option<Finding> {
     })
 }
 
-/// These are the words of released brokers. Their version number does not tell.
+/// Whether a pod has exited with the error of a broker that does not know the peer flags. The version number does not reveal
+/// that.
 fn refuses_peers(pod: &Pod) -> bool {
     let containers = pod
         .status
@@ -111,17 +112,17 @@ fn founding(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
         return Finding::no(
             BROKERS_CONNECTED,
             "NotFounded",
-            format!("pod {first} has not founded the cluster: {error}"),
+            format!("pod {first} has not bootstrapped the cluster: {error}"),
         );
     }
     let message = if state.workload.pods.iter().all(|pod| has_peers(pod.spec.as_ref())) {
         format!(
-            "pod {first} founds the cluster once all {} pods run",
+            "pod {first} bootstraps the cluster once all {} pods run",
             cluster.replicas
         )
     } else {
         format!(
-            "once the new pods run, pod {first} is restarted to found the cluster. That empties its memory streams; durable streams \
+            "once the new pods run, pod {first} is restarted to bootstrap the cluster. That empties its memory streams; durable streams \
              keep their records"
         )
     };
@@ -135,7 +136,7 @@ fn without_majority(cluster: &ValidatedCluster, state: &ClusterState) -> Finding
     }
     if views.all_wait(cluster) {
         let message = format!(
-            "this cluster was founded before, but none of its volumes belongs to a member. Bring the volumes back. To begin anew, \
+            "this cluster was bootstrapped before, but none of its volumes belongs to a member. Bring the volumes back. To begin anew, \
              delete this FelixCluster, then the Secret {} (its CA), and apply the FelixCluster again",
             cluster.names.ca()
         );
@@ -161,7 +162,7 @@ fn with_majority(cluster: &ValidatedCluster, view: &ClusterView, state: &Cluster
         });
         let away: Vec<_> = away.iter().map(|name| workload::with_node(name, pods)).collect();
         let message = format!(
-            "the cluster serves without {}. Quorum shards go on with their other copies, durable shards there wait, and memory \
+            "the cluster serves without {}. Quorum shards go on with their other replicas, durable shards there wait, and memory \
              shards begin anew on other brokers. {advice}",
             away.join(", ")
         );
@@ -186,7 +187,7 @@ fn with_majority(cluster: &ValidatedCluster, view: &ClusterView, state: &Cluster
     )
 }
 
-/// What becomes of the shards of a lost volume.
+/// The message about what happens to the shards of a lost volume.
 fn after_loss(view: &ClusterView, views: &Views) -> String {
     let remedy = "Bring the former volume back, or see \"Several brokers\" in the manual";
     if view.has_lost_most() {

@@ -1,6 +1,7 @@
-//! What the status says about the copies of quorum shards, and about shards that move between brokers. Pure.
+//! Computes the condition ShardsReplicated, and what Ready and Progressing report about moving shards and scaling down. Pure.
 //!
-//! No message has a count in it: each change of a message is a write, which brings another reconcile. The metrics have the counts.
+//! No message contains a count: each change of a message is a write, which triggers another reconcile. The metrics have the
+//! counts.
 
 use felix_crds::{ConditionStatus, Finding};
 use kube::ResourceExt;
@@ -12,7 +13,7 @@ use crate::cluster::{
     validated::{Evictions, ValidatedCluster},
 };
 
-/// Whether every quorum shard has a leader and three copies that have caught up.
+/// Whether every quorum shard has a leader and three replicas that have caught up.
 pub(crate) const SHARDS_REPLICATED: &str = "ShardsReplicated";
 
 /// The condition, if there are quorum streams.
@@ -24,18 +25,18 @@ pub(super) fn replicated(state: &ClusterState) -> Option<Finding> {
         return None;
     }
     Some(if view.shards_without_leader > 0 {
-        let message = "some quorum shards have no leader, and serve nobody until two of their three copies are connected. Their \
+        let message = "some quorum shards have no leader, and serve nobody until two of their three replicas are connected. Their \
                        FelixStreams name them, and condition BrokersConnected says who is missing";
         Finding::no(SHARDS_REPLICATED, "NoLeader", message)
     } else if view.shards_under_replicated > 0 {
-        let message = "some quorum shards serve with two copies, because the third is away or catches up. If this lasts, see the \
+        let message = "some quorum shards serve with two replicas, because the third is away or catches up. If this lasts, see the \
                        conditions BrokersConnected and StorageWritable";
         Finding::no(SHARDS_REPLICATED, "TooFewCopies", message)
     } else if view.has_majority() {
         Finding::yes(
             SHARDS_REPLICATED,
             "Replicated",
-            "every quorum shard has three copies",
+            "every quorum shard has three replicas",
         )
     } else {
         Finding::unknown(SHARDS_REPLICATED, "NoMajority", "see condition BrokersConnected")
@@ -51,7 +52,7 @@ pub(super) fn readiness(ready: Finding, cluster: &ValidatedCluster, state: &Clus
     }
 }
 
-/// What the brokers are still at work on when the pods are as they should be.
+/// The condition Progressing, if the pods are settled but the brokers are still busy.
 pub(super) fn progress(
     pods: Finding,
     observed: &Observed,

@@ -1,4 +1,4 @@
-//! The condition StorageBound.
+//! Computes the condition StorageBound from the cluster's claims. Pure.
 
 use felix_crds::{ConditionStatus, Finding};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -11,18 +11,18 @@ use crate::cluster::{
     validated::ValidatedCluster,
 };
 
-/// Whether every broker has its volume, and whether it is the one that is asked for.
+/// Whether every broker has its volume, with the requested class and size.
 pub(super) fn storage_bound(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
     let claims = &state.workload.claims;
     if let Some(obstacle) = state.obstacle.as_ref().filter(|o| o.reason == FOREIGN_CLAIM) {
         return Finding::unknown(STORAGE_BOUND, obstacle.reason, &obstacle.message);
     }
     let (mut refusal, mut remark) = (None, None);
-    // A cluster that was made stopped has no claim either, and its size may still be lowered.
+    // A cluster that was created with 0 replicas has no claim either, and its size may still be lowered.
     for ordinal in 0..cluster.replicas.max(1) {
         let name = cluster.names.claim(ordinal);
         let Some(claim) = claims.iter().find(|claim| claim.name_any() == name) else {
-            // Not unknown: a quota may refuse the claim, and the size may be lowered only while this is False.
+            // False, not Unknown: a quota may refuse the claim, and the size may be lowered only while this is False.
             return Finding::no(
                 STORAGE_BOUND,
                 "NoClaim",
@@ -34,7 +34,7 @@ pub(super) fn storage_bound(cluster: &ValidatedCluster, state: &ClusterState) ->
         }
         match trouble(claim, cluster, state) {
             Some(finding) if finding.status == ConditionStatus::False => return finding,
-            // These must not hide that a later claim has no volume, and no other remark may hide a refusal.
+            // A finding that is True must not hide that a later claim is unbound, and no other remark may hide a refusal.
             Some(finding) if finding.reason == CANNOT_GROW => refusal = refusal.or(Some(finding)),
             finding => remark = remark.or(finding),
         }
@@ -44,7 +44,7 @@ pub(super) fn storage_bound(cluster: &ValidatedCluster, state: &ClusterState) ->
         .unwrap_or_else(|| Finding::yes(STORAGE_BOUND, "Bound", "every broker has its volume"))
 }
 
-/// What there is to say of a claim that has found its volume.
+/// What is wrong with a bound claim, if anything.
 fn trouble(
     claim: &PersistentVolumeClaim,
     cluster: &ValidatedCluster,
@@ -103,7 +103,7 @@ fn told(state: &ClusterState) -> String {
         .unwrap_or_default()
 }
 
-/// A class that binds late waits for the scheduler, which alone knows what is missing.
+/// With WaitForFirstConsumer, a claim waits for the scheduler, so only the pod says what is missing.
 fn no_node(state: &ClusterState) -> String {
     let mut pods = state.workload.pods.iter();
     let first = pods.find_map(|pod| Some((pod.name_any(), unscheduled(pod)?)));

@@ -1,4 +1,4 @@
-//! What the conditions say, case by case.
+//! The conditions of a FelixCluster, case by case.
 
 use felix_crds::{
     BrokerStatus, BufferStatus, Condition, ConditionStatus, FelixClusterStatus, UdpBufferStatus,
@@ -72,7 +72,7 @@ fn status_of(state: &ClusterState) -> FelixClusterStatus {
     status_with(&json!({}), state)
 }
 
-/// Of a cluster with more in its spec.
+/// The status of a cluster with these additional fields in its spec.
 fn status_with(more: &Value, state: &ClusterState) -> FelixClusterStatus {
     let mut spec = spec();
     spec.as_object_mut()
@@ -83,7 +83,7 @@ fn status_with(more: &Value, state: &ClusterState) -> FelixClusterStatus {
     status(&observed, &validated, state, NOW)
 }
 
-/// One that asks for UDP buffers of a size.
+/// A spec that requests UDP buffers of a certain size.
 fn spec() -> Value {
     json!({ "storage": { "size": "1Gi" }, "udpBuffers": { "receiveBytes": 65_536, "sendBytes": 65_536 } })
 }

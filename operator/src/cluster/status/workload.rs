@@ -1,4 +1,4 @@
-//! Why the brokers do not serve: from the states of their pods.
+//! Explains from the status of their pods why brokers are not ready. Pure.
 
 use felix_crds::Finding;
 use k8s_openapi::api::core::v1::{ContainerStateWaiting, Pod};
@@ -7,10 +7,10 @@ use kube::ResourceExt;
 use super::{ClusterState, READY};
 use crate::cluster::{restart, validated::ValidatedCluster};
 
-/// Reasons of a waiting container that pass by themselves.
+/// Reasons of a waiting container that are transient.
 const PASSING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
-/// What keeps the pods from being ready; `why` is what the operator waits for where nothing more is known.
+/// Why the pods are not ready. `why` is the message to use if nothing more specific is known.
 pub(super) fn diagnose(cluster: &ValidatedCluster, state: &ClusterState, why: &str) -> Finding {
     let pods = &state.workload.pods;
     if pods.len() < usize::try_from(cluster.replicas).unwrap_or_default() {
@@ -44,7 +44,7 @@ fn node_of(pod: &Pod) -> Option<&String> {
     pod.spec.as_ref()?.node_name.as_ref()
 }
 
-/// Names the nodes that do not answer, if there are any, with the remedy.
+/// Names the nodes that are not ready, if there are any, with the remedy.
 pub(super) fn lost_nodes(pods: &[Pod]) -> Option<String> {
     let lost = pods.iter().filter(|pod| has_lost_node(pod));
     let lost = lost.filter_map(|pod| {
@@ -60,8 +60,8 @@ pub(super) fn lost_nodes(pods: &[Pod]) -> Option<String> {
     })
 }
 
-/// The operator may not read nodes. Kubernetes takes Ready from the pods of a node that does not answer, but leaves what the
-/// kubelet last said about their containers. Apart from that, only a readiness gate makes the two differ.
+/// The operator may not read nodes. When a node stops responding, Kubernetes sets Ready to False on its pods, but leaves
+/// ContainersReady as the kubelet last reported it. Otherwise only a readiness gate makes the two differ.
 fn has_lost_node(pod: &Pod) -> bool {
     let conditions = || {
         pod.status
@@ -79,7 +79,7 @@ pub(super) fn is_stuck(pod: &Pod) -> bool {
     !restart::is_leaving(pod) && trouble(pod).is_some()
 }
 
-/// What a pod itself says about its trouble.
+/// The reason and the message that follow from a pod's own status.
 fn trouble(pod: &Pod) -> Option<(&'static str, String)> {
     let name = pod.name_any();
     if restart::is_leaving(pod) {
@@ -98,7 +98,7 @@ fn trouble(pod: &Pod) -> Option<(&'static str, String)> {
     waiting_trouble(&name, &container.image, waiting)
 }
 
-/// Why the scheduler finds no node for a pod, in its words.
+/// The scheduler's message for a pod that it cannot place.
 pub(super) fn unscheduled(pod: &Pod) -> Option<&str> {
     let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
     let condition = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False")?;
@@ -119,7 +119,8 @@ fn waiting_trouble(
         "CrashLoopBackOff" => "CrashLoop",
         _ => "ContainerWaiting",
     };
-    // The kubelet's text counts seconds and names containers by random ids: its word is enough, and stays the same.
+    // The kubelet's message contains seconds and random IDs, and would keep changing the status. Its reason is stable, and is
+    // enough.
     let hint = match reason {
         "ImagePull" => "correct spec.image or spec.imagePullSecrets",
         "CrashLoop" => "its log says why; a change of spec.config or spec.image restarts it at once",

@@ -1,4 +1,4 @@
-//! Durable streams: what the broker is asked for, and what the status tells of their logs.
+//! Durable streams: the requests to the broker, and the conditions about their logs.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn report(lab: &Lab, storage: Value) {
     lab.held.0.lock().unwrap().get_mut(NAME).unwrap()["storage"] = storage;
 }
 
-/// The conditions beside Ready after the next regular look.
+/// The conditions other than Ready after the next regular reconcile.
 async fn troubles(lab: &Lab) -> Vec<String> {
     pass(Duration::from_secs(60)).await;
     lab.reconcile(NAME).await;

@@ -3,7 +3,8 @@
 use super::*;
 use crate::testing::fake_broker::cluster_view;
 
-/// Two streams and three ready pods. `view` gives what the broker of an ordinal sees; without a leader it changes nothing.
+/// Two streams and three ready pods. `view` returns the cluster view of the broker with an ordinal. A broker without a leader
+/// refuses changes.
 async fn three(view: impl Fn(usize) -> Value + Send + Sync + 'static) -> Lab {
     let lab = lab_with(2, move |asked| {
         let view = view(asked.ordinal);

@@ -1,4 +1,4 @@
-//! A CA is replaced while the operator dies between its writes, and while brokers and clients get their files late.
+//! A CA is replaced while the operator crashes between its writes, and while brokers and clients get their files late.
 
 use super::*;
 use crate::{
@@ -82,7 +82,7 @@ impl World {
         self.observed.broker_trust = Some(answers.collect());
     }
 
-    /// A reconcile that makes only so many of its three writes.
+    /// A reconcile that makes only this number of its three writes.
     fn reconcile(&mut self, writes: usize) {
         self.ask_brokers();
         let (material, _) = renew(&self.observed, &self.cluster, self.now);
@@ -96,7 +96,7 @@ impl World {
         }
     }
 
-    /// Until nothing changes without time passing. With `mount`, all brokers get their files at once.
+    /// Reconciles until nothing changes without time passing. With `mount`, all brokers get their files at once.
     fn settle(&mut self, mount: bool) {
         for _ in 0..8 {
             self.reconcile(3);

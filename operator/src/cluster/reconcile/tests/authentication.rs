@@ -1,4 +1,4 @@
-//! What a broker is told about keys and rules, and what the status says when that fails.
+//! The keys and rules that a broker gets, and the status when that fails.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,4 @@
-//! Claims that the operator must leave alone, those of another cluster, and what goes with its namespace.
+//! Claims that the operator must leave alone: clones, those of another cluster, and those in a terminating namespace.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The Service for clients outside never stands before an open broker.
+//! The external Service, which must never lead to a broker that requires no token.
 
 use super::{
     authentication::{Served, served},
@@ -60,7 +60,7 @@ async fn address_and_certificate_follow_the_load_balancer() {
     )
     .await;
     assert_eq!(address(lab), None);
-    // The certificate that this broker shows is for HOST alone.
+    // This broker's certificate is only for HOST.
     for (entry, host, reason) in [
         (json!({ "ip": "2001:db8::1" }), "[2001:db8::1]", "Pending"),
         (json!({ "hostname": HOST }), HOST, "Serving"),

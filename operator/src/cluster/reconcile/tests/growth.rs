@@ -1,4 +1,4 @@
-//! A bound volume that should be larger, with what a storage class and the API server may say to that.
+//! Volume expansion, with the possible responses of the StorageClass and the API server.
 
 use super::*;
 
@@ -32,7 +32,7 @@ fn asked(lab: &Lab) -> Value {
     lab.api.get(CLAIM).unwrap()["spec"]["resources"]["requests"]["storage"].clone()
 }
 
-/// Says in the claim who has changed the size that it asks for, as the API server does.
+/// Records in the claim's managed fields who has changed its request, as the API server does.
 fn changed_by(lab: &Lab, manager: &str) {
     let fields = json!({ "f:spec": { "f:resources": { "f:requests": { "f:storage": {} } } } });
     let entry =

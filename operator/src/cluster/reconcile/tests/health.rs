@@ -1,4 +1,4 @@
-//! What people read during a start, a restart and a failure.
+//! The conditions and events during a start, a rolling restart and a failure.
 
 use super::{
     maintenance::{ask_for_restart, model::Model},
@@ -12,7 +12,7 @@ fn set_metadata(lab: &Lab, ordinal: usize, field: &str, value: &str) {
     lab.api.put(&pod(ordinal), object);
 }
 
-/// The broker in a pod stops answering its peers, or does so again.
+/// Makes the broker in a pod unreachable for its peers, or reachable again.
 fn set_up(model: &Model, ordinal: usize, up: bool) {
     model
         .brokers()

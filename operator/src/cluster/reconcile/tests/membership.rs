@@ -1,5 +1,5 @@
-//! Clusters of several brokers: founding, growing, restarts, and what the status says while some are in trouble. These brokers
-//! are too old to move shards or to say whether they may stop.
+//! Clusters of several brokers: bootstrap, growth, restarts, and the status during failures. These brokers are too old to move
+//! shards or to say whether they may stop.
 
 use std::sync::{Arc, Mutex};
 
@@ -13,7 +13,7 @@ const FOUNDED: &str = "0 POST /api/v1/cluster/found";
 
 struct Three {
     lab: Lab,
-    /// What each pod says about the cluster. With null it answers every request with an error.
+    /// The view of each pod. With null it responds to every request with an error.
     views: Arc<Mutex<[Value; 3]>>,
     /// The requests that change something, each with the ordinal of its pod.
     changes: Arc<Mutex<Vec<String>>>,
@@ -151,7 +151,7 @@ impl Three {
 }
 
 #[tokio::test]
-async fn the_single_broker_serves_until_the_new_ones_run_and_then_founds_the_cluster() {
+async fn the_single_broker_serves_until_the_new_ones_run_and_then_bootstraps_the_cluster() {
     let three = growing().await;
     three.says("empties its memory streams");
     three.start(&[1, 2], false);
@@ -184,7 +184,7 @@ async fn an_older_image_is_named_and_the_single_broker_is_left_alone() {
 }
 
 #[tokio::test]
-async fn nothing_is_founded_while_paused_or_while_a_pod_may_be_a_member() {
+async fn nothing_is_bootstrapped_while_paused_or_while_a_pod_may_be_a_member() {
     let three = growing().await;
     three.start(&[0, 1, 2], false);
     three.lab.edit(CLUSTER, "/spec/paused", json!(true));
@@ -199,7 +199,7 @@ async fn nothing_is_founded_while_paused_or_while_a_pod_may_be_a_member() {
 }
 
 #[tokio::test]
-async fn the_founding_is_remembered_when_the_volumes_and_one_of_its_notes_are_lost() {
+async fn the_bootstrap_is_remembered_when_the_volumes_and_one_of_its_records_are_lost() {
     let three = connected().await;
     three.start(&[0, 1, 2], false);
     three.lab.api.remove(CA);
@@ -211,7 +211,7 @@ async fn the_founding_is_remembered_when_the_volumes_and_one_of_its_notes_are_lo
 }
 
 #[tokio::test]
-async fn a_founding_counts_although_the_operator_died_before_its_note_and_the_spec_was_lowered() {
+async fn a_bootstrap_counts_although_the_operator_died_before_recording_it_and_the_spec_was_lowered() {
     let three = growing().await;
     let template = three.template();
     three.start(&[0, 1, 2], false);

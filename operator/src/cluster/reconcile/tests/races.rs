@@ -1,4 +1,4 @@
-//! What somebody else does in the middle of a reconcile, before each of its requests.
+//! Races: another client changes objects in the middle of a reconcile, before each of its requests.
 
 use super::*;
 
@@ -35,7 +35,7 @@ async fn nothing_is_left(prepare: impl AsyncFn(&Lab), number: usize) {
         server.remove(CLUSTER);
         server.remove(CA);
     });
-    // Whether it fails or ends early is its own affair.
+    // The reconcile may fail or end early.
     let _ = lab.reconcile().await;
     lab.reconcile().await.unwrap();
     lab.api.collect_garbage();
@@ -58,7 +58,7 @@ async fn a_cluster_of_the_same_name_that_follows_at_once_gets_a_ca_of_its_own() 
             server.store(CLUSTER, next);
         });
         let _ = lab.reconcile().await;
-        // What was born for the one before may be in the way until the garbage collector has been there.
+        // The CA of the previous cluster may block this one until the garbage collector has run.
         let _ = lab.reconcile().await;
         lab.api.collect_garbage();
         lab.settle().await;
@@ -115,7 +115,7 @@ async fn a_ca_that_somebody_puts_there_meanwhile_is_not_overwritten() {
     other.settle().await;
     let theirs = other.api.get(CA).unwrap();
     let requests = requests(async |_: &Lab| {}).await;
-    // Once the request that makes the CA is on its way there is only one moment left, the server's own.
+    // After the request that creates the CA has been sent, only the API server's own check can prevent the overwrite.
     let birth = requests
         .iter()
         .position(|request| *request == format!("PATCH {CA}"))
@@ -139,7 +139,7 @@ async fn a_ca_that_somebody_puts_there_meanwhile_is_not_overwritten() {
 }
 
 #[tokio::test]
-async fn what_is_deleted_between_look_and_change_is_not_made_from_an_old_look() {
+async fn what_is_deleted_between_read_and_write_is_not_recreated_from_the_stale_read() {
     let lab = lab(&spec());
     lab.settle().await;
     lab.edit(STATEFUL_SET, "/spec/updateStrategy/type", json!("RollingUpdate"));

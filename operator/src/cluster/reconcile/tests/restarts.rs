@@ -1,4 +1,4 @@
-//! What restarts brokers that serve, and what does not: an operator that would make their pods in another way.
+//! What restarts running brokers, and what does not, such as an upgrade of the operator or of Kubernetes.
 
 use super::*;
 
@@ -49,7 +49,7 @@ async fn an_upgrade_of_the_operator_restarts_nothing_until_the_spec_changes() {
     assert_eq!(lab.condition("Progressing").reason, "Settled");
 }
 
-/// Takes the hash out of template and pod: an operator of before wrote none there.
+/// Removes the hash from template and pod, because older operators wrote none.
 fn without_hash(lab: &Lab) {
     for (path, pointer) in [
         (STATEFUL_SET, "/spec/template/metadata/annotations"),
@@ -81,7 +81,7 @@ async fn an_upgrade_of_kubernetes_restarts_nothing_whoever_made_the_pods() {
         assert_eq!(lab.api.get(POD).unwrap()["metadata"]["uid"], before, "{adopted}");
         assert_eq!(template(&lab), made_from, "{adopted}");
         assert_eq!(lab.condition("Progressing").reason, "Settled", "{adopted}");
-        // What the user wants is still carried out.
+        // A change of the spec still restarts the broker.
         let mut changed = spec();
         changed["config"] = json!({ "maxConnections": 7 });
         lab.edit(CLUSTER, "/spec", changed);

@@ -1,4 +1,4 @@
-//! A broker that is ready and gives the operator no answer.
+//! The back-off for a broker that is ready but does not respond to the operator.
 
 use tokio::{net::TcpListener, time::Instant};
 
@@ -6,13 +6,13 @@ use super::*;
 
 #[tokio::test]
 async fn a_broker_that_cannot_be_reached_takes_time_less_and_less_often_and_is_told() {
-    // Connections are made and nobody ever answers there.
+    // This listener accepts connections and never responds.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut lab = lab(&spec());
     lab.context.admin_port = listener.local_addr().unwrap().port();
     lab.serve().await;
     lab.edit(POD, "/status/podIP", json!("127.0.0.1"));
-    // Nothing moves any more, so time leaps to when a request is given up.
+    // All tasks are idle, so the paused clock jumps to the request's timeout.
     tokio::time::pause();
     for (wait, seconds) in [(0, 5), (29, 0), (1, 5), (59, 0), (1, 5)] {
         tokio::time::advance(Duration::from_secs(wait)).await;

@@ -1,5 +1,5 @@
-//! Brokers with quorum shards and the StatefulSet controller, which take one step after each reconcile. Each step checks that
-//! the operator has stopped no broker that was needed.
+//! A model of brokers with quorum shards and of the StatefulSet controller, which take one step after each reconcile. Each step
+//! checks that the operator has stopped no broker that was needed.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::testing::fake_broker::{Asked, FakeBroker, about_itself};
 
-/// No procedure takes more.
+/// Maximum number of steps of a procedure.
 pub(crate) const MOST_STEPS: usize = 30;
 const BUDGET: &str = "/apis/policy/v1/namespaces/ns/poddisruptionbudgets/demo-broker";
 
@@ -19,7 +19,7 @@ pub(crate) struct Member {
     ordinal: usize,
     draining: bool,
     empty: bool,
-    /// Number of steps until its copies have caught up.
+    /// Number of steps until its replicas have caught up.
     pub(crate) behind: u32,
 }
 
@@ -126,7 +126,7 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    /// So many brokers serve.
+    /// A healthy cluster with this number of brokers.
     pub(crate) async fn of(replicas: usize) -> Self {
         let brokers = Arc::<Mutex<Brokers>>::default();
         let shared = brokers.clone();
@@ -190,8 +190,8 @@ impl Model {
         self.lab.api.put(&pod(ordinal), lost);
     }
 
-    /// A reconcile, after which a dead operator is started again, and what follows from it. Returns whether the cluster is as its
-    /// spec says and the operator had nothing to do.
+    /// Runs one reconcile, restarts the operator if it has crashed, and lets the model react. Returns whether the cluster matches
+    /// its spec and the operator had nothing to do.
     pub(crate) async fn step(&self) -> bool {
         let before = self.lab.api.all();
         let has_died = self.lab.reconcile().await.is_err();
