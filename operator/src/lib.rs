@@ -1,7 +1,6 @@
 //! The Felix operator: reconciles FelixClusters, FelixStreams and FelixBenchmarks.
 
 mod benchmark;
-mod broker_api;
 mod brokers;
 mod cluster;
 mod config;

@@ -22,7 +22,7 @@ struct Limit {
     sysctl: PathBuf,
     wanted: PathBuf,
     /// Maximum in bytes to which it is raised.
-    most: i64,
+    max: i64,
 }
 
 /// Raises the limits until SIGTERM, or once.
@@ -38,12 +38,12 @@ pub fn tune_node(args: &TuneNodeArgs) -> anyhow::Result<()> {
         Limit {
             sysctl: Path::new(SYSCTLS).join("rmem_max"),
             wanted: args.receive_file.clone(),
-            most: args.max_bytes,
+            max: args.max_bytes,
         },
         Limit {
             sysctl: Path::new(SYSCTLS).join("wmem_max"),
             wanted: args.send_file.clone(),
-            most: args.max_bytes,
+            max: args.max_bytes,
         },
     ];
     if args.once {
@@ -88,7 +88,7 @@ fn raise(limit: &Limit) -> anyhow::Result<Option<i64>> {
         return Ok(None);
     };
     let now = read_bytes(&limit.sysctl)?;
-    let Some(bytes) = raised(now, wanted.min(limit.most)) else {
+    let Some(bytes) = raised(now, wanted.min(limit.max)) else {
         return Ok(None);
     };
     std::fs::write(&limit.sysctl, bytes.to_string())
@@ -134,7 +134,7 @@ mod tests {
         let limit = Limit {
             sysctl: folder.join("rmem_max"),
             wanted: folder.join("receiveBytes"),
-            most: 32 << 20,
+            max: 32 << 20,
         };
         std::fs::write(&limit.sysctl, now).unwrap();
         if let Some(wanted) = wanted {

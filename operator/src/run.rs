@@ -13,12 +13,12 @@ use crate::{
     benchmark, cluster,
     config::RunArgs,
     k8s::{
-        timeout::PatienceLayer,
+        timeout::TimeoutLayer,
         write_gate::{Gate, GateLayer},
     },
     metrics::Metrics,
     runtime::{
-        context::{Context, Place},
+        context::{Context, WatchTarget},
         finalizer,
         leader::Candidate,
         probes::{self, Readiness},
@@ -29,10 +29,10 @@ use crate::{
 /// The first back-off after a failed access check. It doubles with each failure.
 const ACCESS_RETRY: Duration = Duration::from_secs(5);
 /// The maximum of that back-off.
-const LONGEST_ACCESS_RETRY: Duration = Duration::from_secs(60);
+const MAX_ACCESS_RETRY: Duration = Duration::from_secs(60);
 
 /// Read timeout of a connection to the API server.
-const LONGEST_SILENCE: Duration = Duration::from_secs(300);
+const READ_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Runs the operator until SIGTERM or SIGINT.
 ///
@@ -80,7 +80,7 @@ async fn run_until_stopped(args: RunArgs) -> anyhow::Result<()> {
     );
     let work = async {
         // One accessible namespace is enough to become ready.
-        if !wait_for_access(&context, &context.places(), &stop).await {
+        if !wait_for_access(&context, &context.targets(), &stop).await {
             return Ok(());
         }
         readiness.set();
@@ -105,14 +105,14 @@ async fn client_config() -> anyhow::Result<Config> {
         .context("no access to a Kubernetes API server")?;
     config.default_retry = false;
     // A healthy watch can be idle for about 290 s, after which the API server ends it.
-    config.read_timeout = Some(LONGEST_SILENCE);
+    config.read_timeout = Some(READ_TIMEOUT);
     config.reset_reader_on_write = true;
     Ok(config)
 }
 
 async fn gated_client(gate: Arc<Gate>) -> anyhow::Result<Client> {
     Ok(ClientBuilder::try_from(client_config().await?)?
-        .with_layer(&PatienceLayer)
+        .with_layer(&TimeoutLayer)
         .with_layer(&GateLayer(gate))
         .build())
 }
@@ -145,14 +145,14 @@ fn stop_on_signal(stop: CancellationToken) -> std::io::Result<impl Future<Output
 }
 
 /// Waits until every watched kind can be listed in one of these targets. Returns false if the operator was stopped before.
-async fn wait_for_access(context: &Context, places: &[Place], stop: &CancellationToken) -> bool {
+async fn wait_for_access(context: &Context, targets: &[WatchTarget], stop: &CancellationToken) -> bool {
     let mut wait = ACCESS_RETRY;
     loop {
-        for place in places {
-            match check_access(context, place).await {
+        for target in targets {
+            match check_access(context, target).await {
                 Ok(()) => return true,
                 Err(error) => {
-                    tracing::error!(%error, ?place, "a watched kind cannot be listed; trying again")
+                    tracing::error!(%error, place = ?target, "a watched kind cannot be listed; trying again")
                 }
             }
         }
@@ -160,14 +160,14 @@ async fn wait_for_access(context: &Context, places: &[Place], stop: &Cancellatio
             () = stop.cancelled() => return false,
             () = tokio::time::sleep(wait) => {}
         }
-        wait = (wait * 2).min(LONGEST_ACCESS_RETRY);
+        wait = (wait * 2).min(MAX_ACCESS_RETRY);
     }
 }
 
-async fn check_access(context: &Context, place: &Place) -> Result<(), kube::Error> {
-    cluster::check_access(context, place).await?;
-    stream::check_access(context, place).await?;
-    benchmark::check_access(context, place).await
+async fn check_access(context: &Context, target: &WatchTarget) -> Result<(), kube::Error> {
+    cluster::check_access(context, target).await?;
+    stream::check_access(context, target).await?;
+    benchmark::check_access(context, target).await
 }
 
 /// Runs the controllers while this replica is the leader, or at once without leader election.
@@ -201,29 +201,29 @@ async fn work_when_elected(
 
 /// Runs all controllers until `stop`, and lets running reconciles finish.
 async fn work(context: &Arc<Context>, stop: &CancellationToken) {
-    let places = context.places();
-    let serving = places.iter().map(|place| serve(context, place, stop));
+    let targets = context.targets();
+    let serving = targets.iter().map(|target| serve(context, target, stop));
     tokio::join!(
         join_all(serving),
-        cluster::keep_udp_buffers(context.clone(), stop.clone()),
+        cluster::sync_udp_buffers(context.clone(), stop.clone()),
     );
-    if let Err(error) = finalizer::let_go_with_own_namespace(context).await {
+    if let Err(error) = finalizer::remove_if_own_namespace_terminates(context).await {
         tracing::warn!(%error, "finalizers may be left in the operator's namespace");
     }
 }
 
 /// Runs the controllers of one target once it can be listed. A namespace that was deleted, with the operator's Role in it, must
 /// not block the others.
-async fn serve(context: &Arc<Context>, place: &Place, stop: &CancellationToken) {
+async fn serve(context: &Arc<Context>, target: &WatchTarget, stop: &CancellationToken) {
     context.metrics.add_unserved(1);
-    if !wait_for_access(context, std::slice::from_ref(place), stop).await {
+    if !wait_for_access(context, std::slice::from_ref(target), stop).await {
         return;
     }
     context.metrics.add_unserved(-1);
     tokio::join!(
-        cluster::run(context.clone(), place, stop.clone()),
-        stream::run(context.clone(), place, stop.clone()),
-        benchmark::run(context.clone(), place, stop.clone()),
+        cluster::run(context.clone(), target, stop.clone()),
+        stream::run(context.clone(), target, stop.clone()),
+        benchmark::run(context.clone(), target, stop.clone()),
     );
 }
 
@@ -271,8 +271,11 @@ mod tests {
         let metrics = Metrics::register(&mut registry);
         let context = Arc::new(Context::new(api.client(), &args, metrics));
         let stop = CancellationToken::new();
-        let places = context.places();
-        let found = tokio::time::timeout(Duration::from_secs(60), wait_for_access(&context, &places, &stop));
+        let targets = context.targets();
+        let found = tokio::time::timeout(
+            Duration::from_secs(60),
+            wait_for_access(&context, &targets, &stop),
+        );
         assert_eq!(found.await, Ok(true));
         let watching = async {
             let has_status = |cluster: Option<&serde_json::Value>| cluster.unwrap()["status"].is_object();

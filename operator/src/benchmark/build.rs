@@ -131,7 +131,7 @@ fn job(run: &ValidatedRun) -> Job {
             backoff_limit: Some(0),
             active_deadline_seconds: Some(run.deadline_seconds),
             pod_replacement_policy: Some("Failed".to_owned()),
-            pod_failure_policy: Some(tell_disruptions()),
+            pod_failure_policy: Some(record_disruptions()),
             suspend: Some(run.suspend),
             template: PodTemplateSpec {
                 metadata: Some(outside_of_meshes(labels(run), BTreeMap::new())),
@@ -144,7 +144,7 @@ fn job(run: &ValidatedRun) -> Job {
 }
 
 /// Records an eviction, a drain or a lost node in the Job's status, where it outlives the pod.
-fn tell_disruptions() -> PodFailurePolicy {
+fn record_disruptions() -> PodFailurePolicy {
     PodFailurePolicy {
         rules: vec![PodFailurePolicyRule {
             action: "FailJob".to_owned(),

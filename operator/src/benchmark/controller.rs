@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::{
     build::build,
-    dereference::{self, Run},
+    observed::{self, Run},
     status::{Findings, status},
     validate::{Defaults, run_name, validate},
     verdict::{self, Evidence, Progress},
@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// Requeue time during a run. A pod that cannot start causes no further watch event.
-const LOOK_AGAIN: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reconciles FelixBenchmarks.
 pub(crate) struct BenchmarkReconciler {
@@ -62,7 +62,7 @@ impl BenchmarkReconciler {
         if benchmark.metadata.deletion_timestamp.is_some() {
             return Ok(Action::await_change());
         }
-        let run = dereference::run(&self.context, benchmark).await?;
+        let run = observed::run(&self.context, benchmark).await?;
         if is_over(benchmark) {
             self.end_job(benchmark, run.job).await?;
             return Ok(Action::await_change());
@@ -96,7 +96,7 @@ impl BenchmarkReconciler {
             self.end_job(benchmark, run.job).await?;
             return Ok(Action::await_change());
         }
-        failures.into_result(LOOK_AGAIN)
+        failures.into_result(POLL_INTERVAL)
     }
 
     /// Reports why a reconcile has ended early. The status of a finished run does not change, so it gets an event instead.
@@ -134,7 +134,7 @@ impl BenchmarkReconciler {
 
     /// Creates the objects of a run. The Job comes last, so that its pod finds its ServiceAccount, Role and ConfigMap.
     async fn begin(&self, benchmark: &FelixBenchmark) -> Result<Progress, ReconcileError> {
-        let found = dereference::found(&self.context, benchmark).await?;
+        let found = observed::found(&self.context, benchmark).await?;
         let defaults = Defaults {
             image: &self.context.bench_image,
             any_address: self.context.any_address,

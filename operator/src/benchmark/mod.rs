@@ -2,7 +2,7 @@
 
 mod build;
 mod controller;
-mod dereference;
+mod observed;
 mod status;
 mod summary;
 mod validate;

@@ -12,7 +12,7 @@ use k8s_openapi::{
 use super::summary::{Summary, SummaryError};
 
 /// Timeout for pulling the image. It allows for a short outage of the registry.
-const IMAGE_PATIENCE: SignedDuration = SignedDuration::from_secs(30);
+const IMAGE_PULL_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
 /// The inputs of the decision.
 pub(crate) struct Evidence<'a> {
@@ -145,7 +145,7 @@ fn failed(failure: &JobCondition, evidence: &Evidence<'_>) -> Progress {
         return checks_failed(summary);
     }
     match ends().find(|end| end.exit_code != 0) {
-        Some(end) => Progress::failed("ProcessFailed", said(end)),
+        Some(end) => Progress::failed("ProcessFailed", exit_message(end)),
         None => Progress::failed(
             "PodLost",
             format!(
@@ -179,7 +179,7 @@ fn terminated(pod: &Pod) -> Option<&ContainerStateTerminated> {
 }
 
 /// The exit code with the last lines that the kubelet kept of the output.
-fn said(end: &ContainerStateTerminated) -> String {
+fn exit_message(end: &ContainerStateTerminated) -> String {
     let last = end.message.as_deref().unwrap_or("").trim();
     let tail: String = last
         .chars()
@@ -226,7 +226,7 @@ fn pod_under_way(pod: &Pod, now: Timestamp) -> Progress {
         let message = waiting.message.as_deref().unwrap_or(reason);
         let never = matches!(reason, "InvalidImageName" | "ErrImageNeverPull");
         let not_yet = matches!(reason, "ErrImagePull" | "ImagePullBackOff");
-        if never || (not_yet && time_on_node(pod, now) >= IMAGE_PATIENCE) {
+        if never || (not_yet && time_on_node(pod, now) >= IMAGE_PULL_TIMEOUT) {
             return Progress::failed(
                 "ImageMissing",
                 format!("the benchmark's image cannot be had: {message}"),

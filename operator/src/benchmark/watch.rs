@@ -19,7 +19,7 @@ use super::{build::BENCHMARK_LABEL, controller::BenchmarkReconciler};
 use crate::{
     k8s::stores::Guarded,
     runtime::{
-        context::{Context, Place},
+        context::{Context, WatchTarget},
         controllers::{self, watch},
     },
 };
@@ -27,14 +27,14 @@ use crate::{
 type Reference = ObjectRef<Guarded<FelixBenchmark>>;
 
 /// Checks that every watched kind can be listed in the target.
-pub(crate) async fn check_access(context: &Context, place: &Place) -> Result<(), kube::Error> {
-    controllers::check_access::<FelixBenchmark>(context.api_in(place)).await?;
-    controllers::check_access::<Job>(context.api_in(place)).await
+pub(crate) async fn check_access(context: &Context, target: &WatchTarget) -> Result<(), kube::Error> {
+    controllers::check_access::<FelixBenchmark>(context.api_in(target)).await?;
+    controllers::check_access::<Job>(context.api_in(target)).await
 }
 
 /// Reconciles the FelixBenchmarks of a target until `stop`, and exports their results.
-pub(crate) async fn run(context: Arc<Context>, place: &Place, stop: CancellationToken) {
-    let controller = controller(&context, place);
+pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: CancellationToken) {
+    let controller = controller(&context, target);
     context.metrics.results.0.add(controller.store());
     let reconciler = BenchmarkReconciler {
         context: context.clone(),
@@ -43,23 +43,23 @@ pub(crate) async fn run(context: Arc<Context>, place: &Place, stop: Cancellation
 }
 
 /// Watches benchmarks, their Jobs and pods, and the streams and clusters that they may wait for.
-fn controller(context: &Context, place: &Place) -> Controller<Guarded<FelixBenchmark>> {
-    let controller = Controller::new(context.api_in(place), watcher::Config::default());
+fn controller(context: &Context, target: &WatchTarget) -> Controller<Guarded<FelixBenchmark>> {
+    let controller = Controller::new(context.api_in(target), watcher::Config::default());
     let (by_stream, by_cluster) = (controller.store(), controller.store());
     let controller = watch(
         controller,
-        context.api_in::<PartialObjectMeta<Job>>(place),
+        context.api_in::<PartialObjectMeta<Job>>(target),
         of_run,
     );
     let controller = watch(
         controller,
-        context.api_in::<PartialObjectMeta<Pod>>(place),
+        context.api_in::<PartialObjectMeta<Pod>>(target),
         of_run,
     );
     let all = watcher::Config::default;
     controller
         .watches(
-            context.api_in::<Guarded<FelixStream>>(place),
+            context.api_in::<Guarded<FelixStream>>(target),
             all(),
             move |stream| {
                 waiting(&by_stream, stream.namespace(), |b| {
@@ -68,7 +68,7 @@ fn controller(context: &Context, place: &Place) -> Controller<Guarded<FelixBench
             },
         )
         .watches(
-            context.api_in::<Guarded<FelixCluster>>(place),
+            context.api_in::<Guarded<FelixCluster>>(target),
             all(),
             move |cluster| {
                 waiting(&by_cluster, cluster.namespace(), |b| {

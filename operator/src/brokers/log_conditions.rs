@@ -87,7 +87,7 @@ impl Troubles {
 
 /// If Ready is True and one of `others` is False, gives Ready that reason, because `kubectl get` shows only Ready. It stays True:
 /// clients can still read, or use other shards.
-pub(crate) fn point_out(ready: Finding, others: &[Finding]) -> Finding {
+pub(crate) fn with_warning(ready: Finding, others: &[Finding]) -> Finding {
     let trouble = others.iter().find(|other| other.status == ConditionStatus::False);
     match trouble.filter(|_| ready.status == ConditionStatus::True) {
         Some(trouble) => Finding {

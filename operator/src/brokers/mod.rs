@@ -1,13 +1,14 @@
 //! What the controllers share about brokers: a cache of admin connections, a back-off, and conversions to the admin API's types.
 
+pub(crate) mod api;
+mod backoff;
+mod cache;
 pub(crate) mod convert;
-mod known;
 pub(crate) mod log_conditions;
-mod silence;
 mod view;
 
 pub(crate) use self::{
-    known::{Broker, Brokers, Look, Seen, SharedBroker},
-    silence::Silences,
+    backoff::BrokerBackoff,
+    cache::{Broker, BrokerCache, Freshness, Lookup, SharedBroker},
     view::{ClusterView, SMALLEST_CLUSTER},
 };

@@ -8,7 +8,7 @@ use kube::{ResourceExt, api::ListParams};
 
 use super::{observed::secret_text, restart::is_ready};
 use crate::{
-    broker_api::{BrokerApi, Endpoint},
+    brokers::api::{BrokerApi, Endpoint},
     k8s::names::{ClusterNames, selector_text},
     runtime::{context::Context, retry::ReconcileError},
 };
@@ -66,12 +66,12 @@ async fn best_of(brokers: &[BrokerApi]) -> Option<&BrokerApi> {
     if let [only] = brokers {
         return Some(only);
     }
-    let mut answers = FuturesUnordered::new();
+    let mut responses = FuturesUnordered::new();
     for (index, broker) in brokers.iter().enumerate() {
-        answers.push(async move { (index, broker.view().await) });
+        responses.push(async move { (index, broker.view().await) });
     }
     let mut answering = Vec::new();
-    while let Some((index, view)) = answers.next().await {
+    while let Some((index, view)) = responses.next().await {
         match view {
             Ok(view) if view.has_majority() => return brokers.get(index),
             Ok(_) => answering.push(index),

@@ -17,8 +17,7 @@ use rustls::{
 use self::document::Sources;
 use super::{reports::Reached, validated::ValidatedCluster};
 use crate::{
-    broker_api::BrokerApi,
-    brokers::convert,
+    brokers::{api::BrokerApi, convert},
     k8s::{
         names::{ClusterNames, owner_of, stream_name},
         stores::Guarded,
@@ -65,7 +64,7 @@ pub(super) struct Limits {
 }
 
 /// Makes a broker's authentication match the spec. An open broker (one that needs no token) that stays open gets no request.
-pub(super) async fn keep(
+pub(super) async fn sync(
     context: &Context,
     cluster: &ValidatedCluster,
     broker: &Reached,
@@ -81,7 +80,7 @@ pub(super) async fn keep(
         return unchanged(Some(Trouble::BrokerTooOld));
     }
     let wanted = if limits.exposed { Mode::Token } else { asked };
-    match hand_over(context, cluster, &broker.api, wanted, limits).await {
+    match push(context, cluster, &broker.api, wanted, limits).await {
         Ok(mut applied) => {
             if wanted != asked && !limits.paused {
                 applied.trouble = Some(Trouble::StillExposed);
@@ -92,7 +91,7 @@ pub(super) async fn keep(
     }
 }
 
-async fn hand_over(
+async fn push(
     context: &Context,
     cluster: &ValidatedCluster,
     broker: &BrokerApi,
@@ -125,9 +124,9 @@ async fn hand_over(
         spec,
         streams,
     };
-    let answer = broker.put_authentication(&request).await?;
+    let response = broker.put_authentication(&request).await?;
     Ok(Applied {
-        mode: answer.spec.mode,
+        mode: response.spec.mode,
         trouble,
     })
 }

@@ -20,7 +20,7 @@ use crate::{
 const BUDGET_APPLIED: &str = "BudgetApplied";
 
 /// Applies `wanted`. If that is `Forbidden` and a policy does not allow it, applies `fallback` and returns the condition that says so.
-pub(super) async fn keep(
+pub(super) async fn sync(
     context: &Context,
     observed: &Observed,
     cluster: &ValidatedCluster,
@@ -31,7 +31,7 @@ pub(super) async fn keep(
         put(context, cluster, wanted).await?;
         return Ok(None);
     }
-    let said = if let Evictions::Only(_) = cluster.evictions {
+    let explanation = if let Evictions::Only(_) = cluster.evictions {
         // Trying `wanted` again would lose the reservation if the policy rewrites it.
         put(context, cluster, fallback).await?;
         let mut conditions = observed
@@ -63,7 +63,7 @@ pub(super) async fn keep(
             Err(error) => return Err(error.into()),
         }
     };
-    Ok(Some(Finding::no(BUDGET_APPLIED, "ApiRefused", said)))
+    Ok(Some(Finding::no(BUDGET_APPLIED, "ApiRefused", explanation)))
 }
 
 async fn put(

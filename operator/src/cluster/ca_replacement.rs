@@ -18,7 +18,7 @@ use super::{
     restart,
 };
 use crate::{
-    broker_api::{BrokerApi, BrokerApiError, Endpoint},
+    brokers::api::{BrokerApi, BrokerApiError, Endpoint},
     k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
     runtime::context::Context,
 };
@@ -45,34 +45,34 @@ pub(super) async fn ask_brokers(
     };
     // A broker that starts later reads the current files anyway.
     let running = observed.workload.pods.iter().filter(|pod| is_running(pod));
-    let answers = running.filter_map(|pod| {
+    let responses = running.filter_map(|pod| {
         let endpoint = endpoint(pod, context.admin_port, &observed.names, &credentials)?;
         Some(async move { (pod.name_any(), ask(context, pod, endpoint, newest).await) })
     });
-    Ok(Some(join_all(answers).await.into_iter().collect()))
+    Ok(Some(join_all(responses).await.into_iter().collect()))
 }
 
 fn is_running(pod: &Pod) -> bool {
     let statuses = pod.status.iter();
     let mut containers = statuses.flat_map(|status| status.container_statuses.iter().flatten());
     let has_started = containers.any(|container| container.started == Some(true));
-    (has_started || restart::is_ready(pod)) && !restart::is_leaving(pod)
+    (has_started || restart::is_ready(pod)) && !restart::is_terminating(pod)
 }
 
 async fn ask(context: &Context, pod: &Pod, endpoint: Endpoint, newest: &str) -> BrokerTrust {
-    if let Some(error) = context.silences.of(&endpoint.pod) {
+    if let Some(error) = context.backoff.last_error(&endpoint.pod) {
         return BrokerTrust::NoAnswer(error);
     }
-    let answer = about_itself(endpoint.clone()).await;
-    context.silences.heed(&endpoint.pod, answer.as_ref().err());
+    let response = broker_info(endpoint.clone()).await;
+    context.backoff.record(&endpoint.pod, response.as_ref().err());
     let only_newest = Endpoint {
         ca_bundle: newest.to_owned(),
         ..endpoint
     };
-    match answer {
+    match response {
         Ok(info) => BrokerTrust::Answered {
             // The admin API presents the same certificate as the ports for clients and peers.
-            shows_newest: about_itself(only_newest).await.is_ok(),
+            shows_newest: broker_info(only_newest).await.is_ok(),
             has_peers: has_peers(pod.spec.as_ref()),
             peer_cas: info.peer_cas,
         },
@@ -80,7 +80,7 @@ async fn ask(context: &Context, pod: &Pod, endpoint: Endpoint, newest: &str) -> 
     }
 }
 
-async fn about_itself(endpoint: Endpoint) -> Result<BrokerInfo, BrokerApiError> {
+async fn broker_info(endpoint: Endpoint) -> Result<BrokerInfo, BrokerApiError> {
     BrokerApi::new(endpoint)?.broker().await
 }
 

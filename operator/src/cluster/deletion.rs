@@ -28,13 +28,13 @@ use crate::{
 };
 
 /// Timeout for a FelixStream that is being deleted.
-const LEAVING_STREAM: SignedDuration = SignedDuration::from_secs(60);
+const TERMINATING_STREAM: SignedDuration = SignedDuration::from_secs(60);
 /// Timeout for a FelixStream whose deletion has not begun yet.
 const OTHER_STREAM: SignedDuration = SignedDuration::from_secs(5);
 
 /// The progress of a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Farewell {
+pub(crate) enum DeletionProgress {
     /// The operator has nothing left to do.
     Done,
     /// Pods must stop first.
@@ -44,12 +44,12 @@ pub(crate) enum Farewell {
 }
 
 /// Adds or removes the finalizer, according to the deletion policies.
-pub(crate) async fn keep_finalizer(context: &Context, cluster: &mut FelixCluster) -> Result<(), kube::Error> {
+pub(crate) async fn sync_finalizer(context: &Context, cluster: &mut FelixCluster) -> Result<(), kube::Error> {
     let wanted = match cluster.spec.storage.deletion_policy {
         DeletionPolicy::Delete => true,
         DeletionPolicy::Retain => !streams_to_delete(context, cluster).await?.is_empty(),
     };
-    finalizer::keep(context, cluster, wanted).await
+    finalizer::set(context, cluster, wanted).await
 }
 
 /// The FelixStreams of a cluster whose deletion needs its brokers.
@@ -59,7 +59,7 @@ async fn streams_to_delete(
 ) -> Result<Vec<FelixStream>, kube::Error> {
     let api: Api<Guarded<FelixStream>> = context.api(&cluster.namespace().unwrap_or_default());
     let mut streams = api.list(&ListParams::default()).await?.items;
-    streams.retain(finalizer::is_on);
+    streams.retain(finalizer::is_present);
     let readable = streams.into_iter().filter_map(|stream| stream.0.ok());
     Ok(readable
         .filter(|stream| stream.spec.cluster_ref.name == cluster.name_any())
@@ -74,11 +74,11 @@ fn awaits(cluster: &FelixCluster, streams: &[FelixStream], now: Timestamp) -> bo
     };
     // The difference is negative if the API server's clock is ahead.
     let since = now.duration_since(deleted.0).abs();
-    let leaving = |stream: &FelixStream| stream.metadata.deletion_timestamp.is_some();
+    let terminating = |stream: &FelixStream| stream.metadata.deletion_timestamp.is_some();
     streams.iter().any(|stream| {
         since
-            < if leaving(stream) {
-                LEAVING_STREAM
+            < if terminating(stream) {
+                TERMINATING_STREAM
             } else {
                 OTHER_STREAM
             }
@@ -86,10 +86,10 @@ fn awaits(cluster: &FelixCluster, streams: &[FelixStream], now: Timestamp) -> bo
 }
 
 /// Applies the deletion policy to a FelixCluster that is being deleted. It may be interrupted anywhere.
-pub(crate) async fn finish(context: &Context, observed: &Observed) -> Result<Farewell, kube::Error> {
+pub(crate) async fn finish(context: &Context, observed: &Observed) -> Result<DeletionProgress, kube::Error> {
     let cluster = &observed.cluster;
-    if !finalizer::is_on(cluster) {
-        return Ok(Farewell::Done);
+    if !finalizer::is_present(cluster) {
+        return Ok(DeletionProgress::Done);
     }
     if cluster.spec.storage.deletion_policy == DeletionPolicy::Delete {
         let namespace = observed.names.namespace();
@@ -97,14 +97,14 @@ pub(crate) async fn finish(context: &Context, observed: &Observed) -> Result<Far
         if let Some(stateful_set) = &observed.workload.stateful_set {
             let api: Api<StatefulSet> = context.api(namespace);
             delete_same(&api, stateful_set, PropagationPolicy::Background).await?;
-            return Ok(Farewell::Waiting);
+            return Ok(DeletionProgress::Waiting);
         }
         if !observed.workload.pods.is_empty() {
             let pods: Api<Pod> = context.api(namespace);
-            for pod in observed.workload.pods.iter().filter(|pod| is_forsaken(pod)) {
+            for pod in observed.workload.pods.iter().filter(|pod| is_orphaned(pod)) {
                 delete_same(&pods, pod, PropagationPolicy::Background).await?;
             }
-            return Ok(Farewell::Waiting);
+            return Ok(DeletionProgress::Waiting);
         }
         let id = identify_to_delete(observed);
         let claims: Api<PersistentVolumeClaim> = context.api(namespace);
@@ -120,16 +120,16 @@ pub(crate) async fn finish(context: &Context, observed: &Observed) -> Result<Far
         &streams_to_delete(context, cluster).await?,
         Timestamp::now(),
     ) {
-        return Ok(Farewell::WaitingForStreams);
+        return Ok(DeletionProgress::WaitingForStreams);
     }
-    finalizer::keep(context, &mut cluster.clone(), false).await?;
-    Ok(Farewell::Done)
+    finalizer::set(context, &mut cluster.clone(), false).await?;
+    Ok(DeletionProgress::Done)
 }
 
 /// Whether nobody else will delete a pod, because an unfinished correction of the storage has orphaned it.
-fn is_forsaken(pod: &Pod) -> bool {
+fn is_orphaned(pod: &Pod) -> bool {
     let mut owners = pod.owner_references().iter();
-    !restart::is_leaving(pod) && !owners.any(|owner| owner.controller == Some(true))
+    !restart::is_terminating(pod) && !owners.any(|owner| owner.controller == Some(true))
 }
 
 /// The claims with this cluster's ID. Those of another cluster with the same name stay.

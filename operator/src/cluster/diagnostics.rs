@@ -30,7 +30,7 @@ pub(crate) async fn gather(
     workload: &Workload,
 ) -> Result<Explanations, kube::Error> {
     let namespace = cluster.names.namespace();
-    let mut said = Explanations::default();
+    let mut explanations = Explanations::default();
     let grows = |claim: &PersistentVolumeClaim| {
         matches!(size(claim, cluster.storage.size_bytes), Size::UnderWay { .. })
     };
@@ -40,14 +40,14 @@ pub(crate) async fn gather(
         .find(|claim| !is_bound(claim) || grows(claim))
     {
         if !is_bound(claim) {
-            said.unknown_class = unknown_class(context, claim).await?;
+            explanations.unknown_class = unknown_class(context, claim).await?;
         }
         let about = About {
             kind: "PersistentVolumeClaim",
             uid: claim.uid(),
             only: None,
         };
-        said.claim_event = last_event(context, namespace, &about).await?;
+        explanations.claim_event = last_event(context, namespace, &about).await?;
     }
     if let Some(stateful_set) = workload
         .stateful_set
@@ -59,9 +59,9 @@ pub(crate) async fn gather(
             uid: stateful_set.uid(),
             only: Some("FailedCreate"),
         };
-        said.pod_refused = last_event(context, namespace, &about).await?;
+        explanations.pod_refused = last_event(context, namespace, &about).await?;
     }
-    Ok(said)
+    Ok(explanations)
 }
 
 async fn unknown_class(

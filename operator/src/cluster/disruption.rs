@@ -9,7 +9,7 @@ use super::{
     build::has_peers,
     membership::Views,
     observed::Workload,
-    restart::{self, RestartStep, is_leaving, is_ready},
+    restart::{self, RestartStep, is_ready, is_terminating},
     validated::{Evictions, ValidatedCluster},
 };
 
@@ -24,8 +24,9 @@ pub(super) fn restart(cluster: &ValidatedCluster, workload: &Workload, views: &V
         return RestartStep::Wait("the cluster was bootstrapped while spec.replicas was lowered".to_owned());
     }
     // Scaling down was reverted after this broker had been removed. After a restart it joins as a new member.
-    let is_wanted_back =
-        |pod: &&Pod| !is_leaving(pod) && cluster.keeps(&pod.name_any()) && views.is_removed(&pod.name_any());
+    let is_wanted_back = |pod: &&Pod| {
+        !is_terminating(pod) && cluster.keeps(&pod.name_any()) && views.is_removed(&pod.name_any())
+    };
     if let Some(pod) = workload.pods.iter().find(is_wanted_back) {
         return RestartStep::Restart(Box::new(pod.clone()));
     }

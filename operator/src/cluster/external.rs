@@ -8,7 +8,7 @@ use kube::{Api, ResourceExt, api::PropagationPolicy};
 
 use super::{authentication::Applied, build, observed::Observed, validated::ValidatedCluster};
 use crate::{
-    broker_api::{BrokerApi, Endpoint},
+    brokers::api::{BrokerApi, Endpoint},
     k8s::{
         apply::{Desired, apply, delete_same},
         names::{QUIC_PORT, REQUESTED_CLASS},
@@ -24,7 +24,7 @@ const MAX_REPORTED_NAMES: usize = 16;
 
 /// The status of access from outside Kubernetes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Outside {
+pub(crate) struct ExternalStatus {
     /// Host and port, once they are known.
     pub(crate) address: Option<String>,
     /// The condition ExternalReady.
@@ -33,7 +33,7 @@ pub(crate) struct Outside {
 
 /// Deletes the Service, and returns whether it still exists. A cloud holds it with a finalizer until its load balancer is gone.
 pub(super) async fn delete(context: &Context, observed: &Observed) -> Result<bool, kube::Error> {
-    let Some(service) = &observed.outside_service else {
+    let Some(service) = &observed.external_service else {
         return Ok(false);
     };
     remove(context, service).await?;
@@ -50,23 +50,23 @@ async fn remove(context: &Context, service: &Service) -> Result<(), kube::Error>
 }
 
 /// Applies the Service and checks its address. `broker` is one that has responded, with its authentication mode.
-pub(super) async fn keep(
+pub(super) async fn sync(
     context: &Context,
     observed: &Observed,
     cluster: &ValidatedCluster,
     broker: Option<(&BrokerApi, &Applied)>,
     dry_run: bool,
-) -> Result<Outside, ReconcileError> {
+) -> Result<ExternalStatus, ReconcileError> {
     let Some(spec) = &cluster.external else {
-        return Ok(Outside::default());
+        return Ok(ExternalStatus::default());
     };
-    let service = observed.outside_service.as_ref();
+    let service = observed.external_service.as_ref();
     let target = service.and_then(|service| target(spec, service));
-    let told = |finding| Outside {
+    let with_finding = |finding| ExternalStatus {
         address: target.as_ref().map(|(host, port)| address(host, *port)),
         finding: Some(finding),
     };
-    let pending = |message: &str| Ok(told(Finding::no(EXTERNAL_READY, "Pending", message)));
+    let pending = |message: &str| Ok(with_finding(Finding::no(EXTERNAL_READY, "Pending", message)));
     let may_write = !dry_run;
     // The Service stays while a broker restarts: a new load balancer would have another address.
     let Some((broker, applied)) = broker else {
@@ -77,7 +77,7 @@ pub(super) async fn keep(
             return Err(error);
         }
         let message = format!("spec.external: {error}");
-        Ok(told(Finding::no(EXTERNAL_READY, error.reason(), message)))
+        Ok(with_finding(Finding::no(EXTERNAL_READY, error.reason(), message)))
     };
     if let Some(why) = why_none(spec, service, applied) {
         if let Some(service) = service.filter(|_| may_write)
@@ -87,7 +87,7 @@ pub(super) async fn keep(
         }
         return pending(why);
     }
-    let desired = Desired::new(&build::outside_service(cluster, spec))?;
+    let desired = Desired::new(&build::external_service(cluster, spec))?;
     if may_write && let Err(error) = apply(&context.client, &desired).await {
         return refused(error.into());
     }
@@ -106,7 +106,7 @@ pub(super) async fn keep(
         ));
     }
     let message = format!("clients outside connect to {}", address(host, *port));
-    Ok(told(Finding::yes(EXTERNAL_READY, "Serving", message)))
+    Ok(with_finding(Finding::yes(EXTERNAL_READY, "Serving", message)))
 }
 
 /// Why there must be no Service at present. The class of a load balancer is immutable, so a new class needs a new Service.

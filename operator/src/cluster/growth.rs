@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::{
     observed::Workload,
-    storage::{STORAGE_BOUND, is_bound, is_leaving},
+    storage::{STORAGE_BOUND, is_bound, is_terminating},
     validated::ValidatedCluster,
 };
 use crate::{
@@ -56,7 +56,7 @@ pub(crate) struct Refusal {
 
 /// Compares the capacity and the request of a claim with the wanted size.
 pub(crate) fn size(claim: &PersistentVolumeClaim, wanted: i64) -> Size {
-    let Some(has) = capacity(claim).filter(|has| *has < wanted && is_bound(claim) && !is_leaving(claim))
+    let Some(has) = capacity(claim).filter(|has| *has < wanted && is_bound(claim) && !is_terminating(claim))
     else {
         return Size::Enough;
     };
@@ -69,14 +69,14 @@ pub(crate) fn size(claim: &PersistentVolumeClaim, wanted: i64) -> Size {
 
 /// The lower request in bytes for a claim whose pending expansion is no longer wanted. Kubernetes accepts nothing below the
 /// volume's size plus one byte.
-fn taken_back(claim: &PersistentVolumeClaim, wanted: i64) -> Option<i64> {
-    let has = capacity(claim).filter(|_| is_bound(claim) && !is_leaving(claim))?;
+fn reverted_size(claim: &PersistentVolumeClaim, wanted: i64) -> Option<i64> {
+    let has = capacity(claim).filter(|_| is_bound(claim) && !is_terminating(claim))?;
     let least = wanted.max(has.saturating_add(1));
     requested(claim).filter(|asked| *asked > least).map(|_| least)
 }
 
 /// Whether the operator was the last to change a claim's request. Otherwise the expansion is somebody else's.
-fn is_asked_by_operator(claim: &PersistentVolumeClaim) -> bool {
+fn is_requested_by_operator(claim: &PersistentVolumeClaim) -> bool {
     claim.managed_fields().iter().any(|entry| {
         entry.manager.as_deref() == Some(FIELD_MANAGER)
             && json!(entry.fields_v1)
@@ -112,11 +112,11 @@ pub(crate) async fn grow(
     let names: Vec<String> = (0..cluster.replicas).map(|n| cluster.names.claim(n)).collect();
     let mut refusals = Vec::new();
     for claim in &mut workload.claims {
-        if is_asked_by_operator(claim)
-            && let Some(least) = taken_back(claim, cluster.storage.size_bytes)
+        if is_requested_by_operator(claim)
+            && let Some(least) = reverted_size(claim, cluster.storage.size_bytes)
         {
             let size = ByteQuantity::new(least.to_string()).canonical();
-            match try_to_ask(context, claim, &size.unwrap_or_else(|_| least.to_string())).await? {
+            match patch_size(context, claim, &size.unwrap_or_else(|_| least.to_string())).await? {
                 Ok(asked) => *claim = asked,
                 Err(why) => tracing::warn!(claim = %claim.name_any(), why, "a growth was not taken back"),
             }
@@ -125,7 +125,7 @@ pub(crate) async fn grow(
         if !short || !names.contains(&claim.name_any()) {
             continue;
         }
-        match ask(context, claim, &cluster.storage.size, refused_before).await? {
+        match expand(context, claim, &cluster.storage.size, refused_before).await? {
             Ok(asked) => *claim = asked,
             Err(why) => refusals.push(Refusal {
                 claim: claim.name_any(),
@@ -147,7 +147,7 @@ pub(crate) fn refused_before(cluster: &FelixCluster) -> bool {
     })
 }
 
-async fn ask(
+async fn expand(
     context: &Context,
     claim: &PersistentVolumeClaim,
     size: &str,
@@ -171,14 +171,14 @@ async fn ask(
             "its StorageClass {name:?} does not allow it: if its driver can make volumes larger, set \
              allowVolumeExpansion: true there"
         ))),
-        Class::Found(_) => try_to_ask(context, claim, size).await,
+        Class::Found(_) => patch_size(context, claim, size).await,
         // The operator may not read classes here, so it cannot see whether the class has changed.
         Class::Hidden if refused_before => Ok(Err(format!(
             "the API server has refused it: set allowVolumeExpansion: true in its StorageClass {name:?} if its driver \
              can make volumes larger, see that no quota is in the way, then make spec.storage.size a little larger: \
              only a changed spec is tried again"
         ))),
-        Class::Hidden => try_to_ask(context, claim, size).await,
+        Class::Hidden => patch_size(context, claim, size).await,
     }
 }
 
@@ -203,7 +203,7 @@ pub(crate) async fn class(context: &Context, name: &str) -> Result<Class, kube::
 }
 
 /// Patches the request of a claim, unless the claim has changed since it was read.
-async fn try_to_ask(
+async fn patch_size(
     context: &Context,
     claim: &PersistentVolumeClaim,
     size: &str,
@@ -263,14 +263,14 @@ mod tests {
             ("9Gi", "9Gi", gibibyte, None),
         ] {
             assert_eq!(
-                taken_back(&claim("Bound", asked, has), wanted),
+                reverted_size(&claim("Bound", asked, has), wanted),
                 instead,
                 "{asked} {has}"
             );
         }
-        let mut leaving = claim("Bound", "1Gi", "1Gi");
-        leaving.metadata.deletion_timestamp =
+        let mut terminating = claim("Bound", "1Gi", "1Gi");
+        terminating.metadata.deletion_timestamp =
             Some(serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap());
-        assert_eq!(size(&leaving), Size::Enough);
+        assert_eq!(size(&terminating), Size::Enough);
     }
 }

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::admin_connection::any_broker;
 use crate::{
-    broker_api::{BrokerApi, BrokerApiError},
+    brokers::api::{BrokerApi, BrokerApiError},
     k8s::{
         api_error::is_not_found,
         names::{ClusterNames, DELETE_STREAMS, FIELD_MANAGER, owner_of, stream_name},
@@ -23,9 +23,9 @@ use crate::{
 };
 
 /// Maximum number of names in a status.
-const MOST_NAMES: usize = 100;
+const MAX_NAMES: usize = 100;
 /// Maximum number of bytes of names in an event, whose note is limited to 1,000 bytes.
-const NAMES_IN_EVENT: usize = 250;
+const MAX_NAME_BYTES_IN_EVENT: usize = 250;
 
 /// The FelixStreams of a cluster.
 struct Objects {
@@ -90,7 +90,7 @@ pub(crate) async fn list(
         without_object(held, &Objects::of(context, names).await?)
     };
     status.kept_stream_count = i32::try_from(kept.len()).ok().filter(|count| *count > 0);
-    status.kept_streams = kept.into_iter().take(MOST_NAMES).collect();
+    status.kept_streams = kept.into_iter().take(MAX_NAMES).collect();
     Ok(())
 }
 
@@ -112,13 +112,13 @@ pub(crate) async fn refresh(
     let mut after = before.clone();
     list(context, names, &broker.streams().await?, &mut after).await?;
     if crate::runtime::status::write(&api, &cluster, Some(before), &after).await? {
-        tell(context, &cluster, &after).await;
+        publish_event(context, &cluster, &after).await;
     }
     Ok(())
 }
 
 /// Writes an event about the streams that are listed for the first time.
-pub(crate) async fn tell(context: &Context, cluster: &FelixCluster, after: &FelixClusterStatus) {
+pub(crate) async fn publish_event(context: &Context, cluster: &FelixCluster, after: &FelixClusterStatus) {
     let before = cluster
         .status
         .as_ref()
@@ -128,13 +128,13 @@ pub(crate) async fn tell(context: &Context, cluster: &FelixCluster, after: &Feli
         .iter()
         .filter(|name| !before.contains(name))
         .collect();
-    let mut room = NAMES_IN_EVENT;
+    let mut remaining = MAX_NAME_BYTES_IN_EVENT;
     let named: Vec<&str> = new
         .iter()
         .map(|name| name.as_str())
         .take_while(|name| {
-            let fits = name.len() <= room;
-            room = room.saturating_sub(name.len() + 1);
+            let fits = name.len() <= remaining;
+            remaining = remaining.saturating_sub(name.len() + 1);
             fits
         })
         .collect();
@@ -166,7 +166,7 @@ pub(crate) fn how_to_delete(namespace: &str, cluster: &str, names: &str) -> Stri
 }
 
 /// Deletes the streams that the annotation names, and then removes the annotation. It stays while no broker is ready.
-pub(crate) async fn delete_asked(
+pub(crate) async fn delete_requested(
     context: &Context,
     cluster: &mut FelixCluster,
 ) -> Result<(), ReconcileError> {

@@ -22,9 +22,9 @@ use super::{
 };
 
 /// How long a CA is valid. It is replaced after two thirds of that.
-const CA_LIFE: Duration = Duration::days(3650);
+const CA_LIFETIME: Duration = Duration::days(3650);
 /// How long a server certificate is valid.
-const SERVER_LIFE: Duration = Duration::days(90);
+const SERVER_LIFETIME: Duration = Duration::days(90);
 /// Certificates are valid from shortly before they are created, because clocks differ.
 const CLOCK_SKEW: Duration = Duration::minutes(10);
 
@@ -119,7 +119,7 @@ pub(crate) fn make(
         None => {
             made.ca = true;
             let (name, id) = (cluster.names.cluster(), &cluster.cluster_id);
-            let ca = new_ca(name, id, now - CLOCK_SKEW, now + CA_LIFE)?;
+            let ca = new_ca(name, id, now - CLOCK_SKEW, now + CA_LIFETIME)?;
             bundle.insert(0, ca.certificate.clone());
             ca
         }
@@ -170,7 +170,7 @@ pub(crate) fn renew(observed: &Observed, now: OffsetDateTime) -> Result<Option<K
 }
 
 fn issue_server(ca: &KeyPairPem, names: &[String], now: OffsetDateTime) -> Result<KeyPairPem, MaterialError> {
-    issue(ca, names, now - CLOCK_SKEW, now + SERVER_LIFE)
+    issue(ca, names, now - CLOCK_SKEW, now + SERVER_LIFETIME)
 }
 
 /// A certificate is kept while it has its key and all names, comes from a CA of the bundle, and is younger than two thirds of its

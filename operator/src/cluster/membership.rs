@@ -17,11 +17,13 @@ use super::{
     admin_connection::{Credentials, endpoint},
     build::has_peers,
     observed::Observed,
-    restart::{is_leaving, is_ready},
+    restart::{is_ready, is_terminating},
 };
 use crate::{
-    broker_api::{BrokerApi, BrokerApiError},
-    brokers::ClusterView,
+    brokers::{
+        ClusterView,
+        api::{BrokerApi, BrokerApiError},
+    },
     k8s::names::ClusterNames,
     runtime::context::Context,
 };
@@ -61,7 +63,7 @@ pub(super) async fn bootstrap(context: &Context, observed: &Observed, pod: &str,
             let note = format!("pod {pod} has bootstrapped the cluster");
             context.events.normal(&observed.cluster, "Founded", note).await;
         }
-        Err(error) => views.not_founded = Some(error.to_string()),
+        Err(error) => views.bootstrap_error = Some(error.to_string()),
     }
 }
 
@@ -72,7 +74,7 @@ fn can_be_asked(pod: &Pod) -> bool {
         .iter()
         .flat_map(|status| status.container_statuses.iter().flatten());
     has_peers(pod.spec.as_ref())
-        && !is_leaving(pod)
+        && !is_terminating(pod)
         && containers.any(|container| container.started == Some(true))
 }
 
@@ -84,12 +86,12 @@ async fn ask(
 ) -> Result<(BrokerApi, ClusterView), String> {
     let endpoint = endpoint(pod, context.admin_port, names, credentials);
     let endpoint = endpoint.ok_or_else(|| format!("pod {} has no address", pod.name_any()))?;
-    if let Some(error) = context.silences.of(&endpoint.pod) {
+    if let Some(error) = context.backoff.last_error(&endpoint.pod) {
         return Err(error);
     }
     let api = BrokerApi::new(endpoint).map_err(|error| error.to_string())?;
     let view = api.view().await;
-    context.silences.heed(&api.endpoint().pod, view.as_ref().err());
+    context.backoff.record(&api.endpoint().pod, view.as_ref().err());
     Ok((api, view.map_err(|error| error.to_string())?))
 }
 
@@ -122,13 +124,13 @@ pub(super) async fn change_members(
     let mut refusals = Vec::new();
     for member in changes {
         let change = member.change;
-        let answer = match change {
+        let response = match change {
             Change::Drain => broker.set_draining(&member.id, true).await,
             Change::Undrain => broker.set_draining(&member.id, false).await,
             Change::Remove | Change::Forget => broker.remove_member(&member.id).await,
             Change::Replace => broker.remove_lost_member(&member.id).await,
         };
-        match answer {
+        match response {
             Err(BrokerApiError::Rejected {
                 status: 422,
                 body: refusal,
@@ -140,7 +142,7 @@ pub(super) async fn change_members(
             Err(error) => {
                 tracing::info!(broker = member.id, ?change, %error, "a change of members is tried again later")
             }
-            Ok(()) => tell(context, observed, member).await,
+            Ok(()) => publish_event(context, observed, member).await,
         }
         views.consenting.clear();
         break;
@@ -148,7 +150,7 @@ pub(super) async fn change_members(
     views.refusals = refusals;
 }
 
-async fn tell(context: &Context, observed: &Observed, member: &MemberChange) {
+async fn publish_event(context: &Context, observed: &Observed, member: &MemberChange) {
     let change = member.change;
     let (reason, what) = match change {
         Change::Drain => ("BrokerDraining", "gives its shards to the others"),

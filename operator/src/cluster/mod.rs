@@ -51,12 +51,12 @@ use kube::{
 use tokio_util::sync::CancellationToken;
 
 #[cfg(test)]
-pub(crate) use self::kept_streams::delete_asked as delete_streams_asked;
+pub(crate) use self::kept_streams::delete_requested as delete_requested_streams;
 pub(crate) use self::{
     admin_connection::any_broker,
     kept_streams::{how_to_delete as how_to_delete_streams, refresh as refresh_kept_streams},
     status::is_planned,
-    udp_buffers::keep as keep_udp_buffers,
+    udp_buffers::sync as sync_udp_buffers,
 };
 use crate::{
     k8s::{
@@ -64,7 +64,7 @@ use crate::{
         stores::Guarded,
     },
     runtime::{
-        context::{Context, Place},
+        context::{Context, WatchTarget},
         controllers::{self, Reconciler, watch},
         retry::ReconcileError,
     },
@@ -85,51 +85,51 @@ impl Reconciler for Clusters {
 }
 
 /// Checks that every kind that a cluster consists of can be listed in the target.
-pub(crate) async fn check_access(context: &Context, place: &Place) -> Result<(), kube::Error> {
-    controllers::check_access::<FelixCluster>(context.api_in(place)).await?;
-    controllers::check_access::<StatefulSet>(context.api_in(place)).await?;
-    controllers::check_access::<Pod>(context.api_in(place)).await?;
-    controllers::check_access::<PersistentVolumeClaim>(context.api_in(place)).await?;
-    controllers::check_access::<Secret>(context.api_in(place)).await?;
-    controllers::check_access::<ConfigMap>(context.api_in(place)).await?;
-    controllers::check_access::<Service>(context.api_in(place)).await?;
-    controllers::check_access::<ServiceAccount>(context.api_in(place)).await?;
-    controllers::check_access::<Role>(context.api_in(place)).await?;
-    controllers::check_access::<RoleBinding>(context.api_in(place)).await?;
-    controllers::check_access::<PodDisruptionBudget>(context.api_in(place)).await
+pub(crate) async fn check_access(context: &Context, target: &WatchTarget) -> Result<(), kube::Error> {
+    controllers::check_access::<FelixCluster>(context.api_in(target)).await?;
+    controllers::check_access::<StatefulSet>(context.api_in(target)).await?;
+    controllers::check_access::<Pod>(context.api_in(target)).await?;
+    controllers::check_access::<PersistentVolumeClaim>(context.api_in(target)).await?;
+    controllers::check_access::<Secret>(context.api_in(target)).await?;
+    controllers::check_access::<ConfigMap>(context.api_in(target)).await?;
+    controllers::check_access::<Service>(context.api_in(target)).await?;
+    controllers::check_access::<ServiceAccount>(context.api_in(target)).await?;
+    controllers::check_access::<Role>(context.api_in(target)).await?;
+    controllers::check_access::<RoleBinding>(context.api_in(target)).await?;
+    controllers::check_access::<PodDisruptionBudget>(context.api_in(target)).await
 }
 
 /// Reconciles the FelixClusters of a target until `stop`.
-pub(crate) async fn run(context: Arc<Context>, place: &Place, stop: CancellationToken) {
+pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: CancellationToken) {
     let clusters = Clusters {
         context: context.clone(),
     };
-    let controller = controller(&context, place);
+    let controller = controller(&context, target);
     context.metrics.ready.clusters.add(controller.store());
     controllers::run(controller, clusters, context, stop).await;
 }
 
 /// Watches clusters and everything that belongs to them.
-fn controller(context: &Arc<Context>, place: &Place) -> Controller<Guarded<FelixCluster>> {
-    let roots = Controller::new(context.api_in(place), watcher::Config::default());
-    let (clusters, streams) = (roots.store(), context.api_in::<Guarded<FelixStream>>(place));
+fn controller(context: &Arc<Context>, target: &WatchTarget) -> Controller<Guarded<FelixCluster>> {
+    let roots = Controller::new(context.api_in(target), watcher::Config::default());
+    let (clusters, streams) = (roots.store(), context.api_in::<Guarded<FelixStream>>(target));
     let roots = roots.watches(streams, watcher::Config::default(), move |stream| {
         with_first_log(&clusters, &stream.0.ok()?)
     });
-    let roots = watch(roots, context.api_in(place), cluster_of::<StatefulSet>);
-    let roots = watch(roots, context.api_in(place), reached_through::<Pod>(context));
-    let roots = watch(roots, context.api_in(place), cluster_of::<PersistentVolumeClaim>);
-    let roots = watch(roots, context.api_in(place), reached_through::<Secret>(context));
+    let roots = watch(roots, context.api_in(target), cluster_of::<StatefulSet>);
+    let roots = watch(roots, context.api_in(target), reached_through::<Pod>(context));
+    let roots = watch(roots, context.api_in(target), cluster_of::<PersistentVolumeClaim>);
+    let roots = watch(roots, context.api_in(target), reached_through::<Secret>(context));
     let roots = watch(
         roots,
-        context.api_in(place),
+        context.api_in(target),
         reached_through::<ConfigMap>(context),
     );
-    let roots = watch(roots, context.api_in(place), cluster_of::<Service>);
-    let roots = watch(roots, context.api_in(place), cluster_of::<ServiceAccount>);
-    let roots = watch(roots, context.api_in(place), cluster_of::<Role>);
-    let roots = watch(roots, context.api_in(place), cluster_of::<RoleBinding>);
-    watch(roots, context.api_in(place), cluster_of::<PodDisruptionBudget>)
+    let roots = watch(roots, context.api_in(target), cluster_of::<Service>);
+    let roots = watch(roots, context.api_in(target), cluster_of::<ServiceAccount>);
+    let roots = watch(roots, context.api_in(target), cluster_of::<Role>);
+    let roots = watch(roots, context.api_in(target), cluster_of::<RoleBinding>);
+    watch(roots, context.api_in(target), cluster_of::<PodDisruptionBudget>)
 }
 
 /// The cluster to reconcile when it gets its first durable or quorum stream. From then on it polls its brokers by itself.
@@ -147,7 +147,7 @@ fn with_first_log(
         .status
         .as_ref()
         .is_some_and(|known| match stream.spec.class {
-            StreamClass::Memory | StreamClass::Durable => status::tells_of_logs(known),
+            StreamClass::Memory | StreamClass::Durable => status::has_log_conditions(known),
             StreamClass::Quorum => known
                 .conditions
                 .iter()

@@ -57,7 +57,7 @@ pub(super) async fn apply_all(
     let client = &context.client;
     let certificates = failures.record(apply_certificates(context, &owner, observed, &objects).await)?;
     if certificates.is_some() {
-        tell_what_was_made(context, observed, made).await;
+        publish_events(context, observed, made).await;
     }
     let token = apply_if_unchanged(client, &objects.admin_token, observed.admin_token.as_ref()).await;
     let needed_by_pods = [
@@ -81,7 +81,7 @@ pub(super) async fn apply_all(
         Ok(_) => {
             if observed.workload.stateful_set.is_none() {
                 // The claims of a StatefulSet have no owner, so they would leak if the FelixCluster has just been deleted.
-                owner.must_live().await?;
+                owner.ensure_exists().await?;
             }
             applied.has_stateful_set = failures
                 .record(apply(client, &objects.stateful_set).await)?
@@ -102,7 +102,7 @@ async fn apply_certificates(
     objects: &Objects,
 ) -> Result<(), ReconcileError> {
     let client = &context.client;
-    retained::apply_lasting(owner, &objects.ca, observed.ca.as_ref()).await?;
+    retained::apply_retained(owner, &objects.ca, observed.ca.as_ref()).await?;
     apply_if_unchanged(
         client,
         &objects.server_certificate,
@@ -155,7 +155,7 @@ async fn correct_storage(
 async fn delete_waiting_pods(context: &Context, observed: &Observed) -> Result<(), kube::Error> {
     let api: Api<Pod> = context.api(observed.names.namespace());
     for pod in &observed.workload.pods {
-        if !restart::is_ready(pod) && !restart::is_leaving(pod) {
+        if !restart::is_ready(pod) && !restart::is_terminating(pod) {
             delete_same(&api, pod, PropagationPolicy::Background).await?;
         }
     }
@@ -187,7 +187,7 @@ pub(super) async fn renew_certificate(context: &Context, observed: &Observed) ->
         server: true,
         ..material::Made::default()
     };
-    tell_what_was_made(context, observed, made).await;
+    publish_events(context, observed, made).await;
     Ok(())
 }
 
@@ -195,7 +195,7 @@ fn internal(error: material::MaterialError) -> ReconcileError {
     ReconcileError::Internal(error.to_string())
 }
 
-async fn tell_what_was_made(context: &Context, observed: &Observed, made: material::Made) {
+async fn publish_events(context: &Context, observed: &Observed, made: material::Made) {
     let cluster = &observed.cluster;
     let first = cluster
         .status

@@ -34,7 +34,7 @@ pub(crate) struct Observed {
     /// The CA bundle for clients. The operator never trusts its content.
     pub(crate) ca_bundle: Option<ConfigMap>,
     /// The Service for clients outside of Kubernetes.
-    pub(crate) outside_service: Option<Service>,
+    pub(crate) external_service: Option<Service>,
     /// The disruption budget.
     pub(crate) budget: Option<PodDisruptionBudget>,
     /// The brokers' StatefulSet, pods and claims.
@@ -71,7 +71,7 @@ pub(crate) struct Workload {
 }
 
 /// Reads a cluster. `None`: the object is gone.
-pub(crate) async fn dereference(
+pub(crate) async fn read_cluster(
     context: &Context,
     namespace: &str,
     name: &str,
@@ -84,16 +84,15 @@ pub(crate) async fn dereference(
     let services: Api<Service> = context.api(namespace);
     let budgets: Api<PodDisruptionBudget> = context.api(namespace);
     Ok(Some(Observed {
-        ca: ours(secrets.get_opt(&names.ca()).await?, name).filter(|ca| {
-            !retained::goes_with_another(ca, cluster.metadata.uid.as_deref().unwrap_or_default())
-        }),
+        ca: ours(secrets.get_opt(&names.ca()).await?, name)
+            .filter(|ca| !retained::has_other_owner(ca, cluster.metadata.uid.as_deref().unwrap_or_default())),
         server_certificate: ours(secrets.get_opt(&names.server_certificate()).await?, name),
         admin_token: ours(secrets.get_opt(&names.admin_token()).await?, name),
         ca_bundle: ours(
             context.api::<ConfigMap>(namespace).get_opt(&names.ca()).await?,
             name,
         ),
-        outside_service: ours(services.get_opt(&names.outside_service()).await?, name),
+        external_service: ours(services.get_opt(&names.external_service()).await?, name),
         budget: ours(budgets.get_opt(&names.broker()).await?, name),
         workload: workload(context, &names).await?,
         broker_trust: None,

@@ -17,10 +17,10 @@ use self::{
 };
 use super::{
     ca_replacement,
-    deletion::{self, Farewell},
+    deletion::{self, DeletionProgress},
     diagnostics, kept_streams,
     objects::{self, Applied},
-    observed::{Observed, dereference, workload},
+    observed::{Observed, read_cluster, workload},
     state::ClusterState,
     status,
     validate::{Defaults, InvalidCluster, validate},
@@ -64,19 +64,19 @@ async fn report(context: &Context, cluster: &FelixCluster, obstacle: Obstacle) -
 async fn steps(context: &Context, cluster: &FelixCluster) -> Result<Action, ReconcileError> {
     let namespace = cluster.namespace().unwrap_or_default();
     // This comes first, because the permissions for it may be gone in a moment. Nothing can be created in such a namespace.
-    if finalizer::let_go_where_namespace_ends(context, &namespace).await? {
+    if finalizer::remove_if_namespace_terminates(context, &namespace).await? {
         return Ok(Action::await_change());
     }
-    let Some(mut observed) = dereference(context, &namespace, &cluster.name_any()).await? else {
+    let Some(mut observed) = read_cluster(context, &namespace, &cluster.name_any()).await? else {
         return Ok(Action::await_change());
     };
     if observed.cluster.metadata.deletion_timestamp.is_some() {
         return Ok(match deletion::finish(context, &observed).await? {
-            Farewell::Done => Action::await_change(),
-            Farewell::WaitingForStreams => Action::requeue(AWAIT_STREAMS),
-            Farewell::Waiting => {
+            DeletionProgress::Done => Action::await_change(),
+            DeletionProgress::WaitingForStreams => Action::requeue(AWAIT_STREAMS),
+            DeletionProgress::Waiting => {
                 if !observed.workload.pods.is_empty() {
-                    write_status(context, &observed.cluster, leaving(&observed)).await?;
+                    write_status(context, &observed.cluster, terminating(&observed)).await?;
                 }
                 Action::requeue(AWAIT_PODS)
             }
@@ -92,11 +92,11 @@ async fn steps(context: &Context, cluster: &FelixCluster) -> Result<Action, Reco
         Ok(validated) => validated,
         Err(invalid) => return refuse(context, &observed, &invalid).await,
     };
-    Box::pin(keep(context, &mut observed, &validated)).await
+    Box::pin(reconcile_valid(context, &mut observed, &validated)).await
 }
 
 /// Reconciles a valid cluster: runs every step that does not depend on a failed one, and writes the status.
-async fn keep(
+async fn reconcile_valid(
     context: &Context,
     observed: &mut Observed,
     cluster: &ValidatedCluster,
@@ -104,12 +104,12 @@ async fn keep(
     let mut failures = Failures::default();
     let mut applied = Applied::default();
     if !observed.cluster.spec.paused {
-        failures.record(deletion::keep_finalizer(context, &mut observed.cluster).await)?;
+        failures.record(deletion::sync_finalizer(context, &mut observed.cluster).await)?;
         let trust = failures.record(ca_replacement::ask_brokers(context, observed).await)?;
         observed.broker_trust = trust.unwrap_or_default();
         let result = Box::pin(objects::apply_all(context, observed, cluster, &mut failures)).await;
         applied = failures.record(result)?.unwrap_or_default();
-        failures.record(kept_streams::delete_asked(context, &mut observed.cluster).await)?;
+        failures.record(kept_streams::delete_requested(context, &mut observed.cluster).await)?;
     }
     let mut state = Box::pin(observe(context, observed)).await?;
     let inputs = Inputs {
@@ -120,9 +120,9 @@ async fn keep(
     };
     let mut requeue = Box::pin(plan_and_execute(context, inputs, &mut state, &mut failures)).await?;
     let explanations = failures.record(diagnostics::gather(context, cluster, &state.workload).await)?;
-    state.said = explanations.unwrap_or_default();
+    state.explanations = explanations.unwrap_or_default();
     let mut kept = observed.cluster.status.clone().unwrap_or_default();
-    if let Some(held) = &state.answers.streams {
+    if let Some(held) = &state.reports.streams {
         failures.record(kept_streams::list(context, &observed.names, held, &mut kept).await)?;
     }
     state.obstacle = failures.obstacle(applied.obstacle);
@@ -176,7 +176,7 @@ async fn refuse(
 }
 
 /// The status of a deleted cluster while its pods stop.
-fn leaving(observed: &Observed) -> FelixClusterStatus {
+fn terminating(observed: &Observed) -> FelixClusterStatus {
     let pods: Vec<String> = observed.workload.pods.iter().map(ResourceExt::name_any).collect();
     let obstacle = Obstacle {
         reason: "Leaving",
@@ -186,7 +186,7 @@ fn leaving(observed: &Observed) -> FelixClusterStatus {
             pods.join(", ")
         ),
     };
-    status::leaving(observed, &obstacle, &crate::runtime::status::now())
+    status::terminating(observed, &obstacle, &crate::runtime::status::now())
 }
 
 /// Writes the status if it has changed, and events for the conditions that have changed.
@@ -204,7 +204,7 @@ async fn write_status(
         .events
         .transitions(cluster, conditions(cluster), &status.conditions, planned)
         .await;
-    kept_streams::tell(context, cluster, &status).await;
+    kept_streams::publish_event(context, cluster, &status).await;
     Ok(())
 }
 

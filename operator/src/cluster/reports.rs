@@ -12,11 +12,15 @@ use super::{
     restart::is_ready,
     validated::ValidatedCluster,
 };
-use crate::{broker_api::BrokerApi, brokers::convert, k8s::names::ClusterNames, runtime::context::Context};
+use crate::{
+    brokers::{api::BrokerApi, convert},
+    k8s::names::ClusterNames,
+    runtime::context::Context,
+};
 
 /// What the ready brokers report about themselves.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Answers {
+pub(crate) struct Reports {
     /// A ready broker that does not respond keeps its entry from the previous status.
     pub(crate) brokers: Vec<BrokerStatus>,
     /// The state of the logs, from each broker that has responded and has any.
@@ -29,7 +33,7 @@ pub(crate) struct Answers {
     pub(crate) reached: Option<Reached>,
 }
 
-impl Answers {
+impl Reports {
     /// A broker whose node grants smaller UDP buffers than it requests.
     pub(super) fn clamped(&self) -> Option<&BrokerStatus> {
         let mut brokers = self.brokers.iter();
@@ -52,14 +56,14 @@ pub(crate) struct Reached {
 }
 
 /// A new spec may revoke a permission, which must not wait for a back-off.
-pub(crate) fn end_silences_for_new_spec(context: &Context, cluster: &FelixCluster, pods: &[Pod]) {
-    let told = cluster
+pub(crate) fn reset_backoff_for_new_spec(context: &Context, cluster: &FelixCluster, pods: &[Pod]) {
+    let observed_generation = cluster
         .status
         .as_ref()
         .and_then(|status| status.observed_generation);
-    if told != cluster.metadata.generation {
+    if observed_generation != cluster.metadata.generation {
         for pod in pods {
-            context.silences.heed(&pod.uid().unwrap_or_default(), None);
+            context.backoff.record(&pod.uid().unwrap_or_default(), None);
         }
     }
 }
@@ -71,37 +75,37 @@ pub(super) async fn observe(
     pods: &[Pod],
     views: &Views,
     credentials: &Credentials,
-) -> Answers {
+) -> Reports {
     let (cluster, names) = (&observed.cluster, &observed.names);
-    let said_before = |pod: &str| {
+    let previous_report = |pod: &str| {
         cluster
             .status
             .as_ref()
             .and_then(|status| status.brokers.iter().find(|broker| broker.pod == pod))
             .cloned()
     };
-    let mut answers = Answers::default();
+    let mut reports = Reports::default();
     for pod in pods.iter().filter(|pod| is_ready(pod)) {
         let name = pod.name_any();
         match ask(context, pod, names, credentials).await {
             Some(Ok((broker, storage, reached))) => {
-                answers.storage.extend(storage);
-                answers.brokers.push(broker);
-                if answers.reached.is_none() || views.of_majority().is_some_and(|(pod, _)| *pod == name) {
-                    answers.reached = Some(reached);
+                reports.storage.extend(storage);
+                reports.brokers.push(broker);
+                if reports.reached.is_none() || views.of_majority().is_some_and(|(pod, _)| *pod == name) {
+                    reports.reached = Some(reached);
                 }
             }
             Some(Err(error)) => {
-                answers.failure = Some(error);
-                answers.brokers.extend(said_before(&name));
+                reports.failure = Some(error);
+                reports.brokers.extend(previous_report(&name));
             }
-            None => answers.brokers.extend(said_before(&name)),
+            None => reports.brokers.extend(previous_report(&name)),
         }
     }
-    if let Some(reached) = &answers.reached {
-        answers.streams = reached.api.streams().await.ok();
+    if let Some(reached) = &reports.reached {
+        reports.streams = reached.api.streams().await.ok();
     }
-    answers
+    reports
 }
 
 /// `None`: the pod has no address yet.
@@ -113,15 +117,15 @@ async fn ask(
 ) -> Option<Result<(BrokerStatus, Option<Storage<u64>>, Reached), String>> {
     let endpoint = endpoint(pod, context.admin_port, names, credentials)?;
     let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
-    if let Some(error) = context.silences.of(&uid) {
+    if let Some(error) = context.backoff.last_error(&uid) {
         return Some(Err(error));
     }
-    let answer = match BrokerApi::new(endpoint) {
+    let response = match BrokerApi::new(endpoint) {
         Ok(api) => api.broker().await.map(|info| (info, api)),
         Err(error) => Err(error),
     };
-    context.silences.heed(&uid, answer.as_ref().err());
-    let status = answer.map(|(info, api)| {
+    context.backoff.record(&uid, response.as_ref().err());
+    let status = response.map(|(info, api)| {
         let status = BrokerStatus {
             id: info.broker_id,
             pod: name.clone(),

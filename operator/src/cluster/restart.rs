@@ -31,8 +31,8 @@ pub(crate) fn next(workload: &Workload, replicas: i32, has_started: impl Fn(&Pod
     if stateful_set.and_then(update_revision).is_none() {
         return wait("the StatefulSet controller has not seen the change yet".to_owned());
     }
-    if let Some(leaving) = workload.pods.iter().find(|pod| is_leaving(pod)) {
-        return wait(format!("pod {} is stopping", leaving.name_any()));
+    if let Some(terminating) = workload.pods.iter().find(|pod| is_terminating(pod)) {
+        return wait(format!("pod {} is stopping", terminating.name_any()));
     }
     let (right, wrong): (Vec<&Pod>, Vec<&Pod>) =
         workload.pods.iter().partition(|pod| is_current(pod, workload));
@@ -75,7 +75,7 @@ fn count(pods: &[impl Sized]) -> i32 {
 /// Whether a pod serves clients.
 pub(crate) fn is_ready(pod: &Pod) -> bool {
     let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_ref());
-    !is_leaving(pod)
+    !is_terminating(pod)
         && conditions
             .into_iter()
             .flatten()
@@ -83,7 +83,7 @@ pub(crate) fn is_ready(pod: &Pod) -> bool {
 }
 
 /// Whether a pod is being deleted.
-pub(crate) fn is_leaving(pod: &Pod) -> bool {
+pub(crate) fn is_terminating(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_some()
 }
 
@@ -214,11 +214,11 @@ mod tests {
             RestartStep::Wait("a pod is missing".to_owned()),
             "the first one has gone and is not there again yet"
         );
-        let mut leaving = pod(0, "old", true);
-        leaving.metadata.deletion_timestamp =
+        let mut terminating = pod(0, "old", true);
+        terminating.metadata.deletion_timestamp =
             Some(serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap());
         assert!(matches!(
-            next(&workload(vec![leaving, pod(1, "old", true)]), 2, is_ready),
+            next(&workload(vec![terminating, pod(1, "old", true)]), 2, is_ready),
             RestartStep::Wait(_)
         ));
     }

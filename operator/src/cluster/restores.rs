@@ -14,7 +14,7 @@ const VARIABLE: &str = "FELIX_RESTORES";
 const RANGE: RangeInclusive<u32> = 1..=100;
 
 /// The number of the latest restore, if there was one. The error says what is wrong with the annotation.
-pub(super) fn asked(observed: &Observed) -> Result<Option<u32>, String> {
+pub(super) fn requested(observed: &Observed) -> Result<Option<u32>, String> {
     let Some(text) = observed.cluster.annotations().get(RESTORES) else {
         return Ok(None);
     };
@@ -94,10 +94,10 @@ mod tests {
 
     #[test]
     fn only_a_small_number_is_taken() {
-        assert_eq!(asked(&annotated(1, " 2 ")), Ok(Some(2)));
+        assert_eq!(requested(&annotated(1, " 2 ")), Ok(Some(2)));
         for text in ["", "0", "true", "2026-12-26", "101"] {
             assert!(
-                asked(&annotated(1, text)).unwrap_err().contains("write 1"),
+                requested(&annotated(1, text)).unwrap_err().contains("write 1"),
                 "{text}"
             );
         }
@@ -105,14 +105,14 @@ mod tests {
 
     #[test]
     fn it_rises_only_while_the_cluster_is_stopped() {
-        assert_eq!(asked(&after_one_restore(3, 3, "1")), Ok(Some(1)));
+        assert_eq!(requested(&after_one_restore(3, 3, "1")), Ok(Some(1)));
         assert!(
-            asked(&after_one_restore(3, 3, "2"))
+            requested(&after_one_restore(3, 3, "2"))
                 .unwrap_err()
                 .contains("stopped")
         );
-        assert_eq!(asked(&after_one_restore(3, 0, "2")), Ok(Some(2)));
-        assert_eq!(asked(&after_one_restore(0, 3, "2")), Ok(Some(2)));
+        assert_eq!(requested(&after_one_restore(3, 0, "2")), Ok(Some(2)));
+        assert_eq!(requested(&after_one_restore(0, 3, "2")), Ok(Some(2)));
     }
 
     #[test]

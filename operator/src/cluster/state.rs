@@ -3,8 +3,8 @@
 use felix_crds::Finding;
 
 use super::{
-    authentication::Applied, diagnostics::Explanations, external::Outside, growth::Refusal,
-    membership::Views, observed::Workload, reports::Answers, restart::RestartStep, validated::Evictions,
+    authentication::Applied, diagnostics::Explanations, external::ExternalStatus, growth::Refusal,
+    membership::Views, observed::Workload, reports::Reports, restart::RestartStep, validated::Evictions,
 };
 use crate::runtime::failure::Obstacle;
 
@@ -14,7 +14,7 @@ pub(crate) struct ClusterState {
     /// The StatefulSet, pods and claims.
     pub(crate) workload: Workload,
     /// What the ready brokers report about themselves.
-    pub(crate) answers: Answers,
+    pub(crate) reports: Reports,
     /// What the brokers report about their membership.
     pub(crate) views: Views,
     /// Whether the external Service exists.
@@ -30,9 +30,9 @@ pub(crate) struct ClusterState {
     /// The progress of the rolling restart.
     pub(crate) restart: RestartStep,
     /// How clients reach the brokers from outside Kubernetes.
-    pub(crate) outside: Outside,
+    pub(crate) external: ExternalStatus,
     /// What Kubernetes reports about missing volumes and pods.
-    pub(crate) said: Explanations,
+    pub(crate) explanations: Explanations,
     /// The failures of this reconcile, if any.
     pub(crate) obstacle: Option<Obstacle>,
 }

@@ -14,19 +14,19 @@ use felix_crds::{
 use kube::ResourceExt;
 
 use self::{health::Health, storage::storage_bound, workload::diagnose};
-pub(crate) use self::{health::is_planned, logs::tells_of_logs, shards::SHARDS_REPLICATED};
+pub(crate) use self::{health::is_planned, logs::has_log_conditions, shards::SHARDS_REPLICATED};
 use super::{
     build::Change,
     ca_replacement,
     observed::{Observed, Workload},
-    reports::Answers,
+    reports::Reports,
     restart::{self, RestartStep},
     state::ClusterState,
     template,
     validated::ValidatedCluster,
 };
 use crate::{
-    brokers::log_conditions::point_out,
+    brokers::log_conditions::with_warning,
     k8s::names::{ADMIN_PORT, RESTARTED_AT, selector_text},
     runtime::failure::Obstacle,
 };
@@ -51,17 +51,17 @@ pub(crate) fn status(
     let storage = storage_bound(cluster, state);
     let change = template::choose(state.workload.stateful_set.as_ref(), cluster).change;
     let held_back = observed.cluster.spec.paused && change == Change::Wanted;
-    let logs = logs::findings(observed, &state.answers);
+    let logs = logs::findings(observed, &state.reports);
     let applied = authentication::finding(observed, cluster, state);
     let connected = membership::finding(cluster, state);
     let health = Health::of(observed, cluster, state, connected.as_ref(), now);
     let connected = connected.map(|connected| health.explain(connected));
-    let ready = hindrance(cluster, state, &storage, held_back);
+    let ready = blocker(cluster, state, &storage, held_back);
     let ready = ready.unwrap_or_else(|| readiness(cluster, state, &health));
     let ready = membership::readiness(ready, connected.as_ref(), observed, cluster);
     let ready = shards::readiness(ready, cluster, state);
     let mut findings = vec![
-        point_out(authentication::readiness(ready, applied.as_ref(), state), &logs),
+        with_warning(authentication::readiness(ready, applied.as_ref(), state), &logs),
         shards::progress(
             progress(observed, state, &health, change),
             observed,
@@ -70,14 +70,14 @@ pub(crate) fn status(
         ),
         health.available(),
         storage,
-        udp_buffers(cluster, &state.answers),
+        udp_buffers(cluster, &state.reports),
     ];
     findings.extend(connected);
     findings.extend(shards::replicated(state));
     findings.extend(logs);
     findings.extend(applied);
     findings.extend(ca_replacement::finding(observed, now));
-    findings.extend(state.outside.finding.clone());
+    findings.extend(state.external.finding.clone());
     findings.extend(state.budget.clone());
     let live = state.workload.stateful_set.as_ref();
     let image = live.and_then(|set| template::image(template::template_of(set)?));
@@ -93,9 +93,9 @@ pub(crate) fn status(
         min_replicas: state.views.min_replicas(cluster),
         selector: Some(selector_text(&cluster.names.selector())),
         address: Some(cluster.names.client_address()),
-        external_address: state.outside.address.clone(),
+        external_address: state.external.address.clone(),
         authentication: authentication::column(observed, cluster, state),
-        brokers: state.answers.brokers.clone(),
+        brokers: state.reports.brokers.clone(),
         ..with_findings(&observed.cluster, &findings, now)
     }
 }
@@ -117,7 +117,7 @@ pub(crate) fn refused(observed: &Observed, obstacle: &Obstacle, now: &str) -> Fe
 }
 
 /// The status of a cluster that is being deleted: the known fields stay, and Ready says what it waits for.
-pub(crate) fn leaving(observed: &Observed, obstacle: &Obstacle, now: &str) -> FelixClusterStatus {
+pub(crate) fn terminating(observed: &Observed, obstacle: &Obstacle, now: &str) -> FelixClusterStatus {
     let progressing = Finding::yes(PROGRESSING, obstacle.reason, "it is being deleted");
     not_kept(
         &observed.cluster,
@@ -203,7 +203,7 @@ fn with_findings(cluster: &FelixCluster, findings: &[Finding], now: &str) -> Fel
 }
 
 /// Why the cluster is not ready, whatever its pods do. `held_back`: the brokers are not as the spec says, because the cluster is paused.
-fn hindrance(
+fn blocker(
     cluster: &ValidatedCluster,
     state: &ClusterState,
     storage: &Finding,
@@ -226,7 +226,8 @@ fn hindrance(
         });
     }
     // Without its pod a claim may stay unbound forever, so the refusal of the pod is the cause to report.
-    let pod_refused = state.workload.pods.len() < cluster.pods().count() && state.said.pod_refused.is_some();
+    let pod_refused =
+        state.workload.pods.len() < cluster.pods().count() && state.explanations.pod_refused.is_some();
     (storage.status != ConditionStatus::True && !pod_refused)
         .then(|| Finding::no(READY, storage.reason, &storage.message))
 }
@@ -306,9 +307,9 @@ fn pending_restart(observed: &Observed) -> String {
     )
 }
 
-fn udp_buffers(cluster: &ValidatedCluster, answers: &Answers) -> Finding {
-    let brokers = &answers.brokers;
-    if let Some(failure) = answers.failure.as_ref().filter(|_| brokers.is_empty()) {
+fn udp_buffers(cluster: &ValidatedCluster, reports: &Reports) -> Finding {
+    let brokers = &reports.brokers;
+    if let Some(failure) = reports.failure.as_ref().filter(|_| brokers.is_empty()) {
         let message = format!(
             "{failure}. Let the operator connect to TCP port {ADMIN_PORT} of the brokers; a NetworkPolicy may keep it out"
         );
@@ -321,7 +322,7 @@ fn udp_buffers(cluster: &ValidatedCluster, answers: &Answers) -> Finding {
             "no broker has told its buffers yet",
         );
     }
-    let Some(broker) = answers.clamped() else {
+    let Some(broker) = reports.clamped() else {
         return Finding::yes(
             UDP_BUFFERS_GRANTED,
             "Granted",
@@ -338,9 +339,9 @@ fn udp_buffers(cluster: &ValidatedCluster, answers: &Answers) -> Finding {
         return Finding::yes(UDP_BUFFERS_GRANTED, "NodeDefault", message);
     }
     let asked = buffers.receive.asked_bytes.max(buffers.send.asked_bytes);
-    let tuner = match cluster.tuner_max_bytes.filter(|most| *most < asked) {
-        Some(most) => {
-            format!("the node tuner stops at {most}: raise the chart's nodeTuner.maxBytes, or ask for less")
+    let tuner = match cluster.tuner_max_bytes.filter(|max| *max < asked) {
+        Some(max) => {
+            format!("the node tuner stops at {max}: raise the chart's nodeTuner.maxBytes, or ask for less")
         }
         None => "the chart's nodeTuner does".to_owned(),
     };

@@ -47,7 +47,7 @@ pub(crate) fn plan_for(observed: &Observed, cluster: &ValidatedCluster) -> Resul
     let stays = |name: String| {
         claims
             .iter()
-            .any(|claim| claim.name_any() == name && !is_leaving(claim))
+            .any(|claim| claim.name_any() == name && !is_terminating(claim))
     };
     let needs_claim = !(0..cluster.replicas)
         .map(|ordinal| cluster.names.claim(ordinal))
@@ -99,14 +99,14 @@ fn plan(cluster: &ValidatedCluster, workload: &Workload) -> Result<ClaimTemplate
         let mut ordinals = ordinals.filter_map(|pod| cluster.names.ordinal(&pod.name_any()));
         ordinals.any(|ordinal| cluster.names.claim(ordinal) == claim.name_any())
     };
-    if let Some(leaving) = workload
+    if let Some(terminating) = workload
         .claims
         .iter()
-        .find(|claim| is_leaving(claim) && !is_used(claim))
+        .find(|claim| is_terminating(claim) && !is_used(claim))
     {
         return Err(Correction::Wait(format!(
             "claim {} is being deleted",
-            leaving.name_any()
+            terminating.name_any()
         )));
     }
     let wrong: Vec<_> = workload
@@ -130,7 +130,7 @@ pub(crate) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
 }
 
 /// Whether a claim is being deleted. It disappears with its pod.
-pub(crate) fn is_leaving(claim: &PersistentVolumeClaim) -> bool {
+pub(crate) fn is_terminating(claim: &PersistentVolumeClaim) -> bool {
     claim.metadata.deletion_timestamp.is_some()
 }
 
@@ -298,10 +298,10 @@ mod tests {
             plan(&wanted, &workload),
             Err(Correction::DeleteUnbound(vec![pending.clone()]))
         );
-        let mut leaving = pending;
-        leaving.metadata.deletion_timestamp =
+        let mut terminating = pending;
+        terminating.metadata.deletion_timestamp =
             Some(serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap());
-        workload.claims = vec![leaving];
+        workload.claims = vec![terminating];
         assert!(matches!(plan(&wanted, &workload), Err(Correction::Wait(_))));
         workload.claims.clear();
         assert_eq!(plan(&wanted, &workload), Ok(template(Some("fast"), "1Gi")));

@@ -131,18 +131,18 @@ pub(crate) fn is_made_from_template(pod: &Pod, stateful_set: &StatefulSet) -> bo
         return pod.annotations().get(TEMPLATE_HASH) == Some(hash)
             && pod.annotations().get(ROLLOUT_RESTART) == rollout_restart(template);
     }
-    let mut said = json!({ "metadata": template.metadata, "spec": template.spec });
+    let mut expected = json!({ "metadata": template.metadata, "spec": template.spec });
     // Kubernetes appends tolerations to those of the template.
     let tolerations = |spec: &Value| spec["tolerations"].as_array().cloned().unwrap_or_default();
     let pod = json!(pod);
     let has = tolerations(&pod["spec"]);
-    if tolerations(&said["spec"])
+    if tolerations(&expected["spec"])
         .iter()
         .all(|toleration| has.contains(toleration))
     {
-        said["spec"]["tolerations"] = json!(has);
+        expected["spec"]["tolerations"] = json!(has);
     }
-    said["spec"].is_object() && difference(&pod, &without_nulls(said)).is_none()
+    expected["spec"].is_object() && difference(&pod, &without_nulls(expected)).is_none()
 }
 
 /// When `kubectl rollout restart` was last run.

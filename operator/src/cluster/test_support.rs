@@ -42,7 +42,7 @@ pub(super) fn observed(spec: &Value) -> Observed {
         admin_token: None,
         ca_bundle: None,
         broker_trust: None,
-        outside_service: None,
+        external_service: None,
         budget: None,
         workload: Workload::default(),
     }

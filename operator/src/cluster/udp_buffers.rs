@@ -33,7 +33,7 @@ use crate::{
 const RETRY: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Updates the ConfigMap after each change of a FelixCluster, until `stop`. Without a node tuner it returns at once.
-pub(crate) async fn keep(context: Arc<Context>, stop: CancellationToken) {
+pub(crate) async fn sync(context: Arc<Context>, stop: CancellationToken) {
     let Some(namespace) = context.udp_buffers_namespace.as_deref() else {
         return;
     };
@@ -133,9 +133,9 @@ fn largest(asked: impl Iterator<Item = UdpBufferSpec>) -> UdpBufferSpec {
             receive_bytes: 0,
             send_bytes: 0,
         },
-        |most, next| UdpBufferSpec {
-            receive_bytes: most.receive_bytes.max(next.receive_bytes),
-            send_bytes: most.send_bytes.max(next.send_bytes),
+        |max, next| UdpBufferSpec {
+            receive_bytes: max.receive_bytes.max(next.receive_bytes),
+            send_bytes: max.send_bytes.max(next.send_bytes),
         },
     )
 }
@@ -197,7 +197,7 @@ mod tests {
             api.put(&path, object);
             let arguments =
                 format!("felix-operator run --operator-namespace felix --watch-namespaces {namespace}");
-            let keeping = keep(context(&api, &arguments), CancellationToken::new());
+            let keeping = sync(context(&api, &arguments), CancellationToken::new());
             let ended = tokio::time::timeout(std::time::Duration::from_secs(60), keeping).await;
             assert!(ended.is_ok(), "it keeps something");
         }
@@ -214,7 +214,7 @@ mod tests {
         let arguments =
             "felix-operator run --watch-namespaces a,b --udp-buffers-namespace tuner --resync-seconds 86400";
         let stop = CancellationToken::new();
-        let keeping = tokio::spawn(keep(context(&api, arguments), stop.clone()));
+        let keeping = tokio::spawn(sync(context(&api, arguments), stop.clone()));
         let holds = async |bytes: i64| {
             let text = bytes.to_string();
             api.until(CONFIG_MAP, |map| {

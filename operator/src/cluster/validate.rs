@@ -76,7 +76,7 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         pods_hash: template::pods_hash(spec),
         restarted_at: restarted_at(observed),
         hold_formats_at: spec.hold_formats_at.clone(),
-        restores: super::restores::asked(observed).map_err(InvalidCluster::Annotation)?,
+        restores: super::restores::requested(observed).map_err(InvalidCluster::Annotation)?,
         replicas: at_least(min_replicas),
         final_replicas: at_least(min_replicas.and(Some(SMALLEST_CLUSTER))),
         evictions: build::evictions_of(observed.budget.as_ref()),
@@ -136,7 +136,7 @@ fn min_replicas(observed: &Observed) -> Option<i32> {
 /// last status.
 fn unasked_pods(observed: &Observed) -> i32 {
     let cluster = &observed.cluster;
-    let told = cluster
+    let observed_generation = cluster
         .status
         .as_ref()
         .and_then(|status| status.observed_generation);
@@ -144,7 +144,7 @@ fn unasked_pods(observed: &Observed) -> i32 {
     let running = set
         .and_then(|set| set.spec.as_ref()?.replicas)
         .unwrap_or_default();
-    if told != cluster.metadata.generation && (1..running).contains(&cluster.spec.replicas) {
+    if observed_generation != cluster.metadata.generation && (1..running).contains(&cluster.spec.replicas) {
         running
     } else {
         0
@@ -280,7 +280,7 @@ fn certificate_names(observed: &Observed, domain: Option<&str>) -> Vec<String> {
         all.extend(domain.map(|domain| format!("{base}.{namespace}.svc.{domain}")));
     }
     let external = spec.external.iter().flat_map(|external| &external.names);
-    let reported = observed.outside_service.iter().flat_map(reported_names);
+    let reported = observed.external_service.iter().flat_map(reported_names);
     for extra in spec.tls.extra_names.iter().chain(external).chain(reported) {
         if !all.contains(extra) {
             all.push(extra.clone());

@@ -60,13 +60,13 @@ pub(crate) enum ApplyError {
     },
     /// The object is terminating. It is recreated once it is gone.
     #[error("{object} is being deleted and is made again when it is gone")]
-    Leaving {
+    Terminating {
         /// Kind and name.
         object: String,
     },
     /// The object has changed since the read that its content was derived from.
     #[error("{object} was made, changed or deleted by somebody else meanwhile; it is looked at again")]
-    Overtaken {
+    Conflict {
         /// Kind and name.
         object: String,
     },
@@ -84,9 +84,9 @@ impl ApplyError {
     /// Whether this is a race with another writer, which the next reconcile resolves.
     pub(crate) fn is_race(&self) -> bool {
         match self {
-            Self::Overtaken { .. } => true,
+            Self::Conflict { .. } => true,
             Self::Api { source, .. } => is_conflict(source),
-            Self::Taken { .. } | Self::Leaving { .. } | Self::Malformed { .. } => false,
+            Self::Taken { .. } | Self::Terminating { .. } | Self::Malformed { .. } => false,
         }
     }
 }
@@ -226,7 +226,7 @@ pub(crate) async fn find(client: &Client, desired: &Desired) -> Result<Option<Dy
 /// Fails unless `live` has the uid and the resource version of `read`.
 ///
 /// # Errors
-/// [`ApplyError::Overtaken`].
+/// [`ApplyError::Conflict`].
 pub(crate) fn check_unchanged<K: Resource>(
     desired: &Desired,
     live: Option<&DynamicObject>,
@@ -236,7 +236,7 @@ pub(crate) fn check_unchanged<K: Resource>(
     if live.map(|live| version(live.meta())) == read.map(|read| version(read.meta())) {
         Ok(())
     } else {
-        Err(ApplyError::Overtaken {
+        Err(ApplyError::Conflict {
             object: desired.label(),
         })
     }
@@ -312,7 +312,7 @@ fn check_ours(live: &DynamicObject, desired: &Desired) -> Result<(), ApplyError>
         live.labels().get(key).map(String::as_str) == wanted
     };
     if live.meta().deletion_timestamp.is_some() {
-        return Err(ApplyError::Leaving {
+        return Err(ApplyError::Terminating {
             object: desired.label(),
         });
     }
@@ -328,7 +328,7 @@ fn check_ours(live: &DynamicObject, desired: &Desired) -> Result<(), ApplyError>
         .any(|owner| owner.controller == Some(true) && wanted_owner.is_some_and(|uid| uid != owner.uid));
     // The object belongs to an earlier owner of the same name, and the garbage collector is about to delete it.
     if other_owner {
-        Err(ApplyError::Leaving {
+        Err(ApplyError::Terminating {
             object: desired.label(),
         })
     } else {

@@ -34,7 +34,7 @@ const MAX_NAME_BYTES: usize = 253;
 /// A repeated event within this time raises the count of the first one.
 const SAME_EVENT: Duration = Duration::from_secs(360);
 /// Maximum number of remembered events, about 1 MB of notes. Repetitions of further events are written as new events.
-const MAX_TOLD: usize = 1024;
+const MAX_RECENT: usize = 1024;
 
 /// Writes events. A failure to write one is logged and changes nothing else.
 ///
@@ -44,7 +44,7 @@ pub(crate) struct Events {
     client: Client,
     /// The host name, which is the pod's name.
     instance: String,
-    told: Arc<Mutex<HashMap<Key, Told>>>,
+    recent: Arc<Mutex<HashMap<Key, Recent>>>,
 }
 
 /// What makes two events the same.
@@ -58,7 +58,7 @@ struct Key {
 }
 
 /// An event that was written a short while ago.
-struct Told {
+struct Recent {
     name: String,
     count: i32,
     last: Instant,
@@ -70,7 +70,7 @@ impl Events {
         Self {
             client,
             instance: rustix::system::uname().nodename().to_string_lossy().into_owned(),
-            told: Arc::default(),
+            recent: Arc::default(),
         }
     }
 
@@ -172,14 +172,14 @@ impl Events {
             ..Event::default()
         };
         api.create(&PostParams::default(), &event).await?;
-        let told = Told {
+        let recent = Recent {
             name,
             count: 1,
             last: Instant::now(),
         };
         let mut all = self.lock();
-        if all.len() < MAX_TOLD {
-            all.insert(key, told);
+        if all.len() < MAX_RECENT {
+            all.insert(key, recent);
         }
         Ok(())
     }
@@ -187,25 +187,25 @@ impl Events {
     /// If the same event was written recently, raises its count, and returns its name and the new count.
     fn count(&self, key: &Key) -> Option<(String, i32)> {
         let mut all = self.lock();
-        all.retain(|_, told| told.last.elapsed() < SAME_EVENT);
-        let told = all.get_mut(key)?;
-        told.count = told.count.saturating_add(1);
-        told.last = Instant::now();
-        Some((told.name.clone(), told.count))
+        all.retain(|_, recent| recent.last.elapsed() < SAME_EVENT);
+        let recent = all.get_mut(key)?;
+        recent.count = recent.count.saturating_add(1);
+        recent.last = Instant::now();
+        Some((recent.name.clone(), recent.count))
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Told>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Recent>> {
         // A panic while counting leaves a count that is at worst one too low.
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The name of an event: as much of the object's name as fits, and the time, which makes it unique.
 fn event_name(object: &str, time: Timestamp) -> String {
     let time = format!("{:x}", time.as_nanosecond());
-    let room = MAX_NAME_BYTES - 1 - time.len();
+    let available = MAX_NAME_BYTES - 1 - time.len();
     // Names are ASCII, and each of their parts ends with a letter or a digit.
-    let shortened = object.get(..room).unwrap_or(object);
+    let shortened = object.get(..available).unwrap_or(object);
     format!("{}.{time}", shortened.trim_end_matches(['.', '-']))
 }
 
@@ -272,9 +272,15 @@ mod tests {
         for note in ["one", "two", "two"] {
             events_of.warning(&stream("orders"), "ReadyRefused", note).await;
         }
-        let told = events(&api);
-        let told: Vec<_> = told.iter().map(|e| (&e["note"], &e["series"]["count"])).collect();
-        assert_eq!(told, [(&json!("one"), &Value::Null), (&json!("two"), &json!(2))]);
+        let recent = events(&api);
+        let recent: Vec<_> = recent
+            .iter()
+            .map(|e| (&e["note"], &e["series"]["count"]))
+            .collect();
+        assert_eq!(
+            recent,
+            [(&json!("one"), &Value::Null), (&json!("two"), &json!(2))]
+        );
     }
 
     #[tokio::test]
@@ -298,9 +304,9 @@ mod tests {
         for _ in 0..3 {
             events_of.warning(&stream, "ReadyRefused", "no").await;
         }
-        let told = events(&api);
-        let [event] = told.as_slice() else {
-            panic!("{told:#?}")
+        let recent = events(&api);
+        let [event] = recent.as_slice() else {
+            panic!("{recent:#?}")
         };
         assert!(is_name(event["metadata"]["name"].as_str().unwrap()));
         assert_eq!(event["regarding"]["name"], long_name());

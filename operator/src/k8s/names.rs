@@ -107,7 +107,7 @@ impl ClusterNames {
     }
 
     /// The external Service, for clients outside of Kubernetes. Users may already have one with the suffix `-external`.
-    pub(crate) fn outside_service(&self) -> String {
+    pub(crate) fn external_service(&self) -> String {
         format!("{}-outside", self.cluster)
     }
 
@@ -180,7 +180,7 @@ impl ClusterNames {
     }
 
     /// The labels that select the broker pods. They must never change, because a StatefulSet's selector is immutable. Kubernetes
-    /// also puts them on the claims; see [`Self::lasting_labels`].
+    /// also puts them on the claims; see [`Self::retained_labels`].
     pub(crate) fn selector(&self) -> BTreeMap<String, String> {
         string_map([
             ("app.kubernetes.io/name", "felix"),
@@ -199,7 +199,7 @@ impl ClusterNames {
 
     /// The labels of objects that outlive the FelixCluster. They lack the instance label: Argo CD may take an object with it for
     /// part of an application of that name, and prune it because it has no owner.
-    pub(crate) fn lasting_labels(&self, cluster_id: &str) -> BTreeMap<String, String> {
+    pub(crate) fn retained_labels(&self, cluster_id: &str) -> BTreeMap<String, String> {
         let mut labels = self.labels();
         labels.remove(INSTANCE_LABEL);
         labels.insert(CLUSTER_ID_LABEL.to_owned(), cluster_id.to_owned());

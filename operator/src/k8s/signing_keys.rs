@@ -21,7 +21,7 @@ pub(crate) const KEYS_PATH: &str = "/openid/v1/jwks";
 /// How long a result is cached. Each cluster reads it once a minute, and this adds to the delay of a new key.
 const SHARED_FOR: Duration = Duration::from_secs(10);
 /// Timeout for fetching the keys. It is short, because a changed access rule may be waiting for it.
-const TIME_LIMIT: Duration = Duration::from_secs(3);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What is needed to check the token of a ServiceAccount.
 #[derive(Clone, Debug)]
@@ -51,13 +51,13 @@ impl SigningKeys {
         let mut newest = self.0.lock().await;
         let (read_at, reading) = &mut *newest;
         if read_at.is_none_or(|time| time.elapsed() >= SHARED_FOR) {
-            reading.failure = match timeout(TIME_LIMIT, fetch(client)).await {
+            reading.failure = match timeout(FETCH_TIMEOUT, fetch(client)).await {
                 Ok(Ok(signer)) => {
                     reading.last_good = Some(signer);
                     None
                 }
                 Ok(Err(failure)) => Some(failure),
-                Err(_) => Some(format!("no answer within {TIME_LIMIT:?}")),
+                Err(_) => Some(format!("no answer within {FETCH_TIMEOUT:?}")),
             };
             *read_at = Some(Instant::now());
         }
@@ -88,6 +88,6 @@ async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Stri
     let request = Request::get(path)
         .body(Vec::new())
         .map_err(|error| error.to_string())?;
-    let answer = client.request(request).await;
-    answer.map_err(|error| format!("{path}: {}", message(&error)))
+    let response = client.request(request).await;
+    response.map_err(|error| format!("{path}: {}", message(&error)))
 }

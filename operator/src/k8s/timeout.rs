@@ -12,28 +12,28 @@ use kube::client::Body;
 use tower::{BoxError, Layer, Service};
 
 /// The API server's own request timeout. The response to a watch starts at once, and its events come later.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The error for a request that has timed out.
 #[derive(Debug, thiserror::Error)]
-#[error("the API server did not answer within {LIMIT:?}")]
-pub(crate) struct NoAnswer;
+#[error("the API server did not answer within {TIMEOUT:?}")]
+pub(crate) struct TimedOut;
 
 /// Adds the timeout to a client's requests.
-pub(crate) struct PatienceLayer;
+pub(crate) struct TimeoutLayer;
 
-impl<S> Layer<S> for PatienceLayer {
-    type Service = Patient<S>;
+impl<S> Layer<S> for TimeoutLayer {
+    type Service = WithTimeout<S>;
 
-    fn layer(&self, inner: S) -> Patient<S> {
-        Patient(inner)
+    fn layer(&self, inner: S) -> WithTimeout<S> {
+        WithTimeout(inner)
     }
 }
 
 /// The service that enforces the timeout.
-pub(crate) struct Patient<S>(S);
+pub(crate) struct WithTimeout<S>(S);
 
-impl<S> Service<Request<Body>> for Patient<S>
+impl<S> Service<Request<Body>> for WithTimeout<S>
 where
     S: Service<Request<Body>>,
     S::Response: Send,
@@ -49,8 +49,8 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let answer = tokio::time::timeout(LIMIT, self.0.call(request));
-        async { answer.await.map_err(|_| NoAnswer)?.map_err(Into::into) }.boxed()
+        let response = tokio::time::timeout(TIMEOUT, self.0.call(request));
+        async { response.await.map_err(|_| TimedOut)?.map_err(Into::into) }.boxed()
     }
 }
 
@@ -79,7 +79,7 @@ mod tests {
             async move { inner.send(request).await }
         });
         let client = ClientBuilder::new(service, "ns")
-            .with_layer(&PatienceLayer)
+            .with_layer(&TimeoutLayer)
             .build();
         server.leave_unanswered(Some(&format!("GET {STREAMS}")));
         let streams: Api<FelixStream> = Api::namespaced(client, "ns");

@@ -24,7 +24,7 @@ enum Until {
 /// The error for a write that was blocked, because another operator may hold the Lease.
 #[derive(Debug, thiserror::Error)]
 #[error("not written: this operator does not hold the Lease for long enough")]
-pub(crate) struct Shut;
+pub(crate) struct NotLeader;
 
 impl Gate {
     /// A gate that blocks writes until [`Self::open_until`] is called.
@@ -99,7 +99,7 @@ where
                 .map(|result| result.map_err(Into::into))
                 .boxed()
         } else {
-            async { Err(Shut.into()) }.boxed()
+            async { Err(NotLeader.into()) }.boxed()
         }
     }
 }

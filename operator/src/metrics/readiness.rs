@@ -44,9 +44,9 @@ impl Collector for ReadyMetrics {
 
 /// The values that are exported for a cluster and its streams.
 #[derive(Default)]
-struct Told {
+struct Values {
     /// `None` if streams refer to a cluster that does not exist.
-    cluster: Option<ToldOfCluster>,
+    cluster: Option<ClusterValues>,
     ready_streams: i64,
     other_streams: i64,
     lost_streams: i64,
@@ -72,14 +72,14 @@ const CONDITIONS: [(&str, &str, &str); 3] = [
 ];
 
 /// The values from the spec and status of a cluster.
-struct ToldOfCluster {
+struct ClusterValues {
     conditions: Vec<Condition>,
     /// `None` if the object cannot be deserialized; its brokers may still serve.
     ready_brokers: Option<i32>,
     desired_brokers: Option<i32>,
 }
 
-impl ToldOfCluster {
+impl ClusterValues {
     fn condition(&self, kind: &str) -> Option<&Condition> {
         self.conditions.iter().find(|condition| condition.kind == kind)
     }
@@ -90,8 +90,8 @@ impl ToldOfCluster {
 fn summary(
     clusters: &[Arc<Guarded<FelixCluster>>],
     streams: &[Arc<Guarded<FelixStream>>],
-) -> BTreeMap<(String, String), Told> {
-    let mut told = BTreeMap::<_, Told>::new();
+) -> BTreeMap<(String, String), Values> {
+    let mut values = BTreeMap::<_, Values>::new();
     let key =
         |cluster: &Arc<Guarded<FelixCluster>>| (cluster.namespace().unwrap_or_default(), cluster.name_any());
     let is_stopped = |cluster: &&Arc<Guarded<FelixCluster>>| {
@@ -106,7 +106,7 @@ fn summary(
         }
         let readable = cluster.0.as_ref().ok();
         let status = readable.and_then(|cluster| cluster.status.as_ref());
-        told.entry(key).or_default().cluster = Some(ToldOfCluster {
+        values.entry(key).or_default().cluster = Some(ClusterValues {
             conditions: status.map(|status| status.conditions.clone()).unwrap_or_default(),
             desired_brokers: readable.map(|cluster| cluster.spec.replicas),
             ready_brokers: readable.map(|_| status.map_or(0, |status| status.ready_replicas)),
@@ -120,7 +120,7 @@ fn summary(
         if stopped.contains(&key) {
             continue;
         }
-        let cluster = told.entry(key).or_default();
+        let cluster = values.entry(key).or_default();
         let status = stream.status.as_ref();
         cluster.lost_streams += i64::from(status.is_some_and(|status| status.lost_incarnation.is_some()));
         if status.is_some_and(|status| is_ready(&status.conditions)) {
@@ -129,7 +129,7 @@ fn summary(
             cluster.other_streams += 1;
         }
     }
-    told
+    values
 }
 
 fn is_ready(conditions: &[Condition]) -> bool {
@@ -139,14 +139,14 @@ fn is_ready(conditions: &[Condition]) -> bool {
 }
 
 fn encode(
-    told: &BTreeMap<(String, String), Told>,
+    values: &BTreeMap<(String, String), Values>,
     mut encoder: DescriptorEncoder<'_>,
 ) -> Result<(), fmt::Error> {
-    if told.is_empty() {
+    if values.is_empty() {
         return Ok(());
     }
     let help = "Condition Ready of the FelixCluster, 1 or 0";
-    encode_clusters(&mut encoder, "felix_cluster_ready", help, told, |cluster| {
+    encode_clusters(&mut encoder, "felix_cluster_ready", help, values, |cluster| {
         Some(is_ready(&cluster.conditions).into())
     })?;
     let help = "Brokers of the cluster that serve clients";
@@ -154,7 +154,7 @@ fn encode(
         &mut encoder,
         "felix_cluster_ready_brokers",
         help,
-        told,
+        values,
         |cluster| cluster.ready_brokers.map(i64::from),
     )?;
     let help = "Brokers that the spec asks for";
@@ -162,34 +162,40 @@ fn encode(
         &mut encoder,
         "felix_cluster_desired_brokers",
         help,
-        told,
+        values,
         |cluster| cluster.desired_brokers.map(i64::from),
     )?;
     for (kind, name, help) in CONDITIONS {
-        encode_clusters(&mut encoder, name, help, told, |cluster| {
+        encode_clusters(&mut encoder, name, help, values, |cluster| {
             Some((cluster.condition(kind)?.status == ConditionStatus::True).into())
         })?;
     }
     let help = "Whether the operator restarts the brokers as planned, 1 or 0";
-    encode_clusters(&mut encoder, "felix_cluster_restarting", help, told, |cluster| {
-        Some(
-            cluster
-                .condition("Available")
-                .is_some_and(|available| available.reason == "Restarting")
-                .into(),
-        )
-    })?;
-    encode_streams(&mut encoder, told)
+    encode_clusters(
+        &mut encoder,
+        "felix_cluster_restarting",
+        help,
+        values,
+        |cluster| {
+            Some(
+                cluster
+                    .condition("Available")
+                    .is_some_and(|available| available.reason == "Restarting")
+                    .into(),
+            )
+        },
+    )?;
+    encode_streams(&mut encoder, values)
 }
 
 fn encode_streams(
     encoder: &mut DescriptorEncoder<'_>,
-    told: &BTreeMap<(String, String), Told>,
+    values: &BTreeMap<(String, String), Values>,
 ) -> Result<(), fmt::Error> {
     let help = "FelixStreams of the cluster that are ready, or not";
     let mut streams = encoder.encode_descriptor("felix_cluster_streams", help, None, MetricType::Gauge)?;
-    for (cluster, told) in told {
-        for (ready, count) in [("true", told.ready_streams), ("false", told.other_streams)] {
+    for (cluster, values) in values {
+        for (ready, count) in [("true", values.ready_streams), ("false", values.other_streams)] {
             let mut labels = labels(cluster);
             labels.push(("ready", ready));
             streams.encode_family(&labels)?.encode_gauge(&count)?;
@@ -197,9 +203,9 @@ fn encode_streams(
     }
     let help = "FelixStreams of the cluster that have lost records, until the loss is accepted";
     let mut lost = encoder.encode_descriptor("felix_cluster_lost_streams", help, None, MetricType::Gauge)?;
-    for (cluster, told) in told {
+    for (cluster, values) in values {
         lost.encode_family(&labels(cluster))?
-            .encode_gauge(&told.lost_streams)?;
+            .encode_gauge(&values.lost_streams)?;
     }
     Ok(())
 }
@@ -208,12 +214,12 @@ fn encode_clusters(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
     help: &str,
-    told: &BTreeMap<(String, String), Told>,
-    value: impl Fn(&ToldOfCluster) -> Option<i64>,
+    values: &BTreeMap<(String, String), Values>,
+    value: impl Fn(&ClusterValues) -> Option<i64>,
 ) -> Result<(), fmt::Error> {
     let mut gauge = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-    for (cluster, told) in told {
-        if let Some(value) = told.cluster.as_ref().and_then(&value) {
+    for (cluster, values) in values {
+        if let Some(value) = values.cluster.as_ref().and_then(&value) {
             gauge.encode_family(&labels(cluster))?.encode_gauge(&value)?;
         }
     }
@@ -332,8 +338,8 @@ mod tests {
 
     #[test]
     fn the_brokers_and_streams_of_each_cluster_are_counted() {
-        let mut leaving = cluster("leaving", Some("False"));
-        leaving["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        let mut terminating = cluster("leaving", Some("False"));
+        terminating["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
         let mut lost = stream("b", "main", Some("True"));
         lost["status"]["lostIncarnation"] = json!("1");
         let mut stopped = cluster("stopped", Some("False"));
@@ -343,7 +349,7 @@ mod tests {
                 stopped,
                 cluster("empty", Some("True")),
                 cluster("main", Some("True")),
-                leaving,
+                terminating,
             ],
             &[
                 stream("a", "main", Some("True")),

@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use kube::{Api, Client, Resource, core::NamespaceResourceScope};
 
 use crate::{
-    brokers::{Brokers, Silences},
+    brokers::{BrokerBackoff, BrokerCache},
     config::{RunArgs, Scope},
     k8s::{events::Events, names::ADMIN_PORT, signing_keys::SigningKeys},
     metrics::Metrics,
@@ -13,7 +13,7 @@ use crate::{
 
 /// The namespaces that one controller watches.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum WatchTarget {
     /// All namespaces.
     Everywhere,
     /// One namespace.
@@ -49,9 +49,9 @@ pub(crate) struct Context {
     /// Counters of the operator.
     pub(crate) metrics: Metrics,
     /// The admin connections and stream lists that the FelixStreams of a cluster share.
-    pub(crate) brokers: Brokers,
+    pub(crate) brokers: BrokerCache,
     /// The back-off for brokers that do not respond.
-    pub(crate) silences: Silences,
+    pub(crate) backoff: BrokerBackoff,
     /// The keys with which the API server signs tokens.
     pub(crate) signing_keys: SigningKeys,
 }
@@ -76,29 +76,29 @@ impl Context {
             admin_port: ADMIN_PORT,
             events: Events::new(client.clone()),
             metrics,
-            brokers: Brokers::default(),
-            silences: Silences::default(),
+            brokers: BrokerCache::default(),
+            backoff: BrokerBackoff::default(),
             signing_keys: SigningKeys::default(),
             client,
         }
     }
 
     /// The targets of the controllers: one for each watched namespace, or one for all.
-    pub(crate) fn places(&self) -> Vec<Place> {
+    pub(crate) fn targets(&self) -> Vec<WatchTarget> {
         match &self.scope {
-            Scope::All => vec![Place::Everywhere],
-            Scope::Namespaces(names) => names.iter().cloned().map(Place::Namespace).collect(),
+            Scope::All => vec![WatchTarget::Everywhere],
+            Scope::Namespaces(names) => names.iter().cloned().map(WatchTarget::Namespace).collect(),
         }
     }
 
     /// The API of a kind in a target.
-    pub(crate) fn api_in<K>(&self, place: &Place) -> Api<K>
+    pub(crate) fn api_in<K>(&self, target: &WatchTarget) -> Api<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     {
-        match place {
-            Place::Everywhere => Api::all(self.client.clone()),
-            Place::Namespace(name) => self.api(name),
+        match target {
+            WatchTarget::Everywhere => Api::all(self.client.clone()),
+            WatchTarget::Namespace(name) => self.api(name),
         }
     }
 
@@ -107,7 +107,7 @@ impl Context {
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     {
-        self.places().iter().map(|place| self.api_in(place)).collect()
+        self.targets().iter().map(|target| self.api_in(target)).collect()
     }
 
     /// The API of a kind in one namespace.

@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Timeout for one reconcile. If it expires, the API server or a broker hangs.
-pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const RECONCILE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Changes of an object within this time cause only one reconcile.
 const DEBOUNCE: Duration = Duration::from_millis(200);
 
@@ -138,7 +138,7 @@ async fn reconcile<R: Reconciler>(
 }
 
 /// Runs `work` with a timeout.
-pub(crate) async fn within<T>(
+pub(crate) async fn with_timeout<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, ReconcileError>>,
 ) -> Result<T, ReconcileError> {

@@ -6,12 +6,12 @@ use kube::{Resource, runtime::controller::Action};
 
 use crate::runtime::{
     context::Context,
-    controllers::{TIME_LIMIT, within},
+    controllers::{RECONCILE_TIMEOUT, with_timeout},
     retry::ReconcileError,
 };
 
 /// Timeout for writing a failure into the status.
-const REPORT_LIMIT: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a reconcile cannot reach the desired state, in the form of a condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,16 +93,16 @@ where
     K: Resource<DynamicType = ()>,
     F: Future<Output = Result<(), ReconcileError>>,
 {
-    let error = match within(TIME_LIMIT, steps).await {
+    let error = match with_timeout(RECONCILE_TIMEOUT, steps).await {
         Err(error) if !error.is_race() && !matches!(error, ReconcileError::Reported { .. }) => error,
         result => return result,
     };
-    let reported = within(REPORT_LIMIT, report(Obstacle::from(&error))).await;
+    let reported = with_timeout(REPORT_TIMEOUT, report(Obstacle::from(&error))).await;
     if reported.is_err_and(|again| !again.is_race()) {
         let note = format!("the status is out of date, because the operator cannot write it: {error}");
         let event = context.events.warning(object, "StatusNotWritten", note);
         // The API server may not respond at all. Only the log has the error then.
-        let _ = tokio::time::timeout(REPORT_LIMIT, event).await;
+        let _ = tokio::time::timeout(REPORT_TIMEOUT, event).await;
     }
     Err(error)
 }

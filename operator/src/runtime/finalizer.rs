@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Whether an object has the finalizer.
-pub(crate) fn is_on<K: Resource>(object: &K) -> bool {
+pub(crate) fn is_present<K: Resource>(object: &K) -> bool {
     object.finalizers().iter().any(|finalizer| finalizer == FINALIZER)
 }
 
@@ -31,12 +31,12 @@ pub(crate) fn is_on<K: Resource>(object: &K) -> bool {
 ///
 /// # Errors
 /// If the API server refuses, for example because the object has changed since it was read. That check protects other finalizers.
-pub(crate) async fn keep<K>(context: &Context, object: &mut K, wanted: bool) -> Result<(), kube::Error>
+pub(crate) async fn set<K>(context: &Context, object: &mut K, wanted: bool) -> Result<(), kube::Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
 {
     let namespace = object.namespace().unwrap_or_default();
-    if wanted == is_on(object) || (wanted && namespace_ends(context, &namespace).await?) {
+    if wanted == is_present(object) || (wanted && is_namespace_terminating(context, &namespace).await?) {
         return Ok(());
     }
     let others = object
@@ -64,7 +64,10 @@ where
 }
 
 /// Whether a namespace is being deleted.
-pub(crate) async fn namespace_ends(context: &Context, namespace: &str) -> Result<bool, kube::Error> {
+pub(crate) async fn is_namespace_terminating(
+    context: &Context,
+    namespace: &str,
+) -> Result<bool, kube::Error> {
     let namespaces: Api<Namespace> = Api::all(context.client.clone());
     let found = namespaces.get_opt(namespace).await?;
     Ok(found.is_none_or(|namespace| namespace.metadata.deletion_timestamp.is_some()))
@@ -72,12 +75,12 @@ pub(crate) async fn namespace_ends(context: &Context, namespace: &str) -> Result
 
 /// If the namespace is being deleted, removes the finalizers in it and returns true. All that they protect is deleted anyway, and
 /// the operator's Role there may be deleted before the objects. Without permission to read the namespace, this returns false.
-pub(crate) async fn let_go_where_namespace_ends(
+pub(crate) async fn remove_if_namespace_terminates(
     context: &Context,
     namespace: &str,
 ) -> Result<bool, kube::Error> {
-    match namespace_ends(context, namespace).await {
-        Ok(true) => take_off_everywhere(context, namespace).await.map(|()| true),
+    match is_namespace_terminating(context, namespace).await {
+        Ok(true) => remove_in_namespace(context, namespace).await.map(|()| true),
         Err(error) if !is_forbidden(&error) => Err(error),
         Ok(false) | Err(_) => Ok(false),
     }
@@ -85,22 +88,22 @@ pub(crate) async fn let_go_where_namespace_ends(
 
 /// On shutdown: if the operator's own namespace is being deleted, removes the finalizers there. Its pod is deleted before the
 /// other objects, so nobody could remove them later.
-pub(crate) async fn let_go_with_own_namespace(context: &Context) -> Result<(), kube::Error> {
+pub(crate) async fn remove_if_own_namespace_terminates(context: &Context) -> Result<(), kube::Error> {
     let namespace = &context.operator_namespace;
-    if namespace_ends(context, namespace).await? {
-        take_off_everywhere(context, namespace).await?;
+    if is_namespace_terminating(context, namespace).await? {
+        remove_in_namespace(context, namespace).await?;
     }
     Ok(())
 }
 
-async fn take_off_everywhere(context: &Context, namespace: &str) -> Result<(), kube::Error> {
-    let streams = take_off_all::<FelixStream>(context, namespace).await;
-    let clusters = take_off_all::<FelixCluster>(context, namespace).await;
+async fn remove_in_namespace(context: &Context, namespace: &str) -> Result<(), kube::Error> {
+    let streams = remove_from_all::<FelixStream>(context, namespace).await;
+    let clusters = remove_from_all::<FelixCluster>(context, namespace).await;
     streams.and(clusters)
 }
 
 /// Removes the finalizer from all objects of a kind, and continues after a failure.
-async fn take_off_all<K>(context: &Context, namespace: &str) -> Result<(), kube::Error>
+async fn remove_from_all<K>(context: &Context, namespace: &str) -> Result<(), kube::Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
 {
@@ -110,9 +113,9 @@ where
         .list(&ListParams::default())
         .await?
     {
-        if is_on(&object) {
+        if is_present(&object) {
             tracing::info!(object = %object.name_any(), namespace, "removing the finalizer in a terminating namespace");
-            result = result.and(keep(context, &mut object, false).await);
+            result = result.and(set(context, &mut object, false).await);
         }
     }
     result

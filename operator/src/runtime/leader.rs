@@ -57,7 +57,7 @@ enum Renewal {
     /// The Lease was renewed.
     Done,
     /// The Lease changed between read and update, perhaps only in its labels. The next read shows who holds it.
-    Overtaken,
+    Conflict,
     /// The Lease was deleted, or has another holder.
     NotOurs,
 }
@@ -136,7 +136,7 @@ impl Candidate {
                     continue;
                 }
                 Ok(Ok(Renewal::NotOurs)) | Err(_) => return Err(self.lost()),
-                Ok(Ok(Renewal::Overtaken)) => "somebody has changed it meanwhile".to_owned(),
+                Ok(Ok(Renewal::Conflict)) => "somebody has changed it meanwhile".to_owned(),
                 Ok(Err(error)) => error.to_string(),
             };
             tracing::warn!(why, "the Lease was not renewed; trying again");
@@ -200,7 +200,7 @@ impl Candidate {
         Ok(if replaced {
             Renewal::Done
         } else {
-            Renewal::Overtaken
+            Renewal::Conflict
         })
     }
 

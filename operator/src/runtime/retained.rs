@@ -34,7 +34,7 @@ impl<'a> Owner<'a> {
     ///
     /// # Errors
     /// [`ReconcileError::OwnerGone`], or the API server's error.
-    pub(crate) async fn must_live(&self) -> Result<(), ReconcileError> {
+    pub(crate) async fn ensure_exists(&self) -> Result<(), ReconcileError> {
         let api: Api<FelixCluster> = self.context.api(self.namespace);
         let lives = api
             .get_metadata_opt(&self.reference.name)
@@ -55,7 +55,7 @@ impl<'a> Owner<'a> {
 ///
 /// # Errors
 /// See [`ReconcileError`].
-pub(crate) async fn apply_lasting<K: Resource>(
+pub(crate) async fn apply_retained<K: Resource>(
     owner: &Owner<'_>,
     desired: &Desired,
     read: Option<&K>,
@@ -64,9 +64,9 @@ pub(crate) async fn apply_lasting<K: Resource>(
     let found = find(client, desired).await?;
     if found
         .as_ref()
-        .is_some_and(|live| goes_with_another(live, &owner.reference.uid))
+        .is_some_and(|live| has_other_owner(live, &owner.reference.uid))
     {
-        return Err(ApplyError::Leaving {
+        return Err(ApplyError::Terminating {
             object: desired.label(),
         }
         .into());
@@ -76,14 +76,14 @@ pub(crate) async fn apply_lasting<K: Resource>(
         Some(live) => live,
         None => {
             create(client, &desired.owned_by(owner.reference)).await?;
-            let overtaken = || ApplyError::Overtaken {
+            let conflict = || ApplyError::Conflict {
                 object: desired.label(),
             };
-            find(client, desired).await?.ok_or_else(overtaken)?
+            find(client, desired).await?.ok_or_else(conflict)?
         }
     };
     if differs(desired, &live)?.is_some() {
-        owner.must_live().await?;
+        owner.ensure_exists().await?;
         change(client, desired, &live).await?;
     }
     Ok(())
@@ -91,7 +91,7 @@ pub(crate) async fn apply_lasting<K: Resource>(
 
 /// Whether such an object still has the owner reference of an earlier FelixCluster. The garbage collector is about to delete it,
 /// so its content must not be used.
-pub(crate) fn goes_with_another<K: Resource>(object: &K, owner_uid: &str) -> bool {
+pub(crate) fn has_other_owner<K: Resource>(object: &K, owner_uid: &str) -> bool {
     object
         .owner_references()
         .iter()

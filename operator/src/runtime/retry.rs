@@ -5,7 +5,7 @@ use std::{collections::HashMap, hash::Hash, sync::Mutex, time::Duration};
 use kube::runtime::controller::Action;
 
 use crate::{
-    broker_api::BrokerApiError,
+    brokers::api::BrokerApiError,
     k8s::{
         api_error::{is_conflict, message},
         apply::ApplyError,
@@ -13,9 +13,9 @@ use crate::{
 };
 
 /// The back-off after the first failure.
-const FIRST_WAIT: Duration = Duration::from_millis(500);
+const FIRST_BACKOFF: Duration = Duration::from_millis(500);
 /// The maximum back-off.
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// Why a reconcile has failed.
 #[derive(Debug, thiserror::Error)]
@@ -71,9 +71,9 @@ impl ReconcileError {
         match self {
             Self::Reported { error, .. } => error.reason(),
             Self::Apply(ApplyError::Taken { .. }) => "NameTaken",
-            Self::Apply(ApplyError::Leaving { .. }) => "WaitingForDeletion",
+            Self::Apply(ApplyError::Terminating { .. }) => "WaitingForDeletion",
             Self::Apply(
-                ApplyError::Api { .. } | ApplyError::Malformed { .. } | ApplyError::Overtaken { .. },
+                ApplyError::Api { .. } | ApplyError::Malformed { .. } | ApplyError::Conflict { .. },
             )
             | Self::Kube(_) => "ApiRefused",
             Self::Broker(_)
@@ -124,9 +124,9 @@ impl<K: Eq + Hash> Retries<K> {
 
 /// Doubles with each failure, up to the maximum. The jitter shortens it by up to half.
 fn wait_after(failures: u32, jitter: f64) -> Duration {
-    let doubled = FIRST_WAIT.saturating_mul(1 << (failures.clamp(1, 16) - 1));
+    let doubled = FIRST_BACKOFF.saturating_mul(1 << (failures.clamp(1, 16) - 1));
     doubled
-        .min(LONGEST_WAIT)
+        .min(MAX_BACKOFF)
         .mul_f64(1.0 - 0.5 * jitter.clamp(0.0, 1.0))
 }
 
@@ -160,7 +160,7 @@ mod tests {
         let error = Box::new(ReconcileError::Internal("x".to_owned()));
         let error = ReconcileError::Reported { error, requeue };
         let waits: Vec<Action> = (0..9).map(|_| retries.failed("a", &error, 0.0)).collect();
-        assert_eq!(waits[0], Action::requeue(FIRST_WAIT));
+        assert_eq!(waits[0], Action::requeue(FIRST_BACKOFF));
         assert_eq!(waits[8], Action::requeue(requeue));
     }
 

@@ -101,12 +101,12 @@ fn unreadable(before: &Value, error: &str, generation: i64) -> Value {
     let message = format!("this operator cannot read the object: {error}");
     let finding = Finding::no("Ready", "Unreadable", message);
     let mut conditions = before["conditions"].as_array().cloned().unwrap_or_default();
-    let place = conditions.iter().position(|c| c["type"] == finding.kind);
-    let ready = place.and_then(|place| serde_json::from_value::<Condition>(conditions[place].clone()).ok());
+    let index = conditions.iter().position(|c| c["type"] == finding.kind);
+    let ready = index.and_then(|index| serde_json::from_value::<Condition>(conditions[index].clone()).ok());
     let ready = felix_crds::merge(ready.as_slice(), &[finding], generation, &now());
     let ready = ready.into_iter().map(|condition| json!(condition));
-    let place = place.map_or(conditions.len()..conditions.len(), |place| place..place + 1);
-    conditions.splice(place, ready);
+    let index = index.map_or(conditions.len()..conditions.len(), |index| index..index + 1);
+    conditions.splice(index, ready);
     let mut status = before.clone();
     status["observedGeneration"] = json!(generation);
     status["conditions"] = json!(conditions);

@@ -10,15 +10,14 @@ use tokio::time::Instant;
 
 use super::{
     deletion::{self, Claim, Progress},
-    dereference::{find, is_cluster_starting},
     logs,
+    lookup::{find, is_cluster_starting},
     plan::{self, Plan, ValidatedStream},
     rules,
     status::{self, NOT_YET, Outcome},
 };
 use crate::{
-    broker_api::BrokerApiError,
-    brokers::{Broker, Look, SharedBroker},
+    brokers::{Broker, Freshness, SharedBroker, api::BrokerApiError},
     cluster::how_to_delete_streams,
     k8s::{
         api_error::{is_conflict, is_not_found},
@@ -34,7 +33,7 @@ use crate::{
 };
 
 /// Maximum number of immediate retries after a version conflict with changes of other streams.
-const CONFLICTS: usize = 16;
+const MAX_CONFLICTS: usize = 16;
 
 /// Reconciles FelixStreams.
 pub(crate) struct StreamReconciler {
@@ -60,13 +59,13 @@ impl StreamReconciler {
             return self.finish(&stream).await;
         }
         let mut outcome = match plan::validate(&stream) {
-            Ok(validated) => self.keep(&mut stream, &validated).await?,
+            Ok(validated) => self.sync(&mut stream, &validated).await?,
             Err(message) => Outcome::Invalid(message),
         };
         let requeue = outcome.requeue(self.context.resync);
         let mut failures = Failures::default();
         if matches!(outcome, Outcome::Ready { .. }) {
-            failures.record(deletion::keep_finalizer(&self.context, &mut stream).await)?;
+            failures.record(deletion::sync_finalizer(&self.context, &mut stream).await)?;
         }
         if let Some(obstacle) = failures.obstacle(None) {
             outcome = Outcome::Failed(obstacle, Some(Box::new(outcome)));
@@ -76,36 +75,36 @@ impl StreamReconciler {
     }
 
     /// Makes the broker's stream match the spec. If a cached broker fails, it looks the cluster up again and retries once.
-    async fn keep(
+    async fn sync(
         &self,
         stream: &mut FelixStream,
         wanted: &ValidatedStream,
     ) -> Result<Outcome, ReconcileError> {
         let begun = Instant::now();
-        let broker = match self.broker(stream, Look::Shared).await? {
+        let broker = match self.broker(stream, Freshness::Shared).await? {
             Ok(broker) => broker,
             Err(outcome) => return Ok(outcome),
         };
-        if let Some(outcome) = listed_as_told(stream, wanted, &broker).await {
+        if let Some(outcome) = confirmed_by_list(stream, wanted, &broker).await {
             return Ok(outcome);
         }
-        let error = match self.carry_out(stream, wanted, &broker).await {
+        let error = match self.sync_with_retries(stream, wanted, &broker).await {
             Err(ReconcileError::Broker(error)) => error,
             result => return result,
         };
-        if broker.looked_at >= begun || !may_have_moved(&error) {
-            return self.given_up(stream, wanted, &broker, error);
+        if broker.looked_up_at >= begun || !may_have_moved(&error) {
+            return self.final_outcome(stream, wanted, &broker, error);
         }
         // A failure only counts with a broker that was looked up during this reconcile.
-        let found = match self.broker(stream, Look::After(begun)).await? {
+        let found = match self.broker(stream, Freshness::After(begun)).await? {
             Ok(found) => found,
             Err(outcome) => return Ok(outcome),
         };
         if matches!(error, BrokerApiError::Timeout { .. }) && found.api.endpoint() == broker.api.endpoint() {
-            return self.given_up(stream, wanted, &found, error);
+            return self.final_outcome(stream, wanted, &found, error);
         }
-        match self.carry_out(stream, wanted, &found).await {
-            Err(ReconcileError::Broker(error)) => self.given_up(stream, wanted, &found, error),
+        match self.sync_with_retries(stream, wanted, &found).await {
+            Err(ReconcileError::Broker(error)) => self.final_outcome(stream, wanted, &found, error),
             result => result,
         }
     }
@@ -114,26 +113,26 @@ impl StreamReconciler {
     async fn broker(
         &self,
         stream: &FelixStream,
-        look: Look,
+        freshness: Freshness,
     ) -> Result<Result<Box<SharedBroker>, Outcome>, ReconcileError> {
         let cluster = &stream.spec.cluster_ref.name;
-        Ok(match find(&self.context, stream, look).await? {
+        Ok(match find(&self.context, stream, freshness).await? {
             Broker::ClusterGone => Err(Outcome::ClusterMissing(cluster.clone())),
             Broker::NotYet(why) => Err(not_ready(stream, &why)),
-            Broker::At(broker) if broker.leaves => Err(Outcome::ClusterMissing(cluster.clone())),
+            Broker::At(broker) if broker.is_terminating => Err(Outcome::ClusterMissing(cluster.clone())),
             Broker::At(broker) => Ok(broker),
         })
     }
 
     /// Retries version conflicts at once. One command may revoke a rule in many streams; their updates then conflict with each
     /// other, and a revocation must not wait for a back-off.
-    async fn carry_out(
+    async fn sync_with_retries(
         &self,
         stream: &mut FelixStream,
         wanted: &ValidatedStream,
         shared: &SharedBroker,
     ) -> Result<Outcome, ReconcileError> {
-        for _ in 0..CONFLICTS {
+        for _ in 0..MAX_CONFLICTS {
             match self.try_once(stream, wanted, shared).await {
                 Err(ReconcileError::Broker(BrokerApiError::Rejected { body: refusal, .. }))
                     if refusal.code == "VersionConflict" => {}
@@ -152,7 +151,7 @@ impl StreamReconciler {
     ) -> Result<Outcome, ReconcileError> {
         let broker = &shared.api;
         let found: Option<StreamResponse> = broker.stream(&wanted.name).await?;
-        self.context.silences.heed(&broker.endpoint().pod, None);
+        self.context.backoff.record(&broker.endpoint().pod, None);
         let checks = checks_rights(shared, found.as_ref()).await?;
         if found.is_none() && !checks && shared.authentication.kind != AuthenticationKind::None {
             let why = "its broker gets no new stream before it checks tokens; the condition Ready there says why it does not";
@@ -169,23 +168,23 @@ impl StreamReconciler {
             Plan::Put(request) => {
                 // The finalizer comes first, so that no stream is created that nobody would delete. An update goes ahead without
                 // it, because it may revoke a permission.
-                let kept = deletion::keep_finalizer(&self.context, stream).await;
+                let kept = deletion::sync_finalizer(&self.context, stream).await;
                 if found.is_none() || kept.as_ref().is_err_and(is_conflict) {
                     kept?;
                 }
                 tracing::info!(stream = %wanted.name, owner = %wanted.owner, "putting the stream");
-                let answer = broker.put_stream(&wanted.name, &request).await;
-                match (answer, found) {
-                    (Ok(answer), found) => {
+                let response = broker.put_stream(&wanted.name, &request).await;
+                match (response, found) {
+                    (Ok(response), found) => {
                         if found.is_some_and(|found| found.stream.owner.is_none()) {
                             deletion::list_kept_streams(&self.context, stream, broker).await;
                         }
-                        Ok(ready(stream, wanted, answer.stream, shared))
+                        Ok(ready(stream, wanted, response.stream, shared))
                     }
                     (Err(BrokerApiError::Rejected { body: refusal, .. }), Some(found))
                         if refusal.code == "Immutable" =>
                     {
-                        Ok(let_go(stream, shared, &found, &refusal).await?)
+                        Ok(release_immutable(stream, shared, &found, &refusal).await?)
                     }
                     (Err(error @ BrokerApiError::Rejected { status: 422, .. }), Some(found)) => {
                         if let Some(request) = plan::rules_alone(wanted, &found) {
@@ -216,7 +215,7 @@ impl StreamReconciler {
 
     /// The outcome of a request that is not retried now. All streams report a timeout with the same message, whether they sent
     /// the request or shared the back-off, so that their status does not flap.
-    fn given_up(
+    fn final_outcome(
         &self,
         stream: &FelixStream,
         wanted: &ValidatedStream,
@@ -224,7 +223,7 @@ impl StreamReconciler {
         error: BrokerApiError,
     ) -> Result<Outcome, ReconcileError> {
         let pod = &broker.api.endpoint().pod;
-        self.context.silences.heed(pod, Some(&error));
+        self.context.backoff.record(pod, Some(&error));
         if matches!(error, BrokerApiError::Timeout { .. }) {
             return Ok(not_ready(stream, &error.to_string()));
         }
@@ -241,7 +240,7 @@ impl StreamReconciler {
                      can be, or with its FelixCluster",
                     stream.spec.cluster_ref.name
                 );
-                self.write_status(stream, &Outcome::Leaving(message)).await?;
+                self.write_status(stream, &Outcome::Terminating(message)).await?;
                 Ok(Action::requeue(NOT_YET))
             }
         }
@@ -273,7 +272,7 @@ impl StreamReconciler {
 }
 
 /// Releases the stream of a deleted FelixStream of this name whose immutable fields differ. One command can then delete it.
-async fn let_go(
+async fn release_immutable(
     stream: &FelixStream,
     broker: &SharedBroker,
     found: &StreamResponse,
@@ -327,15 +326,15 @@ async fn not_placeable(
 }
 
 /// The fast path: if the cached stream list confirms the status, returns that outcome without another request.
-async fn listed_as_told(
+async fn confirmed_by_list(
     stream: &FelixStream,
     wanted: &ValidatedStream,
     broker: &SharedBroker,
 ) -> Option<Outcome> {
-    let told = status::told(stream, &wanted.name)?;
+    let incarnation = status::incarnation_in_status(stream, &wanted.name)?;
     let held = broker.listed(&wanted.name).await?;
     let wanted = &wanted.with_rules(stream, !broker.is_open);
-    let same = plan::is_kept(wanted, &held) && held.incarnation == told;
+    let same = plan::is_up_to_date(wanted, &held) && held.incarnation == incarnation;
     let outcome = same.then(|| ready(stream, wanted, held, broker))?;
     // The list may be older than the status, so it must never change the status.
     (stream.status == Some(status::next_status(stream, &outcome, &now()))).then_some(outcome)
@@ -375,7 +374,7 @@ fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, R
         }),
         // This is the error of older brokers, which cannot parse the class. Their version number does not reveal that.
         ("Invalid", _) if refusal.message.contains("unknown variant `durable`") => Ok(Outcome::BrokerTooOld),
-        _ if matches!(status, 409 | 422) => Ok(Outcome::Refused(said(refusal))),
+        _ if matches!(status, 409 | 422) => Ok(Outcome::Refused(refusal_message(refusal))),
         _ => Ok(Outcome::ClusterNotReady(error.to_string())),
     }
 }
@@ -425,7 +424,7 @@ fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: Stream, broker: &
 }
 
 /// The broker's error message, with the field that it concerns.
-fn said(refusal: &ErrorBody) -> String {
+fn refusal_message(refusal: &ErrorBody) -> String {
     match &refusal.field {
         Some(field) if !refusal.message.contains(field) => {
             format!("the broker refused {field}: {}", refusal.message)
@@ -486,14 +485,14 @@ mod tests {
 
     #[test]
     fn a_released_broker_is_too_old_for_durable_streams() {
-        let answer = json!({
+        let response = json!({
             "code": "Invalid", "field": "body",
             "message": "Failed to deserialize the JSON body into the target type: spec.class: unknown variant `durable`, expected `memory`",
         });
         let error = BrokerApiError::Rejected {
             host: "h".to_owned(),
             status: 422,
-            body: serde_json::from_value(answer).unwrap(),
+            body: serde_json::from_value(response).unwrap(),
         };
         assert_eq!(refused(&wanted(), error).unwrap(), Outcome::BrokerTooOld);
     }

@@ -10,12 +10,14 @@ use kube::ResourceExt;
 use tokio::time::Instant;
 
 use super::{
-    dereference::find,
-    plan::{self, Farewell, ValidatedStream},
+    lookup::find,
+    plan::{self, DeletionAction, ValidatedStream},
 };
 use crate::{
-    broker_api::{BrokerApi, BrokerApiError},
-    brokers::{Broker, Look},
+    brokers::{
+        Broker, Freshness,
+        api::{BrokerApi, BrokerApiError},
+    },
     cluster::refresh_kept_streams,
     k8s::names::ClusterNames,
     runtime::{context::Context, finalizer, retry::ReconcileError},
@@ -40,20 +42,20 @@ pub(crate) struct Claim<'a> {
 }
 
 /// Adds or removes the finalizer, according to the deletion policy.
-pub(crate) async fn keep_finalizer(context: &Context, stream: &mut FelixStream) -> Result<(), kube::Error> {
+pub(crate) async fn sync_finalizer(context: &Context, stream: &mut FelixStream) -> Result<(), kube::Error> {
     let wanted = match stream.spec.deletion_policy {
         DeletionPolicy::Delete => true,
         DeletionPolicy::Retain => false,
     };
-    if wanted && !finalizer::is_on(stream) {
+    if wanted && !finalizer::is_present(stream) {
         // The cluster gets a finalizer too, because only a running broker can delete the stream.
         let clusters = context.api::<FelixCluster>(&stream.namespace().unwrap_or_default());
         let cluster = clusters.get_opt(&stream.spec.cluster_ref.name).await?;
         if let Some(mut cluster) = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none()) {
-            finalizer::keep(context, &mut cluster, true).await?;
+            finalizer::set(context, &mut cluster, true).await?;
         }
     }
-    finalizer::keep(context, stream, wanted).await
+    finalizer::set(context, stream, wanted).await
 }
 
 /// Refreshes `status.keptStreams` of the cluster. If that fails, the cluster's next reconcile catches up.
@@ -70,22 +72,22 @@ pub(crate) async fn list_kept_streams(context: &Context, stream: &FelixStream, b
 /// Applies the deletion policy, then removes the finalizer. If the namespace is being deleted, the stream is deleted with it. If
 /// the cluster is gone, no broker can delete the stream: it stays in the catalogue, and comes back if the volume is reused.
 pub(crate) async fn finish(context: &Context, stream: &FelixStream) -> Result<Progress, ReconcileError> {
-    if !finalizer::is_on(stream) {
+    if !finalizer::is_present(stream) {
         return Ok(Progress::Done);
     }
     let namespace = stream.namespace().unwrap_or_default();
-    if finalizer::let_go_where_namespace_ends(context, &namespace).await? {
+    if finalizer::remove_if_namespace_terminates(context, &namespace).await? {
         return Ok(Progress::Done);
     }
-    let broker = match find(context, stream, Look::After(Instant::now())).await? {
-        Broker::ClusterGone => return let_go(context, stream).await,
+    let broker = match find(context, stream, Freshness::After(Instant::now())).await? {
+        Broker::ClusterGone => return remove_finalizer(context, stream).await,
         Broker::NotYet(why) => return Ok(Progress::Waiting(why)),
         Broker::At(broker) => broker,
     };
-    match say_farewell(&plan::identify(stream), &broker.api).await {
-        Ok(()) => let_go(context, stream).await,
+    match delete_or_release(&plan::identify(stream), &broker.api).await {
+        Ok(()) => remove_finalizer(context, stream).await,
         Err(error) => {
-            context.silences.heed(&broker.api.endpoint().pod, Some(&error));
+            context.backoff.record(&broker.api.endpoint().pod, Some(&error));
             Ok(Progress::Waiting(error.to_string()))
         }
     }
@@ -96,13 +98,13 @@ pub(crate) async fn release_what_it_owned(
     context: &Context,
     gone: &FelixStream,
 ) -> Result<(), ReconcileError> {
-    let Broker::At(broker) = find(context, gone, Look::After(Instant::now())).await? else {
+    let Broker::At(broker) = find(context, gone, Freshness::After(Instant::now())).await? else {
         return Ok(());
     };
     let gone_stream = plan::identify(gone);
     let found = broker.api.stream(&gone_stream.name).await;
     if let Err(error) = &found {
-        context.silences.heed(&broker.api.endpoint().pod, Some(error));
+        context.backoff.record(&broker.api.endpoint().pod, Some(error));
     }
     let Some(found) = found? else {
         return Ok(());
@@ -157,27 +159,27 @@ pub(crate) async fn release_if_orphaned(
 }
 
 /// Asks the broker to delete or release the stream, if this FelixStream owns it.
-async fn say_farewell(stream: &ValidatedStream, broker: &BrokerApi) -> Result<(), BrokerApiError> {
+async fn delete_or_release(stream: &ValidatedStream, broker: &BrokerApi) -> Result<(), BrokerApiError> {
     let found: Option<StreamResponse> = broker.stream(&stream.name).await?;
     let (name, owner) = (&stream.name, &stream.owner);
-    let asked = match plan::farewell(stream, found.as_ref()) {
-        Farewell::Nothing => return Ok(()),
-        Farewell::Delete { catalogue_version } => {
+    let response = match plan::plan_deletion(stream, found.as_ref()) {
+        DeletionAction::Nothing => return Ok(()),
+        DeletionAction::Delete { catalogue_version } => {
             tracing::info!(stream = name, owner, "deleting the stream");
             broker.delete_stream(name, owner, Some(catalogue_version)).await
         }
-        Farewell::Release { catalogue_version } => {
+        DeletionAction::Release { catalogue_version } => {
             tracing::info!(stream = name, owner, "releasing the stream");
             broker.release_stream(name, owner, Some(catalogue_version)).await
         }
     };
-    match asked {
+    match response {
         Err(BrokerApiError::Rejected { status: 404, .. }) => Ok(()),
         result => result.map(drop),
     }
 }
 
-async fn let_go(context: &Context, stream: &FelixStream) -> Result<Progress, ReconcileError> {
-    finalizer::keep(context, &mut stream.clone(), false).await?;
+async fn remove_finalizer(context: &Context, stream: &FelixStream) -> Result<Progress, ReconcileError> {
+    finalizer::set(context, &mut stream.clone(), false).await?;
     Ok(Progress::Done)
 }

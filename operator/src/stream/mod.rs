@@ -2,8 +2,8 @@
 
 mod controller;
 mod deletion;
-mod dereference;
 mod logs;
+mod lookup;
 mod plan;
 mod rules;
 mod status;

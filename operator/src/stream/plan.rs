@@ -51,7 +51,7 @@ pub(crate) enum Plan {
 
 /// What to do about the stream of a FelixStream that is being deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Farewell {
+pub(crate) enum DeletionAction {
     /// Delete it with all its records.
     Delete {
         /// The catalogue version that the decision is based on.
@@ -104,7 +104,7 @@ pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamResponse>) -> 
                     catalogue_version,
                 };
             }
-            Some(_) if is_kept(stream, &found.stream) => {
+            Some(_) if is_up_to_date(stream, &found.stream) => {
                 return Plan::Keep(found.stream.clone());
             }
             Some(_) | None => {}
@@ -133,22 +133,22 @@ pub(crate) fn rules_alone(stream: &ValidatedStream, found: &StreamResponse) -> O
 }
 
 /// Whether the broker's stream has this owner and the desired settings.
-pub(crate) fn is_kept(stream: &ValidatedStream, held: &Stream) -> bool {
+pub(crate) fn is_up_to_date(stream: &ValidatedStream, held: &Stream) -> bool {
     held.owner.as_ref() == Some(&stream.owner) && held.spec == stream.settings
 }
 
 /// Decides about the stream of a FelixStream that is being deleted.
-pub(crate) fn farewell(stream: &ValidatedStream, found: Option<&StreamResponse>) -> Farewell {
+pub(crate) fn plan_deletion(stream: &ValidatedStream, found: Option<&StreamResponse>) -> DeletionAction {
     let Some(found) = found else {
-        return Farewell::Nothing;
+        return DeletionAction::Nothing;
     };
     if found.stream.owner.as_deref() != Some(stream.owner.as_str()) {
-        return Farewell::Nothing;
+        return DeletionAction::Nothing;
     }
     let catalogue_version = found.catalogue_version;
     match stream.deletion_policy {
-        DeletionPolicy::Delete => Farewell::Delete { catalogue_version },
-        DeletionPolicy::Retain => Farewell::Release { catalogue_version },
+        DeletionPolicy::Delete => DeletionAction::Delete { catalogue_version },
+        DeletionPolicy::Retain => DeletionAction::Release { catalogue_version },
     }
 }
 
@@ -271,9 +271,12 @@ mod tests {
             catalogue_version: 7,
         };
         assert_eq!(plan(&orders, Some(&theirs)), taken);
-        let mut leaving = orders;
-        leaving.deletion_policy = DeletionPolicy::Delete;
-        assert_eq!(farewell(&leaving, Some(&theirs)), Farewell::Nothing);
+        let mut terminating = orders;
+        terminating.deletion_policy = DeletionPolicy::Delete;
+        assert_eq!(
+            plan_deletion(&terminating, Some(&theirs)),
+            DeletionAction::Nothing
+        );
     }
 
     #[test]
@@ -281,16 +284,16 @@ mod tests {
         let mut orders = orders();
         let ours = found(Some(&orders.owner), &orders.settings);
         assert_eq!(
-            farewell(&orders, Some(&ours)),
-            Farewell::Release { catalogue_version: 7 },
+            plan_deletion(&orders, Some(&ours)),
+            DeletionAction::Release { catalogue_version: 7 },
             "it stays by default"
         );
         orders.deletion_policy = DeletionPolicy::Delete;
         assert_eq!(
-            farewell(&orders, Some(&ours)),
-            Farewell::Delete { catalogue_version: 7 }
+            plan_deletion(&orders, Some(&ours)),
+            DeletionAction::Delete { catalogue_version: 7 }
         );
-        assert_eq!(farewell(&orders, None), Farewell::Nothing);
+        assert_eq!(plan_deletion(&orders, None), DeletionAction::Nothing);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use felix_admin::Storage;
 use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, merge};
 
 use super::logs;
-use crate::{brokers::log_conditions::point_out, runtime::failure::Obstacle};
+use crate::{brokers::log_conditions::with_warning, runtime::failure::Obstacle};
 
 /// Requeue time of a ready stream, to detect drift at the broker.
 const DRIFT_CHECK: Duration = Duration::from_secs(60);
@@ -57,7 +57,7 @@ pub(crate) enum Outcome {
     /// The broker has refused the request permanently.
     Refused(String),
     /// The object is being deleted, and no broker is reachable.
-    Leaving(String),
+    Terminating(String),
     /// A step has failed. It carries the outcome of the other steps, if they ran.
     Failed(Obstacle, Option<Box<Self>>),
 }
@@ -74,7 +74,7 @@ impl Outcome {
             | Self::BrokerTooOld
             | Self::TooFewBrokers
             | Self::Refused(_)
-            | Self::Leaving(_) => resync,
+            | Self::Terminating(_) => resync,
         }
     }
 
@@ -120,7 +120,7 @@ impl Outcome {
                  make a stream with class durable",
             ),
             Self::Refused(message) => Finding::no("Ready", "Refused", message.as_str()),
-            Self::Leaving(message) => Finding::no("Ready", "Leaving", message.as_str()),
+            Self::Terminating(message) => Finding::no("Ready", "Leaving", message.as_str()),
             Self::Failed(obstacle, _) => Finding::no("Ready", obstacle.reason, &obstacle.message),
         }
     }
@@ -163,7 +163,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
             .iter()
             .map(|lost| logs::loss(stream, lost)),
     );
-    let mut findings = vec![point_out(outcome.ready(), &troubles)];
+    let mut findings = vec![with_warning(outcome.ready(), &troubles)];
     findings.extend(troubles);
     findings.extend(remarks);
     let generation = stream.metadata.generation.unwrap_or_default();
@@ -173,7 +173,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
 }
 
 /// The incarnation in the status, if the status says that the current generation is ready under this name.
-pub(crate) fn told<'a>(stream: &'a FelixStream, name: &str) -> Option<&'a str> {
+pub(crate) fn incarnation_in_status<'a>(stream: &'a FelixStream, name: &str) -> Option<&'a str> {
     let status = stream.status.as_ref()?;
     let serves = status.conditions.iter().any(|condition| {
         condition.kind == "Ready"
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_loser_is_told_who_was_first() {
+    fn the_loser_is_reported_who_was_first() {
         let taken = Outcome::NameTaken {
             name: "orders".to_owned(),
             owner: "FelixStream/a/first".to_owned(),

@@ -19,20 +19,20 @@ use serde_json::{Value, json};
 use tokio::time::{Duration, Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{controller::StreamReconciler, dereference::find, watch::release};
+use super::{controller::StreamReconciler, lookup::find, watch::release};
 use crate::{
-    brokers::Look,
-    cluster::{delete_streams_asked, reached_through},
+    brokers::Freshness,
+    cluster::{delete_requested_streams, reached_through},
     config::{Cli, Command},
     metrics::Metrics,
     runtime::{
-        context::{Context, Place},
+        context::{Context, WatchTarget},
         controllers::Reconciler as _,
         retry::ReconcileError,
     },
     testing::{
         fake_api::FakeApi,
-        fake_broker::{Asked, FakeBroker, certificates, in_secret},
+        fake_broker::{AdminRequest, FakeBroker, certificates, in_secret},
     },
 };
 
@@ -50,7 +50,7 @@ const NO_CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----\nbm9uZQ==\n-----END CE
 struct Held(Arc<Mutex<BTreeMap<String, Value>>>, Arc<Mutex<String>>);
 
 impl Held {
-    fn answer(&self, asked: Asked<'_>) -> (u16, Value) {
+    fn answer(&self, asked: AdminRequest<'_>) -> (u16, Value) {
         if asked.token != format!("Bearer {}", self.1.lock().unwrap()) {
             return (401, json!({ "code": "Unauthenticated", "message": "who?" }));
         }
@@ -121,7 +121,7 @@ async fn lab(streams: usize) -> Lab {
 /// The same, with a broker that sends the response of `first` if that returns one.
 async fn lab_with(
     streams: usize,
-    first: impl Fn(&Asked<'_>) -> Option<(u16, Value)> + Send + Sync + 'static,
+    first: impl Fn(&AdminRequest<'_>) -> Option<(u16, Value)> + Send + Sync + 'static,
 ) -> Lab {
     let held = Held(Arc::default(), Arc::new(Mutex::new("secret".to_owned())));
     let answers = held.clone();
@@ -194,7 +194,7 @@ impl Lab {
     }
 
     /// Simulates the watch event of the cluster's controller for a changed object.
-    fn change_is_told(&self, path: &str) {
+    fn watch_reports(&self, path: &str) {
         let mut object = self.api.get(path).unwrap();
         object["metadata"]["namespace"] = json!("ns");
         object["metadata"]["labels"] = json!({ "felix.dev/cluster": "demo" });
@@ -222,15 +222,15 @@ impl Lab {
 
     /// The reason of the condition Ready.
     fn ready(&self, name: &str) -> String {
-        self.told(name, "reason")
+        self.reported(name, "reason")
     }
 
     /// The message of the condition Ready.
     fn message(&self, name: &str) -> String {
-        self.told(name, "message")
+        self.reported(name, "message")
     }
 
-    fn told(&self, name: &str, field: &str) -> String {
+    fn reported(&self, name: &str, field: &str) -> String {
         let status = self.api.get(&path(name)).unwrap()["status"].clone();
         status["conditions"][0][field].as_str().unwrap().to_owned()
     }
@@ -347,16 +347,16 @@ async fn an_old_list_does_not_bring_an_old_incarnation_back_into_the_status() {
 }
 
 #[tokio::test]
-async fn another_token_and_another_ca_are_used_at_once_whether_a_watch_has_told_or_not() {
+async fn another_token_and_another_ca_are_used_at_once_whether_a_watch_has_reported_or_not() {
     let lab = lab(1).await;
     lab.reconcile("stream-0").await;
     // "other" in base64.
-    for (told, token, text) in [(false, "other", "b3RoZXI="), (true, "secret", "c2VjcmV0")] {
+    for (reported, token, text) in [(false, "other", "b3RoZXI="), (true, "secret", "c2VjcmV0")] {
         lab.count_from_here();
         *lab.held.1.lock().unwrap() = token.to_owned();
         lab.edit(TOKEN, "/data/token", json!(text));
-        if told {
-            lab.change_is_told(TOKEN);
+        if reported {
+            lab.watch_reports(TOKEN);
         }
         lab.reconcile("stream-0").await;
         assert_eq!(lab.ready("stream-0"), "Serving");
@@ -368,7 +368,7 @@ async fn another_token_and_another_ca_are_used_at_once_whether_a_watch_has_told_
     }
     let (other_ca, ..) = certificates();
     lab.edit(CA, "/data/ca.crt", in_secret(&other_ca));
-    lab.change_is_told(CA);
+    lab.watch_reports(CA);
     lab.reconcile("stream-0").await;
     assert_eq!(lab.ready("stream-0"), "ClusterNotReady");
     lab.edit(CA, "/data/ca.crt", in_secret(&lab.broker.ca));
@@ -433,11 +433,11 @@ async fn a_lookup_without_a_response_times_out_before_the_streams_that_wait_for_
     tokio::time::pause();
     let begun = Instant::now();
     let stream = lab.stream("stream-0");
-    let look = find(&lab.context, &stream, Look::Shared).map(|found| found.map(drop));
-    let given_up = timeout(Duration::from_secs(3600), look).await;
+    let look = find(&lab.context, &stream, Freshness::Shared).map(|found| found.map(drop));
+    let final_outcome = timeout(Duration::from_secs(3600), look).await;
     assert!(
-        matches!(given_up, Ok(Err(ReconcileError::TimedOut(_)))),
-        "{given_up:?}"
+        matches!(final_outcome, Ok(Err(ReconcileError::TimedOut(_)))),
+        "{final_outcome:?}"
     );
     assert_eq!(begun.elapsed().as_secs(), 20, "a reconcile may take 60");
     tokio::time::resume();
@@ -458,19 +458,19 @@ async fn a_release_without_a_response_times_out() {
     // This request comes after the lookup of the cluster, which has its own timeout.
     lab.api.until_asked(&asked).await;
     tokio::time::pause();
-    let given_up = timeout(Duration::from_secs(3600), release).await;
+    let final_outcome = timeout(Duration::from_secs(3600), release).await;
     assert!(
-        matches!(given_up, Ok(Ok(Err(ReconcileError::TimedOut(_))))),
-        "{given_up:?}"
+        matches!(final_outcome, Ok(Ok(Err(ReconcileError::TimedOut(_))))),
+        "{final_outcome:?}"
     );
 }
 
 #[tokio::test]
-async fn a_ca_bundle_that_cannot_be_used_is_told_and_read_once_for_all() {
+async fn a_ca_bundle_that_cannot_be_used_is_reported_and_read_once_for_all() {
     let lab = lab(3).await;
     lab.reconcile_all().await;
     lab.edit(CA, "/data/ca.crt", in_secret(NO_CERTIFICATE));
-    lab.change_is_told(CA);
+    lab.watch_reports(CA);
     lab.count_from_here();
     lab.reconcile_all().await;
     for number in 0..lab.streams {
@@ -569,10 +569,10 @@ async fn a_stream_that_outlives_its_object_is_listed_until_another_object_takes_
         (&status()["keptStreams"], &status()["keptStreamCount"]),
         (&json!(["stream-0"]), &json!(1))
     );
-    let told = |event: &Value| {
+    let reported = |event: &Value| {
         event["reason"] == "StreamsKept" && event["note"].to_string().contains("delete-streams=stream-0")
     };
-    assert!(lab.api.all().values().any(told));
+    assert!(lab.api.all().values().any(reported));
     lab.api.put(&path("stream-0"), object);
     lab.reconcile("stream-0").await;
     assert_eq!(lab.ready("stream-0"), "Serving");
@@ -599,18 +599,20 @@ async fn one_command_deletes_the_stream_that_is_in_the_way_of_another_number_of_
         lab.api.put(&stream, applied);
         lab.reconcile("stream-0").await;
         assert_eq!(lab.ready("stream-0"), "Refused");
-        let told = lab.message("stream-0");
-        assert!(told.contains("with shards: 1"), "{told}");
-        let (_, annotation) = told
+        let reported = lab.message("stream-0");
+        assert!(reported.contains("with shards: 1"), "{reported}");
+        let (_, annotation) = reported
             .split_once("kubectl annotate felixcluster demo --namespace ns --overwrite ")
-            .unwrap_or_else(|| panic!("{told}"));
+            .unwrap_or_else(|| panic!("{reported}"));
         let (key, value) = annotation.split_once('=').unwrap();
         let mut cluster = lab.api.get(CLUSTER).unwrap();
         // A stream that is in use stays.
         cluster["metadata"]["annotations"] = json!({ key: format!("{value}, stream-1") });
         lab.api.put(CLUSTER, cluster.clone());
         let mut cluster = serde_json::from_value(lab.api.get(CLUSTER).unwrap()).unwrap();
-        delete_streams_asked(&lab.context, &mut cluster).await.unwrap();
+        delete_requested_streams(&lab.context, &mut cluster)
+            .await
+            .unwrap();
         assert_eq!(
             lab.api.get(CLUSTER).unwrap()["metadata"]["annotations"],
             json!({})
@@ -719,11 +721,11 @@ async fn a_stream_that_goes_is_judged_by_a_fresh_lookup_of_its_cluster() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_goes_is_told_at_once_and_nothing_of_it_is_kept() {
+async fn a_cluster_that_goes_is_reported_at_once_and_nothing_of_it_is_kept() {
     let lab = lab(2).await;
     let stop = CancellationToken::new();
     let (context, until) = (lab.context.clone(), stop.clone());
-    let place = Place::Namespace("ns".to_owned());
+    let place = WatchTarget::Namespace("ns".to_owned());
     let keeping = tokio::spawn(async move { super::run(context, &place, until).await });
     let until = async |reason: &str| {
         for number in 0..2 {

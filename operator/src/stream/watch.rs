@@ -18,26 +18,26 @@ use super::{controller::StreamReconciler, deletion};
 use crate::{
     k8s::{names::ClusterNames, stores::Guarded},
     runtime::{
-        context::{Context, Place},
-        controllers::{self, TIME_LIMIT, within},
+        context::{Context, WatchTarget},
+        controllers::{self, RECONCILE_TIMEOUT, with_timeout},
         retry::ReconcileError,
     },
 };
 
 /// Maximum number of concurrent releases.
-const RELEASES: usize = 4;
+const MAX_RELEASES: usize = 4;
 
 /// Checks that FelixStreams can be listed in the target.
-pub(crate) async fn check_access(context: &Context, place: &Place) -> Result<(), kube::Error> {
-    controllers::check_access::<FelixStream>(context.api_in(place)).await
+pub(crate) async fn check_access(context: &Context, target: &WatchTarget) -> Result<(), kube::Error> {
+    controllers::check_access::<FelixStream>(context.api_in(target)).await
 }
 
 /// Reconciles the FelixStreams of a target until `stop`.
-pub(crate) async fn run(context: Arc<Context>, place: &Place, stop: CancellationToken) {
-    let controller = Controller::new(context.api_in(place), watcher::Config::default());
+pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: CancellationToken) {
+    let controller = Controller::new(context.api_in(target), watcher::Config::default());
     let store = controller.store();
     context.metrics.ready.streams.add(store.clone());
-    let clusters = context.api_in::<Guarded<FelixCluster>>(place);
+    let clusters = context.api_in::<Guarded<FelixCluster>>(target);
     let brokers = context.clone();
     let controller = controller.watches(clusters, watcher::Config::default(), move |cluster| {
         let namespace = cluster.namespace().unwrap_or_default();
@@ -49,7 +49,7 @@ pub(crate) async fn run(context: Arc<Context>, place: &Place, stop: Cancellation
     let reconciler = StreamReconciler {
         context: context.clone(),
     };
-    let streams = context.api_in::<Guarded<FelixStream>>(place);
+    let streams = context.api_in::<Guarded<FelixStream>>(target);
     tokio::join!(
         controllers::run(controller, reconciler, context.clone(), stop.clone()),
         release_deleted(context, streams, stop),
@@ -69,7 +69,7 @@ async fn release_deleted(context: Arc<Context>, streams: Api<Guarded<FelixStream
         })
         .take_until(stop.cancelled_owned());
     deleted
-        .for_each_concurrent(RELEASES, |stream| {
+        .for_each_concurrent(MAX_RELEASES, |stream| {
             let context = context.clone();
             async move {
                 if let Err(error) = release(&context, &stream).await {
@@ -82,7 +82,7 @@ async fn release_deleted(context: Arc<Context>, streams: Api<Guarded<FelixStream
 
 /// Releases one stream. It has a timeout, because other releases wait for it.
 pub(crate) async fn release(context: &Context, gone: &FelixStream) -> Result<(), ReconcileError> {
-    within(TIME_LIMIT, deletion::release_what_it_owned(context, gone)).await
+    with_timeout(RECONCILE_TIMEOUT, deletion::release_what_it_owned(context, gone)).await
 }
 
 /// The streams that name this cluster.

@@ -37,7 +37,7 @@ pub(crate) struct FakeApi {
 }
 
 /// A change by another client.
-type Deed = Box<dyn FnOnce(&mut State) + Send>;
+type Interference = Box<dyn FnOnce(&mut State) + Send>;
 
 /// An admission policy. It may change the body of a write like `PATCH /path`, or return the message with which it denies it.
 type Policy = Box<dyn Fn(&str, &mut Value) -> Option<String> + Send>;
@@ -51,7 +51,7 @@ pub(crate) struct State {
     requests: Vec<String>,
     writes: Vec<String>,
     crash: Option<(usize, Moment)>,
-    deed: Option<(usize, Deed)>,
+    interference: Option<(usize, Interference)>,
     refusals: Vec<(String, u16, String)>,
     policy: Option<Policy>,
     unanswered: Option<String>,
@@ -186,10 +186,14 @@ impl FakeApi {
     }
 
     /// Runs a change just before the request with this number is served. 1 is the next request.
-    pub(crate) fn before_request(&self, number: usize, deed: impl FnOnce(&mut State) + Send + 'static) {
+    pub(crate) fn before_request(
+        &self,
+        number: usize,
+        interference: impl FnOnce(&mut State) + Send + 'static,
+    ) {
         let mut state = self.lock();
         let number = state.requests.len() + number;
-        state.deed = Some((number, Box::new(deed)));
+        state.interference = Some((number, Box::new(interference)));
     }
 
     /// The requests since the last call, except watches.
@@ -237,8 +241,11 @@ impl State {
     fn answer(&mut self, method: &Method, uri: &Uri, body: &[u8]) -> (u16, Value) {
         let request = format!("{method} {}", uri.path());
         self.requests.push(request.clone());
-        if let Some((_, deed)) = self.deed.take_if(|(number, _)| *number == self.requests.len()) {
-            deed(self);
+        if let Some((_, interference)) = self
+            .interference
+            .take_if(|(number, _)| *number == self.requests.len())
+        {
+            interference(self);
         }
         let dead = |state: &Self| {
             state
@@ -391,7 +398,7 @@ impl State {
         self.version += 1;
         gone["metadata"]["resourceVersion"] = json!(self.version.to_string());
         self.watchers
-            .tell(Event::new(self.version, path, "DELETED", &gone));
+            .send(Event::new(self.version, path, "DELETED", &gone));
         Some(gone)
     }
 
@@ -404,7 +411,7 @@ impl State {
         }
         let before = self.objects.insert(path.to_owned(), object.clone());
         let kind = if before.is_some() { "MODIFIED" } else { "ADDED" };
-        self.watchers.tell(Event::new(self.version, path, kind, &object));
+        self.watchers.send(Event::new(self.version, path, kind, &object));
         object
     }
 }

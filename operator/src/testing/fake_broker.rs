@@ -26,7 +26,7 @@ use tokio_rustls::TlsAcceptor;
 pub(crate) const HOST: &str = "demo-broker-0.demo-brokers.ns.svc";
 
 /// One request.
-pub(crate) struct Asked<'a> {
+pub(crate) struct AdminRequest<'a> {
     /// The ordinal of the addressed pod. One fake stands for five brokers.
     pub(crate) ordinal: usize,
     /// For example GET.
@@ -59,7 +59,9 @@ struct Seen {
 
 impl FakeBroker {
     /// Responds to each request with the status and the body that the closure returns.
-    pub(crate) async fn start(answer: impl Fn(Asked<'_>) -> (u16, Value) + Send + Sync + 'static) -> Self {
+    pub(crate) async fn start(
+        answer: impl Fn(AdminRequest<'_>) -> (u16, Value) + Send + Sync + 'static,
+    ) -> Self {
         let (ca, ca_key, config) = certificates();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -90,7 +92,7 @@ impl FakeBroker {
                             .unwrap()
                             .requests
                             .push(format!("{} {path}", parts.method));
-                        let (status, answer) = answer(Asked {
+                        let (status, answer) = answer(AdminRequest {
                             ordinal: hosts()
                                 .iter()
                                 .position(|host| parts.headers[header::HOST] == host)
@@ -135,7 +137,7 @@ impl FakeBroker {
 }
 
 /// The response to `GET /api/v1/broker`. `mode` is null for a broker without token support.
-pub(crate) fn about_itself(mode: &Value) -> Value {
+pub(crate) fn broker_info(mode: &Value) -> Value {
     let buffer = json!({ "askedBytes": 1, "grantedBytes": 1 });
     json!({
         "clusterId": "c", "brokerId": "b", "version": "0.1.0", "authentication": mode,

@@ -45,7 +45,7 @@ pub(super) fn template(cluster: &ValidatedCluster, claims: &ClaimTemplate) -> Pe
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(CLAIM_TEMPLATE.to_owned()),
-            labels: Some(cluster.names.lasting_labels(&cluster.cluster_id)),
+            labels: Some(cluster.names.retained_labels(&cluster.cluster_id)),
             annotations: Some(string_map([(REQUESTED_STORAGE, requested_text(claims).as_str())])),
             ..ObjectMeta::default()
         },

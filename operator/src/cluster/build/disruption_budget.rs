@@ -38,7 +38,7 @@ pub(crate) fn evictions_of(budget: Option<&PodDisruptionBudget>) -> Evictions {
 /// The budget uses `maxUnavailable`, because `minAvailable: 1` would never let a single broker be evicted. A pod that is not
 /// ready does not block the drain of its node.
 pub(crate) fn disruption_budget(cluster: &ValidatedCluster, evictions: &Evictions) -> PodDisruptionBudget {
-    let (most, left_out) = match evictions {
+    let (max_unavailable, left_out) = match evictions {
         Evictions::OneAtATime => (1, None),
         Evictions::Forbidden => (0, None),
         // Kubernetes expects as many pods as the StatefulSet has, so the one that is not selected counts as unavailable.
@@ -52,7 +52,7 @@ pub(crate) fn disruption_budget(cluster: &ValidatedCluster, evictions: &Eviction
     PodDisruptionBudget {
         metadata: owned(cluster, cluster.names.broker()),
         spec: Some(PodDisruptionBudgetSpec {
-            max_unavailable: Some(IntOrString::Int(most)),
+            max_unavailable: Some(IntOrString::Int(max_unavailable)),
             selector: Some(LabelSelector {
                 match_labels: Some(cluster.names.selector()),
                 match_expressions: left_out.map(|requirement| vec![requirement]),

@@ -18,13 +18,13 @@ pub(super) fn owned(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
 }
 
 /// Metadata of an object that outlives the FelixCluster: it has no owner reference, and carries the cluster's ID.
-pub(super) fn lasting(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
+pub(super) fn retained(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
         namespace: Some(cluster.names.namespace().to_owned()),
         labels: Some(with_common(
             cluster,
-            cluster.names.lasting_labels(&cluster.cluster_id),
+            cluster.names.retained_labels(&cluster.cluster_id),
         )),
         ..ObjectMeta::default()
     }

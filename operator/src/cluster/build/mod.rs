@@ -17,7 +17,7 @@ pub(crate) use self::{
     claims::{CLASS_MARK, ClaimTemplate, requested_text},
     disruption_budget::{disruption_budget, evictions_of},
     peers::{PEER_FLAG, has_peers},
-    services::outside as outside_service,
+    services::external as external_service,
     stateful_set::{Change, Template},
 };
 use super::{material::Material, validated::ValidatedCluster};

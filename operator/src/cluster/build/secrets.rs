@@ -7,7 +7,7 @@ use k8s_openapi::{
     api::core::v1::{ConfigMap, Secret},
 };
 
-use super::metadata::{lasting, owned};
+use super::metadata::{owned, retained};
 use crate::{
     cluster::{material::Material, validated::ValidatedCluster},
     k8s::names::{MIN_REPLICAS, string_map},
@@ -15,7 +15,7 @@ use crate::{
 
 /// The CA with its key, and all CAs of the bundle. No pod of the cluster mounts it.
 pub(super) fn ca(cluster: &ValidatedCluster, material: &Material) -> Secret {
-    let mut metadata = lasting(cluster, cluster.names.ca());
+    let mut metadata = retained(cluster, cluster.names.ca());
     metadata.annotations = cluster
         .min_replicas
         .map(|count| string_map([(MIN_REPLICAS, count.to_string().as_str())]));

@@ -58,8 +58,8 @@ pub(super) fn client(cluster: &ValidatedCluster) -> Service {
 }
 
 /// Where clients outside of Kubernetes connect.
-pub(crate) fn outside(cluster: &ValidatedCluster, spec: &ExternalSpec) -> Service {
-    let mut metadata = owned(cluster, cluster.names.outside_service());
+pub(crate) fn external(cluster: &ValidatedCluster, spec: &ExternalSpec) -> Service {
+    let mut metadata = owned(cluster, cluster.names.external_service());
     let mut annotations = spec.annotations.clone();
     annotations.extend(
         spec.class_name

@@ -148,7 +148,7 @@ fn each_service_has_a_selector_of_its_own_which_selects_released_pods() {
     let services = [
         services::headless(&cluster),
         services::client(&cluster),
-        services::outside(&cluster, &external),
+        services::external(&cluster, &external),
     ];
     let selectors = BTreeSet::from(services.map(|service| service.spec.unwrap().selector.unwrap()));
     assert_eq!(selectors.len(), 3);
@@ -263,10 +263,10 @@ fn no_pod_mounts_the_key_of_the_ca() {
 #[test]
 fn what_outlives_a_cluster_has_no_owner_and_all_else_has() {
     for object in objects(&checked(&full())) {
-        let lasting = object["kind"] == "Secret" && object["metadata"]["name"] == "demo-ca";
+        let retained = object["kind"] == "Secret" && object["metadata"]["name"] == "demo-ca";
         assert_eq!(
             object["metadata"].get("ownerReferences").is_none(),
-            lasting,
+            retained,
             "{object}"
         );
         if object["kind"] == "StatefulSet" {

@@ -17,7 +17,7 @@ use rustls::{
 use serde_json::json;
 use time::{Duration, OffsetDateTime};
 
-use super::{Made, Material, SERVER_LIFE, keep, make};
+use super::{Made, Material, SERVER_LIFETIME, keep, make};
 use crate::cluster::{
     observed::{Observed, secret_text},
     test_support::{defaults, observed},
@@ -148,13 +148,13 @@ fn the_server_certificate_is_renewed_at_two_thirds_of_its_lifetime() {
     let before = renew(
         &observed,
         &cluster,
-        now() + SERVER_LIFE * 2 / 3 - Duration::hours(1),
+        now() + SERVER_LIFETIME * 2 / 3 - Duration::hours(1),
     );
     assert!(!before.1.server);
     let (after, made) = renew(
         &observed,
         &cluster,
-        now() + SERVER_LIFE * 2 / 3 + Duration::hours(1),
+        now() + SERVER_LIFETIME * 2 / 3 + Duration::hours(1),
     );
     assert_eq!(
         made,
@@ -182,7 +182,7 @@ fn other_names_need_another_certificate() {
 }
 
 #[test]
-fn a_lost_ca_key_is_made_again_and_old_clients_go_on() {
+fn a_lost_ca_key_is_recreated_and_old_clients_go_on() {
     let (mut observed, cluster) = cluster();
     let (first, _) = renew(&observed, &cluster, now());
     store(&mut observed, &first);
@@ -212,7 +212,7 @@ fn a_lost_ca_key_is_made_again_and_old_clients_go_on() {
     ));
 
     store(&mut observed, &second);
-    let later = now() + SERVER_LIFE * 2 / 3 + Duration::hours(1);
+    let later = now() + SERVER_LIFETIME * 2 / 3 + Duration::hours(1);
     let (third, _) = renew(&observed, &cluster, later);
     assert!(accepts(
         &second.bundle_pem(),

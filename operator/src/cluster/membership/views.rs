@@ -9,8 +9,7 @@ use felix_admin::MemberState;
 
 use super::Change;
 use crate::{
-    broker_api::BrokerApi,
-    brokers::{ClusterView, SMALLEST_CLUSTER},
+    brokers::{ClusterView, SMALLEST_CLUSTER, api::BrokerApi},
     cluster::validated::ValidatedCluster,
 };
 
@@ -24,7 +23,7 @@ pub(crate) struct Views {
     /// Why one of the brokers did not respond.
     pub(crate) failure: Option<String>,
     /// Why the request to bootstrap the cluster failed.
-    pub(crate) not_founded: Option<String>,
+    pub(crate) bootstrap_error: Option<String>,
     /// The ready pods whose brokers do not object to being stopped.
     pub(crate) consenting: BTreeSet<String>,
     /// The changes of members that were refused, with the brokers' messages.
@@ -54,7 +53,7 @@ impl Views {
 
     /// The pod that should bootstrap the cluster now: the first, which has the streams of a former single broker. All brokers
     /// must have responded, because volumes can be restored from a backup while the record of the bootstrap is lost.
-    pub(crate) fn founder(&self, cluster: &ValidatedCluster) -> Option<String> {
+    pub(crate) fn bootstrap_pod(&self, cluster: &ValidatedCluster) -> Option<String> {
         let is_new = cluster.replicas > 1 && self.min_replicas(cluster).is_none();
         (is_new && self.all_wait(cluster)).then(|| cluster.names.pod(0))
     }

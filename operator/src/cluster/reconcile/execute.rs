@@ -37,13 +37,13 @@ pub(super) async fn execute(
                 paused: *dry_run,
                 exposed: state.is_exposed,
             };
-            if let Some(broker) = &state.answers.reached {
-                state.authentication = Some(authentication::keep(context, cluster, broker, limits).await);
+            if let Some(broker) = &state.reports.reached {
+                state.authentication = Some(authentication::sync(context, cluster, broker, limits).await);
             }
         }
         Step::ApplyBudget { wanted, fallback } => {
             state.evictions = wanted.clone();
-            state.budget = budget::keep(context, observed, cluster, wanted, fallback).await?;
+            state.budget = budget::sync(context, observed, cluster, wanted, fallback).await?;
         }
         Step::GrowVolumes { refused_before } => {
             state.refusals = growth::grow(context, cluster, &mut state.workload, *refused_before).await?;
@@ -58,9 +58,9 @@ pub(super) async fn execute(
         }
         Step::DeferRestart(why) => state.restart = RestartStep::Wait(why.clone()),
         Step::SyncExternalService { dry_run } => {
-            let broker = state.answers.reached.as_ref().map(|broker| &broker.api);
+            let broker = state.reports.reached.as_ref().map(|broker| &broker.api);
             let broker = broker.zip(state.authentication.as_ref());
-            state.outside = external::keep(context, observed, cluster, broker, *dry_run).await?;
+            state.external = external::sync(context, observed, cluster, broker, *dry_run).await?;
         }
         Step::Poll(_) => {}
     }

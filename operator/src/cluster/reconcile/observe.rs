@@ -16,14 +16,14 @@ pub(super) async fn observe(context: &Context, observed: &Observed) -> Result<Cl
     let names = &observed.names;
     let mut state = ClusterState {
         workload: workload(context, names).await?,
-        is_exposed: observed.outside_service.is_some(),
+        is_exposed: observed.external_service.is_some(),
         ..ClusterState::default()
     };
     let pods = &state.workload.pods;
-    reports::end_silences_for_new_spec(context, &observed.cluster, pods);
+    reports::reset_backoff_for_new_spec(context, &observed.cluster, pods);
     if let Some(credentials) = credentials(context, names).await? {
         state.views = membership::observe(context, names, pods, &credentials).await;
-        state.answers = reports::observe(context, observed, pods, &state.views, &credentials).await;
+        state.reports = reports::observe(context, observed, pods, &state.views, &credentials).await;
     }
     Ok(state)
 }

@@ -112,13 +112,13 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
             let pod = pod.clone();
             steps.push(Step::ChangeMembers { pod, changes });
         }
-        steps.extend(views.founder(cluster).map(|pod| Step::Bootstrap { pod }));
+        steps.extend(views.bootstrap_pod(cluster).map(|pod| Step::Bootstrap { pod }));
     }
     // This comes before authentication: brokers keep requiring tokens while the Service exists.
     if state.is_exposed && cluster.external.is_none() && !paused {
         steps.push(Step::DeleteExternalService);
     }
-    if state.answers.reached.is_some() {
+    if state.reports.reached.is_some() {
         steps.push(Step::SyncAuthentication { dry_run: paused });
     }
     steps
@@ -176,14 +176,14 @@ fn next_restart(inputs: Inputs<'_>, state: &ClusterState) -> RestartStep {
 }
 
 fn polls(inputs: Inputs<'_>, state: &ClusterState) -> impl Iterator<Item = Poll> {
-    let (cluster, pods, answers) = (inputs.cluster, &state.workload.pods, &state.answers);
+    let (cluster, pods, reports) = (inputs.cluster, &state.workload.pods, &state.reports);
     let is_stopped = cluster.replicas == 0 && pods.is_empty();
-    let is_serving = cluster.replicas > 0 && pods.iter().all(is_ready) && answers.reached.is_some();
+    let is_serving = cluster.replicas > 0 && pods.iter().all(is_ready) && reports.reached.is_some();
     [
         (!is_stopped && !is_serving).then_some(Poll::Pods),
         (cluster.replicas > 1).then(|| poll_peers(inputs, state)),
-        answers.lacks_buffers(cluster).then_some(Poll::UdpBuffers),
-        (!answers.storage.is_empty()).then_some(Poll::Logs),
+        reports.lacks_buffers(cluster).then_some(Poll::UdpBuffers),
+        (!reports.storage.is_empty()).then_some(Poll::Logs),
         ca_replacement::awaited(inputs.observed, inputs.now).map(Poll::Ca),
     ]
     .into_iter()
@@ -228,8 +228,8 @@ impl Step {
             Self::GrowVolumes { .. } => None,
             Self::RestartPod(_) | Self::DeferRestart(_) => Some(PENDING),
             Self::SyncExternalService { .. } => {
-                let is_pending = state.outside.finding.as_ref()?.status != ConditionStatus::True;
-                (is_pending && state.answers.reached.is_some()).then_some(PENDING)
+                let is_pending = state.external.finding.as_ref()?.status != ConditionStatus::True;
+                (is_pending && state.reports.reached.is_some()).then_some(PENDING)
             }
             Self::Poll(Poll::PeersBusy | Poll::Ca(Awaited::Brokers)) => Some(FAST),
             Self::Poll(Poll::Pods) => Some(PENDING),

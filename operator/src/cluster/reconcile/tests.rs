@@ -1,6 +1,7 @@
 //! Whole reconciles against the fake API server: when idle, after drift, and with a crash at every write.
 
 mod authentication;
+mod backoff;
 mod ca;
 mod claims;
 mod external;
@@ -11,7 +12,6 @@ mod membership;
 mod races;
 mod refusals;
 mod restarts;
-mod silence;
 
 use std::collections::BTreeMap;
 
@@ -169,7 +169,7 @@ impl Lab {
 
     /// All objects, without what differs from run to run: versions, keys and what is derived from them.
     fn objects(&self) -> BTreeMap<String, Value> {
-        let without_chance = |path: String| {
+        let normalised = |path: String| {
             let mut object = self.api.get(&path).unwrap();
             let metadata = object["metadata"].as_object_mut().unwrap();
             for key in ["resourceVersion", "uid", "annotations"] {
@@ -189,7 +189,7 @@ impl Lab {
             }
             (path, object)
         };
-        self.api.paths().into_iter().map(without_chance).collect()
+        self.api.paths().into_iter().map(normalised).collect()
     }
 
     /// Crashes a reconcile before and after each of its writes, and expects the same objects in the end as without a crash.
@@ -525,7 +525,7 @@ async fn a_deletion_that_waits_says_for_what() {
 }
 
 #[tokio::test]
-async fn a_name_that_is_taken_is_said_and_nothing_of_others_is_touched() {
+async fn a_name_that_is_taken_is_reported_and_nothing_of_others_is_touched() {
     let lab = lab(&spec());
     let theirs = "/api/v1/namespaces/ns/services/demo";
     lab.api.put(

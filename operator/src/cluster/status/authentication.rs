@@ -49,7 +49,7 @@ pub(super) fn finding(
     if is_open && cluster.authentication.kind == AuthenticationKind::None {
         return None;
     }
-    Some(match (&state.authentication, &state.answers.failure) {
+    Some(match (&state.authentication, &state.reports.failure) {
         (
             Some(Applied {
                 trouble: Some(trouble),
@@ -115,7 +115,7 @@ fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
             "StillExposed",
             format!(
                 "the broker asks for tokens until Service {} is gone; its events or the operator's log say why it stays",
-                names.outside_service()
+                names.external_service()
             ),
         ),
         Trouble::KeysUnreadable { failure, refuses_all_pods } => {

@@ -7,11 +7,11 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
-use super::{ClusterState, PROGRESSING, READY, STOPPED, membership::GRAVE, shards, workload};
+use super::{ClusterState, PROGRESSING, READY, STOPPED, membership::SEVERE, shards, workload};
 use crate::{
     cluster::{
         observed::{Observed, Workload},
-        restart::{self, RestartStep, is_leaving, is_ready},
+        restart::{self, RestartStep, is_ready, is_terminating},
         validated::ValidatedCluster,
     },
     runtime::failure::Obstacle,
@@ -37,7 +37,7 @@ fn reason_in(conditions: &[Condition]) -> Option<&str> {
 
 /// The planned reason for which brokers are away.
 #[derive(Debug, PartialEq, Eq)]
-enum Plan {
+enum PlannedAbsence {
     Start,
     /// A rolling restart, with its progress as text.
     Restart(String),
@@ -55,9 +55,9 @@ pub(super) struct Health {
     /// Whether the catalogue has a leader, or needs none. If no broker responds, the ready pods decide.
     has_majority: bool,
     /// Whether quorum shards lack a replica or a leader.
-    lacks_copies: bool,
+    is_under_replicated: bool,
     lost_nodes: Option<String>,
-    plan: Option<Plan>,
+    planned: Option<PlannedAbsence>,
 }
 
 impl Health {
@@ -88,26 +88,26 @@ impl Health {
                 let ready = super::ready_pods(&state.workload);
                 views.of_majority().is_some() || (views.by_pod.is_empty() && ready * 2 > members)
             }),
-            lacks_copies: shards::replicated(state)
+            is_under_replicated: shards::replicated(state)
                 .is_some_and(|found| found.status == ConditionStatus::False),
             lost_nodes: workload::lost_nodes(pods),
-            plan: None,
+            planned: None,
         };
         let before = observed
             .cluster
             .status
             .as_ref()
             .map_or(&[][..], |status| &status.conditions);
-        let is_grave = connected.is_some_and(|connected| GRAVE.contains(&connected.reason));
-        if is_grave || health.lost_nodes.is_some() || health.is_overdue(before, pods, now) {
+        let is_severe = connected.is_some_and(|connected| SEVERE.contains(&connected.reason));
+        if is_severe || health.lost_nodes.is_some() || health.is_overdue(before, pods, now) {
             return health;
         }
         let was_starting = before.is_empty() || matches!(reason_in(before), Some(STARTING | STOPPED));
         let grows = members.unwrap_or(1) < cluster.replicas;
         if (was_starting || grows) && !(health.away.is_empty() && health.has_majority) {
-            health.plan = Some(Plan::Start);
+            health.planned = Some(PlannedAbsence::Start);
         } else if !grows && health.is_restarting(before, state, observed.cluster.spec.paused) {
-            health.plan = Some(Plan::Restart(health.restart_progress(state)));
+            health.planned = Some(PlannedAbsence::Restart(health.restart_progress(state)));
         }
         health
     }
@@ -138,7 +138,7 @@ impl Health {
             None => all_are_old && is_old(unready_since),
         };
         if self.away.is_empty() {
-            all_are_old && (self.lacks_copies || !self.has_majority)
+            all_are_old && (self.is_under_replicated || !self.has_majority)
         } else {
             self.away.iter().any(is_overdue)
         }
@@ -147,13 +147,13 @@ impl Health {
     /// Whether a restart is under way, and explains all that is missing.
     fn is_restarting(&self, before: &[Condition], state: &ClusterState, paused: bool) -> bool {
         let pods = &state.workload.pods;
-        let is_over = self.away.is_empty() && !self.lacks_copies;
+        let is_over = self.away.is_empty() && !self.is_under_replicated;
         let is_due = !self.outdated.is_empty() || (reason_in(before) == Some(RESTARTING) && !is_over);
         let is_explained = match &self.away[..] {
             [] => self.has_majority,
             [name] => match pods.iter().find(|pod| pod.name_any() == *name) {
-                Some(pod) => is_leaving(pod) || !self.outdated.contains(name),
-                None => state.said.pod_refused.is_none(),
+                Some(pod) => is_terminating(pod) || !self.outdated.contains(name),
+                None => state.explanations.pod_refused.is_none(),
             },
             _ => false,
         };
@@ -178,9 +178,11 @@ impl Health {
 
     /// The condition Ready, if a lost node or a restart is why it is False.
     pub(super) fn unready(&self) -> Option<Finding> {
-        match (&self.lost_nodes, &self.plan) {
+        match (&self.lost_nodes, &self.planned) {
             (Some(nodes), _) => Some(Finding::no(READY, "NodeNotReady", nodes)),
-            (None, Some(Plan::Restart(progress))) if !self.away.is_empty() || !self.outdated.is_empty() => {
+            (None, Some(PlannedAbsence::Restart(progress)))
+                if !self.away.is_empty() || !self.outdated.is_empty() =>
+            {
                 Some(Finding::no(READY, "Updating", progress))
             }
             (None, _) => None,
@@ -189,18 +191,20 @@ impl Health {
 
     /// The same for Progressing.
     pub(super) fn progress(&self) -> Option<Finding> {
-        match (&self.lost_nodes, &self.plan) {
+        match (&self.lost_nodes, &self.planned) {
             (Some(nodes), _) => Some(Finding::yes(PROGRESSING, "Waiting", nodes)),
-            (None, Some(Plan::Restart(progress))) => Some(Finding::yes(PROGRESSING, RESTARTING, progress)),
+            (None, Some(PlannedAbsence::Restart(progress))) => {
+                Some(Finding::yes(PROGRESSING, RESTARTING, progress))
+            }
             (None, _) => None,
         }
     }
 
     /// The condition BrokersConnected without advice for a failure, if a broker is away as planned.
     pub(super) fn explain(&self, connected: Finding) -> Finding {
-        let (reason, message) = match (&self.plan, connected.reason) {
-            (Some(Plan::Restart(progress)), "BrokerAway") => (connected.reason, progress.clone()),
-            (Some(Plan::Start), "BrokerAway") => {
+        let (reason, message) = match (&self.planned, connected.reason) {
+            (Some(PlannedAbsence::Restart(progress)), "BrokerAway") => (connected.reason, progress.clone()),
+            (Some(PlannedAbsence::Start), "BrokerAway") => {
                 ("Joining", format!("the cluster waits for {}", self.away_text))
             }
             _ => return connected,
@@ -219,24 +223,24 @@ impl Health {
         }
         let serving = self.wanted - self.away.len();
         // The broker that stops may have led the catalogue, and the election takes a moment.
-        let is_electing = matches!(self.plan, Some(Plan::Restart(_)));
+        let is_electing = matches!(self.planned, Some(PlannedAbsence::Restart(_)));
         let is_up = serving > 0 && (self.has_majority || is_electing);
         let mut message = format!("{serving} of {} brokers serve", self.wanted);
-        let reason = match &self.plan {
-            Some(Plan::Start) => STARTING,
-            Some(Plan::Restart(progress)) => {
+        let reason = match &self.planned {
+            Some(PlannedAbsence::Start) => STARTING,
+            Some(PlannedAbsence::Restart(progress)) => {
                 message.clone_from(progress);
                 RESTARTING
             }
             None if !is_up => "Down",
-            None if self.away.is_empty() && !self.lacks_copies => "Healthy",
+            None if self.away.is_empty() && !self.is_under_replicated => "Healthy",
             None => "Degraded",
         };
-        if self.plan.is_none() {
+        if self.planned.is_none() {
             let details = [
                 (!self.away.is_empty()).then(|| format!("; away: {}", self.away_text)),
                 (!self.has_majority).then(|| "; no majority is connected".to_owned()),
-                self.lacks_copies
+                self.is_under_replicated
                     .then(|| "; see condition ShardsReplicated".to_owned()),
             ];
             message.extend(details.into_iter().flatten());
@@ -246,11 +250,11 @@ impl Health {
 }
 
 /// A pod stays ready for a while after its node has died. Its peers notice sooner.
-fn serves(name: &str, state: &ClusterState, is_founded: bool) -> bool {
+fn serves(name: &str, state: &ClusterState, is_bootstrapped: bool) -> bool {
     let views = &state.views;
     let is_up = match views.of_majority() {
         Some((_, view)) => view.is_up(name),
-        None => !is_founded || views.by_pod.is_empty() || views.by_pod.contains_key(name),
+        None => !is_bootstrapped || views.by_pod.is_empty() || views.by_pod.contains_key(name),
     };
     is_up
         && state

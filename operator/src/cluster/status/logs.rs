@@ -5,11 +5,11 @@ use felix_crds::{FelixClusterStatus, Finding};
 
 use crate::{
     brokers::log_conditions::{LOGS_INTACT, STORAGE_WRITABLE, Troubles},
-    cluster::{observed::Observed, reports::Answers},
+    cluster::{observed::Observed, reports::Reports},
 };
 
 /// Whether a status has these conditions.
-pub(crate) fn tells_of_logs(status: &FelixClusterStatus) -> bool {
+pub(crate) fn has_log_conditions(status: &FelixClusterStatus) -> bool {
     status
         .conditions
         .iter()
@@ -17,16 +17,16 @@ pub(crate) fn tells_of_logs(status: &FelixClusterStatus) -> bool {
 }
 
 /// A cluster without durable streams has none.
-pub(super) fn findings(observed: &Observed, answers: &Answers) -> Vec<Finding> {
-    if answers.storage.is_empty() {
-        let unanswered = answers.brokers.is_empty() || answers.failure.is_some();
-        if unanswered && observed.cluster.status.as_ref().is_some_and(tells_of_logs) {
+pub(super) fn findings(observed: &Observed, reports: &Reports) -> Vec<Finding> {
+    if reports.storage.is_empty() {
+        let unanswered = reports.brokers.is_empty() || reports.failure.is_some();
+        if unanswered && observed.cluster.status.as_ref().is_some_and(has_log_conditions) {
             let unknown = |kind| Finding::unknown(kind, "NoAnswer", "no broker can be asked at present");
             return vec![unknown(STORAGE_WRITABLE), unknown(LOGS_INTACT)];
         }
         return Vec::new();
     }
-    let shards = |count: fn(&Storage<u64>) -> u64| match answers
+    let shards = |count: fn(&Storage<u64>) -> u64| match reports
         .storage
         .iter()
         .map(count)
@@ -37,7 +37,7 @@ pub(super) fn findings(observed: &Observed, answers: &Answers) -> Vec<Finding> {
         many => Some(format!("{many} shards (their FelixStreams name them)")),
     };
     let troubles = Troubles {
-        full: answers.storage.iter().any(|storage| storage.full),
+        full: reports.storage.iter().any(|storage| storage.full),
         failed: shards(|storage| storage.failed_shards),
         unreadable: shards(|storage| storage.unreadable_shards),
         damaged: shards(|storage| storage.damaged_shards),

@@ -20,7 +20,7 @@ use crate::{
 pub(crate) const BROKERS_CONNECTED: &str = "BrokersConnected";
 
 /// Reasons that only the brokers know of, and that may need a person.
-pub(super) const GRAVE: [&str; 4] = ["BrokerTooOld", "VolumeLost", "VolumeRefused", "VolumesEmpty"];
+pub(super) const SEVERE: [&str; 4] = ["BrokerTooOld", "VolumeLost", "VolumeRefused", "VolumesEmpty"];
 
 /// The condition, unless there is one broker or none.
 pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Finding> {
@@ -28,18 +28,18 @@ pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Optio
         return None;
     }
     let views = &state.views;
-    let is_founded = views.min_replicas(cluster).is_some();
-    let finding = too_old(state, is_founded).or_else(|| refused_volume(cluster, state));
+    let is_bootstrapped = views.min_replicas(cluster).is_some();
+    let finding = too_old(state, is_bootstrapped).or_else(|| refused_volume(cluster, state));
     Some(
         finding.unwrap_or_else(|| match (views.of_majority(), &views.failure) {
             (Some((_, view)), _) => with_majority(cluster, view, state),
-            (None, Some(failure)) if views.by_pod.is_empty() || !is_founded => {
+            (None, Some(failure)) if views.by_pod.is_empty() || !is_bootstrapped => {
                 let message =
                     format!("{failure}. Let the operator connect to TCP port {ADMIN_PORT} of the brokers");
                 Finding::unknown(BROKERS_CONNECTED, "NoAnswer", message)
             }
-            (None, _) if is_founded => without_majority(cluster, state),
-            (None, _) => founding(cluster, state),
+            (None, _) if is_bootstrapped => without_majority(cluster, state),
+            (None, _) => bootstrapping(cluster, state),
         }),
     )
 }
@@ -61,16 +61,16 @@ pub(super) fn readiness(
     }
     let knows_no_cause = ready.status == ConditionStatus::True || ready.reason == "Starting";
     match connected.filter(|connected| connected.status != ConditionStatus::True) {
-        Some(connected) if knows_no_cause || GRAVE.contains(&connected.reason) => {
+        Some(connected) if knows_no_cause || SEVERE.contains(&connected.reason) => {
             Finding::no(READY, connected.reason, &connected.message)
         }
         Some(_) | None => ready,
     }
 }
 
-fn too_old(state: &ClusterState, is_founded: bool) -> Option<Finding> {
+fn too_old(state: &ClusterState, is_bootstrapped: bool) -> Option<Finding> {
     state.workload.pods.iter().any(refuses_peers).then(|| {
-        let way_back = if is_founded { "" } else { ", or spec.replicas to 1" };
+        let way_back = if is_bootstrapped { "" } else { ", or spec.replicas to 1" };
         let message = format!(
             "the broker's image is too old for several brokers, and an upgrade of the operator does not change it. Set spec.image to \
              a newer one{way_back}"
@@ -87,8 +87,8 @@ fn refuses_peers(pod: &Pod) -> bool {
         .iter()
         .flat_map(|status| status.container_statuses.iter().flatten());
     let states = containers.flat_map(|container| container.state.iter().chain(&container.last_state));
-    let mut last_words = states.filter_map(|state| state.terminated.as_ref()?.message.as_ref());
-    last_words.any(|words| words.contains(&format!("unexpected argument '{PEER_FLAG}'")))
+    let mut messages = states.filter_map(|state| state.terminated.as_ref()?.message.as_ref());
+    messages.any(|words| words.contains(&format!("unexpected argument '{PEER_FLAG}'")))
 }
 
 fn refused_volume(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Finding> {
@@ -106,9 +106,9 @@ fn refused_volume(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Fi
     Some(Finding::no(BROKERS_CONNECTED, "VolumeRefused", message))
 }
 
-fn founding(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
+fn bootstrapping(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
     let first = cluster.names.pod(0);
-    if let Some(error) = &state.views.not_founded {
+    if let Some(error) = &state.views.bootstrap_error {
         return Finding::no(
             BROKERS_CONNECTED,
             "NotFounded",

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use super::{ClusterState, workload::unscheduled};
 use crate::cluster::{
     growth::{CANNOT_GROW, Size, size},
-    storage::{FOREIGN_CLAIM, STORAGE_BOUND, is_bound, is_leaving, is_lost, other_class},
+    storage::{FOREIGN_CLAIM, STORAGE_BOUND, is_bound, is_lost, is_terminating, other_class},
     validated::ValidatedCluster,
 };
 
@@ -58,7 +58,7 @@ fn trouble(
         );
         return Some(Finding::no(STORAGE_BOUND, "Lost", message));
     }
-    if is_leaving(claim) {
+    if is_terminating(claim) {
         let message = format!("claim {name} is being deleted: it goes, with its data, when its pod goes");
         return Some(Finding::yes(STORAGE_BOUND, "Leaving", message));
     }
@@ -75,7 +75,7 @@ fn trouble(
         Size::UnderWay { has } => {
             let message = format!(
                 "claim {name} grows from {has} to {wanted} bytes. If its storage refuses, put spec.storage.size back to {has}.{}",
-                told(state)
+                event_quote(state)
             );
             Some(Finding::yes(STORAGE_BOUND, "Growing", message))
         }
@@ -96,8 +96,8 @@ fn trouble(
     }
 }
 
-fn told(state: &ClusterState) -> String {
-    let event = state.said.claim_event.as_ref();
+fn event_quote(state: &ClusterState) -> String {
+    let event = state.explanations.claim_event.as_ref();
     event
         .map(|event| format!(" Kubernetes says: {event}"))
         .unwrap_or_default()
@@ -113,21 +113,21 @@ fn no_node(state: &ClusterState) -> String {
 }
 
 fn unbound(claim: &str, state: &ClusterState) -> Finding {
-    let facts = &state.said;
-    let told = told(state);
+    let facts = &state.explanations;
+    let event_quote = event_quote(state);
     match &facts.unknown_class {
         Some(class) => Finding::no(
             STORAGE_BOUND,
             "UnknownStorageClass",
             format!(
                 "claim {claim} waits for StorageClass {class:?}, which does not exist: correct spec.storage.className or \
-                 make the class.{told}"
+                 make the class.{event_quote}"
             ),
         ),
         None => Finding::no(
             STORAGE_BOUND,
             "Pending",
-            format!("claim {claim} has no volume yet.{told}{}", no_node(state)),
+            format!("claim {claim} has no volume yet.{event_quote}{}", no_node(state)),
         ),
     }
 }

@@ -11,7 +11,7 @@ use crate::cluster::{
     diagnostics::Explanations,
     growth::Refusal,
     observed::Workload,
-    reports::Answers,
+    reports::Reports,
     restart::RestartStep,
     test_support::{defaults, observed, stateful_set},
     validate::validate,
@@ -60,9 +60,9 @@ fn serving() -> ClusterState {
             pods: vec![ready_pod()],
             claims: vec![claim("Bound", "fast")],
         },
-        answers: Answers {
+        reports: Reports {
             brokers: vec![broker((8, 8), (8, 8))],
-            ..Answers::default()
+            ..Reports::default()
         },
         ..ClusterState::default()
     }
@@ -126,33 +126,33 @@ fn a_serving_cluster() {
 }
 
 #[test]
-fn clamped_buffers_are_told_with_the_remedy_and_do_not_matter_for_ready() {
+fn clamped_buffers_are_reported_with_the_remedy_and_do_not_matter_for_ready() {
     let mut state = serving();
-    state.answers.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 4_194_304))];
-    let told = "asked for 8388608 bytes to receive and was granted 212992, asked for 8388608 bytes to send and was \
+    state.reports.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 4_194_304))];
+    let reported = "asked for 8388608 bytes to receive and was granted 212992, asked for 8388608 bytes to send and was \
                 granted 4194304. Raise net.core.rmem_max to 8388608";
-    expect(&state, "UdpBuffersGranted", False, "Clamped", told);
+    expect(&state, "UdpBuffersGranted", False, "Clamped", reported);
     expect(&state, "Ready", True, "Serving", "");
-    state.answers.brokers = vec![broker((8, 8), (64 << 20, 32 << 20))];
-    let told = "the node tuner stops at 33554432: raise the chart's nodeTuner.maxBytes";
-    expect(&state, "UdpBuffersGranted", False, "Clamped", told);
-    state.answers.brokers = vec![broker((8, 8), (8, 4))];
+    state.reports.brokers = vec![broker((8, 8), (64 << 20, 32 << 20))];
+    let reported = "the node tuner stops at 33554432: raise the chart's nodeTuner.maxBytes";
+    expect(&state, "UdpBuffersGranted", False, "Clamped", reported);
+    state.reports.brokers = vec![broker((8, 8), (8, 4))];
     expect(&state, "UdpBuffersGranted", False, "Clamped", "granted 4");
-    state.answers.brokers.clear();
+    state.reports.brokers.clear();
     expect(&state, "UdpBuffersGranted", Unknown, "NoBroker", "");
 }
 
 #[test]
 fn what_every_node_grants_is_no_warning_where_nobody_asks_for_more() {
     let mut state = serving();
-    state.answers.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 212_992))];
+    state.reports.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 212_992))];
     for default in [json!({}), json!({ "receiveBytes": "8Mi" })] {
-        let told = condition(
+        let reported = condition(
             &status_with(&json!({ "udpBuffers": default }), &state),
             "UdpBuffersGranted",
         );
-        assert_eq!((told.status, told.reason.as_str()), (True, "NodeDefault"));
-        assert!(told.message.contains("212992"), "{}", told.message);
+        assert_eq!((reported.status, reported.reason.as_str()), (True, "NodeDefault"));
+        assert!(reported.message.contains("212992"), "{}", reported.message);
     }
 }
 
@@ -181,7 +181,7 @@ fn an_unknown_storage_class_is_named() {
     let mut state = serving();
     state.workload.pods = vec![pod(json!({}))];
     state.workload.claims = vec![claim("Pending", "fsat")];
-    state.said = Explanations {
+    state.explanations = Explanations {
         unknown_class: Some("fsat".to_owned()),
         claim_event: Some("storageclass \"fsat\" not found".to_owned()),
         pod_refused: None,
@@ -195,14 +195,14 @@ fn an_unknown_storage_class_is_named() {
             "\"fsat\", which does not exist",
         );
     }
-    state.said.unknown_class = None;
+    state.explanations.unknown_class = None;
     expect(&state, "StorageBound", False, "Pending", "Kubernetes says");
     state.workload.claims.clear();
     expect(&state, "StorageBound", False, "NoClaim", "data-demo-broker-0");
 }
 
 #[test]
-fn a_bound_volume_that_is_too_small_is_told_and_serves() {
+fn a_bound_volume_that_is_too_small_is_reported_and_serves() {
     let mut state = serving();
     let claim = &mut state.workload.claims[0];
     claim.status.as_mut().unwrap().capacity = serde_json::from_value(json!({ "storage": "512Mi" })).unwrap();
@@ -216,7 +216,7 @@ fn a_bound_volume_that_is_too_small_is_told_and_serves() {
     expect(&state, "StorageBound", True, "CannotGrow", "the class says no");
     expect(&state, "Ready", True, "Serving", "");
     state.refusals.clear();
-    state.said.claim_event = Some("waiting for a driver".to_owned());
+    state.explanations.claim_event = Some("waiting for a driver".to_owned());
     let spec = state.workload.claims[0].spec.as_mut().unwrap();
     spec.resources = serde_json::from_value(json!({ "requests": { "storage": "1Gi" } })).unwrap();
     expect(
@@ -231,7 +231,7 @@ fn a_bound_volume_that_is_too_small_is_told_and_serves() {
 }
 
 #[test]
-fn a_volume_that_is_lost_or_about_to_go_is_told() {
+fn a_volume_that_is_lost_or_about_to_go_is_reported() {
     let mut state = serving();
     state.workload.claims = vec![claim("Lost", "fast")];
     state.workload.claims[0].spec.as_mut().unwrap().volume_name = Some("pv".to_owned());
@@ -245,7 +245,7 @@ fn a_volume_that_is_lost_or_about_to_go_is_told() {
 }
 
 #[test]
-fn a_claim_that_waits_for_the_scheduler_tells_what_the_scheduler_lacks() {
+fn a_claim_that_waits_for_the_scheduler_reports_what_the_scheduler_lacks() {
     let mut state = serving();
     state.workload.claims = vec![claim("Pending", "late")];
     state.workload.pods = vec![pod(json!({
@@ -307,11 +307,11 @@ fn trouble_of_pods_is_named_in_words_that_stay_the_same() {
 }
 
 #[test]
-fn a_pod_that_is_not_made_is_told_with_what_kubernetes_says() {
+fn a_pod_that_is_not_made_is_reported_with_what_kubernetes_says() {
     let mut state = serving();
     state.workload.pods.clear();
     state.restart = RestartStep::Wait("a pod is missing".to_owned());
-    state.said.pod_refused = Some("exceeded quota".to_owned());
+    state.explanations.pod_refused = Some("exceeded quota".to_owned());
     expect(&state, "Ready", False, "NoPod", "exceeded quota");
     state.workload.claims = vec![claim("Pending", "late")];
     expect(&state, "Ready", False, "NoPod", "exceeded quota");
@@ -361,10 +361,10 @@ fn paused_is_told() {
 }
 
 #[test]
-fn the_state_of_logs_is_told_once_there_are_any_and_is_unknown_without_a_broker() {
+fn the_state_of_logs_is_reported_once_there_are_any_and_is_unknown_without_a_broker() {
     let mut state = serving();
-    assert!(!super::tells_of_logs(&status_of(&state)));
-    for (said, kind, holds, reason, part) in [
+    assert!(!super::has_log_conditions(&status_of(&state)));
+    for (explanations, kind, holds, reason, part) in [
         (json!({}), "StorageWritable", True, "Writable", ""),
         (json!({}), "LogsIntact", True, "NoDamageFound", ""),
         (
@@ -410,13 +410,13 @@ fn the_state_of_logs_is_told_once_there_are_any_and_is_unknown_without_a_broker(
             "1 shard ",
         ),
     ] {
-        state.answers.storage = vec![serde_json::from_value(said).unwrap()];
+        state.reports.storage = vec![serde_json::from_value(explanations).unwrap()];
         expect(&state, kind, holds, reason, part);
     }
     let mut observed = observed(&spec());
     observed.cluster.status = Some(status_of(&state));
     let validated = validate(&observed, &defaults()).unwrap();
-    state.answers = Answers::default();
+    state.reports = Reports::default();
     let silent = status(&observed, &validated, &state, NOW);
     assert_eq!(condition(&silent, "LogsIntact").status, Unknown);
 }

@@ -8,20 +8,20 @@ use super::{ClusterState, READY};
 use crate::cluster::{restart, validated::ValidatedCluster};
 
 /// Reasons of a waiting container that are transient.
-const PASSING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+const TRANSIENT: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// Why the pods are not ready. `why` is the message to use if nothing more specific is known.
 pub(super) fn diagnose(cluster: &ValidatedCluster, state: &ClusterState, why: &str) -> Finding {
     let pods = &state.workload.pods;
     if pods.len() < usize::try_from(cluster.replicas).unwrap_or_default() {
-        let told = state
-            .said
+        let event_quote = state
+            .explanations
             .pod_refused
             .as_ref()
             .map(|e| format!(" Kubernetes says: {e}"))
             .unwrap_or_default();
         let message = format!(
-            "StatefulSet {} has not made every pod yet.{told}",
+            "StatefulSet {} has not made every pod yet.{event_quote}",
             cluster.names.broker()
         );
         return Finding::no(READY, "NoPod", message);
@@ -76,13 +76,13 @@ fn has_lost_node(pod: &Pod) -> bool {
 
 /// Whether a pod says that it will not become ready by itself.
 pub(super) fn is_stuck(pod: &Pod) -> bool {
-    !restart::is_leaving(pod) && trouble(pod).is_some()
+    !restart::is_terminating(pod) && trouble(pod).is_some()
 }
 
 /// The reason and the message that follow from a pod's own status.
 fn trouble(pod: &Pod) -> Option<(&'static str, String)> {
     let name = pod.name_any();
-    if restart::is_leaving(pod) {
+    if restart::is_terminating(pod) {
         let pod = with_node(&name, std::slice::from_ref(pod));
         return Some(("Stopping", format!("pod {pod} is stopping")));
     }
@@ -111,7 +111,7 @@ fn waiting_trouble(
     waiting: &ContainerStateWaiting,
 ) -> Option<(&'static str, String)> {
     let word = waiting.reason.as_deref()?;
-    if PASSING.contains(&word) {
+    if TRANSIENT.contains(&word) {
         return None;
     }
     let reason = match word {

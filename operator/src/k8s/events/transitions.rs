@@ -4,7 +4,7 @@ use felix_crds::{Condition, ConditionStatus};
 use kube::runtime::events::EventType;
 
 /// Reasons that every start goes through. They are a warning only if the condition was True before.
-const PASSING: [&str; 8] = [
+const TRANSIENT: [&str; 8] = [
     "Founding",
     "Joining",
     "NoClaim",
@@ -15,7 +15,7 @@ const PASSING: [&str; 8] = [
     "WaitingForBrokers",
 ];
 /// Reasons that result from a user's request.
-const WANTED: [&str; 6] = [
+const REQUESTED: [&str; 6] = [
     "CorrectingStorage",
     "Restarting",
     "ScalingDown",
@@ -81,9 +81,9 @@ fn is_same(old: &Condition, new: &Condition) -> bool {
 
 fn is_trouble(old: Option<&Condition>, new: &Condition, planned: bool) -> bool {
     let reason = new.reason.as_str();
-    if new.status == ConditionStatus::True || WANTED.contains(&reason) {
+    if new.status == ConditionStatus::True || REQUESTED.contains(&reason) {
         false
-    } else if PASSING.contains(&reason) {
+    } else if TRANSIENT.contains(&reason) {
         !planned && old.is_some_and(|old| old.status == ConditionStatus::True)
     } else {
         !(planned && ABSENCE.contains(&reason))

@@ -179,7 +179,7 @@ async fn a_label_that_somebody_puts_on_the_lease_does_not_end_the_leader() {
     let first = candidate(&server, "a");
     assert!(first.acquire(&CancellationToken::new()).await);
     server.lock().unwrap().disturbed = 2;
-    assert_eq!(first.renew().await.unwrap(), Renewal::Overtaken);
+    assert_eq!(first.renew().await.unwrap(), Renewal::Conflict);
     let released = CancellationToken::new();
     let hold = first.hold(&released);
     let release_later = async {

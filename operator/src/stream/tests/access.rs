@@ -3,14 +3,14 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
-use crate::testing::fake_broker::about_itself;
+use crate::testing::fake_broker::broker_info;
 
 const NAME: &str = "stream-0";
 
 /// The cluster's spec has the type `kind`, and its broker says `mode`.
 async fn lab_of(kind: &str, mode: Value) -> Lab {
     let lab = lab_with(1, move |asked| {
-        (asked.path == "/api/v1/broker").then(|| (200, about_itself(&mode)))
+        (asked.path == "/api/v1/broker").then(|| (200, broker_info(&mode)))
     })
     .await;
     set_type(&lab, kind);
@@ -20,7 +20,7 @@ async fn lab_of(kind: &str, mode: Value) -> Lab {
 fn set_type(lab: &Lab, kind: &str) {
     let spec = json!({ "storage": { "size": "1Gi" }, "authentication": { "type": kind } });
     lab.edit(CLUSTER, "/spec", spec);
-    lab.change_is_told(POD);
+    lab.watch_reports(POD);
 }
 
 /// Writes `spec.access`, and gives the rules that the broker holds afterwards.
@@ -100,7 +100,7 @@ async fn a_change_that_others_overtake_is_tried_again_at_once() {
 #[tokio::test]
 async fn a_field_that_the_broker_refuses_holds_up_no_revocation() {
     let lab = lab_with(1, |asked| match asked.path {
-        "/api/v1/broker" => Some((200, about_itself(&json!("token")))),
+        "/api/v1/broker" => Some((200, broker_info(&json!("token")))),
         _ => (asked.body["spec"]["overload"] == "shed").then(|| (422, json!({ "code": "Invalid" }))),
     })
     .await;
@@ -114,14 +114,14 @@ async fn a_field_that_the_broker_refuses_holds_up_no_revocation() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_told_and_a_refused_finalizer_holds_up_no_rule() {
+async fn a_refusal_is_reported_and_a_refused_finalizer_holds_up_no_rule() {
     let lab = lab_of("Token", json!("token")).await;
     write(&lab, &Value::Null).await;
     let spec = json!({ "clusterRef": { "name": "demo" }, "access": [], "deletionPolicy": "Delete" });
     lab.edit(&path(NAME), "/spec", spec);
     for request in [format!("PATCH {}", path(NAME)), format!("GET {TOKEN}")] {
         lab.api.refuse(&request, 403, &request);
-        lab.change_is_told(POD);
+        lab.watch_reports(POD);
         let reconciler = StreamReconciler {
             context: lab.context.clone(),
         };

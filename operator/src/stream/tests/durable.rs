@@ -50,7 +50,7 @@ async fn the_broker_gets_only_the_limits_that_are_set() {
 }
 
 #[tokio::test]
-async fn a_trouble_is_told_once_and_ends_with_its_cause() {
+async fn a_trouble_is_reported_once_and_ends_with_its_cause() {
     let lab = durable().await;
     for (storage, reason, words) in [
         (
@@ -98,7 +98,7 @@ async fn an_old_list_does_not_end_a_new_trouble() {
 }
 
 #[tokio::test]
-async fn each_new_incarnation_is_told_as_a_loss_until_it_is_accepted() {
+async fn each_new_incarnation_is_reported_as_a_loss_until_it_is_accepted() {
     let lab = durable().await;
     for (former, next) in [("life of stream-0", "second"), ("second", "third")] {
         lab.edit_held(NAME, "/incarnation", json!(next));
@@ -131,7 +131,7 @@ async fn a_stream_warns_of_its_absent_broker_unless_that_is_restarted() {
         cluster["status"] =
             json!({ "conditions": felix_crds::merge(&[], &[available], 1, "2026-01-01T00:00:00Z") });
         lab.api.put(CLUSTER, cluster);
-        lab.change_is_told(POD);
+        lab.watch_reports(POD);
         lab.api.remove(POD);
         lab.reconcile(NAME).await;
         let event = lab

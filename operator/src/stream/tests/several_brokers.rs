@@ -80,7 +80,7 @@ async fn a_quorum_stream_needs_three_brokers_that_know_its_class() {
 }
 
 #[tokio::test]
-async fn shards_that_were_lost_with_a_volume_are_told_until_that_is_accepted() {
+async fn shards_that_were_lost_with_a_volume_are_reported_until_that_is_accepted() {
     let lab = three(|_| cluster_view(&[true; 3])).await;
     let path = set_class(&lab, "durable");
     lab.reconcile("stream-0").await;

@@ -44,7 +44,7 @@ impl Event {
 
 impl Watchers {
     /// Sends an event to all matching watches.
-    pub(super) fn tell(&mut self, event: Event) {
+    pub(super) fn send(&mut self, event: Event) {
         self.open.retain(|(selection, told)| {
             !selection.covers(&event.path, &event.object) || told.unbounded_send(event.line()).is_ok()
         });
@@ -54,15 +54,15 @@ impl Watchers {
     /// The body of a watch response, which never ends.
     pub(super) fn open(&mut self, selection: Selection, query: &str) -> UnsyncBoxBody<Bytes, Infallible> {
         let since: u64 = parameter(query, "resourceVersion").parse().unwrap_or_default();
-        let (tell, told) = mpsc::unbounded();
+        let (send, told) = mpsc::unbounded();
         let missed = self
             .past
             .iter()
             .filter(|event| event.version > since && selection.covers(&event.path, &event.object));
         for event in missed {
-            tell.unbounded_send(event.line()).unwrap();
+            send.unbounded_send(event.line()).unwrap();
         }
-        self.open.push((selection, tell));
+        self.open.push((selection, send));
         StreamBody::new(told.map(|line| Ok(Frame::data(line)))).boxed_unsync()
     }
 }

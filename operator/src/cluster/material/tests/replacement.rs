@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    fn told(&self) -> String {
+    fn reported(&self) -> String {
         let now = jiff::Timestamp::from_second(self.now.unix_timestamp()).unwrap();
         let finding = finding(&self.observed, &now.to_string());
         finding.map_or_else(String::new, |found| {
@@ -115,8 +115,8 @@ impl World {
     }
 
     #[track_caller]
-    fn assert_told(&self, words: &str) {
-        assert!(self.told().contains(words), "{}", self.told());
+    fn assert_message(&self, words: &str) {
+        assert!(self.reported().contains(words), "{}", self.reported());
     }
 }
 
@@ -131,8 +131,8 @@ fn all_trust_each_other_whenever_the_operator_dies_and_files_arrive() {
         let mut world = World::new();
         annotate(&mut world.observed, REPLACE_CA, "one");
         let (mut history, mut asks_again) = (vec![world.published()], seed % 2 == 0);
-        while !world.told().starts_with("Replaced") {
-            assert!(history.len() < 500, "seed {seed}: {}", world.told());
+        while !world.reported().starts_with("Replaced") {
+            assert!(history.len() < 500, "seed {seed}: {}", world.reported());
             world.reconcile(1 + below(3));
             if below(2) == 0 {
                 world.brokers[below(3)] = world.files();
@@ -147,7 +147,7 @@ fn all_trust_each_other_whenever_the_operator_dies_and_files_arrive() {
             let bundles = world.brokers.iter().map(|files| &files.bundle);
             for bundle in bundles.chain([late_client, &world.published()]) {
                 let accepts_all = world.brokers.iter().all(|files| world.accepts(bundle, files));
-                assert!(accepts_all, "seed {seed}: {}", world.told());
+                assert!(accepts_all, "seed {seed}: {}", world.reported());
             }
         }
         let bundles = world.brokers.iter().map(|files| &files.bundle);
@@ -168,31 +168,31 @@ fn all_trust_each_other_whenever_the_operator_dies_and_files_arrive() {
 }
 
 #[test]
-fn the_condition_tells_each_step_and_whom_it_waits_for() {
+fn the_condition_reports_each_step_and_whom_it_waits_for() {
     let mut world = World::new();
-    assert_eq!(world.told(), "");
+    assert_eq!(world.reported(), "");
     annotate(&mut world.observed, REPLACE_CA, "one");
-    world.assert_told("Pending: step 1 of 3");
+    world.assert_message("Pending: step 1 of 3");
     world.settle(false);
-    world.assert_told("switch to the new CA at 2027-01-15T08:02:00Z");
+    world.assert_message("switch to the new CA at 2027-01-15T08:02:00Z");
     annotate(&mut world.observed, REPLACE_CA_DELAY, "soon");
     world.settle(false);
-    world.assert_told("InvalidDelay: annotation felix.dev/replace-ca-delay");
+    world.assert_message("InvalidDelay: annotation felix.dev/replace-ca-delay");
     annotate(&mut world.observed, REPLACE_CA_DELAY, "0s");
     for step in 1..=3 {
         let files = world.files();
         world.brokers[..2].fill(files.clone());
         world.settle(false);
-        world.assert_told(&format!("WaitingForBrokers: step {step} of 3"));
-        world.assert_told("pod demo-broker-2");
+        world.assert_message(&format!("WaitingForBrokers: step {step} of 3"));
+        world.assert_message("pod demo-broker-2");
         world.brokers[2] = files;
         world.settle(false);
     }
-    world.assert_told("Replaced: ");
+    world.assert_message("Replaced: ");
 }
 
 #[test]
-fn a_broker_that_does_not_tell_is_not_taken_to_have_withdrawn_the_old_ca() {
+fn a_broker_that_does_not_report_is_not_taken_to_have_withdrawn_the_old_ca() {
     let mut world = World::new();
     annotate(&mut world.observed, REPLACE_CA, "one");
     annotate(&mut world.observed, REPLACE_CA_DELAY, "0s");
@@ -202,7 +202,7 @@ fn a_broker_that_does_not_tell_is_not_taken_to_have_withdrawn_the_old_ca() {
             let (material, _) = renew(&world.observed, &world.cluster, now());
             store(&mut world.observed, &material);
         }
-        world.told()
+        world.reported()
     };
     let older = |has_peers| BrokerTrust::Answered {
         shows_newest: true,
@@ -221,7 +221,7 @@ fn after_a_renewal_the_old_ca_signs_for_60_days_even_for_other_names() {
     world.settle(true);
     world.now += Duration::days(40);
     world.settle(true);
-    world.assert_told("WaitingForClients");
+    world.assert_message("WaitingForClients");
     world.now += Duration::days(59);
     world
         .cluster
@@ -238,7 +238,10 @@ fn after_a_renewal_the_old_ca_signs_for_60_days_even_for_other_names() {
     world.now += Duration::days(1);
     world.settle(true);
     assert!(!world.accepts(&old_copy, &world.files()));
-    assert_eq!((split(&world.published()).len(), world.told().as_str()), (1, ""));
+    assert_eq!(
+        (split(&world.published()).len(), world.reported().as_str()),
+        (1, "")
+    );
 }
 
 #[test]
@@ -247,14 +250,14 @@ fn a_served_request_does_not_shorten_the_time_after_a_lost_key() {
     annotate(&mut world.observed, REPLACE_CA, "one");
     annotate(&mut world.observed, REPLACE_CA_DELAY, "0s");
     world.settle(true);
-    world.assert_told("Replaced");
+    world.assert_message("Replaced");
     let copy = world.published();
     world.observed.ca = None;
     world.settle(true);
     world.now += Duration::days(59);
     world.settle(true);
     assert!(world.accepts(&copy, &world.files()));
-    world.assert_told("the old CA's key is lost");
+    world.assert_message("the old CA's key is lost");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::{
-    broker_api::{BrokerApi, Endpoint},
+    brokers::api::{BrokerApi, Endpoint},
     cluster::{
         authentication::{self, Trouble},
         membership::Change,
@@ -38,7 +38,7 @@ fn healthy(mut spec: Value) -> Case {
         pod["metadata"]["name"] = json!(name);
         pod["status"] = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
         state.workload.pods.push(serde_json::from_value(pod).unwrap());
-        state.answers.reached = Some(reached());
+        state.reports.reached = Some(reached());
     }
     state.workload.stateful_set = Some(set);
     let applied = Applied {
@@ -273,8 +273,9 @@ fn with_small_buffers() -> BrokerStatus {
 fn the_requeue_time_of_a_single_broker_is_the_shortest_that_a_step_asks_for() {
     type Edit = fn(&mut Case);
     let buffers = || json!({ "udpBuffers": { "receiveBytes": 65_536 } });
-    let clamp: Edit = |case| case.state.answers.brokers = vec![with_small_buffers()];
-    let pending: Edit = |case| case.state.outside.finding = Some(Finding::no("ExternalReady", "Pending", ""));
+    let clamp: Edit = |case| case.state.reports.brokers = vec![with_small_buffers()];
+    let pending: Edit =
+        |case| case.state.external.finding = Some(Finding::no("ExternalReady", "Pending", ""));
     let mut stopped = external();
     stopped["replicas"] = json!(0);
     let cases: [(&str, Value, Edit, Option<u64>); 9] = [
@@ -287,7 +288,7 @@ fn the_requeue_time_of_a_single_broker_is_the_shortest_that_a_step_asks_for() {
         (
             "unreachable",
             json!({}),
-            |case| case.state.answers.reached = None,
+            |case| case.state.reports.reached = None,
             Some(15),
         ),
         ("default buffers", json!({}), clamp, None),
@@ -295,7 +296,7 @@ fn the_requeue_time_of_a_single_broker_is_the_shortest_that_a_step_asks_for() {
         (
             "logs",
             json!({}),
-            |case| case.state.answers.storage = vec![serde_json::from_value(json!({})).unwrap()],
+            |case| case.state.reports.storage = vec![serde_json::from_value(json!({})).unwrap()],
             Some(60),
         ),
         (

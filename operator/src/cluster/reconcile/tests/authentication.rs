@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use super::*;
 use crate::{
     k8s::signing_keys::{DISCOVERY_PATH, KEYS_PATH, SigningKeys},
-    testing::fake_broker::{FakeBroker, about_itself},
+    testing::fake_broker::{FakeBroker, broker_info},
 };
 
 /// A cluster whose broker answers.
@@ -26,7 +26,7 @@ pub(super) async fn served() -> Served {
             *put = asked.body;
         }
         let answer = match asked.path {
-            "/api/v1/broker" => about_itself(&put["spec"]["type"]),
+            "/api/v1/broker" => broker_info(&put["spec"]["type"]),
             "/api/v1/authentication" => json!({ "spec": put["spec"] }),
             _ => json!({ "streams": [{
                 "name": "orders", "incarnation": "1", "owner": "FelixStream/ns/first",
@@ -65,7 +65,7 @@ impl Served {
     }
 
     /// The column and the reason of Ready.
-    pub(super) fn told(&self) -> String {
+    pub(super) fn reported(&self) -> String {
         let column = self.lab.cluster().unwrap().status.unwrap().authentication;
         format!("{:?} {}", column.unwrap(), self.lab.condition("Ready").reason)
     }
@@ -106,16 +106,16 @@ async fn types_change_without_a_restart_and_the_owners_rules_come_with_them() {
         "streams": { "orders": rules("shop/first") },
     });
     assert_eq!(*served.put.lock().unwrap(), expected);
-    assert_eq!(served.told(), "Audit Serving");
+    assert_eq!(served.reported(), "Audit Serving");
     served.set(json!({ "type": "Token" })).await;
-    assert_eq!(served.told(), "Token Serving");
+    assert_eq!(served.reported(), "Token Serving");
     assert_eq!(served.put.lock().unwrap()["streams"], expected["streams"]);
     assert_eq!(template(), before);
     served
         .set(json!({ "type": "None", "access": rules("ops/*") }))
         .await;
     assert_eq!(served.document(), json!({ "type": "none" }));
-    assert_eq!(served.told(), "Open Serving");
+    assert_eq!(served.reported(), "Open Serving");
 }
 
 #[tokio::test]
@@ -156,7 +156,7 @@ async fn the_last_good_keys_outlast_an_emptied_broker_and_a_restart_of_the_opera
         .await;
     assert_eq!(served.document()["kubernetes"], good["kubernetes"]);
     assert_eq!(served.document()["access"], rules("ops/*"));
-    assert_eq!(served.told(), "Token Serving");
+    assert_eq!(served.reported(), "Token Serving");
     assert_eq!(
         served.lab.condition("AuthenticationApplied").reason,
         "KeysUnreadable"
@@ -171,7 +171,7 @@ async fn without_any_keys_the_broker_is_closed_all_the_same() {
         .api
         .refuse(&format!("GET {KEYS_PATH}"), 403, "forbidden");
     served.set(json!({ "type": "Token" })).await;
-    assert_eq!(served.told(), "Token KeysUnreadable");
+    assert_eq!(served.reported(), "Token KeysUnreadable");
 }
 
 #[tokio::test]
@@ -183,16 +183,16 @@ async fn an_issuer_counts_only_with_its_own_ca() {
     served
         .set(json!({ "type": "Token", "issuers": [issuer], "access": access }))
         .await;
-    assert_eq!(served.told(), "Token CaMissing");
+    assert_eq!(served.reported(), "Token CaMissing");
     assert!(served.document()["issuers"].is_null() && served.document()["access"].is_null());
     let ca = served.broker.ca.as_str();
-    for (text, told) in [(ca, "Token Serving"), ("no certificate", "Token CaMissing")] {
+    for (text, reported) in [(ca, "Token Serving"), ("no certificate", "Token CaMissing")] {
         served
             .lab
             .api
             .put(CONFIG_MAP, json!({ "data": { "ca.crt": text } }));
         served.lab.settle().await;
-        assert_eq!(served.told(), told);
+        assert_eq!(served.reported(), reported);
         assert_eq!(served.document()["issuers"][0]["caPem"], ca);
         assert_eq!(served.document()["access"], access);
     }
@@ -204,14 +204,14 @@ async fn a_broker_that_stays_open_is_shown_as_open() {
     served
         .write(json!({ "authentication": { "type": "Token" }, "paused": true }))
         .await;
-    assert_eq!(served.told(), "Open Paused");
+    assert_eq!(served.reported(), "Open Paused");
     *served.put.lock().unwrap() = Value::Null;
     served.set(json!({ "type": "None" })).await;
-    assert_eq!(served.told(), "Open Serving");
+    assert_eq!(served.reported(), "Open Serving");
     served.set(json!({ "type": "Token" })).await;
-    assert_eq!(served.told(), "Open BrokerTooOld");
+    assert_eq!(served.reported(), "Open BrokerTooOld");
     let stranger = FakeBroker::start(|_| (500, Value::Null)).await;
     served.lab.context.admin_port = stranger.address.port();
     served.lab.settle().await;
-    assert_eq!(served.told(), "Open NoAnswer");
+    assert_eq!(served.reported(), "Open NoAnswer");
 }

@@ -38,8 +38,8 @@ async fn the_old_ca_stays_while_a_broker_shows_its_certificate() {
     let lab = &served.lab;
     ask_for_new_ca(lab);
     lab.settle().await;
-    let told = lab.condition("CaReplaced");
-    assert!(told.message.starts_with("step 2 of 3"), "{told:?}");
+    let reported = lab.condition("CaReplaced");
+    assert!(reported.message.starts_with("step 2 of 3"), "{reported:?}");
     assert!(bundle(lab).contains(&served.broker.ca));
     assert_eq!(
         lab.reconcile().await.unwrap(),
@@ -53,7 +53,7 @@ async fn the_old_ca_stays_while_a_broker_shows_its_certificate() {
 }
 
 #[tokio::test]
-async fn a_deleted_ca_is_made_anew_and_the_old_one_stays_for_clients() {
+async fn a_deleted_ca_is_recreated_and_the_old_one_stays_for_clients() {
     let lab = lab(&spec());
     lab.settle().await;
     let old = bundle(&lab);

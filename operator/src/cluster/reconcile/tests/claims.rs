@@ -51,19 +51,20 @@ async fn who_follows_the_message_about_a_foreign_claim_gets_its_data() {
             let conditions = lab.cluster().unwrap().status.unwrap().conditions;
             conditions.into_iter().find(|c| c.kind == "Ready").unwrap()
         };
-        let told = ready(&lab);
-        assert_eq!(told.reason, "ForeignClaim");
+        let reported = ready(&lab);
+        assert_eq!(reported.reason, "ForeignClaim");
         let steps = [
             "delete this FelixCluster",
             "then the Secret demo-ca",
             "apply the FelixCluster again",
         ];
-        let places = steps.map(|step| {
-            told.message
+        let targets = steps.map(|step| {
+            reported
+                .message
                 .find(step)
-                .unwrap_or_else(|| panic!("{}", told.message))
+                .unwrap_or_else(|| panic!("{}", reported.message))
         });
-        assert!(places.is_sorted(), "{}", told.message);
+        assert!(targets.is_sorted(), "{}", reported.message);
 
         let applied = json!({
             "apiVersion": "felix.dev/v1alpha1", "kind": "FelixCluster",

@@ -43,11 +43,11 @@ async fn the_broker_is_opened_only_after_the_service_is_gone() {
     service["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     lab.api.put(SERVICE, service);
     served.write(json!({})).await;
-    assert_eq!(served.told(), "Token StillExposed");
+    assert_eq!(served.reported(), "Token StillExposed");
     lab.edit(SERVICE, "/metadata/deletionTimestamp", Value::Null);
     lab.settle().await;
     assert_eq!(lab.api.get(SERVICE), None);
-    assert_eq!(served.told(), "Open Serving");
+    assert_eq!(served.reported(), "Open Serving");
 }
 
 #[tokio::test]
@@ -120,7 +120,7 @@ async fn a_service_that_cannot_be_deleted_holds_up_a_restart_but_no_rule() {
 }
 
 #[tokio::test]
-async fn the_service_is_made_again_only_for_another_class_of_load_balancer() {
+async fn the_service_is_recreated_only_for_another_class_of_load_balancer() {
     let served = served().await;
     let lab = &served.lab;
     lab.api.admit(|request, service| {
@@ -156,7 +156,7 @@ async fn the_service_is_made_again_only_for_another_class_of_load_balancer() {
 }
 
 #[tokio::test]
-async fn nobody_who_uses_a_node_port_is_told_to_use_one() {
+async fn nobody_who_uses_a_node_port_is_reported_to_use_one() {
     let served = served().await;
     expose(&served, json!({ "type": "NodePort", "names": ["192.0.2.1"] })).await;
     let message = served.lab.condition("ExternalReady").message;

@@ -73,7 +73,7 @@ async fn where_the_class_allows_it_the_claim_is_asked_for_more_once() {
 }
 
 #[tokio::test]
-async fn where_the_class_does_not_allow_it_nothing_is_asked_and_the_remedy_is_told() {
+async fn where_the_class_does_not_allow_it_nothing_is_asked_and_the_remedy_is_reported() {
     for (class, part) in [
         (class(false), "set allowVolumeExpansion: true"),
         (None, "does not exist any more"),
@@ -115,7 +115,7 @@ async fn a_growth_that_the_storage_refuses_can_be_taken_back() {
 }
 
 #[tokio::test]
-async fn who_may_not_read_classes_asks_once_for_each_spec_and_tells_the_refusal() {
+async fn who_may_not_read_classes_asks_once_for_each_spec_and_reports_the_refusal() {
     let lab = short_of_space(class(true)).await;
     lab.api.refuse(&format!("GET {CLASS}"), 403, "Forbidden");
     lab.api

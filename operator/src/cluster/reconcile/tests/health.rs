@@ -30,13 +30,13 @@ async fn a_restart_reads_as_progress_from_the_first_pod_to_the_last() {
     for ordinal in 0..3 {
         let expect = async || {
             lab.settle().await;
-            let told = format!("{ordinal} of 3 restarted; pod demo-broker-{ordinal} is restarting");
+            let reported = format!("{ordinal} of 3 restarted; pod demo-broker-{ordinal} is restarting");
             assert_eq!(
                 [lab.state("Ready"), lab.state("Available")],
                 ["False Updating", "True Restarting"]
             );
-            assert_eq!(lab.condition("Progressing").message, told);
-            assert_eq!(lab.condition("Ready").message, told);
+            assert_eq!(lab.condition("Progressing").message, reported);
+            assert_eq!(lab.condition("Ready").message, reported);
         };
         let stopping = lab.api.get(&pod(ordinal)).unwrap();
         lab.settle().await;

@@ -2,7 +2,7 @@
 
 pub(super) mod model;
 
-use self::model::{MOST_STEPS, Model};
+use self::model::{MAX_STEPS, Model};
 use super::*;
 
 pub(super) fn ask_for_restart(model: &Model) {
@@ -21,7 +21,7 @@ async fn survives_every_crash(replicas: usize, begin: fn(&Model), expected: &[&s
     let api = &model.lab.api;
     api.take_writes();
     let mut points = Vec::new();
-    for _ in 0..MOST_STEPS {
+    for _ in 0..MAX_STEPS {
         let start = (api.all(), model.brokers().clone());
         if model.step().await {
             break;
@@ -71,7 +71,7 @@ async fn a_broker_that_lags_forbids_evictions_and_is_restarted_first() {
     let model = Model::of(3).await;
     model.brokers().members[2].behind = u32::MAX;
     model.lab.settle().await;
-    assert_eq!(model.told(), "Serving CatchingUp TooFewCopies");
+    assert_eq!(model.reported(), "Serving CatchingUp TooFewCopies");
     assert!(!model.allows_evictions());
     assert_eq!(
         model.lab.reconcile().await.unwrap(),
@@ -157,7 +157,7 @@ async fn a_broker_stays_while_streams_need_it_or_its_shards_move() {
     );
     model.brokers().refuses = false;
     model.lab.settle().await;
-    assert_eq!(model.told(), "ScalingDown ScalingDown Replicated");
+    assert_eq!(model.reported(), "ScalingDown ScalingDown Replicated");
     assert_eq!(model.brokers().history, ["PUT 3/drain"]);
 }
 

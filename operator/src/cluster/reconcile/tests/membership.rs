@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use super::*;
 use crate::{
     k8s::signing_keys::{DISCOVERY_PATH, KEYS_PATH},
-    testing::fake_broker::{FakeBroker, about_itself, cluster_view},
+    testing::fake_broker::{FakeBroker, broker_info, cluster_view},
 };
 
-const FOUNDED: &str = "0 POST /api/v1/cluster/found";
+const BOOTSTRAP: &str = "0 POST /api/v1/cluster/found";
 
 struct Three {
     lab: Lab,
@@ -76,7 +76,7 @@ async fn growing() -> Three {
         }
         match (asked.method, asked.path) {
             _ if view.is_null() => return (500, json!({})),
-            (_, "/api/v1/broker") => return (200, about_itself(&json!("none"))),
+            (_, "/api/v1/broker") => return (200, broker_info(&json!("none"))),
             (_, "/api/v1/authentication") => return (200, json!({ "spec": { "type": "none" } })),
             (_, "/api/v1/cluster/may-stop") => return (404, json!({})),
             ("POST", _) => *view = cluster_view(&[true]),
@@ -97,7 +97,7 @@ async fn connected() -> Three {
     let three = growing().await;
     three.start(&[0, 1, 2], true);
     three.all_say(&cluster_view(&[true; 3])).await;
-    assert_eq!(three.told(), "Serving Connected");
+    assert_eq!(three.reported(), "Serving Connected");
     three
 }
 
@@ -137,7 +137,7 @@ impl Three {
     }
 
     /// The reasons of Ready and BrokersConnected.
-    fn told(&self) -> String {
+    fn reported(&self) -> String {
         ["Ready", "BrokersConnected"]
             .map(|kind| self.lab.condition(kind).reason)
             .join(" ")
@@ -161,8 +161,8 @@ async fn the_single_broker_serves_until_the_new_ones_run_and_then_bootstraps_the
     assert_eq!((three.pods(), three.changes()), (vec![1, 2], vec![]));
     three.start(&[0], false);
     three.lab.settle().await;
-    assert_eq!(three.changes(), [FOUNDED]);
-    assert_eq!(three.told(), "Joining Joining");
+    assert_eq!(three.changes(), [BOOTSTRAP]);
+    assert_eq!(three.reported(), "Joining Joining");
     three.says("demo-broker-1, demo-broker-2");
 }
 
@@ -177,7 +177,7 @@ async fn an_older_image_is_named_and_the_single_broker_is_left_alone() {
         json!({ "lastState": { "terminated": end } }),
     );
     three.lab.settle().await;
-    assert_eq!(three.told(), "BrokerTooOld BrokerTooOld");
+    assert_eq!(three.reported(), "BrokerTooOld BrokerTooOld");
     three.scale(1).await;
     assert_eq!(three.pods(), [0]);
     assert_eq!(three.lab.condition("Ready").reason, "Serving");
@@ -194,7 +194,7 @@ async fn nothing_is_bootstrapped_while_paused_or_while_a_pod_may_be_a_member() {
     three
         .say([waiting(), waiting(), json!({ "state": "starting" })])
         .await;
-    assert_eq!(three.told(), "NoMajority NoMajority");
+    assert_eq!(three.reported(), "NoMajority NoMajority");
     assert!(three.changes().is_empty());
 }
 
@@ -206,7 +206,7 @@ async fn the_bootstrap_is_remembered_when_the_volumes_and_one_of_its_records_are
     three.all_say(&waiting()).await;
     three.lab.edit(CLUSTER, "/status", json!({}));
     three.lab.settle().await;
-    assert_eq!(three.told(), "VolumesEmpty VolumesEmpty");
+    assert_eq!(three.reported(), "VolumesEmpty VolumesEmpty");
     assert!(three.changes().is_empty());
 }
 
@@ -219,8 +219,8 @@ async fn a_bootstrap_counts_although_the_operator_died_before_recording_it_and_t
     three.lab.reconcile().await.unwrap_err();
     three.lab.api.recover();
     three.scale(1).await;
-    assert_eq!(three.changes(), [FOUNDED]);
-    assert_eq!(three.told(), "TooFewReplicas Joining");
+    assert_eq!(three.changes(), [BOOTSTRAP]);
+    assert_eq!(three.reported(), "TooFewReplicas Joining");
     assert_eq!((three.pods(), three.template()), (vec![0, 1, 2], template));
 }
 
@@ -242,7 +242,7 @@ async fn further_growth_restarts_nothing_and_no_member_is_removed() {
     start(&three.lab, 4, true);
     three.lab.settle().await;
     assert_eq!(
-        (three.told().as_str(), three.changes()),
+        (three.reported().as_str(), three.changes()),
         ("BrokerTooOld Connected", vec![])
     );
 }
@@ -285,7 +285,7 @@ async fn rules_go_to_the_majority_while_the_first_broker_is_cut_off() {
     three
         .say([cluster_view(&[true, false, false]), majority.clone(), majority])
         .await;
-    assert_eq!(three.told(), "BrokerAway BrokerAway");
+    assert_eq!(three.reported(), "BrokerAway BrokerAway");
     three.says("without demo-broker-0.");
     assert_eq!(three.lab.state("Available"), "True Degraded");
     three.views.lock().unwrap()[1]["streams"] = json!([]);
@@ -305,12 +305,12 @@ async fn rules_go_to_the_majority_while_the_first_broker_is_cut_off() {
 }
 
 #[tokio::test]
-async fn a_refused_volume_is_told_and_its_broker_is_forgotten_only_without_durable_shards() {
+async fn a_refused_volume_is_reported_and_its_broker_is_forgotten_only_without_durable_shards() {
     let three = connected().await;
     let majority = cluster_view(&[true, true, false]);
     let refused = json!({ "state": "refused", "problem": "it was restored" });
     three.say([majority.clone(), majority, refused]).await;
-    assert_eq!(three.told(), "VolumeRefused VolumeRefused");
+    assert_eq!(three.reported(), "VolumeRefused VolumeRefused");
     three.says("demo-broker-2: it was restored");
     three.says("delete claim data-demo-broker-2");
 
@@ -318,10 +318,10 @@ async fn a_refused_volume_is_told_and_its_broker_is_forgotten_only_without_durab
     replaced["brokers"][3]["name"] = json!("demo-broker-2");
     replaced["brokers"][2]["durableShards"] = json!(1);
     three.all_say(&replaced).await;
-    assert_eq!(three.told(), "VolumeLost VolumeLost");
+    assert_eq!(three.reported(), "VolumeLost VolumeLost");
     assert!(three.changes().is_empty());
     replaced["brokers"][2]["durableShards"] = json!(0);
     three.all_say(&replaced).await;
     assert_eq!(three.changes(), ["0 DELETE /api/v1/cluster/brokers/id-2"]);
-    assert_eq!(three.told(), "Serving Connected");
+    assert_eq!(three.reported(), "Serving Connected");
 }

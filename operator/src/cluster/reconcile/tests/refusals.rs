@@ -122,7 +122,7 @@ async fn a_refused_object_holds_back_only_what_depends_on_it() {
 }
 
 #[tokio::test]
-async fn a_refused_status_is_told_in_an_event() {
+async fn a_refused_status_is_reported_in_an_event() {
     let lab = lab(&spec());
     lab.api.refuse(&format!("PATCH {CLUSTER}/status"), 403, REFUSAL);
     lab.reconcile().await.unwrap_err();
@@ -134,7 +134,7 @@ async fn a_refused_status_is_told_in_an_event() {
 }
 
 #[tokio::test]
-async fn a_refused_deletion_is_told() {
+async fn a_refused_deletion_is_reported() {
     let lab = lab(&json!({ "storage": { "size": "1Gi", "deletionPolicy": "Delete" } }));
     lab.serve().await;
     delete(&lab);
@@ -145,7 +145,7 @@ async fn a_refused_deletion_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_without_an_answer_is_told() {
+async fn a_request_without_an_answer_is_reported() {
     let lab = lab(&spec());
     lab.serve().await;
     lab.api.leave_unanswered(Some(&format!("GET {CA}")));

@@ -7,10 +7,10 @@ use super::{
     super::membership::{pod, single, start},
     *,
 };
-use crate::testing::fake_broker::{Asked, FakeBroker, about_itself};
+use crate::testing::fake_broker::{AdminRequest, FakeBroker, broker_info};
 
 /// Maximum number of steps of a procedure.
-pub(crate) const MOST_STEPS: usize = 30;
+pub(crate) const MAX_STEPS: usize = 30;
 const BUDGET: &str = "/apis/policy/v1/namespaces/ns/poddisruptionbudgets/demo-broker";
 
 #[derive(Clone, Default)]
@@ -86,13 +86,13 @@ impl Brokers {
         })
     }
 
-    fn answer(&mut self, asked: &Asked<'_>) -> (u16, Value) {
+    fn answer(&mut self, asked: &AdminRequest<'_>) -> (u16, Value) {
         if let Some(rest) = asked.path.strip_prefix("/api/v1/cluster/brokers/") {
             return self.change(asked.method, rest);
         }
         match asked.path {
             _ if self.mute == Some(asked.ordinal) => (500, json!({})),
-            "/api/v1/broker" => (200, about_itself(&json!("none"))),
+            "/api/v1/broker" => (200, broker_info(&json!("none"))),
             "/api/v1/authentication" => (200, json!({ "spec": { "type": "none" } })),
             "/api/v1/cluster/may-stop" => (200, json!({ "mayStop": self.may_stop(asked.ordinal) })),
             _ => (200, self.view(asked.ordinal)),
@@ -229,22 +229,22 @@ impl Model {
             member.behind = member.behind.saturating_sub(1);
             member.empty = member.draining;
         }
-        !has_died && self.lab.api.all() == before && self.told() == "Serving Settled Replicated"
+        !has_died && self.lab.api.all() == before && self.reported() == "Serving Settled Replicated"
     }
 
     /// Steps until there is nothing to do. Returns what happened to the brokers.
     pub(crate) async fn finish(&self) -> Vec<String> {
-        for _ in 0..MOST_STEPS {
+        for _ in 0..MAX_STEPS {
             if self.step().await {
                 assert!(self.evictable().len() >= 3);
                 return std::mem::take(&mut self.brokers().history);
             }
         }
-        panic!("it ends with {}", self.told());
+        panic!("it ends with {}", self.reported());
     }
 
     /// The reasons of Ready, Progressing and ShardsReplicated.
-    pub(crate) fn told(&self) -> String {
+    pub(crate) fn reported(&self) -> String {
         ["Ready", "Progressing", "ShardsReplicated"]
             .map(|kind| self.lab.condition(kind).reason)
             .join(" ")

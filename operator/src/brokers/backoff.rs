@@ -10,62 +10,62 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::broker_api::BrokerApiError;
+use crate::brokers::api::BrokerApiError;
 
 /// The back-off after the first timeout. It doubles with each further one.
-const FIRST_WAIT: Duration = Duration::from_secs(30);
+const FIRST_BACKOFF: Duration = Duration::from_secs(30);
 /// The maximum back-off.
-const LONGEST_WAIT: Duration = Duration::from_secs(600);
+const MAX_BACKOFF: Duration = Duration::from_secs(600);
 
 /// The fixed back-off for the FelixStreams of the broker's cluster.
-const JUST_NOW: Duration = Duration::from_secs(5);
+const STREAM_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The brokers in back-off, by the uid of their pod. A recreated pod is therefore tried at once.
 #[derive(Default)]
-pub(crate) struct Silences(Mutex<HashMap<String, Silence>>);
+pub(crate) struct BrokerBackoff(Mutex<HashMap<String, Backoff>>);
 
-struct Silence {
+struct Backoff {
     tried: Instant,
     wait: Duration,
     error: String,
 }
 
-impl Silences {
+impl BrokerBackoff {
     /// The last error, while a broker is in back-off.
-    pub(crate) fn of(&self, pod: &str) -> Option<String> {
-        self.within(pod, |silence| silence.wait)
+    pub(crate) fn last_error(&self, pod: &str) -> Option<String> {
+        self.within(pod, |backoff| backoff.wait)
     }
 
     /// The same with the shorter back-off of FelixStreams.
-    pub(crate) fn just_now(&self, pod: &str) -> Option<String> {
-        self.within(pod, |_| JUST_NOW)
+    pub(crate) fn last_error_for_streams(&self, pod: &str) -> Option<String> {
+        self.within(pod, |_| STREAM_BACKOFF)
     }
 
-    fn within(&self, pod: &str, wait: impl Fn(&Silence) -> Duration) -> Option<String> {
+    fn within(&self, pod: &str, wait: impl Fn(&Backoff) -> Duration) -> Option<String> {
         let all = self.lock();
-        let silence = all.get(pod)?;
-        (silence.tried.elapsed() < wait(silence)).then(|| silence.error.clone())
+        let backoff = all.get(pod)?;
+        (backoff.tried.elapsed() < wait(backoff)).then(|| backoff.error.clone())
     }
 
     /// Records the result of a request. A timeout starts or doubles the back-off, and anything else ends it.
-    pub(crate) fn heed(&self, pod: &str, error: Option<&BrokerApiError>) {
+    pub(crate) fn record(&self, pod: &str, error: Option<&BrokerApiError>) {
         let mut all = self.lock();
         let before = all.remove(pod);
         let Some(error @ BrokerApiError::Timeout { .. }) = error else {
             return;
         };
         // Drops the entries of pods that have not been tried for long, because they are gone.
-        all.retain(|_, silence| silence.tried.elapsed() < LONGEST_WAIT * 2);
-        let wait = before.map_or(FIRST_WAIT, |silence| (silence.wait * 2).min(LONGEST_WAIT));
-        let silence = Silence {
+        all.retain(|_, backoff| backoff.tried.elapsed() < MAX_BACKOFF * 2);
+        let wait = before.map_or(FIRST_BACKOFF, |backoff| (backoff.wait * 2).min(MAX_BACKOFF));
+        let backoff = Backoff {
             tried: Instant::now(),
             wait,
             error: error.to_string(),
         };
-        all.insert(pod.to_owned(), silence);
+        all.insert(pod.to_owned(), backoff);
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Silence>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Backoff>> {
         // A panic cannot leave a partial entry, so a poisoned lock is safe to use.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

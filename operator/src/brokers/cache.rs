@@ -13,7 +13,7 @@ use felix_admin::Stream;
 use felix_crds::AuthenticationSpec;
 use tokio::{sync::Mutex, time::Instant};
 
-use crate::{broker_api::BrokerApi, k8s::names::ClusterNames};
+use crate::{brokers::api::BrokerApi, k8s::names::ClusterNames};
 
 /// Maximum age of a cache entry with a broker. Watches invalidate entries earlier; this covers what they miss.
 const BROKER_AGE: Duration = Duration::from_secs(60);
@@ -39,9 +39,9 @@ pub(crate) struct SharedBroker {
     /// Its admin API.
     pub(crate) api: BrokerApi,
     /// When the lookup began.
-    pub(crate) looked_at: Instant,
+    pub(crate) looked_up_at: Instant,
     /// Whether its cluster is being deleted, and waits only for streams that are to be deleted.
-    pub(crate) leaves: bool,
+    pub(crate) is_terminating: bool,
     /// The broker's memory budget in bytes, if it is known.
     pub(crate) memory: Option<i64>,
     /// How many brokers its cluster should have.
@@ -63,7 +63,7 @@ pub(crate) struct List {
 
 /// How fresh a cache entry must be.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Look {
+pub(crate) enum Freshness {
     /// Any entry within its maximum age.
     Shared,
     /// The lookup must have begun at this time or later. An entry without a broker may be older, because it leads to no write at
@@ -73,20 +73,20 @@ pub(crate) enum Look {
 
 /// The cache. It has one entry for each FelixCluster that a stream refers to.
 #[derive(Default)]
-pub(crate) struct Brokers(ShortMutex<HashMap<ClusterNames, Known>>);
+pub(crate) struct BrokerCache(ShortMutex<HashMap<ClusterNames, CacheEntry>>);
 
-struct Known {
+struct CacheEntry {
     used: Instant,
     /// Locked during a lookup, so that concurrent streams wait for its result.
-    seen: Arc<Mutex<Option<Seen>>>,
+    lookup: Arc<Mutex<Option<Lookup>>>,
 }
 
 /// The result of a lookup of an existing cluster.
-pub(crate) struct Seen {
+pub(crate) struct Lookup {
     /// When the lookup began.
-    pub(crate) looked_at: Instant,
+    pub(crate) looked_up_at: Instant,
     /// See [`SharedBroker`].
-    pub(crate) leaves: bool,
+    pub(crate) is_terminating: bool,
     /// See [`SharedBroker`].
     pub(crate) memory: Option<i64>,
     /// See [`SharedBroker`].
@@ -103,7 +103,7 @@ pub(crate) struct Seen {
     pub(crate) list: Arc<Mutex<Option<List>>>,
 }
 
-impl Brokers {
+impl BrokerCache {
     /// Drops the entry of a cluster that has changed or was deleted, which closes the connection to its broker.
     pub(crate) fn forget(&self, cluster: &ClusterNames) {
         self.lock().remove(cluster);
@@ -115,36 +115,36 @@ impl Brokers {
     }
 
     /// The entry of a cluster. The caller locks it during a lookup, so that concurrent streams wait for the result.
-    pub(crate) fn known(&self, cluster: &ClusterNames) -> Arc<Mutex<Option<Seen>>> {
+    pub(crate) fn entry(&self, cluster: &ClusterNames) -> Arc<Mutex<Option<Lookup>>> {
         let now = Instant::now();
         let mut all = self.lock();
-        all.retain(|_, known| now.duration_since(known.used) < UNUSED);
-        let known = all.entry(cluster.clone()).or_insert_with(|| Known {
+        all.retain(|_, entry| now.duration_since(entry.used) < UNUSED);
+        let entry = all.entry(cluster.clone()).or_insert_with(|| CacheEntry {
             used: now,
-            seen: Arc::default(),
+            lookup: Arc::default(),
         });
-        known.used = now;
-        known.seen.clone()
+        entry.used = now;
+        entry.lookup.clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<ClusterNames, Known>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<ClusterNames, CacheEntry>> {
         // A panic cannot leave a partial entry, so a poisoned lock is safe to use.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Seen {
+impl Lookup {
     /// Whether the entry may be used. It is never older than the `resync` period.
-    pub(crate) fn is_fresh(&self, look: Look, resync: Duration) -> bool {
+    pub(crate) fn is_fresh(&self, freshness: Freshness, resync: Duration) -> bool {
         let age = if self.broker.is_ok() {
             BROKER_AGE
         } else {
             NO_BROKER_AGE
         };
-        let recent = self.looked_at.elapsed() < age.min(resync);
-        match look {
-            Look::Shared => recent,
-            Look::After(time) => self.looked_at >= time || (self.broker.is_err() && recent),
+        let recent = self.looked_up_at.elapsed() < age.min(resync);
+        match freshness {
+            Freshness::Shared => recent,
+            Freshness::After(time) => self.looked_up_at >= time || (self.broker.is_err() && recent),
         }
     }
 
@@ -154,8 +154,8 @@ impl Seen {
             Err(why) => Broker::NotYet(why),
             Ok(api) => Broker::At(Box::new(SharedBroker {
                 api,
-                looked_at: self.looked_at,
-                leaves: self.leaves,
+                looked_up_at: self.looked_up_at,
+                is_terminating: self.is_terminating,
                 memory: self.memory,
                 replicas: self.replicas,
                 authentication: self.authentication.clone(),

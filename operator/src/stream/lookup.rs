@@ -9,50 +9,52 @@ use kube::ResourceExt;
 use tokio::time::Instant;
 
 use crate::{
-    broker_api::BrokerApi,
-    brokers::{Broker, Look, Seen},
+    brokers::{Broker, Freshness, Lookup, api::BrokerApi},
     cluster::{any_broker, is_planned},
     k8s::names::ClusterNames,
     runtime::{
         context::Context,
-        controllers::{TIME_LIMIT, within},
+        controllers::{RECONCILE_TIMEOUT, with_timeout},
         finalizer,
         retry::ReconcileError,
     },
 };
 
 /// Timeout for one lookup of a cluster. Other streams wait for it within their own reconcile timeout.
-const LOOK_LIMIT: Duration = Duration::from_secs(20);
-const _: () = assert!(LOOK_LIMIT.as_secs() * 2 < TIME_LIMIT.as_secs());
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
+const _: () = assert!(LOOKUP_TIMEOUT.as_secs() * 2 < RECONCILE_TIMEOUT.as_secs());
 
 /// Finds a broker of a stream's cluster.
 pub(crate) async fn find(
     context: &Context,
     stream: &FelixStream,
-    look: Look,
+    freshness: Freshness,
 ) -> Result<Broker, ReconcileError> {
     let names = names_of(stream);
-    let known = context.brokers.known(&names);
-    let mut seen = known.lock().await;
-    if let Some(seen) = seen.as_ref() {
-        let broker = seen.broker.as_ref().ok();
-        if let Some(error) = broker.and_then(|api| context.silences.just_now(&api.endpoint().pod)) {
+    let entry = context.brokers.entry(&names);
+    let mut lookup = entry.lock().await;
+    if let Some(lookup) = lookup.as_ref() {
+        let broker = lookup.broker.as_ref().ok();
+        if let Some(error) =
+            broker.and_then(|api| context.backoff.last_error_for_streams(&api.endpoint().pod))
+        {
             return Ok(Broker::NotYet(error));
         }
-        if seen.is_fresh(look, context.resync) {
-            return Ok(seen.broker(context.resync));
+        if lookup.is_fresh(freshness, context.resync) {
+            return Ok(lookup.broker(context.resync));
         }
     }
-    let looked_at = Instant::now();
-    let before = seen.as_ref().and_then(|seen| seen.broker.as_ref().ok());
-    let Some((cluster, broker)) = within(LOOK_LIMIT, look_at(context, &names, before)).await? else {
-        *seen = None;
+    let looked_up_at = Instant::now();
+    let before = lookup.as_ref().and_then(|lookup| lookup.broker.as_ref().ok());
+    let Some((cluster, broker)) = with_timeout(LOOKUP_TIMEOUT, look_up(context, &names, before)).await?
+    else {
+        *lookup = None;
         context.brokers.forget(&names);
         return Ok(Broker::ClusterGone);
     };
-    let seen = seen.insert(Seen {
-        looked_at,
-        leaves: cluster.metadata.deletion_timestamp.is_some(),
+    let lookup = lookup.insert(Lookup {
+        looked_up_at,
+        is_terminating: cluster.metadata.deletion_timestamp.is_some(),
         memory: memory(&cluster),
         replicas: cluster.spec.replicas.unsigned_abs(),
         is_open: is_open(&cluster),
@@ -64,15 +66,15 @@ pub(crate) async fn find(
         broker,
         list: Arc::default(),
     });
-    Ok(seen.broker(context.resync))
+    Ok(lookup.broker(context.resync))
 }
 
 /// Whether the brokers of a stream's cluster start or restart as planned. Their absence then needs no warning.
 pub(crate) async fn is_cluster_starting(context: &Context, stream: &FelixStream) -> bool {
-    let known = context.brokers.known(&names_of(stream));
-    let seen = known.lock().await;
+    let entry = context.brokers.entry(&names_of(stream));
+    let lookup = entry.lock().await;
     // The cache entry is dropped when a pod changes. If that change was a failure, the cluster has its own warning.
-    seen.as_ref().is_none_or(|seen| seen.is_planned)
+    lookup.as_ref().is_none_or(|lookup| lookup.is_planned)
 }
 
 fn names_of(stream: &FelixStream) -> ClusterNames {
@@ -84,7 +86,7 @@ fn names_of(stream: &FelixStream) -> ClusterNames {
 
 /// Reads a cluster and connects to one of its brokers, or says why none is reachable. `None`: the cluster does not exist, or is
 /// being deleted with its volumes.
-async fn look_at(
+async fn look_up(
     context: &Context,
     names: &ClusterNames,
     before: Option<&BrokerApi>,
@@ -108,13 +110,13 @@ async fn look_at(
 /// Otherwise the streams are deleted with the volumes.
 fn has_use_for_streams(cluster: &FelixCluster) -> bool {
     cluster.metadata.deletion_timestamp.is_none()
-        || (finalizer::is_on(cluster) && cluster.spec.storage.deletion_policy == DeletionPolicy::Retain)
+        || (finalizer::is_present(cluster) && cluster.spec.storage.deletion_policy == DeletionPolicy::Retain)
 }
 
 fn is_open(cluster: &FelixCluster) -> bool {
-    let told = cluster.status.as_ref().and_then(|status| status.authentication);
+    let reported = cluster.status.as_ref().and_then(|status| status.authentication);
     cluster.spec.authentication.kind == AuthenticationKind::None
-        && told.is_none_or(|told| told == AuthenticationStatus::Open)
+        && reported.is_none_or(|reported| reported == AuthenticationStatus::Open)
 }
 
 /// The memory budget of each broker, in bytes: half of its limit unless the spec says otherwise.

@@ -5,7 +5,7 @@ use tokio::{net::TcpListener, time::Instant};
 use super::*;
 
 #[tokio::test]
-async fn a_broker_that_cannot_be_reached_takes_time_less_and_less_often_and_is_told() {
+async fn a_broker_that_cannot_be_reached_takes_time_less_and_less_often_and_is_reported() {
     // This listener accepts connections and never responds.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut lab = lab(&spec());
@@ -19,9 +19,13 @@ async fn a_broker_that_cannot_be_reached_takes_time_less_and_less_often_and_is_t
         let begun = Instant::now();
         lab.reconcile().await.unwrap();
         assert_eq!(begun.elapsed().as_secs(), seconds, "after {wait} s");
-        let told = lab.condition("UdpBuffersGranted");
-        assert_eq!(told.reason, "NoAnswer");
-        assert!(told.message.contains("no answer within 5s"), "{}", told.message);
+        let reported = lab.condition("UdpBuffersGranted");
+        assert_eq!(reported.reason, "NoAnswer");
+        assert!(
+            reported.message.contains("no answer within 5s"),
+            "{}",
+            reported.message
+        );
     }
     lab.edit(CLUSTER, "/spec", spec());
     let begun = Instant::now();
