@@ -2,11 +2,9 @@
 
 #[cfg(feature = "test-clock")]
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::UNIX_EPOCH,
-};
+use std::{sync::Arc, time::UNIX_EPOCH};
 
+use arc_swap::ArcSwap;
 use felix_access::{Identity, Mode, Right, Verifier};
 use felix_catalogue::Catalogue;
 use felix_wire::StreamName;
@@ -71,7 +69,8 @@ impl Policy {
 /// Follows the catalogue and the clock.
 pub(crate) struct Policies {
     catalogue: watch::Receiver<Arc<Catalogue>>,
-    latest: Mutex<Policy>,
+    /// The policy whose verifier was built last. It is reused while catalogue and valid keys stay the same.
+    cached: ArcSwap<Policy>,
     /// The time at which the clock stands still; 0 while it runs.
     #[cfg(feature = "test-clock")]
     pub(crate) fixed_time: AtomicU64,
@@ -81,7 +80,7 @@ impl Policies {
     pub(super) fn new(catalogue: watch::Receiver<Arc<Catalogue>>) -> Self {
         let (first, now) = (Arc::clone(&catalogue.borrow()), machine_time());
         Self {
-            latest: Mutex::new(Policy {
+            cached: ArcSwap::from_pointee(Policy {
                 verifier: Arc::new(verifier(&first, now)),
                 catalogue: first,
                 now,
@@ -103,17 +102,25 @@ impl Policies {
 
     /// What holds now. A later call never gives an older catalogue.
     pub(super) fn current(&self) -> Policy {
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = self.cached.load();
         let (catalogue, now) = (Arc::clone(&self.catalogue.borrow()), self.now());
         let next_change = |time| catalogue.trust().and_then(|trust| trust.next_change(time));
-        if catalogue.version() != latest.catalogue.version() || next_change(now) != next_change(latest.now) {
-            let verifier = verifier(&catalogue, now);
-            if verifier != *latest.verifier {
-                latest.verifier = Arc::new(verifier);
+        let is_stale =
+            catalogue.version() != cached.catalogue.version() || next_change(now) != next_change(cached.now);
+        let mut policy = Policy {
+            verifier: Arc::clone(&cached.verifier),
+            catalogue,
+            now,
+        };
+        if is_stale {
+            let verifier = verifier(&policy.catalogue, now);
+            if verifier != *policy.verifier {
+                policy.verifier = Arc::new(verifier);
             }
+            // A slower thread may replace this with an older policy. The next call finds that stale, and builds it again.
+            self.cached.store(Arc::new(policy.clone()));
         }
-        (latest.catalogue, latest.now) = (catalogue, now);
-        latest.clone()
+        policy
     }
 
     /// Tells of changes of the catalogue.
