@@ -220,7 +220,7 @@ impl Host {
             );
             ensure!(!catalogue.has_removed(key), "the broker was removed");
             ensure!(
-                cluster.peers.hear(
+                cluster.peers.record_message(
                     key,
                     SyncCounter {
                         boot_id: other.run,
@@ -246,7 +246,7 @@ impl Host {
         (mut send, mut recv): (SendStream, RecvStream),
     ) -> anyhow::Result<()> {
         let (syncs, request) = protocol::read(&mut recv, MAX_REQUEST_BYTES).await?;
-        ensure!(self.cluster.peers.hear(
+        ensure!(self.cluster.peers.record_message(
             key,
             SyncCounter {
                 boot_id: other.run,

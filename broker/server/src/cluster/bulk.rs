@@ -85,7 +85,9 @@ pub(crate) async fn serve_bulk(
     );
     ensure!(
         !cluster.catalogue().has_removed(from)
-            && cluster.peers.hear(from, SyncCounter { boot_id: run, syncs }),
+            && cluster
+                .peers
+                .record_message(from, SyncCounter { boot_id: run, syncs }),
         "the sender is not known"
     );
     connection.set_receive_window(STREAM_WINDOW.into());

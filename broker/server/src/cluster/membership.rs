@@ -14,16 +14,12 @@ use super::{
 use crate::{
     peers::{
         join_error::Source,
+        liveness::ROUND,
         protocol::{REQUEST_TIMEOUT, Request},
     },
     shards::catalogue::CatalogueService,
 };
 
-const ROUND: Duration = Duration::from_millis(500);
-/// After so many rounds of silence, 10 s, a broker's memory shards go to others. A false alarm costs all their records.
-const SILENT_ROUNDS: u32 = 20;
-/// Without a leader the silence may be this broker's own. So it counts only so far, and the others have time to be heard again.
-const DOUBTFUL_ROUNDS: u32 = 12;
 /// For so long the only voter waits after its start until it has met a peer.
 const WAIT_FOR_PEERS: Duration = Duration::from_secs(10);
 /// The log says at this interval what a broker waits for.
@@ -139,20 +135,13 @@ pub(crate) async fn watch_others(cluster: &Cluster, service: &CatalogueService) 
                 service.streams().record_isolation();
             }
         }
-        let silences = cluster.peers.count_round(
-            &catalogue,
-            if leader.is_some() {
-                u32::MAX
-            } else {
-                DOUBTFUL_ROUNDS
-            },
-        );
+        let down = cluster.peers.count_round(&catalogue, leader.is_some());
         if leader != Some(cluster.node_id) {
             continue;
         }
         let mut silent = Vec::new();
         for (key, member) in catalogue.members() {
-            if *key != cluster.node_id && !member.silent && silences.get(key) > Some(&SILENT_ROUNDS) {
+            if *key != cluster.node_id && !member.silent && down.contains(key) {
                 tracing::warn!(
                     peer = member.contact.name,
                     "a peer is silent; its memory shards begin a new life elsewhere"

@@ -10,7 +10,7 @@ use felix_log::ShardKey;
 use felix_wire::{Incarnation, ShardId, Term};
 use tokio::sync::watch;
 
-use crate::base::fatal;
+use crate::{base::fatal, peers::liveness::SharedLiveness};
 
 /// The broker that leads a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,21 +22,16 @@ pub(crate) struct Leader {
 /// The shards that one broker says it leads.
 pub(crate) type Claims = HashMap<ShardKey, Term>;
 
-#[derive(Default)]
 pub(crate) struct Leaders(Mutex<State>);
 
-#[derive(Default)]
 struct State {
-    claimants: BTreeMap<u64, Claimant>,
+    /// This broker, which always counts as alive.
+    own: u64,
+    liveness: SharedLiveness,
+    /// By node id. The claims of a peer that is not alive are kept, because it does not repeat them when its link recovers.
+    claims: BTreeMap<u64, Claims>,
     shards: BTreeMap<ShardKey, Entry>,
     version: watch::Sender<u64>,
-}
-
-#[derive(Default)]
-struct Claimant {
-    claims: Claims,
-    /// Its claims are kept, because it does not repeat them if it is heard again over the same link.
-    is_lost: bool,
 }
 
 #[derive(Default)]
@@ -47,13 +42,23 @@ struct Entry {
 }
 
 impl Leaders {
+    pub(super) fn new(own: u64, liveness: SharedLiveness) -> Self {
+        Self(Mutex::new(State {
+            own,
+            liveness,
+            claims: BTreeMap::new(),
+            shards: BTreeMap::new(),
+            version: watch::Sender::default(),
+        }))
+    }
+
     pub(crate) fn of(&self, shard: ShardKey) -> Option<Leader> {
         *self.lock().shards.get(&shard)?.leader.borrow()
     }
 
-    /// The term in which a living broker claims a shard, even if another one claims a higher.
+    /// The term in which a broker claims a shard, even if another one claims a higher. The caller checks that the broker is alive.
     pub(crate) fn claim_of(&self, broker: u64, shard: ShardKey) -> Option<Term> {
-        self.lock().claimants.get(&broker)?.term(shard)
+        self.lock().claims.get(&broker)?.get(&shard).copied()
     }
 
     pub(crate) fn watch(&self, shard: ShardKey) -> watch::Receiver<Option<Leader>> {
@@ -80,17 +85,13 @@ impl Leaders {
     }
 
     pub(crate) fn claims(&self, broker: u64) -> Claims {
-        self.lock()
-            .claimants
-            .get(&broker)
-            .map(|claimant| claimant.claims.clone())
-            .unwrap_or_default()
+        self.lock().claims.get(&broker).cloned().unwrap_or_default()
     }
 
     /// Notes a claim or its end, and returns whether that is news.
     pub(crate) fn set(&self, broker: u64, shard: ShardKey, term: Option<Term>) -> bool {
         let mut state = self.lock();
-        let claims = &mut state.claimants.entry(broker).or_default().claims;
+        let claims = state.claims.entry(broker).or_default();
         let former = match term {
             Some(term) => claims.insert(shard, term),
             None => claims.remove(&shard),
@@ -102,31 +103,35 @@ impl Leaders {
     /// Replaces all claims of a broker.
     pub(crate) fn replace(&self, broker: u64, claims: Claims) {
         let mut state = self.lock();
-        let former = std::mem::replace(
-            &mut state.claimants.entry(broker).or_default().claims,
-            claims.clone(),
-        );
+        let former = std::mem::replace(state.claims.entry(broker).or_default(), claims.clone());
         state.decide(claims.into_keys().chain(former.into_keys()));
     }
 
-    pub(crate) fn set_lost(&self, broker: u64, is_lost: bool) {
+    /// Decides the leaders of a peer's shards again. It must be called whenever the peer has become alive or has ceased to be.
+    pub(super) fn liveness_changed(&self, peer: u64) {
         let mut state = self.lock();
-        let claimant = state.claimants.entry(broker).or_default();
-        claimant.is_lost = is_lost;
-        let shards: Vec<_> = claimant.claims.keys().copied().collect();
+        let shards: Vec<_> = state
+            .claims
+            .get(&peer)
+            .into_iter()
+            .flat_map(Claims::keys)
+            .copied()
+            .collect();
         state.decide(shards);
         state.version.send_modify(|version| *version += 1);
     }
 
-    /// Forgets lost brokers that are no longer `known`, and shards that nobody leads or waits for.
-    pub(crate) fn tidy(&self, is_known: impl Fn(u64) -> bool) {
-        let mut state = self.lock();
-        state
-            .claimants
-            .retain(|broker, claimant| !claimant.is_lost || is_known(*broker));
-        state
-            .shards
-            .retain(|_, entry| entry.leader.borrow().is_some() || !entry.leader.is_closed());
+    /// Forgets the claims of processes that cannot come back, and the shards that nobody leads or waits for.
+    pub(super) fn prune(&self) {
+        let State {
+            own,
+            liveness,
+            claims,
+            shards,
+            ..
+        } = &mut *self.lock();
+        claims.retain(|broker, _| broker == own || liveness.lock().tracks_heartbeats(*broker));
+        shards.retain(|_, entry| entry.leader.borrow().is_some() || !entry.leader.is_closed());
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -134,21 +139,21 @@ impl Leaders {
     }
 }
 
-impl Claimant {
-    fn term(&self, shard: ShardKey) -> Option<Term> {
-        self.claims.get(&shard).copied().filter(|_| !self.is_lost)
-    }
-}
-
 impl State {
     fn decide(&mut self, shards: impl IntoIterator<Item = ShardKey>) {
+        let is_alive =
+            |broker: u64| broker == self.own || self.liveness.lock().alive_boot_id(broker).is_some();
+        let alive: Vec<_> = self
+            .claims
+            .iter()
+            .filter(|(broker, _)| is_alive(**broker))
+            .collect();
         for shard in shards {
-            let leader = self
-                .claimants
+            let leader = alive
                 .iter()
-                .filter_map(|(&broker, claimant)| {
+                .filter_map(|&(&broker, claims)| {
                     Some(Leader {
-                        term: claimant.term(shard)?,
+                        term: *claims.get(&shard)?,
                         broker,
                     })
                 })
@@ -169,6 +174,17 @@ impl State {
 mod tests {
     use super::*;
 
+    const OWN: u64 = 9;
+
+    fn with_two_peers() -> (Leaders, SharedLiveness) {
+        let liveness = SharedLiveness::default();
+        for peer in [1, 2] {
+            liveness.lock().accept_link(peer, 70, 0);
+            liveness.lock().record_heartbeat(peer);
+        }
+        (Leaders::new(OWN, liveness.clone()), liveness)
+    }
+
     const fn shard(number: u32) -> ShardKey {
         ShardKey {
             incarnation: Incarnation(7),
@@ -178,23 +194,28 @@ mod tests {
 
     #[test]
     fn the_highest_claim_of_a_living_broker_counts() {
-        let leaders = Leaders::default();
+        let (leaders, liveness) = with_two_peers();
         let watched = leaders.watch(shard(0));
         let leader = || watched.borrow().map(|leader| leader.broker);
-        leaders.tidy(|_| true);
+        leaders.prune();
         leaders.set(1, shard(0), Some(Term(5)));
         leaders.set(2, shard(0), Some(Term(4)));
         assert_eq!(leader(), Some(1));
         leaders.set(2, shard(0), None);
-        leaders.set_lost(1, true);
+        liveness.lock().record_shutdown(1, 70);
+        leaders.liveness_changed(1);
         assert_eq!(leader(), None);
-        leaders.set_lost(1, false);
+        liveness.lock().record_heartbeat(1);
+        leaders.liveness_changed(1);
         assert_eq!(leader(), Some(1));
+        leaders.set(OWN, shard(0), Some(Term(6)));
+        leaders.prune();
+        assert_eq!((leader(), leaders.claims(OWN).len()), (Some(OWN), 1));
     }
 
     #[test]
     fn a_new_list_changes_only_what_differs() {
-        let leaders = Leaders::default();
+        let (leaders, liveness) = with_two_peers();
         let claims = |shards: [u32; 2]| shards.map(|number| (shard(number), Term(1))).into();
         leaders.replace(1, claims([0, 1]));
         let before = *leaders.changes().borrow();
@@ -206,9 +227,10 @@ mod tests {
         };
         assert_eq!(leaders.since(before, Incarnation(7)), [(ShardId(2), leader)]);
         assert_eq!(leaders.since(0, Incarnation(6)), []);
-        leaders.set_lost(1, true);
-        leaders.tidy(|_| false);
+        liveness.lock().count_tick(|_| None);
+        leaders.liveness_changed(1);
+        leaders.prune();
         let state = leaders.lock();
-        assert!(state.shards.is_empty() && state.claimants.is_empty());
+        assert!(state.shards.is_empty() && state.claims.is_empty());
     }
 }

@@ -1,7 +1,7 @@
 //! What this broker knows of other brokers at first hand: its links to them, their marks, and when they were last heard.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{
         Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -20,13 +20,11 @@ use tokio::{
 };
 
 use super::{
+    liveness::SharedLiveness,
     protocol::{self, Answer, MAX_FRAME_BYTES, PeerHello, REQUEST_TIMEOUT, Request, node_id_of},
     rejection::PeerRejection,
 };
 use crate::base::{fatal, request_error::RequestError};
-
-/// A broker that is no member is forgotten after so many rounds of silence.
-const STRANGER_ROUNDS: u32 = 60;
 
 /// A connection that this broker has dialled. It carries all that it has to say to one peer, apart from the streams of clients.
 #[derive(Clone)]
@@ -39,6 +37,7 @@ pub(crate) struct Link {
 
 pub(crate) struct Peers {
     state: Mutex<State>,
+    pub(super) liveness: SharedLiveness,
     /// The number of the own disk, as far as it is safe there.
     own_syncs: AtomicU64,
     /// Woken when a peer has greeted or a link was made.
@@ -50,10 +49,6 @@ struct State {
     witness: RollbackDetector,
     links: HashMap<u64, Link>,
     greetings: HashMap<u64, PeerHello>,
-    /// The rounds since each was heard. They are counted and not read from the clock, so that a pause of this broker counts as one.
-    silences: HashMap<u64, u32>,
-    /// The runs that the catalogue named in the last round.
-    noted: HashMap<u64, u64>,
 }
 
 impl Peers {
@@ -63,6 +58,7 @@ impl Peers {
                 witness,
                 ..State::default()
             }),
+            liveness: SharedLiveness::default(),
             own_syncs: own_syncs.into(),
             changed: Notify::new(),
         }
@@ -115,47 +111,49 @@ impl Peers {
                 .close(VarInt::default(), b"another process has this id now");
         }
         state.greetings.insert(key, other.clone());
-        state.end_silence(key, other.run);
+        self.liveness.lock().record_message(key, other.run);
         self.changed.notify_waiters();
         Ok(key)
     }
 
-    /// Notes a sign of life. Returns false if another process has taken the sender's place.
-    pub(crate) fn hear(&self, key: u64, mark: SyncCounter) -> bool {
-        let mut state = self.lock();
-        let counts = state.witness.observe(key, mark);
-        if counts {
-            state.end_silence(key, mark.boot_id);
+    /// Records a message from a peer. Returns false if another process has taken over the sender's node id.
+    pub(crate) fn record_message(&self, key: u64, counter: SyncCounter) -> bool {
+        let is_current = self.record_syncs(key, counter);
+        if is_current {
+            self.liveness.lock().record_message(key, counter.boot_id);
         }
-        counts
+        is_current
     }
 
-    /// Counts a round of silence for everybody, up to `most`, and returns the counts.
-    pub(crate) fn count_round(&self, catalogue: &Catalogue, most: u32) -> HashMap<u64, u32> {
-        let State {
-            witness,
-            links,
-            greetings,
-            silences,
-            noted,
-        } = &mut *self.lock();
-        noted.retain(|key, _| catalogue.members().contains_key(key));
-        for (key, member) in catalogue.members() {
-            if noted.insert(*key, member.boot_id) != Some(member.boot_id) {
-                silences.insert(*key, 0);
-            }
-        }
-        silences.retain(|key, rounds| {
-            let is_member = catalogue.members().contains_key(key);
-            *rounds = rounds
-                .saturating_add(1)
-                .min(if is_member { most } else { STRANGER_ROUNDS });
-            is_member || *rounds < STRANGER_ROUNDS
-        });
-        links.retain(|_, link| link.connection.close_reason().is_none());
-        greetings.retain(|key, _| silences.contains_key(key));
-        witness.retain(|key| silences.contains_key(&key));
-        silences.clone()
+    /// Does the same for the sync counter alone, for a caller that has updated the liveness table itself.
+    pub(super) fn record_syncs(&self, key: u64, counter: SyncCounter) -> bool {
+        self.lock().witness.observe(key, counter)
+    }
+
+    /// Counts a tick without heartbeats, and returns the peers that were alive until now.
+    pub(super) fn count_tick(&self) -> Vec<u64> {
+        let state = self.lock();
+        self.liveness
+            .lock()
+            .count_tick(|peer| Some(state.greetings.get(&peer)?.run))
+    }
+
+    /// Counts a round of silence, forgets closed links and silent non-members, and returns the members that are down.
+    pub(crate) fn count_round(&self, catalogue: &Catalogue, has_leader: bool) -> BTreeSet<u64> {
+        let members = catalogue
+            .members()
+            .iter()
+            .map(|(key, member)| (*key, member.boot_id))
+            .collect();
+        let mut state = self.lock();
+        state
+            .links
+            .retain(|_, link| link.connection.close_reason().is_none());
+        let mut liveness = self.liveness.lock();
+        let down = liveness.count_round(&members, has_leader);
+        state.greetings.retain(|key, _| liveness.remembers(*key));
+        state.witness.retain(|key| liveness.remembers(key));
+        down
     }
 
     /// The addresses that brokers have named as their own, which may be newer than the catalogue's.
@@ -170,11 +168,6 @@ impl Peers {
     /// The level in a peer's latest greeting.
     pub(crate) fn level(&self, key: u64) -> Option<u32> {
         self.lock().greetings.get(&key).map(|greeting| greeting.level)
-    }
-
-    /// The run in a peer's latest greeting.
-    pub(crate) fn run(&self, key: u64) -> Option<u64> {
-        self.lock().greetings.get(&key).map(|greeting| greeting.run)
     }
 
     /// Notes that a peer has become a member since its greeting.
@@ -277,13 +270,6 @@ impl Peers {
 }
 
 impl State {
-    /// A process whose start is never noted, for example because its disk is full, serves nothing and counts as silent.
-    fn end_silence(&mut self, key: u64, run: u64) {
-        if self.noted.get(&key).is_none_or(|noted| *noted == run) {
-            self.silences.insert(key, 0);
-        }
-    }
-
     fn link(&self, key: u64) -> Option<Link> {
         self.links
             .get(&key)

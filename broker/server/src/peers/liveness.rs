@@ -1,84 +1,187 @@
-//! Which peers are alive. Silence is counted in ticks that this broker has run, so that a pause of its own makes nobody seem dead.
-//! Pure.
+//! The one table that says which peers are alive, with all its thresholds. It is pure: callers report messages and count time.
+//!
+//! | verdict | after | measured by | consequence |
+//! |---|---|---|---|
+//! | not alive | 0.9 s | heartbeats of replication | its claims to lead quorum shards stop counting, so replicas elect another leader |
+//! | down | 10 s | any message | the catalogue's leader marks it silent, and its memory shards start again elsewhere |
+//!
+//! Silence is counted in ticks and rounds that this broker has run, so a pause of this broker makes no peer seem dead.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
 
-/// A peer that is silent for so many ticks counts as dead.
-pub(crate) const SILENT_TICKS: u32 = 9;
-/// The silence of a process that is known to have ended.
+use crate::base::fatal;
+
+/// A peer is not alive after this many ticks of 100 ms without a heartbeat.
+pub(super) const SILENT_TICKS: u32 = 9;
+/// The silence of a process that is known to have ended, or that has sent no heartbeat yet.
 const ENDED: u32 = u32::MAX;
 
-#[derive(Clone, Copy)]
-pub(crate) struct Life {
-    pub(crate) run: u64,
-    /// Names the only link of the peer that is listened to.
-    link: Option<usize>,
-    silence: u32,
+/// The interval of [`Liveness::count_round`].
+pub(crate) const ROUND: Duration = Duration::from_millis(500);
+/// A member is down after more rounds of silence than this. It is long because a false alarm loses all records of its memory shards.
+const DOWN_ROUNDS: u32 = 20;
+/// Silence counts only up to here while the catalogue has no leader, because this broker may be the isolated one. The others then have
+/// time to be heard again.
+const ROUNDS_WITHOUT_LEADER: u32 = 12;
+/// A broker that is not a member is forgotten after this many rounds of silence.
+const NON_MEMBER_ROUNDS: u32 = 60;
+
+/// The table behind its lock. No other lock is taken while this one is held.
+#[derive(Clone, Default)]
+pub(crate) struct SharedLiveness(Arc<Mutex<Liveness>>);
+
+impl SharedLiveness {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Liveness> {
+        self.0.lock().unwrap_or_else(fatal::poisoned)
+    }
 }
 
-impl Life {
-    pub(crate) const fn is_alive(&self) -> bool {
-        self.silence < SILENT_TICKS
-    }
+/// Both maps have node ids as keys.
+#[derive(Default)]
+pub(super) struct Liveness {
+    /// The peers that have opened replication to this broker.
+    heartbeats: BTreeMap<u64, Heartbeats>,
+    /// All members, and other brokers that were heard lately.
+    silences: BTreeMap<u64, Silence>,
+}
+
+#[derive(Clone, Copy)]
+struct Heartbeats {
+    boot_id: u64,
+    /// The id of the only connection whose messages count.
+    link: Option<usize>,
+    silent_ticks: u32,
 }
 
 #[derive(Default)]
-pub(crate) struct Lives(BTreeMap<u64, Life>);
+struct Silence {
+    rounds: u32,
+    /// The boot id that the catalogue named in the last round. `None` for a broker that is not a member.
+    registered: Option<u64>,
+}
 
-impl Lives {
-    pub(crate) fn get(&self, peer: u64) -> Option<Life> {
-        self.0.get(&peer).copied()
+impl Heartbeats {
+    const fn is_alive(&self) -> bool {
+        self.silent_ticks < SILENT_TICKS
     }
 
-    pub(crate) fn link(&self, peer: u64) -> Option<usize> {
-        self.get(peer)?.link
+    /// Returns whether the peer was alive until now.
+    fn end(&mut self) -> bool {
+        std::mem::replace(&mut self.silent_ticks, ENDED) < SILENT_TICKS
+    }
+}
+
+impl Liveness {
+    /// The boot id of a peer that is alive.
+    pub(super) fn alive_boot_id(&self, peer: u64) -> Option<u64> {
+        let alive = self.heartbeats.get(&peer).filter(|known| known.is_alive());
+        alive.map(|known| known.boot_id)
     }
 
-    /// Listens to this link of a peer from now on. Returns whether that ends a process that seemed alive.
-    pub(crate) fn begin(&mut self, peer: u64, run: u64, link: usize) -> bool {
-        let unheard = Life {
-            run,
+    /// Whether a peer is alive, or can be again without a restart.
+    pub(super) fn tracks_heartbeats(&self, peer: u64) -> bool {
+        self.heartbeats.contains_key(&peer)
+    }
+
+    /// Whether a broker is a member or was heard lately.
+    pub(super) fn remembers(&self, peer: u64) -> bool {
+        self.silences.contains_key(&peer)
+    }
+
+    /// The connection from a peer whose messages count.
+    pub(super) fn link(&self, peer: u64) -> Option<usize> {
+        self.heartbeats.get(&peer)?.link
+    }
+
+    /// Accepts messages of replication only from this link from now on. Returns whether a former process was alive until now.
+    pub(super) fn accept_link(&mut self, peer: u64, boot_id: u64, link: usize) -> bool {
+        let new = Heartbeats {
+            boot_id,
             link: Some(link),
-            silence: ENDED,
+            silent_ticks: ENDED,
         };
-        let life = self.0.entry(peer).or_insert(unheard);
-        life.link = Some(link);
-        life.run != run && std::mem::replace(life, unheard).is_alive()
+        let known = self.heartbeats.entry(peer).or_insert(new);
+        known.link = Some(link);
+        known.boot_id != boot_id && std::mem::replace(known, new).is_alive()
     }
 
-    /// Notes a pulse, and returns whether the peer had seemed dead.
-    pub(crate) fn hear(&mut self, peer: u64) -> bool {
-        self.0
-            .get_mut(&peer)
-            .is_some_and(|life| std::mem::take(&mut life.silence) >= SILENT_TICKS)
+    /// Records a message of any kind. It does not count if the catalogue names another process of the member: one whose start is never
+    /// registered, for example because its disk is full, serves nothing.
+    pub(super) fn record_message(&mut self, peer: u64, boot_id: u64) {
+        let silence = self.silences.entry(peer).or_default();
+        if silence.registered.is_none_or(|registered| registered == boot_id) {
+            silence.rounds = 0;
+        }
     }
 
-    /// Notes a goodbye, and returns whether the peer had seemed alive.
-    pub(crate) fn end(&mut self, peer: u64, run: u64) -> bool {
-        let life = self.0.get_mut(&peer).filter(|life| life.run == run);
-        life.is_some_and(|life| std::mem::replace(&mut life.silence, ENDED) < SILENT_TICKS)
+    /// Records a message of replication, if it came over the accepted link. Returns whether it did.
+    pub(super) fn record_message_on(&mut self, peer: u64, boot_id: u64, link: usize) -> bool {
+        let is_accepted = self.link(peer) == Some(link);
+        if is_accepted {
+            self.record_message(peer, boot_id);
+        }
+        is_accepted
     }
 
-    /// Stops listening to this link of a peer, unless it has a newer one. Returns whether the peer is lost by that.
-    pub(crate) fn give_up(&mut self, peer: u64, link: usize) -> bool {
-        self.0.get_mut(&peer).is_some_and(|life| {
-            life.link.take_if(|known| *known == link).is_some()
-                && std::mem::replace(&mut life.silence, ENDED) < SILENT_TICKS
-        })
+    /// Records a heartbeat. Returns whether the peer was not alive until now.
+    pub(super) fn record_heartbeat(&mut self, peer: u64) -> bool {
+        let known = self.heartbeats.get_mut(&peer);
+        known.is_some_and(|known| std::mem::take(&mut known.silent_ticks) >= SILENT_TICKS)
     }
 
-    /// Counts a tick, and returns the peers that are lost with it. `greeted` gives the run of a peer's latest greeting.
-    pub(crate) fn tick(&mut self, greeted: impl Fn(u64) -> Option<u64>) -> Vec<u64> {
+    /// Records that a process has shut down. Returns whether the peer was alive until now.
+    pub(super) fn record_shutdown(&mut self, peer: u64, boot_id: u64) -> bool {
+        let known = self.heartbeats.get_mut(&peer);
+        known.is_some_and(|known| known.boot_id == boot_id && known.end())
+    }
+
+    /// Stops accepting this link, unless the peer has a newer one. Returns whether that ends a peer that was alive.
+    pub(super) fn drop_link(&mut self, peer: u64, link: usize) -> bool {
+        let known = self.heartbeats.get_mut(&peer);
+        known.is_some_and(|known| known.link.take_if(|accepted| *accepted == link).is_some() && known.end())
+    }
+
+    /// Counts a tick, and returns the peers that were alive until now. `newest_boot_id` gives the boot id in a peer's latest hello.
+    pub(super) fn count_tick(&mut self, newest_boot_id: impl Fn(u64) -> Option<u64>) -> Vec<u64> {
         let mut lost = Vec::new();
-        self.0.retain(|&peer, life| {
-            let (was_alive, runs) = (life.is_alive(), greeted(peer) == Some(life.run));
-            life.silence = life.silence.saturating_add(1);
-            if was_alive && !(runs && life.is_alive()) {
+        self.heartbeats.retain(|&peer, known| {
+            let (was_alive, is_newest) = (known.is_alive(), newest_boot_id(peer) == Some(known.boot_id));
+            known.silent_ticks = known.silent_ticks.saturating_add(1);
+            if was_alive && !(is_newest && known.is_alive()) {
                 lost.push(peer);
             }
-            runs
+            is_newest
         });
         lost
+    }
+
+    /// Counts a round, and returns the members that are down. `members` has the boot id that the catalogue names for each.
+    pub(super) fn count_round(&mut self, members: &BTreeMap<u64, u64>, has_leader: bool) -> BTreeSet<u64> {
+        for (&member, &boot_id) in members {
+            let silence = self.silences.entry(member).or_default();
+            if silence.registered.replace(boot_id) != Some(boot_id) {
+                silence.rounds = 0;
+            }
+        }
+        let mut down = BTreeSet::new();
+        self.silences.retain(|&peer, silence| {
+            silence.rounds = silence.rounds.saturating_add(1);
+            if !members.contains_key(&peer) {
+                silence.registered = None;
+                return silence.rounds < NON_MEMBER_ROUNDS;
+            }
+            if !has_leader {
+                silence.rounds = silence.rounds.min(ROUNDS_WITHOUT_LEADER);
+            } else if silence.rounds > DOWN_ROUNDS {
+                down.insert(peer);
+            }
+            true
+        });
+        down
     }
 }
 
@@ -86,39 +189,93 @@ impl Lives {
 mod tests {
     use super::*;
 
-    fn with_one_peer() -> Lives {
-        let mut lives = Lives::default();
-        assert!(!lives.begin(1, 70, 0));
-        assert!(lives.hear(1));
-        lives
+    fn with_one_peer() -> Liveness {
+        let mut liveness = Liveness::default();
+        assert!(!liveness.accept_link(1, 70, 0));
+        assert!(liveness.record_heartbeat(1));
+        liveness
+    }
+
+    /// The number of rounds until peer 1, which is registered with boot id 70, is down. `before_round` may report messages.
+    fn rounds_until_down(liveness: &mut Liveness, before_round: impl Fn(&mut Liveness)) -> Option<u32> {
+        (1..100).find(|_| {
+            before_round(liveness);
+            liveness.count_round(&[(1, 70)].into(), true).contains(&1)
+        })
     }
 
     #[test]
     fn a_silent_peer_is_lost_once_and_may_come_back() {
-        let mut lives = with_one_peer();
-        let lost_at: Vec<_> = (1..30).filter(|_| lives.tick(|_| Some(70)) == [1]).collect();
+        let mut liveness = with_one_peer();
+        let lost_at: Vec<_> = (1..30)
+            .filter(|_| liveness.count_tick(|_| Some(70)) == [1])
+            .collect();
         assert_eq!(lost_at, [SILENT_TICKS]);
-        assert!(lives.hear(1));
-        assert!(!lives.hear(1));
+        assert!(liveness.record_heartbeat(1));
+        assert!(!liveness.record_heartbeat(1));
     }
 
     #[test]
-    fn a_restart_or_a_goodbye_ends_a_life_at_once_and_a_new_link_does_not() {
-        assert_eq!(with_one_peer().tick(|_| Some(71)), [1]);
-        assert!(with_one_peer().begin(1, 71, 1));
-        assert!(with_one_peer().end(1, 70));
-        assert!(!with_one_peer().end(1, 69));
-        assert!(!with_one_peer().begin(1, 70, 1));
+    fn a_restart_or_a_shutdown_ends_a_peer_at_once_and_a_new_link_does_not() {
+        assert_eq!(with_one_peer().count_tick(|_| Some(71)), [1]);
+        assert!(with_one_peer().accept_link(1, 71, 1));
+        assert!(with_one_peer().record_shutdown(1, 70));
+        assert!(!with_one_peer().record_shutdown(1, 69));
+        assert!(!with_one_peer().accept_link(1, 70, 1));
     }
 
     #[test]
-    fn a_peer_that_is_given_up_is_lost_at_once_and_needs_a_new_link() {
-        let mut lives = with_one_peer();
-        assert!(lives.give_up(1, 0));
-        assert!(!lives.get(1).unwrap().is_alive() && lives.link(1).is_none());
-        lives.begin(1, 70, 1);
-        assert!(lives.hear(1));
-        assert!(!lives.give_up(1, 0));
-        assert!(lives.get(1).unwrap().is_alive() && lives.link(1) == Some(1));
+    fn a_peer_whose_link_is_dropped_is_lost_at_once_and_needs_a_new_link() {
+        let mut liveness = with_one_peer();
+        assert!(liveness.drop_link(1, 0));
+        assert_eq!((liveness.alive_boot_id(1), liveness.link(1)), (None, None));
+        liveness.accept_link(1, 70, 1);
+        assert!(liveness.record_heartbeat(1));
+        assert!(!liveness.drop_link(1, 0));
+        assert_eq!((liveness.alive_boot_id(1), liveness.link(1)), (Some(70), Some(1)));
+    }
+
+    #[test]
+    fn only_the_registered_process_and_its_accepted_link_keep_a_member_up() {
+        let down_after = |message: fn(&mut Liveness)| rounds_until_down(&mut with_one_peer(), message);
+        assert_eq!(down_after(|_| {}), Some(DOWN_ROUNDS + 1));
+        assert_eq!(down_after(|table| table.record_message(1, 70)), None);
+        assert_eq!(
+            down_after(|table| table.record_message(1, 71)),
+            Some(DOWN_ROUNDS + 1)
+        );
+        assert_eq!(
+            down_after(|table| assert!(table.record_message_on(1, 70, 0))),
+            None
+        );
+        assert_eq!(
+            down_after(|table| assert!(!table.record_message_on(1, 70, 5))),
+            Some(DOWN_ROUNDS + 1)
+        );
+    }
+
+    #[test]
+    fn members_get_time_to_be_heard_after_the_catalogue_had_no_leader() {
+        let mut liveness = Liveness::default();
+        assert!((0..100).all(|_| liveness.count_round(&[(1, 70)].into(), false).is_empty()));
+        assert_eq!(
+            rounds_until_down(&mut liveness, |_| {}),
+            Some(DOWN_ROUNDS + 1 - ROUNDS_WITHOUT_LEADER)
+        );
+        assert!(
+            liveness.count_round(&[(1, 71)].into(), true).is_empty(),
+            "it has restarted"
+        );
+    }
+
+    #[test]
+    fn a_silent_broker_that_is_not_a_member_is_forgotten() {
+        let mut liveness = Liveness::default();
+        liveness.record_message(2, 80);
+        let forgotten_at = (1..100).find(|_| {
+            assert!(liveness.count_round(&BTreeMap::new(), true).is_empty());
+            !liveness.remembers(2)
+        });
+        assert_eq!(forgotten_at, Some(NON_MEMBER_ROUNDS));
     }
 }

@@ -10,7 +10,7 @@ mod sending;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, Weak},
+    sync::{Arc, MutexGuard, OnceLock, RwLock, RwLockReadGuard, Weak},
     time::Duration,
 };
 
@@ -21,10 +21,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time;
 
 use super::{leaders::Leaders, links::Peers};
-use crate::{
-    base::fatal,
-    peers::liveness::{Life, Lives},
-};
+use crate::{base::fatal, peers::liveness::Liveness};
 use frames::Frame;
 pub(crate) use receiving::Inlet;
 use sending::Outlet;
@@ -56,19 +53,17 @@ pub(crate) struct ReplicationTransport {
     /// The bytes of data that may wait for all peers together. Each has an equal part, so a slow one takes nothing from the others.
     memory: usize,
     outlets: RwLock<BTreeMap<u64, Arc<Outlet>>>,
-    lives: Mutex<Lives>,
     listener: OnceLock<Weak<dyn Listener>>,
 }
 
 impl ReplicationTransport {
     pub(crate) fn new(key: u64, peers: Arc<Peers>, memory: usize) -> Self {
         Self {
-            leaders: Leaders::default(),
+            leaders: Leaders::new(key, peers.liveness.clone()),
             key,
             peers,
             memory,
             outlets: RwLock::default(),
-            lives: Mutex::default(),
             listener: OnceLock::new(),
         }
     }
@@ -153,7 +148,7 @@ impl ReplicationTransport {
 
     /// The run of a peer that is alive. It changes when the peer restarts.
     pub(crate) fn alive_boot_id(&self, peer: u64) -> Option<u64> {
-        self.lives().get(peer).filter(Life::is_alive).map(|life| life.run)
+        self.liveness().alive_boot_id(peer)
     }
 
     /// Sends the pulses and counts the silence of others.
@@ -163,17 +158,14 @@ impl ReplicationTransport {
         for count in 1_u64.. {
             ticks.tick().await;
             self.outlets().values().for_each(|outlet| outlet.urgent.wake());
-            let lost = self.lives().tick(|peer| self.peers.run(peer));
-            lost.into_iter().for_each(|peer| self.lose(peer));
+            for peer in self.peers.count_tick() {
+                self.leaders.liveness_changed(peer);
+            }
             self.tell(|listener| listener.tick());
             if count.is_multiple_of(TIDY_TICKS) {
-                self.leaders.tidy(|peer| self.lives().get(peer).is_some());
+                self.leaders.prune();
             }
         }
-    }
-
-    fn lose(&self, peer: u64) {
-        self.leaders.set_lost(peer, true);
     }
 
     fn tell<T>(&self, call: impl FnOnce(&dyn Listener) -> T) -> Option<T> {
@@ -188,7 +180,7 @@ impl ReplicationTransport {
         self.outlets.read().unwrap_or_else(fatal::poisoned)
     }
 
-    fn lives(&self) -> MutexGuard<'_, Lives> {
-        self.lives.lock().unwrap_or_else(fatal::poisoned)
+    fn liveness(&self) -> MutexGuard<'_, Liveness> {
+        self.peers.liveness.lock()
     }
 }

@@ -39,23 +39,23 @@ impl Inlet {
             && let Some(ConnectionError::ApplicationClosed(close)) = self.connection.close_reason()
             && close.error_code == close_code(ErrorCode::ShuttingDown)
         {
-            let was_alive = self.replication.lives().end(self.peer, self.run);
+            let was_alive = self.replication.liveness().record_shutdown(self.peer, self.run);
             if was_alive {
-                self.replication.lose(self.peer);
+                self.replication.leaders.liveness_changed(self.peer);
             }
         }
     }
 
     async fn read(&self, mut send: SendStream, mut recv: RecvStream) -> anyhow::Result<()> {
         let replication = &self.replication;
-        self.hear(0)?;
+        self.record_syncs(0)?;
         protocol::write(&mut send, &()).await?;
         if self.kind == Kind::Urgent
             && replication
-                .lives()
-                .begin(self.peer, self.run, self.connection.stable_id())
+                .liveness()
+                .accept_link(self.peer, self.run, self.connection.stable_id())
         {
-            replication.lose(self.peer);
+            replication.leaders.liveness_changed(self.peer);
         }
         let (mut splitter, mut chunks, mut frames) = (Splitter::default(), Vec::new(), Vec::new());
         let mut has_claims = false;
@@ -89,24 +89,27 @@ impl Inlet {
 
     fn take(&self, frames: &mut Vec<Frame>) -> anyhow::Result<()> {
         let (replication, peer) = (&self.replication, self.peer);
-        let link = replication.lives().link(peer);
+        let is_accepted =
+            replication
+                .liveness()
+                .record_message_on(peer, self.run, self.connection.stable_id());
         ensure!(
-            link == Some(self.connection.stable_id()),
+            is_accepted,
             "this link was given up, or a newer one has taken its place"
         );
         let mut messages = Vec::<Bytes>::new();
         for frame in frames.drain(..) {
             match frame {
                 Frame::Message(message) => messages.push(message),
-                Frame::Pulse { syncs } => self.hear(syncs)?,
+                Frame::Pulse { syncs } => self.record_syncs(syncs)?,
                 Frame::Claim(shard, term) => {
                     replication.leaders.set(peer, shard, term);
                 }
                 Frame::AllClaims(claims) => replication.leaders.replace(peer, claims),
             }
         }
-        if self.kind == Kind::Urgent && replication.lives().hear(peer) {
-            replication.leaders.set_lost(peer, false);
+        if self.kind == Kind::Urgent && replication.liveness().record_heartbeat(peer) {
+            replication.leaders.liveness_changed(peer);
         }
         if !messages.is_empty() {
             replication
@@ -116,8 +119,8 @@ impl Inlet {
         Ok(())
     }
 
-    fn hear(&self, syncs: u64) -> anyhow::Result<()> {
-        let counts = self.replication.peers.hear(
+    fn record_syncs(&self, syncs: u64) -> anyhow::Result<()> {
+        let counts = self.replication.peers.record_syncs(
             self.peer,
             SyncCounter {
                 boot_id: self.run,

@@ -149,11 +149,11 @@ impl ReplicationTransport {
             if received == before {
                 silence += 1;
             } else {
-                (silence, its_link) = (0, self.lives().link(peer));
+                (silence, its_link) = (0, self.liveness().link(peer));
             }
         }
-        if its_link.is_some_and(|link| self.lives().give_up(peer, link)) {
-            self.lose(peer);
+        if its_link.is_some_and(|link| self.liveness().drop_link(peer, link)) {
+            self.leaders.liveness_changed(peer);
         }
     }
 }
