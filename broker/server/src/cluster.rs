@@ -4,8 +4,8 @@ pub(crate) mod bulk;
 mod cut_off;
 pub(crate) mod dial;
 pub(crate) mod disk;
-pub(crate) mod follow;
 mod full_targets;
+mod member_status;
 pub(crate) mod membership;
 pub(crate) mod moves;
 mod raft_driver;
@@ -17,33 +17,28 @@ pub(crate) mod shard_leader;
 pub(crate) mod store;
 pub(crate) mod trust;
 
-use std::{
-    sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use felix_catalogue::{Catalogue, Contact};
+use felix_catalogue::{Catalogue, Contact, Store};
 use felix_catalogue_raft::SyncCounter;
 use felix_wire::{ErrorCode, Owner};
 use tokio::{sync::watch, time};
-use tokio_util::sync::CancellationToken;
 
 use crate::{
     base::{data_dir::Identity, metrics::LogMetrics, request_error::RequestError, settings::Settings},
     peers::{
-        join_error::{Hindrance, Source},
         links::Peers,
         port::PeerPort,
         protocol::{self, PeerHello},
-        rejection::{PeerRejection, RejectionCode},
         replication::ReplicationTransport,
     },
+    shards::catalogue::Applied,
 };
 use disk::{Disk, Kept};
+pub(crate) use member_status::MemberState;
+use member_status::MemberStatus;
 use raft_driver::RaftDriver;
+use store::RaftStore;
 
 /// For so long after its start a broker looks for an existing cluster before it founds one.
 const LOOK_AROUND: Duration = Duration::from_secs(1);
@@ -57,43 +52,10 @@ pub(crate) struct Cluster {
     pub(crate) replication: Arc<ReplicationTransport>,
     /// The level that this broker tells its peers. It is that of an older release while formats are held.
     level: u32,
-    started: SyncCounter,
-    started_at: time::Instant,
+    pub(crate) started: SyncCounter,
     join: Vec<String>,
-    disk: Disk,
-    prepared_at_start: u64,
-    had_marks_at_start: bool,
-    /// Whether a person has declared the data directory the newest since the start.
-    is_trusted: AtomicBool,
-    pub(crate) keeper: RaftDriver,
-    /// The version of the catalogue that the live streams stand for.
-    followed: watch::Sender<u64>,
-    has_begun: AtomicBool,
-    is_stopping: AtomicBool,
-    refusal: OnceLock<Refusal>,
-    pub(crate) refused: CancellationToken,
-    hindrance: Mutex<Hindrance>,
-}
-
-/// Why this broker takes no further part.
-struct Refusal {
-    state: MemberState,
-    code: RejectionCode,
-    reason: String,
-}
-
-/// How far a broker is on its way into the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MemberState {
-    /// It is no member yet.
-    Waiting,
-    /// No majority has noted its start yet.
-    Starting,
-    Serving,
-    /// Its data directory cannot be trusted.
-    Refused,
-    /// It was removed and has no records, so it joins as a new broker at its next start.
-    Removed,
+    pub(crate) keeper: Arc<RaftDriver>,
+    pub(crate) status: MemberStatus,
 }
 
 impl Cluster {
@@ -105,6 +67,7 @@ impl Cluster {
         port: PeerPort,
         replication_memory: usize,
         logs: Arc<LogMetrics>,
+        applied: watch::Sender<Applied>,
     ) -> std::io::Result<Self> {
         let key = protocol::node_id_of(&contact.id);
         let started = SyncCounter {
@@ -113,37 +76,35 @@ impl Cluster {
         };
         let peers = Arc::new(Peers::new(kept.witness.clone(), started.syncs));
         let disk = Disk::new(&settings.data_dir);
+        let has_marks = kept.has_marks;
+        let keeper = RaftDriver::start(
+            (key, started.boot_id),
+            kept,
+            disk.clone(),
+            Arc::clone(&peers),
+            logs,
+        )?;
         Ok(Self {
             replication: Arc::new(ReplicationTransport::new(
                 key,
                 Arc::clone(&peers),
                 replication_memory,
             )),
-            prepared_at_start: kept.prepared,
-            had_marks_at_start: kept.has_marks,
-            is_trusted: AtomicBool::new(false),
-            keeper: RaftDriver::start(
-                (key, started.boot_id),
-                kept,
-                disk.clone(),
+            status: MemberStatus::new(
+                keeper.newest.clone(),
+                applied,
                 Arc::clone(&peers),
-                logs,
-            )?,
+                disk,
+                has_marks,
+            ),
+            keeper: Arc::new(keeper),
             node_id: key,
             contact,
             peers,
             port,
             level: settings.formats().level(),
             started,
-            started_at: time::Instant::now(),
             join: settings.peers_to_join().map(str::to_owned).collect(),
-            disk,
-            followed: watch::Sender::new(0),
-            has_begun: AtomicBool::new(false),
-            is_stopping: AtomicBool::new(false),
-            refusal: OnceLock::new(),
-            refused: CancellationToken::new(),
-            hindrance: Mutex::default(),
         })
     }
 
@@ -151,51 +112,26 @@ impl Cluster {
         Arc::clone(&self.keeper.newest.borrow())
     }
 
-    pub(crate) fn state(&self) -> MemberState {
-        if let Some(refusal) = self.refusal.get() {
-            refusal.state
-        } else if self.has_begun.load(Relaxed) {
-            MemberState::Serving
-        } else if self.catalogue().bootstrap_id() == 0 {
-            MemberState::Waiting
-        } else {
-            MemberState::Starting
-        }
+    /// Reports each new version of the catalogue.
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<Catalogue>> {
+        self.keeper.newest.clone()
     }
 
-    /// Waits until a majority has accepted this broker's disk.
-    pub(crate) async fn until_serving(&self) {
-        let mut followed = self.followed.subscribe();
-        while self.state() != MemberState::Serving && followed.changed().await.is_ok() {}
+    /// The store through which the catalogue is changed.
+    pub(crate) fn store(&self) -> Arc<dyn Store> {
+        Arc::new(RaftStore {
+            keeper: Arc::clone(&self.keeper),
+            peers: Arc::clone(&self.peers),
+        })
+    }
+
+    pub(crate) fn state(&self) -> MemberState {
+        self.status.state()
     }
 
     /// Why this broker does not serve, and what helps.
     pub(crate) fn problem(&self) -> Option<String> {
-        if self.state() == MemberState::Waiting
-            && let Some(name) = self.peers.holder_of_a_catalogue()
-        {
-            return Some(self.with_hindrance(&format!("broker {name} has a catalogue, and has not taken this broker in yet; ask it why with GET /api/v1/cluster")));
-        }
-        let wait = match self.state() {
-            MemberState::Serving => return None,
-            MemberState::Refused if self.is_trusted.load(Relaxed) => return Some(trust::TRUSTED.to_owned()),
-            MemberState::Refused | MemberState::Removed => {
-                return self.refusal.get().map(|refusal| refusal.reason.clone());
-            }
-            MemberState::Waiting => {
-                "the broker has not joined a cluster yet; check join, or found a new cluster with POST /api/v1/cluster/found"
-            }
-            MemberState::Starting => {
-                "the broker waits for a majority of its cluster; start the other brokers"
-            }
-        };
-        Some(self.with_hindrance(wait))
-    }
-
-    fn with_hindrance(&self, wait: &str) -> String {
-        self.hindrance()
-            .reason()
-            .map_or_else(|| wait.to_owned(), |hindrance| format!("{wait} ({hindrance})"))
+        self.status.problem()
     }
 
     /// What a client is told about `what` it needs from a broker that does not answer.
@@ -218,7 +154,7 @@ impl Cluster {
     /// Makes this broker the first member, unless it is a member already.
     pub(crate) async fn found(&self) -> Result<(), String> {
         if !self.join.is_empty() {
-            time::sleep_until(self.started_at + LOOK_AROUND).await;
+            time::sleep_until(self.status.started_at + LOOK_AROUND).await;
         }
         if self.catalogue().bootstrap_id() != 0 {
             return Ok(());
@@ -263,40 +199,13 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn refuse(&self, rebuff: &PeerRejection) {
-        self.refusal.get_or_init(|| {
-            let code = rebuff.code();
-            // This waits for the disk, but nothing is served any more.
-            let (state, reason) = if code == RejectionCode::Removed && self.disk.note_removed().unwrap_or(false) {
-                let reason = "the broker was removed from the cluster; stop it, or start it again with join, so that it joins as a new one";
-                tracing::info!("{reason}");
-                (MemberState::Removed, reason)
-            } else {
-                let reason = trust::explain_rebuff(self, rebuff);
-                tracing::error!(reason, "the broker cannot be a part of its cluster, and serves nobody");
-                (MemberState::Refused, reason)
-            };
-            Refusal { state, code, reason: reason.to_owned() }
-        });
-        self.refused.cancel();
-    }
-
     /// Waits until this broker learns that it was removed. Says whether that was before this start, and a further start makes it join.
     pub(crate) async fn until_removed(&self) -> bool {
-        self.refused.cancelled().await;
+        self.status.refused.cancelled().await;
         if self.state() != MemberState::Removed {
             return std::future::pending().await;
         }
-        !self.has_begun.load(Relaxed) && !self.join.is_empty()
-    }
-
-    fn note_hindrance(&self, source: Source, reason: String) {
-        tracing::debug!(reason, "a peer cannot be used");
-        self.hindrance().note(source, reason, self.started_at.elapsed());
-    }
-
-    fn hindrance(&self) -> MutexGuard<'_, Hindrance> {
-        self.hindrance.lock().unwrap_or_else(PoisonError::into_inner)
+        !self.status.has_served() && !self.join.is_empty()
     }
 }
 

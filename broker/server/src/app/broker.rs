@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use felix_catalogue::Store;
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -28,11 +28,11 @@ use crate::{
         connections::Connections,
         context::{ClientContext, ForwardLimits, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS},
     },
-    cluster::{self, Cluster},
+    cluster::{self, Cluster, disk::Disk},
     net::{lanes, reset_table::ResetTable, udp::Buffers},
     peers::port::PeerPort,
     shards::{
-        catalogue::CatalogueService,
+        catalogue::{Applied, CatalogueService, ClusterMember, Follower},
         disk_reads::DiskReads,
         memory_account::MemoryAccount,
         rate_limiter::RateLimiter,
@@ -75,6 +75,8 @@ pub(super) struct Basis {
     budget: Budget,
     metrics: Arc<Metrics>,
     store: Arc<dyn Store>,
+    applied: watch::Sender<Applied>,
+    member: Option<ClusterMember>,
     cluster: Option<Arc<Cluster>>,
 }
 
@@ -89,12 +91,15 @@ impl Basis {
             .memory_budget
             .map_or_else(Budget::of_this_process, |budget| budget.0);
         let metrics = Arc::<Metrics>::default();
+        let applied = watch::Sender::default();
         let (kept, tls) = match found {
             Found::Alone(store) => {
                 return Ok(Self {
                     budget: Budget::new(memory),
                     metrics,
                     store: Arc::new(store),
+                    applied,
+                    member: None,
                     cluster: None,
                 });
             }
@@ -107,6 +112,7 @@ impl Basis {
             (client_port, port.endpoint.local_addr().port()),
         );
         let budget = Budget::with_peers(memory);
+        let (disk, prepared) = (Disk::new(&settings.data_dir), kept.prepared);
         let cluster = Arc::new(Cluster::new(
             settings,
             contact,
@@ -114,11 +120,20 @@ impl Basis {
             port,
             replication_memory(&budget),
             Arc::clone(&metrics.log),
+            applied.clone(),
         )?);
+        let member = ClusterMember {
+            boot_id: cluster.started.boot_id,
+            prepared,
+            store_prepared: Arc::new(move |version| disk.write_prepared(version)),
+            metrics: Arc::clone(&metrics.cluster),
+        };
         Ok(Self {
             budget,
             metrics,
-            store: cluster.clone(),
+            store: cluster.store(),
+            applied,
+            member: Some(member),
             cluster: Some(cluster),
         })
     }
@@ -135,7 +150,8 @@ fn forward_memory(budget: &Budget) -> usize {
 }
 
 impl Broker {
-    /// Makes all parts from the bottom up. Without peers, the streams of the catalogue are served when this returns.
+    /// Makes all parts from the bottom up. Without peers, the streams of the catalogue are served when this returns. The caller
+    /// has to run the follower.
     pub(super) async fn assemble(
         settings: &Settings,
         prepared: &Prepared,
@@ -143,12 +159,14 @@ impl Broker {
             budget,
             metrics,
             store,
+            applied,
+            member,
             cluster,
         }: Basis,
         buffers: Buffers,
         lanes: &[Handle],
         background: &Handle,
-    ) -> Result<Self, StartError> {
+    ) -> Result<(Self, Follower), StartError> {
         let (clock, stopping) = (Clock::start(), Stopping::new());
         let identity = prepared.data_dir.identity();
         let limits = Arc::new(Limits::new(Arc::clone(&metrics), clock));
@@ -178,7 +196,8 @@ impl Broker {
 
         let (open_streams, access) = (Limiter::new(budget.max_streams()), AccessMetrics::default());
         let gate = Gate::new(store.watch(), open_streams.clone(), access.clone());
-        let catalogue = Arc::new(CatalogueService::start(store, streams, clock).await?);
+        let (catalogue, follower) = CatalogueService::start(store, streams, clock, applied, member).await?;
+        let catalogue = Arc::new(catalogue);
 
         let max_connections = max_connections(settings, &budget);
         let in_flight = InFlight::new(budget.in_flight);
@@ -220,7 +239,7 @@ impl Broker {
         });
 
         let readiness = Arc::new(Readiness::new(cluster.clone(), stopping.clone()));
-        Ok(Self {
+        let broker = Self {
             admin: Arc::new(AdminContext {
                 identity: identity.clone(),
                 catalogue: Arc::clone(&catalogue),
@@ -260,7 +279,8 @@ impl Broker {
             clock,
             stopping,
             lane_lost: CancellationToken::new(),
-        })
+        };
+        Ok((broker, follower))
     }
 }
 

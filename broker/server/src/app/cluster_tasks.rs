@@ -8,15 +8,21 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     app::{broker::Broker, peer_listener},
     base::{fatal, request_error::close_code},
-    cluster::{Cluster, dial, follow, membership, moves, rebalancer, repair},
+    cluster::{Cluster, dial, membership, moves, rebalancer, repair},
     peers::{
         protocol::{Request, SHORT_TIMEOUT},
         rejection::PeerRejection,
     },
+    shards::catalogue::Follower,
 };
 
 /// Takes part in the cluster until `stop`, or until this broker is refused.
-pub(super) async fn run(cluster: Arc<Cluster>, broker: Arc<Broker>, stop: CancellationToken) {
+pub(super) async fn run(
+    cluster: Arc<Cluster>,
+    broker: Arc<Broker>,
+    follower: Follower,
+    stop: CancellationToken,
+) {
     let (service, metrics) = (&broker.catalogue, &broker.metrics.cluster);
     let work = async {
         tokio::join!(
@@ -29,7 +35,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, broker: Arc<Broker>, stop: Cancel
                 "heartbeats",
                 Arc::clone(&cluster.replication).keep_time()
             )),
-            follow::run(&cluster, service, metrics),
+            follower.run(),
             moves::run(&cluster, service, &broker.pace),
             repair::run(&cluster, service, metrics),
             membership::keep_own_entry(&cluster, service),
@@ -39,8 +45,8 @@ pub(super) async fn run(cluster: Arc<Cluster>, broker: Arc<Broker>, stop: Cancel
     };
     tokio::select! {
         _ = work => {}
-        () = cluster.refused.cancelled() => {}
-        reason = cluster.keeper.halted() => cluster.refuse(&PeerRejection::for_good(&reason)),
+        () = cluster.status.refused.cancelled() => {}
+        reason = cluster.keeper.halted() => cluster.status.refuse(&PeerRejection::for_good(&reason)),
         () = async {
             stop.cancelled().await;
             cluster.keeper.stop().await;

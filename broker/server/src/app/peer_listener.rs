@@ -255,7 +255,7 @@ impl Host {
         ));
         if let Request::Replicate(kind) = request {
             let cluster = &self.cluster;
-            cluster.until_serving().await;
+            cluster.status.until_serving().await;
             let inlet = Inlet {
                 replication: Arc::clone(&cluster.replication),
                 peer: key,
@@ -265,6 +265,7 @@ impl Host {
             };
             // It outlives this task, so that the last messages of a link are read too.
             let reading = cluster
+                .status
                 .refused
                 .clone()
                 .run_until_cancelled_owned(inlet.serve(send, recv));
@@ -283,8 +284,9 @@ impl Host {
             Request::Ping | Request::Replicate(_) => {}
             _ if self.cluster.state() != MemberState::Serving => return Err(not_serving()),
             Request::Follow { version } => self
-                .cluster
-                .until_followed(version)
+                .broker
+                .catalogue
+                .until_applied(version)
                 .await
                 .ok_or_else(not_serving)?,
             Request::Join => {
@@ -314,8 +316,9 @@ impl Host {
                 .map(Value::from);
             }
             Request::BrokerStatus { version } => {
-                self.cluster
-                    .until_followed(version)
+                self.broker
+                    .catalogue
+                    .until_applied(version)
                     .await
                     .ok_or_else(not_serving)?;
                 return Ok(json!(own_status(&self.cluster, &self.broker.catalogue)));

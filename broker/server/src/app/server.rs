@@ -42,6 +42,7 @@ use crate::{
         transport::{self, ConfigError, ServerConfigs},
         udp::{self, BufferHandle},
     },
+    shards::catalogue::Follower,
     subscriptions::committed_offsets,
 };
 
@@ -60,8 +61,8 @@ pub struct Server {
     drain_timeout: Duration,
     stop_serving: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
-    /// The task that takes part in the cluster, and what ends it.
-    member: Option<(JoinHandle<()>, CancellationToken)>,
+    /// The task that follows the catalogue and takes part in the cluster, and what ends it. It ends last, since changes wait for it.
+    member: (JoinHandle<()>, CancellationToken),
     /// Keeps the directory locked until the very end.
     data_dir: DataDir,
 }
@@ -118,8 +119,9 @@ impl Server {
         };
         let basis = Basis::new(&settings, &prepared, found, addresses.quic.port())?;
         let lanes = &lanes[..port.lanes()];
-        let broker =
-            Arc::new(Broker::assemble(&settings, &prepared, basis, buffers, lanes, background).await?);
+        let (broker, follower) =
+            Broker::assemble(&settings, &prepared, basis, buffers, lanes, background).await?;
+        let broker = Arc::new(broker);
         let stop_serving = CancellationToken::new();
         let acceptor = Some(TlsAcceptor::from(Arc::new(admin_tls)));
         let admin = api::router(Arc::clone(&broker.admin), Arc::clone(&prepared.token));
@@ -148,7 +150,7 @@ impl Server {
         tasks.extend(look_after(&broker, prepared.token, background, &stop_serving));
         broker.readiness.set_started();
         Ok(Self {
-            member: take_part(&broker, background),
+            member: take_part(&broker, follower, background),
             broker,
             port,
             addresses,
@@ -237,22 +239,30 @@ impl Server {
         // The connections are closed, so this has every commit that was answered.
         committed_offsets::write_positions(broker.catalogue.streams(), broker.clock.now()).await;
         broker.catalogue.stop(LOGS_STOP_TIME).await;
-        if let Some((task, leave)) = self.member {
-            leave.cancel();
-            task.await.ok();
-        }
+        let (task, leave) = self.member;
+        leave.cancel();
+        task.await.ok();
     }
 }
 
-fn take_part(broker: &Arc<Broker>, background: &Handle) -> Option<(JoinHandle<()>, CancellationToken)> {
+/// Starts the follower of the catalogue, and the loops of the cluster if there is one.
+fn take_part(
+    broker: &Arc<Broker>,
+    follower: Follower,
+    background: &Handle,
+) -> (JoinHandle<()>, CancellationToken) {
     let leave = CancellationToken::new();
-    Some((
-        background.spawn(essential(
+    let (broker, stop) = (Arc::clone(broker), leave.clone());
+    let task = match broker.cluster.clone() {
+        Some(cluster) => background.spawn(essential(
             "cluster",
-            cluster_tasks::run(broker.cluster.clone()?, Arc::clone(broker), leave.clone()),
+            cluster_tasks::run(cluster, broker, follower, stop),
         )),
-        leave,
-    ))
+        None => background.spawn(essential("catalogue follower", async move {
+            stop.run_until_cancelled(follower.run()).await;
+        })),
+    };
+    (task, leave)
 }
 
 fn look_after(

@@ -5,7 +5,6 @@ mod quorum;
 
 use std::sync::Arc;
 
-use felix_catalogue::Store as _;
 use felix_wire::{FEATURE_LEADERS, FEATURE_ROUTES, Frame, StreamClass};
 
 use crate::{cluster::Cluster, shards::streams::Stream};

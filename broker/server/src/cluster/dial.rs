@@ -8,7 +8,6 @@ use std::{
 };
 
 use anyhow::Context;
-use felix_catalogue::Store as _;
 use felix_quic::{Connection, SendStream};
 use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::{net, sync::mpsc, task::JoinSet, time};
@@ -91,9 +90,11 @@ fn wanted(cluster: &Cluster) -> BTreeSet<String> {
 }
 
 async fn resolve(cluster: Arc<Cluster>, name: String) -> (String, Vec<SocketAddr>) {
-    let found = net::lookup_host(name.clone())
-        .await
-        .map_err(|error| cluster.note_hindrance(Source::Failure, format!("{name}: {error}")));
+    let found = net::lookup_host(name.clone()).await.map_err(|error| {
+        cluster
+            .status
+            .note_hindrance(Source::Failure, format!("{name}: {error}"))
+    });
     (
         name,
         found
@@ -113,7 +114,8 @@ async fn keep_link(cluster: Arc<Cluster>, address: SocketAddr) -> SocketAddr {
             let is_itself = error
                 .downcast_ref::<PeerRejection>()
                 .is_some_and(|rebuff| rebuff.code() == RejectionCode::Itself);
-            if !is_itself || (cluster.hindrance().reason().is_none() && cluster.peers.addresses().is_empty())
+            if !is_itself
+                || (cluster.status.hindrance().reason().is_none() && cluster.peers.addresses().is_empty())
             {
                 let is_answer = error.is::<PeerRejection>() && !is_itself;
                 let source = if is_answer {
@@ -121,7 +123,9 @@ async fn keep_link(cluster: Arc<Cluster>, address: SocketAddr) -> SocketAddr {
                 } else {
                     Source::Failure
                 };
-                cluster.note_hindrance(source, format!("{address}: {error:#}"));
+                cluster
+                    .status
+                    .note_hindrance(source, format!("{address}: {error:#}"));
             }
             if error.is::<PeerRejection>() {
                 time::sleep(PAUSE_AFTER_REBUFF).await;
@@ -165,7 +169,7 @@ async fn greet(
         && rebuff.is_final
         && own.founding == cluster.catalogue().bootstrap_id()
     {
-        cluster.refuse(rebuff);
+        cluster.status.refuse(rebuff);
     }
     let other = answer?;
     cluster
@@ -189,7 +193,7 @@ async fn carry(cluster: &Cluster, other: &PeerHello, connection: Connection, mut
         first.connection.closed().await;
         return;
     }
-    *cluster.hindrance() = Hindrance::default();
+    *cluster.status.hindrance() = Hindrance::default();
     let peer = &other.contact.name;
     tracing::info!(peer, address = %connection.remote_address(), "a peer is reached");
     let pulses = async {
@@ -208,7 +212,7 @@ async fn carry(cluster: &Cluster, other: &PeerHello, connection: Connection, mut
         anyhow::Ok(())
     };
     let replication = async {
-        cluster.until_serving().await;
+        cluster.status.until_serving().await;
         let sending = Arc::clone(&cluster.replication).send_over(key, connection.clone());
         cluster
             .port

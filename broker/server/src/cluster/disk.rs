@@ -42,7 +42,7 @@ pub(crate) struct Kept {
     pub(super) witness: RollbackDetector,
     /// Whether the file of marks was read. Otherwise `witness` is empty.
     pub(super) has_marks: bool,
-    pub(super) prepared: u64,
+    pub(crate) prepared: u64,
     /// The group's document. Before there is one, that of the time without peers, or an empty one.
     pub(crate) catalogue: Arc<Catalogue>,
 }
@@ -187,7 +187,7 @@ impl Disk {
         Ok(version.unwrap_or(0))
     }
 
-    pub(super) fn write_prepared(&self, version: u64) -> io::Result<()> {
+    pub(crate) fn write_prepared(&self, version: u64) -> io::Result<()> {
         self.write(PREPARED, version.to_string().as_bytes())
     }
 

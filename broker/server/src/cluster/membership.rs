@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use felix_catalogue::Store as _;
 use felix_catalogue_raft::UntrustedDisk;
 use felix_wire::ErrorCode;
 use tokio::time;
@@ -39,11 +38,13 @@ pub(crate) async fn keep_own_entry(cluster: &Cluster, service: &CatalogueService
         match own {
             Some((run, false)) if run == cluster.started.boot_id => {}
             Some((run, _)) if has_served && ![0, cluster.started.boot_id].contains(&run) => {
-                return cluster.refuse(&UntrustedDisk::Duplicate.into());
+                return cluster.status.refuse(&UntrustedDisk::Duplicate.into());
             }
             Some(_) => record_running(cluster, service, has_served).await,
             None if cluster.catalogue().has_removed(cluster.node_id) => {
-                return cluster.refuse(&crate::peers::rejection::PeerRejection::removed());
+                return cluster
+                    .status
+                    .refuse(&crate::peers::rejection::PeerRejection::removed());
             }
             None => enter(cluster).await,
         }
@@ -73,7 +74,7 @@ async fn enter(cluster: &Cluster) {
         .await
     {
         match answer {
-            Ok(()) => cluster.note_hindrance(
+            Ok(()) => cluster.status.note_hindrance(
                 Source::Answer,
                 format!(
                     "it is let in, and its peers have to reach it at {}; check advertised_host",
@@ -81,7 +82,7 @@ async fn enter(cluster: &Cluster) {
                 ),
             ),
             Err(refused) if refused.refusal.code == ErrorCode::Forbidden => {
-                cluster.note_hindrance(Source::Answer, refused.message)
+                cluster.status.note_hindrance(Source::Answer, refused.message)
             }
             Err(_) => {}
         }
@@ -94,7 +95,7 @@ async fn record_running(cluster: &Cluster, service: &CatalogueService, has_serve
     if cluster.started.syncs > 0 && cluster.keeper.status.borrow().voters == [key] {
         while !cluster.join.is_empty()
             && cluster.peers.addresses().is_empty()
-            && cluster.started_at.elapsed() < WAIT_FOR_PEERS
+            && cluster.status.started_at.elapsed() < WAIT_FOR_PEERS
         {
             time::sleep(ROUND).await;
         }

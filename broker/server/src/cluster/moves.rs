@@ -13,7 +13,7 @@ mod send;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::Context;
-use felix_catalogue::{Catalogue, Move, ShardRef, Store as _};
+use felix_catalogue::{Catalogue, Move, ShardRef};
 use felix_log::ShardLog;
 use felix_wire::ShardId;
 use tokio::time::{self, Instant};
@@ -56,7 +56,7 @@ impl MoveId {
 
 /// Sends this broker's shards away, one at a time: they would share one rate anyway.
 pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, pace: &RateLimiter) {
-    let mut followed = cluster.followed.subscribe();
+    let mut followed = cluster.status.watch_applied();
     // When each shard may be tried again, and how long it has had to wait for that.
     let mut rests = BTreeMap::<ShardRef, (Instant, Duration)>::new();
     loop {
@@ -135,8 +135,8 @@ async fn copy(
     pace: &RateLimiter,
     id: &MoveId,
 ) -> anyhow::Result<Seal> {
-    cluster
-        .until_followed(id.since)
+    service
+        .until_applied(id.since)
         .await
         .context("this broker does not keep up with the catalogue")?;
     let stream = service

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use felix_catalogue::{Catalogue, ShardEntry, Store as _, StreamClass};
+use felix_catalogue::{Catalogue, ShardEntry, StreamClass};
 use tokio::{
     sync::watch,
     time::{self, Instant},
@@ -30,7 +30,7 @@ const SPACE_ROUND: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService) {
-    cluster.until_serving().await;
+    cluster.status.until_serving().await;
     let full = watch::Sender::default();
     tokio::join!(
         plan(cluster, service, full.subscribe()),
@@ -89,7 +89,7 @@ async fn find_full_targets(
                 .any(ShardEntry::is_moving)
         {
             for key in broker_statuses(cluster, service, &catalogue).await.full_targets() {
-                if let Some(pause) = targets.note(key, cluster.started_at.elapsed())
+                if let Some(pause) = targets.note(key, cluster.status.started_at.elapsed())
                     && let Some(member) = catalogue.members().get(&key)
                 {
                     tracing::warn!(
@@ -100,7 +100,7 @@ async fn find_full_targets(
                 }
             }
         }
-        full.send_replace(targets.at(cluster.started_at.elapsed()));
+        full.send_replace(targets.at(cluster.status.started_at.elapsed()));
     }
 }
 
@@ -143,7 +143,7 @@ async fn remove_folders(cluster: &Cluster, service: &CatalogueService) {
         .is_ok()
     {
         let catalogue = cluster.catalogue();
-        if cluster.until_followed(catalogue.version()).await.is_none() {
+        if service.until_applied(catalogue.version()).await.is_none() {
             continue;
         }
         let (mut gone, mut pause) = (Vec::new(), ROUND);

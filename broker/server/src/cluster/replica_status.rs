@@ -21,7 +21,7 @@ const ELECTION: Duration = Duration::from_secs(3);
 
 /// Tells other brokers not to count on this one, and hands the catalogue over if this one leads it.
 pub(crate) async fn begin_to_stop(cluster: &Cluster) {
-    cluster.is_stopping.store(true, Relaxed);
+    cluster.status.is_stopping.store(true, Relaxed);
     cluster.keeper.retire();
     let mut status = cluster.keeper.status.clone();
     let is_successor = |key: &u64| *key != cluster.node_id && cluster.is_reached(*key);
@@ -91,7 +91,7 @@ pub(crate) async fn count_whole_shards(cluster: &Cluster, service: &CatalogueSer
 
 pub(crate) fn own_status(cluster: &Cluster, service: &CatalogueService) -> BrokerStatus {
     BrokerStatus {
-        is_stopping: cluster.is_stopping.load(Relaxed),
+        is_stopping: cluster.status.is_stopping.load(Relaxed),
         replicas: service.streams().replica_statuses(LocalReplicas::all),
     }
 }

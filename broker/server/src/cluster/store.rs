@@ -6,8 +6,11 @@ use felix_catalogue::{Catalogue, CatchUpFuture, Member, Store, SwapError, SwapFu
 use felix_catalogue_raft::{Availability, Document};
 use tokio::{sync::watch, time};
 
-use super::Cluster;
-use crate::peers::protocol::{Request, SHORT_TIMEOUT};
+use super::raft_driver::RaftDriver;
+use crate::peers::{
+    links::Peers,
+    protocol::{Request, SHORT_TIMEOUT},
+};
 
 /// A proposal is repeated so often, since a change of the leader may lose it.
 const PROPOSALS: usize = 10;
@@ -50,24 +53,24 @@ impl Document for Replica {
     }
 }
 
-/// When a call is done, the live streams have followed too.
-impl Store for Cluster {
+/// Stores each change of the catalogue through its Raft group.
+pub(super) struct RaftStore {
+    pub(super) keeper: Arc<RaftDriver>,
+    pub(super) peers: Arc<Peers>,
+}
+
+impl Store for RaftStore {
     fn watch(&self) -> watch::Receiver<Arc<Catalogue>> {
         self.keeper.newest.clone()
     }
 
     fn catch_up(&self) -> CatchUpFuture<'_> {
-        Box::pin(async {
-            self.keeper.catch_up().await?;
-            self.until_followed(self.catalogue().version())
-                .await
-                .ok_or(SwapError::NoMajority)
-        })
+        Box::pin(self.keeper.catch_up())
     }
 
     fn compare_and_swap(&self, expected: u64, next: Catalogue) -> SwapFuture<'_> {
         Box::pin(async move {
-            let mut swapped = self.catalogue();
+            let mut swapped = Arc::clone(&self.keeper.newest.borrow());
             if swapped.version() != expected {
                 return Err(SwapError::Conflict {
                     expected,
@@ -92,16 +95,13 @@ impl Store for Cluster {
             let follow = Request::Follow {
                 version: swapped.version(),
             };
-            tokio::join!(
-                self.until_followed(swapped.version()),
-                self.peers.request_all::<()>(&follow, SHORT_TIMEOUT)
-            );
+            self.peers.request_all::<()>(&follow, SHORT_TIMEOUT).await;
             Ok(swapped)
         })
     }
 }
 
-impl Cluster {
+impl RaftStore {
     /// Proposes a change until the catalogue has left the version that it is meant for.
     async fn propose(&self, change: bytes::Bytes, version: u64) -> Option<Arc<Catalogue>> {
         let mut newest = self.watch();

@@ -8,31 +8,13 @@ use std::{sync::atomic::Ordering::Relaxed, time::UNIX_EPOCH};
 use tokio::task::spawn_blocking;
 
 use super::Cluster;
-use crate::peers::rejection::{PeerRejection, RejectionCode};
 
-const MARKS_LOST: &str = "cluster/marks is missing or damaged, so peers cannot tell the data directory from an older copy; if it was never restored or copied, send POST /api/v1/cluster/trust-volume to this broker and restart it; otherwise put the newest one back, or move this one aside";
+pub(super) const MARKS_LOST: &str = "cluster/marks is missing or damaged, so peers cannot tell the data directory from an older copy; if it was never restored or copied, send POST /api/v1/cluster/trust-volume to this broker and restart it; otherwise put the newest one back, or move this one aside";
 pub(super) const TRUSTED: &str = "a person has declared this data directory the newest; restart the broker";
-
-/// The reason for which a peer has refused this broker, or a better one that only this broker knows.
-pub(super) fn explain_rebuff<'a>(cluster: &Cluster, rebuff: &'a PeerRejection) -> &'a str {
-    if is_due_to_lost_marks(cluster, rebuff.code()) {
-        MARKS_LOST
-    } else {
-        &rebuff.reason
-    }
-}
-
-fn is_due_to_lost_marks(cluster: &Cluster, code: RejectionCode) -> bool {
-    !cluster.had_marks_at_start && code == RejectionCode::Restored
-}
 
 /// Writes new marks, with which peers accept the data directory at the next start.
 pub(crate) async fn trust_volume(cluster: &Cluster) -> Result<(), String> {
-    if !cluster
-        .refusal
-        .get()
-        .is_some_and(|refusal| is_due_to_lost_marks(cluster, refusal.code))
-    {
+    if !cluster.status.is_refused_for_lost_marks() {
         return Err(
             "the broker is not refused for the loss of cluster/marks; see its problem in GET /api/v1/cluster"
                 .to_owned(),
@@ -40,7 +22,7 @@ pub(crate) async fn trust_volume(cluster: &Cluster) -> Result<(), String> {
     }
     // That thread may write the file once more before it ends.
     cluster.keeper.stop().await;
-    let (disk, mut marks) = (cluster.disk.clone(), cluster.peers.witness());
+    let (disk, mut marks) = (cluster.status.disk.clone(), cluster.peers.witness());
     // No disk has synced more than once a microsecond, so peers have heard no higher number.
     marks.own_syncs = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
     let written = async { spawn_blocking(move || disk.write_marks(&marks)).await? };
@@ -49,7 +31,7 @@ pub(crate) async fn trust_volume(cluster: &Cluster) -> Result<(), String> {
             "cluster/marks cannot be written: {error}; free space in the data directory, or make it writable"
         )
     })?;
-    cluster.is_trusted.store(true, Relaxed);
+    cluster.status.is_trusted.store(true, Relaxed);
     tracing::warn!("{TRUSTED}");
     Ok(())
 }

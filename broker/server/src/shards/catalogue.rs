@@ -1,10 +1,17 @@
-//! Changing the catalogue: one writer at a time, the store first, then the live streams.
+//! Changes the catalogue, one writer at a time. A change returns when the store has it and the follower has applied it.
+
+mod follower;
 
 use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
 use felix_catalogue::{Catalogue, ChangeError, PutOutcome, PutStream, Store, StreamSpec, SwapError};
 use felix_wire::StreamName;
-use tokio::sync::{Mutex, watch};
+use tokio::{
+    sync::{Mutex, watch},
+    time,
+};
+
+pub(crate) use follower::{Applied, ClusterMember, Follower};
 
 use crate::{
     base::{clock::Clock, fatal::essential},
@@ -13,12 +20,15 @@ use crate::{
 
 /// So often a change is decided anew because another broker was first.
 const MAX_CONFLICTS: usize = 32;
+/// Timeout for the follower of a broker with peers, which may have to wait for the disk.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The catalogue's document and the streams that it stands for.
 pub(crate) struct CatalogueService {
     store: Arc<dyn Store>,
     newest: watch::Receiver<Arc<Catalogue>>,
     streams: Arc<LiveStreams>,
+    applied: watch::Sender<Applied>,
     clock: Clock,
     /// Held from reading a version to serving what was made of it.
     changing: Arc<Mutex<()>>,
@@ -49,18 +59,23 @@ pub enum CatalogueError {
 }
 
 impl CatalogueService {
-    /// Begins to serve what the store holds. Memory streams begin a new life: their records did not survive. In a cluster that
-    /// waits until a majority has noted the start.
+    /// Prepares to serve what the store holds. The caller has to run the follower, which reports its progress to `applied`.
+    ///
+    /// A broker without peers serves when this returns; its memory streams get a new incarnation, because their records are gone. A
+    /// `member` of a cluster serves once a majority has registered its start.
     pub(crate) async fn start(
         store: Arc<dyn Store>,
         streams: LiveStreams,
         clock: Clock,
-    ) -> Result<Self, CatalogueError> {
+        applied: watch::Sender<Applied>,
+        member: Option<ClusterMember>,
+    ) -> Result<(Self, Follower), CatalogueError> {
         let newest = store.watch();
         let service = Self {
             store,
             newest,
             streams: Arc::new(streams),
+            applied,
             clock,
             changing: Arc::default(),
         };
@@ -73,21 +88,32 @@ impl CatalogueService {
             .begin_restore(service.current())
             .await
             .map_err(CatalogueError::Logs)?;
-        if service.streams.has_peers() {
-            return Ok(service);
+        let mut follower = Follower {
+            newest: service.newest.clone(),
+            streams: Arc::clone(&service.streams),
+            applied: service.applied.clone(),
+            member,
+        };
+        if follower.member.is_none() {
+            service.register_start().await?;
+            follower.apply_newest().await;
         }
-        let begun = service.change(|next| {
-            next.restart_streams(new_incarnation);
-            storage.count_restore(next, 0);
-            Ok(())
-        });
-        let ((), catalogue) = begun.await?;
+        Ok((service, follower))
+    }
+
+    /// Stores the start of a broker without peers in its catalogue. No log is open yet, so the offsets of a restored volume can jump.
+    async fn register_start(&self) -> Result<(), CatalogueError> {
+        let (mut catalogue, storage) = (self.current(), self.streams.storage());
+        let mut next = Catalogue::clone(&catalogue);
+        next.restart_streams(new_incarnation);
+        storage.count_restore(&mut next, 0);
+        if next.version() != catalogue.version() {
+            catalogue = self.store.compare_and_swap(catalogue.version(), next).await?;
+        }
         storage
             .finish_restore(&catalogue, 0, u64::MAX)
             .await
-            .map_err(CatalogueError::Logs)?;
-        service.streams.follow(&catalogue);
-        Ok(service)
+            .map_err(CatalogueError::Logs)
     }
 
     /// Waits for a change that is under way, and ends all writing to the logs; see [`felix_log::Volume::stop`].
@@ -106,7 +132,15 @@ impl CatalogueService {
 
     /// Waits until the live streams reflect every change that any broker had made before this call.
     pub(crate) async fn catch_up(&self) -> Result<(), SwapError> {
-        self.store.catch_up().await
+        self.store.catch_up().await?;
+        self.until_applied(self.current().version())
+            .await
+            .ok_or(SwapError::NoMajority)
+    }
+
+    /// Waits until the live streams reflect this version or a later one. `None` after a timeout, which only a broker with peers has.
+    pub(crate) async fn until_applied(&self, version: u64) -> Option<()> {
+        until_applied(&self.streams, self.applied.subscribe(), version).await
     }
 
     /// The live streams.
@@ -160,13 +194,9 @@ impl CatalogueService {
             // The broker has left its cluster.
             return std::future::pending().await;
         }
-        let catalogue = {
-            // Between two changes, the streams that the document calls deleted have ended.
-            let _changing = self.changing.lock().await;
-            self.current()
-        };
-        // In a cluster they have ended after this.
-        self.store.catch_up().await?;
+        let catalogue = self.current();
+        // After this, the streams that `catalogue` calls deleted have ended.
+        self.catch_up().await?;
         let (mut gone, mut outcome) = (BTreeSet::new(), Ok(()));
         for incarnation in catalogue.deleted(broker) {
             match self.streams.storage().remove(incarnation).await {
@@ -201,7 +231,7 @@ impl CatalogueService {
         &self,
         mut change: impl FnMut(&mut Catalogue) -> Result<T, ChangeError>,
     ) -> Result<(T, Arc<Catalogue>), CatalogueError> {
-        self.store.catch_up().await?;
+        self.catch_up().await?;
         for _ in 0..MAX_CONFLICTS {
             match self.try_change(&mut change).await {
                 Err(CatalogueError::Store(SwapError::Conflict { .. })) => {}
@@ -225,20 +255,43 @@ impl CatalogueService {
             return Ok((outcome, seen));
         }
         let (store, streams) = (Arc::clone(&self.store), Arc::clone(&self.streams));
+        let applied = self.applied.subscribe();
         let swapping = tokio::spawn(essential("catalogue change", async move {
             let _changing = changing;
-            if streams.has_peers() {
-                // Each broker of a cluster makes its folders and follows by itself.
-                return Ok(store.compare_and_swap(seen.version(), next).await?);
-            }
-            let swapped = swap(&*store, streams.storage(), &seen, next).await?;
-            streams.follow(&swapped);
+            let swapped = if streams.has_peers() {
+                // The follower of each broker makes the folders of new shards.
+                store.compare_and_swap(seen.version(), next).await?
+            } else {
+                swap(&*store, streams.storage(), &seen, next).await?
+            };
+            // After a timeout the change is still stored, so it is no failure.
+            until_applied(&streams, applied, swapped.version()).await;
             Ok::<_, CatalogueError>(swapped)
         }));
         let swapped = swapping
             .await
             .map_err(|error| SwapError::Unknown(error.to_string()))??;
         Ok((outcome, swapped))
+    }
+}
+
+async fn until_applied(
+    streams: &LiveStreams,
+    mut applied: watch::Receiver<Applied>,
+    version: u64,
+) -> Option<()> {
+    let reached = async {
+        applied
+            .wait_for(|applied| applied.version >= version)
+            .await
+            .ok()
+            .map(drop)
+    };
+    if streams.has_peers() {
+        time::timeout(APPLY_TIMEOUT, reached).await.ok()?
+    } else {
+        // This follower never waits for the disk.
+        reached.await
     }
 }
 
@@ -306,35 +359,59 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn a_stream_is_served_although_whoever_created_it_did_not_wait() {
+    async fn start() -> (Arc<Paused>, CatalogueService, Follower) {
         let store = Arc::new(Paused {
             newest: watch::Sender::new(Arc::new(Catalogue::new("c"))),
             go_on: Arc::default(),
         });
         let streams = LiveStreams::new(0, MemoryAccount::new(1 << 20), Storage::unused());
-        let service = CatalogueService::start(Arc::clone(&store) as _, streams, Clock::start())
-            .await
-            .unwrap();
-        let name = StreamName::new("orders").unwrap();
-        let put = || {
-            service.put(NewStream {
-                name: &name,
-                owner: "test",
-                expected_version: None,
-                spec: StreamSpec::default(),
-                away: Vec::new(),
-            })
+        let started = CatalogueService::start(
+            Arc::clone(&store) as _,
+            streams,
+            Clock::start(),
+            watch::Sender::default(),
+            None,
+        );
+        let (service, follower) = started.await.unwrap();
+        (store, service, follower)
+    }
+
+    async fn put_orders(service: &CatalogueService) -> PutOutcome {
+        let new = NewStream {
+            name: &StreamName::new("orders").unwrap(),
+            owner: "test",
+            expected_version: None,
+            spec: StreamSpec::default(),
+            away: Vec::new(),
         };
+        service.put(new).await.unwrap().0
+    }
+
+    #[tokio::test]
+    async fn a_stream_is_served_although_whoever_created_it_did_not_wait() {
+        let (store, service, follower) = start().await;
+        tokio::spawn(follower.run());
         let mut newest = store.watch();
-        let mut dropped = Box::pin(put());
+        let mut dropped = Box::pin(put_orders(&service));
         let mut cx = Context::from_waker(Waker::noop());
         assert!(dropped.as_mut().poll(&mut cx).is_pending());
         drop(dropped);
         store.go_on.notify_one();
         newest.changed().await.unwrap();
-        let (outcome, _) = put().await.unwrap();
-        assert_eq!(outcome, PutOutcome::Same);
-        assert!(service.streams().get(name.as_str()).is_some());
+        assert_eq!(put_orders(&service).await, PutOutcome::Same);
+        assert!(service.streams().get("orders").is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_returns_only_after_it_is_applied() {
+        let (store, service, follower) = start().await;
+        store.go_on.notify_one();
+        let mut put = Box::pin(put_orders(&service));
+        // The paused clock jumps as soon as no task can go on.
+        assert!(time::timeout(10 * APPLY_TIMEOUT, &mut put).await.is_err());
+        assert!(service.current().streams().contains_key("orders"));
+        tokio::spawn(follower.run());
+        put.await;
+        assert!(service.streams().get("orders").is_some());
     }
 }

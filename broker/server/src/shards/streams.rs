@@ -109,6 +109,7 @@ impl LiveStreams {
     }
 
     /// Makes the live streams those of the document: new ones begin, changed ones change, others end.
+    #[cfg(test)]
     pub(crate) fn follow(&self, catalogue: &Catalogue) {
         self.follow_prepared(catalogue, u64::MAX);
     }

@@ -20,8 +20,8 @@ pub(crate) async fn receive(
     bytes: u64,
     (mut send, mut recv): (SendStream, RecvStream),
 ) -> anyhow::Result<()> {
-    cluster
-        .until_followed(id.since)
+    service
+        .until_applied(id.since)
         .await
         .context("the target has not heard of the move")?;
     let key = ShardKey {
