@@ -8,6 +8,8 @@ pub(crate) mod cluster_tasks;
 pub(crate) mod embedded;
 #[cfg(any(test, feature = "fuzzer"))]
 pub(crate) mod fuzz;
+#[cfg(test)]
+mod layers;
 pub(crate) mod maintenance;
 pub(crate) mod peer_listener;
 #[cfg(any(test, feature = "fuzzer"))]

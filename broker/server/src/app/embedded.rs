@@ -225,3 +225,22 @@ impl EmbeddedBroker {
         self.server.shutdown().await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use tokio::runtime::Runtime;
+
+    use super::*;
+
+    #[test]
+    fn a_program_may_panic_and_end_its_runtime_while_it_embeds_a_broker() {
+        let program = thread::spawn(|| {
+            let runtime = Runtime::new().unwrap();
+            let _broker = runtime.block_on(embedded(EmbeddedConfig::default())).unwrap();
+            panic!("on purpose");
+        });
+        assert_eq!(program.join().unwrap_err().downcast_ref(), Some(&"on purpose"));
+    }
+}

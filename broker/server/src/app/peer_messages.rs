@@ -55,6 +55,8 @@ pub(crate) fn released(version: &str, name: &str) -> Vec<Value> {
 
 #[cfg(test)]
 mod tests {
+    use felix_catalogue_raft::UntrustedDisk;
+
     use super::*;
 
     /// Released brokers refuse unknown fields in these, and ignore them elsewhere.
@@ -74,6 +76,25 @@ mod tests {
                 }
             }
             _ => assert_eq!(released, today, "{name}"),
+        }
+    }
+
+    #[test]
+    fn brokers_without_codes_understand_and_are_understood() {
+        let today = [
+            PeerRejection::itself(),
+            PeerRejection::removed(),
+            UntrustedDisk::Restored { found: 3, known: 9 }.into(),
+            UntrustedDisk::Duplicate.into(),
+        ];
+        let sent = released("0.2.0", "LinkAnswer");
+        let rebuffs = Vec::from_iter(sent.iter().filter_map(|answer| answer.get("Err")));
+        assert_eq!(rebuffs.len(), today.len());
+        for (older, today) in rebuffs.into_iter().zip(today) {
+            assert_eq!(older.get("code"), None);
+            let older: PeerRejection = serde_json::from_value(older.clone()).unwrap();
+            assert_eq!(older.code(), today.code());
+            assert_eq!((older.reason, older.is_final), (today.reason, today.is_final));
         }
     }
 

@@ -310,7 +310,7 @@ mod tests {
     use felix_quic::VarInt;
 
     use super::*;
-    use crate::EmbeddedConfig;
+    use crate::app::embedded::EmbeddedConfig;
 
     /// Of what is to come at once.
     const DEADLINE: Duration = Duration::from_secs(10);

@@ -53,8 +53,8 @@ pub(crate) mod tests {
     use tokio::runtime::Runtime;
 
     use super::*;
-    use crate::{
-        EmbeddedConfig, embedded, logging,
+    use crate::base::{
+        logging,
         settings::{LogFormat, Settings},
     };
 
@@ -92,15 +92,5 @@ pub(crate) mod tests {
                 runtime.block_on(task).unwrap_or(process::ExitCode::SUCCESS)
             });
         });
-    }
-
-    #[test]
-    fn a_program_may_panic_and_end_its_runtime_while_it_embeds_a_broker() {
-        let program = thread::spawn(|| {
-            let runtime = Runtime::new().unwrap();
-            let _broker = runtime.block_on(embedded(EmbeddedConfig::default())).unwrap();
-            panic!("on purpose");
-        });
-        assert_eq!(program.join().unwrap_err().downcast_ref(), Some(&"on purpose"));
     }
 }

@@ -87,28 +87,9 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::app::peer_messages::released;
 
     fn read(message: Value) -> PeerRejection {
         serde_json::from_value(message).unwrap()
-    }
-
-    #[test]
-    fn brokers_without_codes_understand_and_are_understood() {
-        let today = [
-            PeerRejection::itself(),
-            PeerRejection::removed(),
-            UntrustedDisk::Restored { found: 3, known: 9 }.into(),
-            UntrustedDisk::Duplicate.into(),
-        ];
-        let sent = released("0.2.0", "LinkAnswer");
-        let rebuffs = Vec::from_iter(sent.iter().filter_map(|answer| answer.get("Err")));
-        assert_eq!(rebuffs.len(), today.len());
-        for (older, today) in rebuffs.into_iter().zip(today) {
-            let older = read(older.clone());
-            assert_eq!((older.code, older.code()), (None, today.code.unwrap()));
-            assert_eq!((older.reason, older.is_final), (today.reason, today.is_final));
-        }
     }
 
     #[test]
