@@ -87,6 +87,7 @@ pub(crate) enum Request {
     },
     Admin(AdminRequest),
     /// Asks a broker about its copies. It is answered when this version of the catalogue is in force.
+    #[serde(rename = "Statement")]
     BrokerStatus {
         version: u64,
     },
