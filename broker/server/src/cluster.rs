@@ -1,10 +1,10 @@
-//! What a broker with peers has beyond one without: its place in the cluster, and the parts that keep it there.
+//! This broker as a member of a cluster. The modules below run the catalogue's Raft group, membership, rebalancing and repairs.
 
 pub(crate) mod bulk;
-mod cut_off;
 pub(crate) mod dial;
 pub(crate) mod disk;
 mod full_targets;
+mod isolation;
 mod member_status;
 pub(crate) mod membership;
 pub(crate) mod moves;
@@ -34,71 +34,65 @@ use crate::{
     },
     shards::catalogue::Applied,
 };
-use disk::{Disk, Kept};
+use disk::{Disk, StoredState};
 pub(crate) use member_status::MemberState;
 use member_status::MemberStatus;
 use raft_driver::RaftDriver;
 use store::RaftStore;
 
-/// For so long after its start a broker looks for an existing cluster before it founds one.
-const LOOK_AROUND: Duration = Duration::from_secs(1);
+/// How long after its start a broker waits to discover an existing cluster before it bootstraps one.
+const DISCOVERY_TIME: Duration = Duration::from_secs(1);
 
-/// This broker as a member of a cluster.
+/// The identity of this broker in its cluster, and its handles on the peers and on the catalogue's Raft group.
 pub(crate) struct Cluster {
     pub(crate) node_id: u64,
     pub(crate) contact: Contact,
     pub(crate) peers: Arc<Peers>,
     pub(crate) port: PeerPort,
     pub(crate) replication: Arc<ReplicationTransport>,
-    /// The level that this broker tells its peers. It is that of an older release while formats are held.
+    /// The feature level that this broker announces to its peers. It is that of an older release while formats are held.
     level: u32,
     pub(crate) started: SyncCounter,
     join: Vec<String>,
-    pub(crate) keeper: Arc<RaftDriver>,
+    pub(crate) raft: Arc<RaftDriver>,
     pub(crate) status: MemberStatus,
 }
 
 impl Cluster {
-    /// Opens the catalogue's group. `replication_memory` is the limit in bytes for batches that wait to be sent.
+    /// Starts the catalogue's Raft thread. `replication_memory` is the limit in bytes for batches that wait to be sent.
     pub(crate) fn new(
         settings: &Settings,
         contact: Contact,
-        kept: Kept,
+        stored: StoredState,
         port: PeerPort,
         replication_memory: usize,
         logs: Arc<LogMetrics>,
         applied: watch::Sender<Applied>,
     ) -> std::io::Result<Self> {
-        let key = protocol::node_id_of(&contact.id);
+        let node_id = protocol::node_id_of(&contact.id);
         let started = SyncCounter {
             boot_id: rand::random_range(1..=u64::MAX),
-            syncs: kept.log.syncs() + kept.witness.own_syncs,
+            syncs: stored.log.syncs() + stored.detector.own_syncs,
         };
-        let peers = Arc::new(Peers::new(kept.witness.clone(), started.syncs));
+        let peers = Arc::new(Peers::new(stored.detector.clone(), started.syncs));
         let disk = Disk::new(&settings.data_dir);
-        let has_marks = kept.has_marks;
-        let keeper = RaftDriver::start(
-            (key, started.boot_id),
-            kept,
+        let has_marks = stored.has_marks;
+        let raft = RaftDriver::start(
+            (node_id, started.boot_id),
+            stored,
             disk.clone(),
             Arc::clone(&peers),
             logs,
         )?;
         Ok(Self {
             replication: Arc::new(ReplicationTransport::new(
-                key,
+                node_id,
                 Arc::clone(&peers),
                 replication_memory,
             )),
-            status: MemberStatus::new(
-                keeper.newest.clone(),
-                applied,
-                Arc::clone(&peers),
-                disk,
-                has_marks,
-            ),
-            keeper: Arc::new(keeper),
-            node_id: key,
+            status: MemberStatus::new(raft.newest.clone(), applied, Arc::clone(&peers), disk, has_marks),
+            raft: Arc::new(raft),
+            node_id,
             contact,
             peers,
             port,
@@ -109,18 +103,18 @@ impl Cluster {
     }
 
     pub(crate) fn catalogue(&self) -> Arc<Catalogue> {
-        Arc::clone(&self.keeper.newest.borrow())
+        Arc::clone(&self.raft.newest.borrow())
     }
 
     /// Reports each new version of the catalogue.
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<Catalogue>> {
-        self.keeper.newest.clone()
+        self.raft.newest.clone()
     }
 
     /// The store through which the catalogue is changed.
     pub(crate) fn store(&self) -> Arc<dyn Store> {
         Arc::new(RaftStore {
-            keeper: Arc::clone(&self.keeper),
+            raft: Arc::clone(&self.raft),
             peers: Arc::clone(&self.peers),
         })
     }
@@ -134,7 +128,7 @@ impl Cluster {
         self.status.problem()
     }
 
-    /// What a client is told about `what` it needs from a broker that does not answer.
+    /// The error for a client that needs `what` from a broker that does not respond.
     pub(crate) fn unreachable_error(&self, broker: u64, what: &str) -> RequestError {
         let catalogue = self.catalogue();
         let name = catalogue
@@ -152,54 +146,55 @@ impl Cluster {
     }
 
     /// Makes this broker the first member, unless it is a member already.
-    pub(crate) async fn found(&self) -> Result<(), String> {
+    pub(crate) async fn bootstrap(&self) -> Result<(), String> {
         if !self.join.is_empty() {
-            time::sleep_until(self.status.started_at + LOOK_AROUND).await;
+            time::sleep_until(self.status.started_at + DISCOVERY_TIME).await;
         }
         if self.catalogue().bootstrap_id() != 0 {
             return Ok(());
         }
-        if let Some(name) = self.peers.holder_of_a_catalogue() {
+        if let Some(name) = self.peers.peer_with_catalogue() {
             return Err(format!(
                 "broker {name} has a catalogue; let this broker join with an empty data directory, and found the cluster there if that is not done yet"
             ));
         }
-        self.keeper
-            .found(self.contact.clone())
+        self.raft
+            .bootstrap(self.contact.clone())
             .await
             .ok_or_else(|| self.problem().unwrap_or_default())
     }
 
-    /// Makes this broker's catalogue the truth, after most volumes were lost.
+    /// Restarts the Raft group from this broker's catalogue, after most volumes were lost.
     pub(crate) async fn recover(&self) -> Result<(), String> {
         match self.state() {
             MemberState::Waiting | MemberState::Refused | MemberState::Removed => {
                 Err(self.problem().unwrap_or_default())
             }
-            MemberState::Starting | MemberState::Serving if self.keeper.catch_up().await.is_ok() => {
+            MemberState::Starting | MemberState::Serving if self.raft.catch_up().await.is_ok() => {
                 Err("the cluster has a majority and needs no recovery".to_owned())
             }
             MemberState::Starting | MemberState::Serving => self
-                .keeper
+                .raft
                 .recover()
                 .await
                 .ok_or_else(|| "the broker is busy or stops; try again".to_owned()),
         }
     }
 
-    pub(crate) fn greeting(&self) -> PeerHello {
+    pub(crate) fn hello(&self) -> PeerHello {
         let catalogue = self.catalogue();
         PeerHello {
             contact: self.contact.clone(),
-            run: self.started.boot_id,
+            boot_id: self.started.boot_id,
             syncs_at_start: self.started.syncs,
-            founding: catalogue.bootstrap_id(),
+            bootstrap_id: catalogue.bootstrap_id(),
             has_catalogue: catalogue.version() > 1,
             level: self.level,
         }
     }
 
-    /// Waits until this broker learns that it was removed. Says whether that was before this start, and a further start makes it join.
+    /// Waits until this broker learns that it was removed. Returns true if that happened before this start, and a restart makes it join
+    /// again.
     pub(crate) async fn until_removed(&self) -> bool {
         self.status.refused.cancelled().await;
         if self.state() != MemberState::Removed {
@@ -209,7 +204,7 @@ impl Cluster {
     }
 }
 
-/// How others know and reach a broker that has these ports for clients and for peers.
+/// The name and the addresses that this broker advertises, given its ports for clients and for peers.
 pub(crate) fn contact(settings: &Settings, identity: &Identity, (clients, peers): (u16, u16)) -> Contact {
     let host = settings
         .advertised_host
@@ -232,7 +227,7 @@ pub(crate) fn contact(settings: &Settings, identity: &Identity, (clients, peers)
     }
 }
 
-/// A broker as it is named to clients.
+/// Describes a broker to clients. The wire protocol calls the leader of a shard its owner.
 pub(crate) fn as_owner(contact: &Contact) -> Owner {
     Owner {
         broker_id: contact.id.clone(),

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     admin::{context::AdminContext, metrics::MetricsSource, readiness::Readiness},
     app::{
-        prepare::{Found, Prepared},
+        prepare::{Prepared, StoredCatalogue},
         start_error::StartError,
     },
     auth::{metrics::AccessMetrics, sessions::Gate, unauthenticated::Lobby},
@@ -84,7 +84,7 @@ impl Basis {
     pub(super) fn new(
         settings: &Settings,
         prepared: &Prepared,
-        found: Found,
+        stored_catalogue: StoredCatalogue,
         client_port: u16,
     ) -> Result<Self, StartError> {
         let memory = settings
@@ -92,8 +92,8 @@ impl Basis {
             .map_or_else(Budget::of_this_process, |budget| budget.0);
         let metrics = Arc::<Metrics>::default();
         let applied = watch::Sender::default();
-        let (kept, tls) = match found {
-            Found::Alone(store) => {
+        let (stored, tls) = match stored_catalogue {
+            StoredCatalogue::Alone(store) => {
                 return Ok(Self {
                     budget: Budget::new(memory),
                     metrics,
@@ -103,7 +103,7 @@ impl Basis {
                     cluster: None,
                 });
             }
-            Found::WithPeers(kept, tls) => (*kept, tls),
+            StoredCatalogue::WithPeers(stored, tls) => (*stored, tls),
         };
         let port = PeerPort::open(settings, tls, &prepared.keys, prepared.sizes)?;
         let contact = cluster::contact(
@@ -112,11 +112,11 @@ impl Basis {
             (client_port, port.endpoint.local_addr().port()),
         );
         let budget = Budget::with_peers(memory);
-        let (disk, prepared) = (Disk::new(&settings.data_dir), kept.prepared);
+        let (disk, prepared) = (Disk::new(&settings.data_dir), stored.prepared);
         let cluster = Arc::new(Cluster::new(
             settings,
             contact,
-            kept,
+            stored,
             port,
             replication_memory(&budget),
             Arc::clone(&metrics.log),
@@ -179,11 +179,11 @@ impl Broker {
             Arc::clone(&metrics.log),
         )
         .with_restores(prepared.restores.clone());
-        let key = cluster.as_ref().map_or(0, |cluster| cluster.node_id);
+        let node_id = cluster.as_ref().map_or(0, |cluster| cluster.node_id);
         let pace = Arc::new(RateLimiter::new(settings.catch_up_bytes_per_second.0));
         let replicas = cluster.as_ref().map(|cluster| {
             LocalReplicas::start(ReplicaContext {
-                broker: key,
+                broker: node_id,
                 replication: Arc::clone(&cluster.replication),
                 reads: CatchUpReads::new(background.clone(), Arc::clone(&pace), memory.clone()),
                 memory: memory.clone(),
@@ -191,7 +191,7 @@ impl Broker {
                 clock,
             })
         });
-        let streams = LiveStreams::new(key, memory.clone(), Arc::new(storage)).with_replicas(replicas);
+        let streams = LiveStreams::new(node_id, memory.clone(), Arc::new(storage)).with_replicas(replicas);
         let disk_reads = Arc::new(DiskReads::new(background.clone(), memory.clone()));
 
         let (open_streams, access) = (Limiter::new(budget.max_streams()), AccessMetrics::default());

@@ -1,4 +1,4 @@
-//! `felix-broker check DIR`: reads the files of a stopped broker and names every damage.
+//! `felix-broker check DIR`: reads the files of a stopped broker and reports all damage.
 
 use std::{
     io::{self, Write},
@@ -21,16 +21,16 @@ use crate::{
 /// A log with the name and the class of its stream.
 type Shard<'a> = (&'a String, StreamClass, ShardKey);
 
-/// What a data directory says about its logs.
+/// Which logs a data directory should hold, according to its catalogue.
 struct Placement {
     catalogue: Arc<Catalogue>,
-    /// The broker's key in the catalogue; `None` if it has no peers.
+    /// The broker's node id; `None` if it has no peers.
     broker: Option<u64>,
     /// The version up to which its shards have got their folders.
     prepared: u64,
 }
 
-/// Writes a line for each damaged file, for each durable shard and each copy in a data directory, and for each finding. Says whether
+/// Writes a line for each damaged file, for each durable shard and each replica in a data directory, and for each finding. Returns true if
 /// nothing is damaged.
 ///
 /// # Errors
@@ -70,7 +70,7 @@ pub fn check(data_dir: &Path, out: &mut impl Write) -> anyhow::Result<bool> {
     Ok(check_logs(data_dir, &shards, out)? == 0 && files.is_empty())
 }
 
-/// Whether the catalogue may be whole, although this process cannot read it.
+/// Whether the catalogue may be intact, although this process cannot read it.
 fn is_unreadable(error: &anyhow::Error) -> bool {
     let of_store = match error.downcast_ref() {
         Some(DiskError::Store(error)) => Some(error),
@@ -95,7 +95,7 @@ fn own_shards<'a>(data_dir: &Path, placement: &'a Placement) -> io::Result<Vec<S
     Ok(shards)
 }
 
-/// Gives the number of logs that are damaged or unreadable.
+/// Returns the number of logs that are damaged or unreadable.
 fn check_logs(data_dir: &Path, shards: &[Shard<'_>], out: &mut impl Write) -> anyhow::Result<usize> {
     let root = data_dir.join(LOGS);
     let results = felix_log::check(&RealMachine, &root, shards.iter().map(|(.., key)| *key))

@@ -1,4 +1,4 @@
-//! A lane's door: who may come in, how many at once, with which configuration.
+//! Accepts client connections on one lane: it applies the limits on handshakes and connections, and runs the QUIC handshake.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,13 +19,13 @@ use crate::{
     },
 };
 
-/// Part of the handshakes that may be under way, on all lanes together, above which a client has to show first that it receives
-/// at its address.
+/// Once one in this many of the allowed handshakes are under way, on all lanes together, a client must first prove its address (QUIC
+/// Retry).
 const RETRY_ABOVE: usize = 8;
-/// Longest handshake.
+/// Timeout for a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Lets clients in on one lane. The limits hold over all lanes: they count together.
+/// The accept loop of one lane. All lanes share the limits.
 pub(super) struct Listener {
     pub(super) lane: Lane,
     pub(super) endpoint: Endpoint,
@@ -34,9 +34,9 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    /// Admits clients until the endpoint is closed. Who comes while the broker stops is refused, and so knows at once.
+    /// Accepts clients until the endpoint is closed. During a shutdown new clients are refused, so that they need not wait for a timeout.
     pub(super) async fn run(self) {
-        // However this ends, by a panic too.
+        // This reports the lane as lost however the loop ends, even by a panic.
         let _lost = self.broker.lane_lost.clone().drop_guard();
         while let Some(incoming) = self.endpoint.accept().await {
             self.admit(incoming);
@@ -57,7 +57,7 @@ impl Listener {
         let handshakes = &self.broker.handshakes;
         let are_many = handshakes.count() >= handshakes.limit() / RETRY_ABOVE;
         if self.broker.connections.is_half_full() {
-            // Long before there is no place left: clients that ended without a word keep theirs for a while.
+            // Probe for dead clients long before the limit is reached, because a client that has crashed keeps its permit for a while.
             self.broker.limits.want_room();
         }
         if (are_many || self.broker.lobby.is_half_full() || self.broker.connections.places_are_few())
@@ -67,17 +67,17 @@ impl Listener {
             return incoming.retry();
         }
         let Some(handshake) = handshakes.enter() else {
-            // Clients send first packets again.
+            // The client will retransmit its first packet.
             self.broker.limits.note_refusal(Limit::Handshakes);
             return incoming.ignore();
         };
-        let (address, place) = (
+        let (address, permit) = (
             incoming.remote_address().ip(),
             self.broker.connections.take_place(),
         );
         let seat = match self.broker.catalogue.current().mode() {
-            Mode::Token => self.broker.lobby.enter(address, place),
-            Mode::None | Mode::Audit => place.map(|place| self.broker.lobby.pass(address, place)),
+            Mode::Token => self.broker.lobby.enter(address, permit),
+            Mode::None | Mode::Audit => permit.map(|permit| self.broker.lobby.pass(address, permit)),
         };
         let Some(seat) = seat else {
             self.broker.metrics.observe_connection_refused();
@@ -85,11 +85,11 @@ impl Listener {
             return incoming.refuse();
         };
         let config = self.configs.for_peer(incoming.remote_address().ip());
-        tokio::spawn(shake_hands(
+        tokio::spawn(handshake_and_serve(
             Arc::clone(&self.broker),
             incoming,
             config,
-            Places {
+            Permits {
                 lane: self.lane,
                 handshake,
                 seat,
@@ -98,18 +98,18 @@ impl Listener {
     }
 }
 
-/// The places that a connection takes while it begins.
-struct Places {
+/// The permits that a connection holds during its handshake.
+struct Permits {
     lane: Lane,
     handshake: Permit,
     seat: Seat,
 }
 
-async fn shake_hands(
+async fn handshake_and_serve(
     broker: Arc<Broker>,
     incoming: Incoming,
     config: Arc<felix_quic::ServerConfig>,
-    places: Places,
+    permits: Permits,
 ) {
     let peer = incoming.remote_address();
     let (accepted, id) = lanes::with_generated_id(|| incoming.accept(Some(config)));
@@ -117,7 +117,7 @@ async fn shake_hands(
         Ok(connecting) => tokio::select! {
             biased;
             connected = time::timeout(HANDSHAKE_TIMEOUT, connecting.established()) => connected,
-            () = places.seat.displaced() => return broker.limits.note_refusal(Limit::Unauthenticated),
+            () = permits.seat.displaced() => return broker.limits.note_refusal(Limit::Unauthenticated),
         },
         Err(error) => return tracing::debug!(%peer, %error, "a handshake did not begin"),
     };
@@ -126,10 +126,10 @@ async fn shake_hands(
         Ok(Err(error)) => return tracing::debug!(%peer, %error, "a handshake failed"),
         Err(_) => return tracing::debug!(%peer, "a handshake took too long"),
     };
-    drop(places.handshake);
+    drop(permits.handshake);
     let entered = broker
         .connections
-        .enter(&connection, places.lane, places.seat.place());
+        .enter(&connection, permits.lane, permits.seat.place());
     let _remembered = id.map(|id| {
         broker.reset_table.remember(Entry {
             id,
@@ -137,13 +137,13 @@ async fn shake_hands(
             local: connection.local_ip(),
         })
     });
-    // Spans are made where the level is debug; else one is a look at a static, and entering it another.
-    let span = debug_span!("connection", %peer, lane = places.lane.index);
+    // This costs almost nothing unless the log level is debug.
+    let span = debug_span!("connection", %peer, lane = permits.lane.index);
     connection::serve(
         Arc::clone(&broker.clients),
         connection,
         entered,
-        places.seat,
+        permits.seat,
         None,
     )
     .instrument(span)

@@ -1,4 +1,4 @@
-//! The port for clients: one socket and QUIC endpoint a lane, each on the runtime of its lane.
+//! The UDP port for clients: one socket and one QUIC endpoint for each lane, on the runtime of that lane.
 
 use std::{
     io,
@@ -23,10 +23,10 @@ use crate::{
     },
 };
 
-/// Longest wait for the last packets of closed connections.
+/// Timeout for the last packets of closed connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// An open port. All its sockets stay open until the last endpoint is done: the kernel steers by their order.
+/// An open port. All its sockets stay open until the last endpoint is done, because the kernel picks a socket by its index.
 pub(super) struct QuicPort {
     lanes: Vec<OpenLane>,
     configs: ServerConfigs,
@@ -40,7 +40,7 @@ struct OpenLane {
 }
 
 impl QuicPort {
-    /// Makes an endpoint of each socket, on the runtime of the same place. `address` is that of the sockets.
+    /// Makes an endpoint of each socket, on the runtime with the same index.
     pub(super) fn open(
         sockets: Vec<UdpSocket>,
         runtimes: &[Handle],
@@ -54,7 +54,7 @@ impl QuicPort {
         let of = u8::try_from(sockets.len()).unwrap_or(u8::MAX);
         let lanes = Lane::all(of).zip(sockets).zip(runtimes);
         let lanes = lanes.map(|((lane, socket), runtime)| {
-            // The endpoint's task begins where its socket is registered: on the lane's runtime.
+            // The endpoint's task has to run where its socket is registered, which is the lane's runtime.
             let _on_the_lane = runtime.enter();
             let endpoint = Endpoint::new(
                 transport::endpoint_config(keys, lane),
@@ -74,7 +74,7 @@ impl QuicPort {
         })
     }
 
-    /// The address, with the port that was given by the system if 0 was asked for.
+    /// The address, with the port that the system has chosen if the setting was 0.
     pub(super) fn address(&self) -> SocketAddr {
         self.address
     }
@@ -84,7 +84,7 @@ impl QuicPort {
         self.lanes.len()
     }
 
-    /// Lets clients in on all lanes, until the port is closed.
+    /// Accepts clients on all lanes until the port is closed.
     pub(super) fn listen(&self, broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         let listeners = self.lanes.iter().map(|open| {
             let listener = Listener {

@@ -33,24 +33,24 @@ pub(super) async fn run(
             dial::run(&cluster),
             cluster.port.run(fatal::essential(
                 "heartbeats",
-                Arc::clone(&cluster.replication).keep_time()
+                Arc::clone(&cluster.replication).run_heartbeats()
             )),
             follower.run(),
             moves::run(&cluster, service, &broker.pace),
             repair::run(&cluster, service, metrics),
-            membership::keep_own_entry(&cluster, service),
-            membership::watch_others(&cluster, service),
+            membership::keep_registered(&cluster, service),
+            membership::watch_peers(&cluster, service),
             rebalancer::run(&cluster, service),
         )
     };
     tokio::select! {
         _ = work => {}
         () = cluster.status.refused.cancelled() => {}
-        reason = cluster.keeper.halted() => cluster.status.refuse(&PeerRejection::for_good(&reason)),
+        reason = cluster.raft.halted() => cluster.status.refuse(&PeerRejection::permanent(&reason)),
         () = async {
             stop.cancelled().await;
-            cluster.keeper.stop().await;
-            // Peers learn the last number of this disk, so that they know any copy that was made before.
+            cluster.raft.stop().await;
+            // Peers learn this disk's final sync counter, so that they detect any earlier snapshot of it.
             cluster.peers.request_all::<()>(&Request::Ping, SHORT_TIMEOUT).await;
         } => {}
     }
@@ -58,6 +58,6 @@ pub(super) async fn run(
         close_code(ErrorCode::ShuttingDown),
         "the broker has left its cluster",
     );
-    cluster.keeper.stop().await;
+    cluster.raft.stop().await;
     cluster.port.close().await;
 }

@@ -1,4 +1,4 @@
-//! A broker inside another program, for tests and demonstrations: ports of the system's choice, a temporary directory.
+//! Runs a broker inside another program, for tests and demonstrations. By default it uses free ports and a temporary directory.
 
 mod spec;
 
@@ -25,18 +25,18 @@ use crate::{
 };
 pub use spec::{FullStreamSpec, StreamSpec};
 
-/// Who owns streams that are made through the handle.
+/// The owner of the streams that are created through [`EmbeddedBroker`].
 const OWNER: &str = "embedded";
-/// Programs that embed a broker want to end soon.
+/// This is short, because programs that embed a broker want to exit quickly.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How an embedded broker differs from one that is run by hand.
+/// The configuration of an embedded broker.
 #[derive(Clone, Debug)]
 pub struct EmbeddedConfig {
-    /// Where identity, catalogue and keys are kept; `None` for a temporary directory that goes with the broker.
+    /// Where identity, catalogue and keys are kept; `None` for a temporary directory that is removed with the broker.
     pub data_dir: Option<PathBuf>,
-    /// All other settings. Begins as the defaults with ports of the system's choice on the loopback interface, and with one
-    /// lane: lanes give threads their own work, and the caller's runtime spreads tasks over its threads already.
+    /// All other settings. They start as the defaults, but with free ports on the loopback interface and with one lane. Lanes spread work
+    /// over threads, which the caller's runtime already does.
     pub settings: Settings,
 }
 
@@ -58,19 +58,19 @@ impl Default for EmbeddedConfig {
     }
 }
 
-/// Why an embedded broker did not start or did not take a stream.
+/// Why an embedded broker did not start, or rejected a change.
 #[derive(Debug, thiserror::Error)]
 pub enum EmbeddedError {
     /// The broker did not start.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The system refuses a temporary directory, or a file of it.
+    /// The temporary directory, or a file in it, cannot be created or read.
     #[error("embedded broker: {0}")]
     Io(#[from] std::io::Error),
-    /// The stream's name is not one.
+    /// The stream's name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// The catalogue does not take the change.
+    /// The catalogue has rejected the change, or could not store it.
     #[error(transparent)]
     Catalogue(#[from] CatalogueError),
 }
@@ -190,10 +190,7 @@ impl EmbeddedBroker {
         Ok(())
     }
 
-    /// Says whether clients need tokens, whose tokens count, and what holds for all streams.
-    ///
-    /// # Errors
-    /// [`EmbeddedError::Catalogue`].
+    /// Sets whether clients need tokens, which issuers are trusted, and the rules for all streams.
     pub async fn set_authentication(&self, spec: Authentication) -> Result<(), EmbeddedError> {
         let put = PutAuthentication {
             spec,
@@ -220,7 +217,7 @@ impl EmbeddedBroker {
         self.server.broker().metrics_source.render()
     }
 
-    /// Stops the broker: what is stored is delivered, connections are closed with a code that says so.
+    /// Stops the broker. It first delivers the stored records, and then closes all connections with the code `ShuttingDown`.
     pub async fn shutdown(self) {
         self.server.shutdown().await;
     }

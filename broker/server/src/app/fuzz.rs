@@ -1,5 +1,5 @@
-//! The fuzz targets for what peers send to this crate, and for the files of the catalogue's group. `broker/fuzz` runs them. Each
-//! fails by panicking.
+//! The fuzz targets for messages from peers, and for the files of the catalogue's Raft group. `broker/fuzz` runs them. Each fails by
+//! panicking.
 #![allow(clippy::unwrap_used, reason = "a target fails by panicking")]
 
 use felix_catalogue::Catalogue;
@@ -7,8 +7,8 @@ use felix_catalogue_raft::{Document, Log, RaftNode, RollbackDetector};
 
 use super::peer_messages::MESSAGES;
 use crate::{
-    cluster::store::Replica,
-    peers::{protocol::Pulse, replication::frames::Splitter},
+    cluster::store::CatalogueState,
+    peers::{protocol::CatalogueMessage, replication::frames::Splitter},
 };
 
 type Target = fn(&[u8]);
@@ -27,12 +27,13 @@ fn json(input: &[u8]) {
             assert_eq!(rewrite(message.to_string().as_bytes()).unwrap(), message);
         }
     }
-    let mut document = Replica::decode(input).unwrap_or_else(|| Replica(Catalogue::new("test").into()));
+    let mut document =
+        CatalogueState::decode(input).unwrap_or_else(|| CatalogueState(Catalogue::new("test").into()));
     document.apply(input);
     document.members();
 }
 
-/// A stream for replication, a pulse, or a message of the catalogue's group.
+/// The frames of replication, a [`CatalogueMessage`], or a Raft message of the catalogue.
 fn frames(input: &[u8]) {
     let split = |size: usize| {
         let (mut splitter, mut frames) = (Splitter::default(), Vec::new());
@@ -42,12 +43,12 @@ fn frames(input: &[u8]) {
         (is_good, frames)
     };
     assert_eq!(split(usize::MAX), split(7));
-    if let Ok(pulse) = Pulse::decode(input.to_vec()) {
-        assert_eq!(pulse.encode(), input);
+    if let Ok(framed) = CatalogueMessage::decode(input.to_vec()) {
+        assert_eq!(framed.encode(), input);
     }
     // raft-rs trusts its peers, and panics if they break the rules of Raft. This heartbeat halts the member, which then parses
     // messages but keeps them from raft-rs.
-    let mut member = RaftNode::<Replica>::open(1, Log::empty(), 0);
+    let mut member = RaftNode::<CatalogueState>::open(1, Log::empty(), 0);
     member.receive(
         2,
         include_bytes!("../../../../tests/released/0.2.0/peers/catalogue-raft/MsgHeartbeat.bin"),
@@ -59,7 +60,7 @@ fn frames(input: &[u8]) {
 /// `cluster/group` or `cluster/marks`, without the checksum at its end.
 fn files(input: &[u8]) {
     let file = [input, &crc32c::crc32c(input).to_le_bytes()].concat();
-    if let Ok(log) = Log::<Replica>::decode(&file) {
+    if let Ok(log) = Log::<CatalogueState>::decode(&file) {
         log.newest_document();
     }
     if let Ok(marks) = RollbackDetector::decode(&file) {

@@ -1,4 +1,4 @@
-//! What a running broker looks after: UDP buffers that fell short, clients that are gone, logs, and files that change.
+//! The periodic tasks of a running broker: they enlarge UDP buffers, close dead connections, tick the logs, and reload changed files.
 
 use std::{fmt::Display, sync::Arc, time::Duration};
 
@@ -20,10 +20,10 @@ use crate::{
     subscriptions::committed_offsets,
 };
 
-/// How often buffers are asked for while they are short.
+/// The interval at which UDP buffers are requested again while they are too small.
 const BUFFER_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Asks for the UDP buffers again while the kernel gives less than was asked for.
+/// Requests the UDP buffers again for as long as the kernel grants less than the settings ask for.
 pub(super) async fn buffers(broker: Arc<Broker>, handle: BufferHandle, stop: CancellationToken) {
     let mut known = **broker.buffers.load();
     if known.is_short() {
@@ -52,12 +52,11 @@ pub(super) async fn buffers(broker: Arc<Broker>, handle: BufferHandle, stop: Can
     }
 }
 
-/// Time between two looks for clients that are gone.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval between two polls for dead clients.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Closes the connections of clients that ended without a word, while others want places: without that these places would stay
-/// taken until QUIC gives the connections up.
-pub(super) async fn places(broker: Arc<Broker>, stop: CancellationToken) {
+/// Closes the connections of dead clients while others need their permits. They would otherwise stay until QUIC's idle timeout.
+pub(super) async fn dead_clients(broker: Arc<Broker>, stop: CancellationToken) {
     let (code, reason) = (
         close_code(ErrorCode::Overloaded),
         "no sign of life while others wait for a place",
@@ -67,17 +66,20 @@ pub(super) async fn places(broker: Arc<Broker>, stop: CancellationToken) {
         .await
         .is_some()
     {
-        let mut looks = time::interval(LOOK_INTERVAL);
-        // After a pause of the whole process, what clients have sent is read first.
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut polls = time::interval(POLL_INTERVAL);
+        // After a pause of the whole process, this lets the lanes read what clients have sent before anybody counts as dead.
+        polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for _ in 0..LOOKS_A_ROUND {
-            if stop.run_until_cancelled(looks.tick()).await.is_none() {
+            if stop.run_until_cancelled(polls.tick()).await.is_none() {
                 return;
             }
             let closed = broker.connections.close_lost(code, reason);
             if closed > 0 {
                 broker.metrics.observe_lost_clients(closed);
-                tracing::info!(closed, "clients were gone, and others need their places");
+                tracing::info!(
+                    closed,
+                    "connections of dead clients were closed, because others need their permits"
+                );
             }
         }
     }
@@ -88,7 +90,7 @@ const TICK: Duration = Duration::from_secs(1);
 /// Time between two tries to remove the logs of a deleted stream.
 const DELETION_PAUSE: Duration = Duration::from_secs(30);
 
-/// Lets time pass for the logs, gives them the positions of names, and removes those of deleted streams.
+/// Ticks the logs, writes the committed offsets of named subscriptions to them, and removes those of deleted streams.
 pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let ticks = async {
         loop {
@@ -120,7 +122,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     }
 }
 
-/// Takes changed certificates and tokens into use.
+/// Reloads certificates and the admin token when their files change.
 pub(super) async fn files(broker: Arc<Broker>, token: Arc<AdminToken>, stop: CancellationToken) {
     let (mut certificate_failure, mut token_failure) = (Failure::default(), Failure::default());
     let mut peer_failure = Failure::default();
@@ -130,30 +132,30 @@ pub(super) async fn files(broker: Arc<Broker>, token: Arc<AdminToken>, stop: Can
             () = stop.cancelled() => return,
         }
         let (certificate, admin_token) = (Arc::clone(&broker.certificate), Arc::clone(&token));
-        let looked = spawn_blocking(move || {
+        let reloaded = spawn_blocking(move || {
             essential_blocking("certificates", || (certificate.reload(), admin_token.reload()))
         })
         .await;
-        let Ok((certificate, admin_token)) = looked else {
+        let Ok((certificate, admin_token)) = reloaded else {
             return;
         };
-        certificate_failure.note(&broker, WatchedFile::Certificate, certificate);
-        token_failure.note(&broker, WatchedFile::AdminToken, admin_token);
+        certificate_failure.record(&broker, WatchedFile::Certificate, certificate);
+        token_failure.record(&broker, WatchedFile::AdminToken, admin_token);
         if let Some(cluster) = broker.cluster.clone()
-            && let Ok(looked) = spawn_blocking(move || cluster.port.reload()).await
+            && let Ok(reloaded) = spawn_blocking(move || cluster.port.reload()).await
         {
-            peer_failure.note(&broker, WatchedFile::Certificate, looked);
+            peer_failure.record(&broker, WatchedFile::Certificate, reloaded);
         }
     }
 }
 
-/// The latest failure to read a file, said once for as long as it lasts.
+/// The latest failure to read a file. It is logged only once for as long as it lasts.
 #[derive(Default)]
 struct Failure(Option<String>);
 
 impl Failure {
-    fn note<E: Display>(&mut self, broker: &Broker, file: WatchedFile, looked: Result<bool, E>) {
-        match looked {
+    fn record<E: Display>(&mut self, broker: &Broker, file: WatchedFile, reloaded: Result<bool, E>) {
+        match reloaded {
             Ok(changed) => {
                 if changed {
                     tracing::info!(?file, "a changed file is in use");

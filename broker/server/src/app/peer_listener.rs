@@ -1,4 +1,4 @@
-//! Lets peers in, and serves their links and the clients that they pass on.
+//! Accepts connections from peers, and routes their requests, their file transfers and the clients that they forward.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -26,19 +26,21 @@ use crate::{
     net::lanes::Lane,
     peers::{
         port::LINK_WINDOW,
-        protocol::{self, Answer, MAX_REQUEST_BYTES, Opening, PeerHello, Pulse, Request, SHORT_TIMEOUT},
-        replication::Inlet,
+        protocol::{
+            self, CatalogueMessage, MAX_REQUEST_BYTES, Opening, PeerHello, Request, Response, SHORT_TIMEOUT,
+        },
+        replication::LinkReader,
     },
     subscriptions::{name_recovery, named},
 };
 
 const MAX_HANDSHAKES: usize = 32;
-/// With more handshakes under way, a sender has to prove its address first.
+/// With this many handshakes under way, a peer must first prove its address (QUIC Retry).
 const RETRY_ABOVE: usize = 4;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// This is enough for each broker and its former process, and for some that wait.
+/// This is enough for each broker and its former process, and for some that wait to join.
 const MAX_LINKS: usize = 32;
-/// So many requests of one peer are served at once.
+/// Maximum number of requests of one peer that are served at once.
 const MAX_REQUESTS: usize = 64;
 
 pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
@@ -50,7 +52,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
         if handshakes.count() >= RETRY_ABOVE && !incoming.remote_address_validated() {
             incoming.retry();
         } else if let Some(handshake) = handshakes.enter() {
-            let host = Host {
+            let router = Router {
                 cluster: Arc::clone(cluster),
                 broker: Arc::clone(broker),
                 links: links.clone(),
@@ -58,8 +60,8 @@ pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
             };
             tasks.spawn(async move {
                 let peer = incoming.remote_address();
-                if let Err(error) = host.admit(incoming, handshake).await {
-                    host.broker.metrics.cluster.peers_refused.inc();
+                if let Err(error) = router.admit(incoming, handshake).await {
+                    router.broker.metrics.cluster.peers_refused.inc();
                     tracing::debug!(%peer, %error, "a peer is refused");
                 }
             });
@@ -70,14 +72,14 @@ pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
 }
 
 #[derive(Clone)]
-struct Host {
+struct Router {
     cluster: Arc<Cluster>,
     broker: Arc<Broker>,
     links: Limiter,
     transfers: Limiter,
 }
 
-impl Host {
+impl Router {
     async fn admit(&self, incoming: Incoming, handshake: Permit) -> anyhow::Result<()> {
         let opened = async {
             let connection = incoming.accept(None)?.established().await?;
@@ -94,7 +96,7 @@ impl Host {
         let other = match opening {
             Opening::Link(other) => other,
             Opening::Bulk(opening) => {
-                let Some(_place) = self.transfers.enter() else {
+                let Some(_permit) = self.transfers.enter() else {
                     connection.close(
                         VarInt::default(),
                         b"the broker serves as many transfers as it may",
@@ -118,33 +120,33 @@ impl Host {
                 return Ok(());
             }
         };
-        let _place = self.links.enter().context("there are too many links")?;
-        let own = self.cluster.greeting();
+        let _permit = self.links.enter().context("there are too many links")?;
+        let own = self.cluster.hello();
         let met = self
             .cluster
             .peers
-            .meet(&own, &other, &self.cluster.catalogue())
+            .accept_hello(&own, &other, &self.cluster.catalogue())
             .await;
         protocol::write(&mut send, &met.as_ref().map(|_| &own)).await?;
         send.finish();
         match met {
-            Ok(key) => self.serve_link(&connection, key, &other, recv).await,
-            Err(rebuff) => {
+            Ok(node_id) => self.serve_link(&connection, node_id, &other, recv).await,
+            Err(rejection) => {
                 time::timeout(SHORT_TIMEOUT, connection.closed()).await.ok();
-                if rebuff.is_final {
+                if rejection.is_final {
                     tracing::warn!(
                         peer = other.contact.name,
-                        reason = rebuff.reason,
+                        reason = rejection.reason,
                         "the data directory of a peer is refused"
                     );
                 }
-                ensure!(other.run == own.run, rebuff);
+                ensure!(other.boot_id == own.boot_id, rejection);
             }
         }
         Ok(())
     }
 
-    /// Serves a client that another broker passes on like any other: it takes a place, and has to show its own token.
+    /// Serves a client that another broker forwards. Like any other, it needs a connection permit and has to show its own token.
     fn serve_client(
         &self,
         connection: &Connection,
@@ -155,14 +157,14 @@ impl Host {
         if owner != self.cluster.node_id || !broker.readiness.is_ready() {
             return Err(not_serving());
         }
-        let Some(place) = broker.connections.take_place() else {
+        let Some(permit) = broker.connections.take_place() else {
             broker.limits.note_refusal(Limit::Connections);
             return Err(RequestError::new(
                 ErrorCode::Overloaded,
                 "the shard's broker has as many connections as it may",
             ));
         };
-        let seat = broker.lobby.pass(address.ip(), place);
+        let seat = broker.lobby.pass(address.ip(), permit);
         let of = u8::try_from(broker.lanes.len()).unwrap_or(u8::MAX);
         let lane = Lane {
             index: rand::random_range(0..of),
@@ -179,7 +181,7 @@ impl Host {
         Ok(())
     }
 
-    async fn serve_link(&self, connection: &Connection, key: u64, other: &PeerHello, recv: RecvStream) {
+    async fn serve_link(&self, connection: &Connection, node_id: u64, other: &PeerHello, recv: RecvStream) {
         connection.prefer();
         connection.set_receive_window(LINK_WINDOW.into());
         connection.set_send_window(LINK_WINDOW.into());
@@ -192,48 +194,53 @@ impl Host {
                 }
                 tasks.spawn(
                     self.clone()
-                        .serve_request(connection.clone(), key, other.clone(), stream),
+                        .serve_request(connection.clone(), node_id, other.clone(), stream),
                 );
             }
         };
         tokio::select! {
             () = requests => {}
-            Err(error) = self.take_pulses(key, other, recv) => connection.close(VarInt::default(), error.to_string().as_bytes()),
+            Err(error) = self.read_catalogue_messages(node_id, other, recv) => connection.close(VarInt::default(), error.to_string().as_bytes()),
         }
     }
 
-    async fn take_pulses(&self, key: u64, other: &PeerHello, mut recv: RecvStream) -> anyhow::Result<()> {
+    async fn read_catalogue_messages(
+        &self,
+        node_id: u64,
+        other: &PeerHello,
+        mut recv: RecvStream,
+    ) -> anyhow::Result<()> {
         let cluster = &self.cluster;
         loop {
-            let Pulse {
-                founding,
+            let CatalogueMessage {
+                bootstrap_id,
                 syncs,
                 message,
-            } = Pulse::read(&mut recv).await?;
-            // Either side may have changed since the greeting. The next one says what is wrong.
+            } = CatalogueMessage::read(&mut recv).await?;
+            // Either side may have changed since the hello. An error closes the link, and the next hello gets a rejection with the reason.
             let catalogue = cluster.catalogue();
             let is_empty = catalogue.version() == 1;
-            let is_other_empty = founding == 0 && !other.has_catalogue;
+            let is_other_empty = bootstrap_id == 0 && !other.has_catalogue;
             ensure!(
-                is_empty || is_other_empty || founding == catalogue.bootstrap_id(),
+                is_empty || is_other_empty || bootstrap_id == catalogue.bootstrap_id(),
                 "the catalogues are not the same"
             );
-            ensure!(!catalogue.has_removed(key), "the broker was removed");
+            ensure!(!catalogue.has_removed(node_id), "the broker was removed");
             ensure!(
                 cluster.peers.record_message(
-                    key,
+                    node_id,
                     SyncCounter {
-                        boot_id: other.run,
+                        boot_id: other.boot_id,
                         syncs
                     }
                 ),
                 "another process has this id now"
             );
-            if is_empty && founding != 0 {
-                cluster.peers.note_member(key);
+            if is_empty && bootstrap_id != 0 {
+                cluster.peers.record_member(node_id);
             }
             if !message.is_empty() {
-                cluster.keeper.receive(key, message);
+                cluster.raft.receive(node_id, message);
             }
         }
     }
@@ -241,45 +248,50 @@ impl Host {
     async fn serve_request(
         self,
         connection: Connection,
-        key: u64,
+        node_id: u64,
         other: PeerHello,
         (mut send, mut recv): (SendStream, RecvStream),
     ) -> anyhow::Result<()> {
         let (syncs, request) = protocol::read(&mut recv, MAX_REQUEST_BYTES).await?;
         ensure!(self.cluster.peers.record_message(
-            key,
+            node_id,
             SyncCounter {
-                boot_id: other.run,
+                boot_id: other.boot_id,
                 syncs
             }
         ));
         if let Request::Replicate(kind) = request {
             let cluster = &self.cluster;
             cluster.status.until_serving().await;
-            let inlet = Inlet {
+            let reader = LinkReader {
                 replication: Arc::clone(&cluster.replication),
-                peer: key,
-                run: other.run,
+                peer: node_id,
+                boot_id: other.boot_id,
                 connection,
                 kind,
             };
-            // It outlives this task, so that the last messages of a link are read too.
+            // The reader outlives this task, so that the last messages of a link are read too.
             let reading = cluster
                 .status
                 .refused
                 .clone()
-                .run_until_cancelled_owned(inlet.serve(send, recv));
+                .run_until_cancelled_owned(reader.serve(send, recv));
             cluster.port.runtime().spawn(reading);
             return Ok(());
         }
-        let answer: Answer<Value> = tokio::select! {
-            answer = self.answer(key, &other, request) => answer.map_err(|refused| (refused.refusal.code.to_wire(), refused.message)),
+        let response: Response<Value> = tokio::select! {
+            response = self.respond(node_id, &other, request) => response.map_err(|refused| (refused.refusal.code.to_wire(), refused.message)),
             () = send.stopped() => return Ok(()),
         };
-        protocol::write(&mut send, &answer).await
+        protocol::write(&mut send, &response).await
     }
 
-    async fn answer(&self, key: u64, other: &PeerHello, request: Request) -> Result<Value, RequestError> {
+    async fn respond(
+        &self,
+        node_id: u64,
+        other: &PeerHello,
+        request: Request,
+    ) -> Result<Value, RequestError> {
         match request {
             Request::Ping | Request::Replicate(_) => {}
             _ if self.cluster.state() != MemberState::Serving => return Err(not_serving()),
@@ -295,7 +307,7 @@ impl Host {
                     .catalogue
                     .change(|next| {
                         next.check_can_join(other.level)?;
-                        next.admit(key, &other.contact)
+                        next.admit(node_id, &other.contact)
                     })
                     .await;
                 admitted.map_err(|error| RequestError::new(ErrorCode::Forbidden, error.to_string()))?;
@@ -323,7 +335,7 @@ impl Host {
                     .ok_or_else(not_serving)?;
                 return Ok(json!(own_status(&self.cluster, &self.broker.catalogue)));
             }
-            Request::WholeShards => {
+            Request::FullyReplicatedShards => {
                 return Ok(own_status(&self.cluster, &self.broker.catalogue)
                     .fully_replicated_shards()
                     .into());

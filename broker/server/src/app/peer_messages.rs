@@ -1,5 +1,4 @@
-//! Lists the type of every JSON message between brokers. Tests compare each with what released versions send, and the fuzzer
-//! feeds each.
+//! Lists the type of every JSON message between brokers. Tests compare each with what released versions send, and the fuzzer parses each.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +10,7 @@ use serde_json::Value;
 use crate::{
     admin::api::log_health::LogHealth,
     peers::{
-        protocol::{Answer, Opening, PeerHello, Request},
+        protocol::{Opening, PeerHello, Request, Response},
         rejection::PeerRejection,
     },
     subscriptions::name_recovery::Trace,
@@ -24,15 +23,15 @@ pub(crate) const MESSAGES: &[(&str, Rewrite)] = &[
     ("Opening", rewrite::<Opening>),
     ("LinkAnswer", rewrite::<Result<PeerHello, PeerRejection>>),
     ("Request", rewrite::<(u64, Request)>),
-    ("EmptyAnswer", rewrite::<Answer<()>>),
-    ("NumberAnswer", rewrite::<Answer<u64>>),
-    ("TracesAnswer", rewrite::<Answer<BTreeMap<usize, Trace>>>),
-    ("StatementAnswer", rewrite::<Answer<BrokerStatus>>),
-    ("ClientsAnswer", rewrite::<Answer<ClientList>>),
-    ("TroublesAnswer", rewrite::<Answer<LogHealth>>),
-    ("ShardsAnswer", rewrite::<Answer<ShardList>>),
-    ("NamesAnswer", rewrite::<Answer<Vec<Subscription>>>),
-    ("DeleteNameAnswer", rewrite::<Answer<(bool, u64)>>),
+    ("EmptyAnswer", rewrite::<Response<()>>),
+    ("NumberAnswer", rewrite::<Response<u64>>),
+    ("TracesAnswer", rewrite::<Response<BTreeMap<usize, Trace>>>),
+    ("StatementAnswer", rewrite::<Response<BrokerStatus>>),
+    ("ClientsAnswer", rewrite::<Response<ClientList>>),
+    ("TroublesAnswer", rewrite::<Response<LogHealth>>),
+    ("ShardsAnswer", rewrite::<Response<ShardList>>),
+    ("NamesAnswer", rewrite::<Response<Vec<Subscription>>>),
+    ("DeleteNameAnswer", rewrite::<Response<(bool, u64)>>),
     ("Catalogue", rewrite::<Catalogue>),
     ("Change", rewrite::<Change>),
 ];
@@ -88,9 +87,9 @@ mod tests {
             UntrustedDisk::Duplicate.into(),
         ];
         let sent = released("0.2.0", "LinkAnswer");
-        let rebuffs = Vec::from_iter(sent.iter().filter_map(|answer| answer.get("Err")));
-        assert_eq!(rebuffs.len(), today.len());
-        for (older, today) in rebuffs.into_iter().zip(today) {
+        let rejections = Vec::from_iter(sent.iter().filter_map(|response| response.get("Err")));
+        assert_eq!(rejections.len(), today.len());
+        for (older, today) in rejections.into_iter().zip(today) {
             assert_eq!(older.get("code"), None);
             let older: PeerRejection = serde_json::from_value(older.clone()).unwrap();
             assert_eq!(older.code(), today.code());

@@ -12,12 +12,12 @@ use crate::{
         settings::Settings,
         tls::{self, CA_FILE, Certificate, CertificateFiles},
     },
-    cluster::disk::{Disk, Kept},
+    cluster::disk::{Disk, StoredState},
     net::mtu::{DatagramSizes, Interfaces},
     peers::tls::PeerTls,
 };
 
-/// What is read from files, and found out about the machine, before anything listens.
+/// What is read from files and learned about the machine before any port is opened.
 pub(super) struct Prepared {
     pub(super) data_dir: DataDir,
     pub(super) restores: Restores,
@@ -28,16 +28,16 @@ pub(super) struct Prepared {
     pub(super) sizes: DatagramSizes,
 }
 
-/// Where the catalogue was found.
-pub(super) enum Found {
+/// The catalogue as it was read from the data directory.
+pub(super) enum StoredCatalogue {
     Alone(FileStore),
-    WithPeers(Box<Kept>, Arc<PeerTls>),
+    WithPeers(Box<StoredState>, Arc<PeerTls>),
 }
 
 /// Reads and makes files. Blocks.
-pub(super) fn prepare(settings: &Settings) -> Result<(Prepared, Found), StartError> {
+pub(super) fn prepare(settings: &Settings) -> Result<(Prepared, StoredCatalogue), StartError> {
     let mut data_dir = DataDir::open(&settings.data_dir, settings.cluster_id.as_deref())?;
-    // Without `join` it would found a second cluster.
+    // Without `join`, a renewed broker would bootstrap a second cluster.
     if settings.peers_to_join().next().is_some() {
         data_dir.renew_if_removed()?;
     }
@@ -67,9 +67,9 @@ pub(super) fn prepare(settings: &Settings) -> Result<(Prepared, Found), StartErr
     let cluster_id = &data_dir.identity().cluster_id;
     let peer_tls = PeerTls::load(settings, cluster_id)?;
     damage::catalogue(data_dir.path(), peer_tls.is_none())?;
-    let found = match peer_tls {
-        Some(tls) => Found::WithPeers(Box::new(Disk::new(data_dir.path()).open(cluster_id)?), tls),
-        None => Found::Alone(FileStore::open(data_dir.path(), cluster_id)?),
+    let stored_catalogue = match peer_tls {
+        Some(tls) => StoredCatalogue::WithPeers(Box::new(Disk::new(data_dir.path()).open(cluster_id)?), tls),
+        None => StoredCatalogue::Alone(FileStore::open(data_dir.path(), cluster_id)?),
     };
     let prepared = Prepared {
         restores: Restores::read(data_dir.path(), settings.restores)?,
@@ -80,5 +80,5 @@ pub(super) fn prepare(settings: &Settings) -> Result<(Prepared, Found), StartErr
         sizes: DatagramSizes::new(settings, Interfaces::of_this_machine()).tested(settings.quic_bind.ip()),
         data_dir,
     };
-    Ok((prepared, found))
+    Ok((prepared, stored_catalogue))
 }

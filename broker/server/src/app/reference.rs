@@ -1,4 +1,4 @@
-//! The reference pages of the documentation, written from the tables that the program itself uses.
+//! Generates the manual's reference pages from the tables that the program itself uses.
 
 use std::fmt::Write;
 

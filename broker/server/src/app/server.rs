@@ -1,4 +1,4 @@
-//! Putting a broker together, and taking it apart again in the right order.
+//! Starts a broker's ports and tasks, and stops them in the right order.
 
 use std::{
     io,
@@ -46,10 +46,10 @@ use crate::{
     subscriptions::committed_offsets,
 };
 
-/// Protocol of the admin API within TLS.
+/// The ALPN name of the admin API's protocol.
 const HTTP_1_1: &[u8] = b"http/1.1";
 
-/// For so long a broker that stops prepares its logs for a quick start.
+/// Timeout for the work with which a broker that stops prepares its logs for a quick start.
 const LOGS_STOP_TIME: Duration = Duration::from_secs(3);
 
 /// A running broker.
@@ -79,9 +79,8 @@ pub struct Addresses {
 }
 
 impl Server {
-    /// Starts a broker. Clients are served on `lanes`, one runtime for each lane, or on the current runtime where there is
-    /// none; HTTP and files on `background`. Where the system does not steer datagrams to lanes, only the first has anything
-    /// to do.
+    /// Starts a broker. Clients are served on `lanes`, one runtime for each lane, or on the current runtime if `lanes` is empty. HTTP and
+    /// files use `background`. If the system cannot steer datagrams to lanes, only the first is used.
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running.
@@ -91,7 +90,7 @@ impl Server {
         background: &Handle,
     ) -> Result<Self, StartError> {
         let for_files = settings.clone();
-        let (prepared, found) = background
+        let (prepared, stored_catalogue) = background
             .spawn_blocking(move || prepare(&for_files))
             .await
             .map_err(io::Error::other)??;
@@ -117,7 +116,7 @@ impl Server {
             metrics: metrics_port.address(),
             admin: admin_port.address(),
         };
-        let basis = Basis::new(&settings, &prepared, found, addresses.quic.port())?;
+        let basis = Basis::new(&settings, &prepared, stored_catalogue, addresses.quic.port())?;
         let lanes = &lanes[..port.lanes()];
         let (broker, follower) =
             Broker::assemble(&settings, &prepared, basis, buffers, lanes, background).await?;
@@ -147,10 +146,15 @@ impl Server {
                 maintenance::buffers(Arc::clone(&broker), handle, stop_serving.clone()),
             )),
         ]);
-        tasks.extend(look_after(&broker, prepared.token, background, &stop_serving));
+        tasks.extend(spawn_maintenance(
+            &broker,
+            prepared.token,
+            background,
+            &stop_serving,
+        ));
         broker.readiness.set_started();
         Ok(Self {
-            member: take_part(&broker, follower, background),
+            member: spawn_member(&broker, follower, background),
             broker,
             port,
             addresses,
@@ -182,8 +186,7 @@ impl Server {
         self.data_dir.path()
     }
 
-    /// Waits until a lane serves no more. The kernel goes on steering clients there, so that the broker had better be shut
-    /// down and started anew.
+    /// Waits until a lane has failed. The kernel keeps steering clients to it, so the broker should be restarted.
     pub async fn lane_lost(&self) {
         self.broker.lane_lost.cancelled().await;
     }
@@ -201,8 +204,8 @@ impl Server {
         &self.broker
     }
 
-    /// Stops: leaderships handed over, nobody new, publishers told to leave, what is stored delivered, connections closed with a code
-    /// that says so, then HTTP, and the logs last. Takes little longer than the drain time-out at most.
+    /// Stops the broker. It transfers its leaderships, refuses new clients, ends publishers, delivers the stored records, and closes all
+    /// connections. HTTP stops next, and the logs last. This takes at most a little longer than the drain timeout.
     pub async fn shutdown(self) {
         let broker = &self.broker;
         if let Some(cluster) = &broker.cluster {
@@ -233,10 +236,10 @@ impl Server {
         self.port.close(code, reason).await;
         self.stop_serving.cancel();
         for task in self.tasks {
-            // A listener that panicked has already said so.
+            // A task that panicked has already logged that.
             task.await.ok();
         }
-        // The connections are closed, so this has every commit that was answered.
+        // The connections are closed, so this writes every offset commit that was acknowledged.
         committed_offsets::write_positions(broker.catalogue.streams(), broker.clock.now()).await;
         broker.catalogue.stop(LOGS_STOP_TIME).await;
         let (task, leave) = self.member;
@@ -246,7 +249,7 @@ impl Server {
 }
 
 /// Starts the follower of the catalogue, and the loops of the cluster if there is one.
-fn take_part(
+fn spawn_member(
     broker: &Arc<Broker>,
     follower: Follower,
     background: &Handle,
@@ -265,7 +268,7 @@ fn take_part(
     (task, leave)
 }
 
-fn look_after(
+fn spawn_maintenance(
     broker: &Arc<Broker>,
     token: Arc<AdminToken>,
     background: &Handle,
@@ -274,7 +277,7 @@ fn look_after(
     [
         background.spawn(essential(
             "lost clients",
-            maintenance::places(Arc::clone(broker), stop.clone()),
+            maintenance::dead_clients(Arc::clone(broker), stop.clone()),
         )),
         background.spawn(essential(
             "logs",
@@ -299,7 +302,7 @@ fn look_after(
     ]
 }
 
-/// Tells clients of a former process through the first socket: all have the port's address.
+/// Stateless resets for the clients of a former process leave through the first socket. Any would do, since all have the same address.
 fn reset_sender(sockets: &[UdpSocket], keys: &QuicKeys) -> io::Result<ResetSender> {
     let first = sockets.first().ok_or(io::ErrorKind::NotConnected)?;
     ResetSender::new(first, transport::reset_key(keys))
@@ -312,11 +315,11 @@ mod tests {
     use super::*;
     use crate::app::embedded::EmbeddedConfig;
 
-    /// Of what is to come at once.
+    /// Timeout for events that should happen at once.
     const DEADLINE: Duration = Duration::from_secs(10);
 
     #[tokio::test]
-    async fn an_endpoint_that_ends_is_told_of() {
+    async fn the_end_of_an_endpoint_is_reported() {
         let directory = tempfile::tempdir().unwrap();
         let settings = Settings {
             data_dir: directory.path().to_owned(),

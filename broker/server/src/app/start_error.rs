@@ -38,7 +38,7 @@ pub enum StartError {
     /// A file or a setting of a broker with peers cannot be used.
     #[error("{0}")]
     Cluster(String),
-    /// The system refuses something else.
+    /// Another call to the operating system has failed.
     #[error("starting the endpoint: {0}")]
     Io(#[from] io::Error),
 }

@@ -1,4 +1,5 @@
-//! Connections over which brokers copy files. Each transfer has its own, so that it holds up neither replication nor another one.
+//! Bulk transfers between brokers, for moves and repairs. Each has a connection of its own, so that it delays neither replication nor
+//! another transfer.
 
 use std::io;
 
@@ -14,12 +15,12 @@ use crate::{
     shards::{catalogue::CatalogueService, rate_limiter::RateLimiter},
 };
 
-/// A broker serves so many transfers at once.
+/// Maximum number of transfers that a broker serves at once.
 pub(crate) const MAX_TRANSFERS: usize = 8;
-/// A transfer holds so many bytes of a log at a time, and up to one batch more.
+/// The number of bytes of a log that a transfer holds in memory at a time, plus up to one batch.
 pub(crate) const PIECE_BYTES: usize = 256 << 10;
 
-/// Lends `tool` to a thread that may wait for the disk.
+/// Runs `work` on a thread that may wait for the disk, and gives `tool` back.
 pub(crate) async fn on_disk<T: Send + 'static, R: Send + 'static>(
     mut tool: T,
     work: impl FnOnce(&mut T) -> io::Result<R> + Send + 'static,
@@ -27,7 +28,7 @@ pub(crate) async fn on_disk<T: Send + 'static, R: Send + 'static>(
     spawn_blocking(move || work(&mut tool).map(|done| (tool, done))).await?
 }
 
-/// Begins a transfer. It is broken off when both halves are dropped, so it should end with an answer of the peer.
+/// Begins a transfer. Dropping both halves aborts it, so it should end with a response from the peer.
 pub(crate) async fn open_bulk(
     cluster: &Cluster,
     peer: u64,
@@ -46,7 +47,7 @@ pub(crate) async fn open_bulk(
         link.level >= felix_catalogue::REPLICATION_LEVEL,
         "the peer runs an older version; upgrade it"
     );
-    // A stream gets a quarter of its connection's window.
+    // A QUIC stream gets a quarter of its connection's window.
     let connection = cluster
         .port
         .connect(link.connection.remote_address(), 4 * STREAM_WINDOW)
@@ -55,7 +56,7 @@ pub(crate) async fn open_bulk(
     let opening = BulkOpening {
         from: cluster.node_id,
         to: peer,
-        run: cluster.started.boot_id,
+        boot_id: cluster.started.boot_id,
         syncs: cluster.peers.own_syncs(),
         transfer,
     };
@@ -63,7 +64,7 @@ pub(crate) async fn open_bulk(
     Ok((send, recv))
 }
 
-/// Serves a transfer if it comes from the process whose greeting was accepted.
+/// Serves a transfer if it comes from the process whose hello was accepted.
 pub(crate) async fn serve_bulk(
     cluster: &Cluster,
     service: &CatalogueService,
@@ -75,7 +76,7 @@ pub(crate) async fn serve_bulk(
     let BulkOpening {
         from,
         to,
-        run,
+        boot_id,
         syncs,
         transfer,
     } = opening;
@@ -85,9 +86,7 @@ pub(crate) async fn serve_bulk(
     );
     ensure!(
         !cluster.catalogue().has_removed(from)
-            && cluster
-                .peers
-                .record_message(from, SyncCounter { boot_id: run, syncs }),
+            && cluster.peers.record_message(from, SyncCounter { boot_id, syncs }),
         "the sender is not known"
     );
     connection.set_receive_window(STREAM_WINDOW.into());
@@ -97,11 +96,11 @@ pub(crate) async fn serve_bulk(
             moves::receive(cluster, service, from, &id, bytes, (send, recv)).await
         }
         Transfer::Repair { incarnation, shard } => {
-            repair::donate(service, pace, &incarnation, shard, (send, recv)).await
+            repair::serve_repair(service, pace, &incarnation, shard, (send, recv)).await
         }
     };
     match served {
-        // The last bytes are still on their way.
+        // Wait for the peer to close, because the last bytes are still in flight.
         Ok(()) => drop(time::timeout(REQUEST_TIMEOUT, connection.closed()).await),
         Err(error) => connection.close(felix_quic::VarInt::default(), format!("{error:#}").as_bytes()),
     }

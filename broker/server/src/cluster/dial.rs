@@ -16,24 +16,24 @@ use super::Cluster;
 use crate::{
     base::fatal::essential,
     peers::{
-        join_error::{Hindrance, Source},
+        join_error::{JoinError, Source},
         links::Link,
         port::LINK_WINDOW,
-        protocol::{self, MAX_REQUEST_BYTES, Opening, PeerHello, Pulse, REQUEST_TIMEOUT},
+        protocol::{self, CatalogueMessage, MAX_REQUEST_BYTES, Opening, PeerHello, REQUEST_TIMEOUT},
         rejection::{PeerRejection, RejectionCode},
     },
 };
 
 /// While a broker is missing, names are resolved and addresses are tried at this interval.
 const PAUSE: Duration = Duration::from_millis(500);
-/// An address that has refused this broker, or is its own, is left alone for so long.
-const PAUSE_AFTER_REBUFF: Duration = Duration::from_secs(3);
-/// A link that has nothing else to carry gets a pulse at this interval.
-const PULSE: Duration = Duration::from_secs(1);
-/// While nobody answers, a further handshake is begun at this interval, because each repeats its first packet ever more seldom.
-const KNOCK: Duration = Duration::from_millis(400);
+/// The pause before an address is dialled again that has rejected this broker, or is its own.
+const PAUSE_AFTER_REJECTION: Duration = Duration::from_secs(3);
+/// An idle link carries an empty [`CatalogueMessage`] at this interval.
+const KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// While nobody responds, another handshake is begun at this interval, because each one retransmits with exponential back-off.
+const HANDSHAKE_INTERVAL: Duration = Duration::from_millis(400);
 const MAX_ADDRESSES: usize = 64;
-/// Further messages for one peer are dropped. The group repeats what matters.
+/// Maximum number of Raft messages that wait for one peer. Further ones are dropped, and Raft retransmits what matters.
 const MAX_OUTBOX: usize = 32;
 
 pub(crate) async fn run(cluster: &Arc<Cluster>) {
@@ -71,18 +71,18 @@ pub(crate) async fn run(cluster: &Arc<Cluster>) {
     }
 }
 
-/// Where the brokers may be to which there is no link.
+/// The names and addresses at which brokers without a link may be found.
 fn wanted(cluster: &Cluster) -> BTreeSet<String> {
     let catalogue = cluster.catalogue();
     let members = catalogue
         .members()
         .iter()
-        .map(|(key, member)| (*key, member.contact.peer_address.clone()));
+        .map(|(node_id, member)| (*node_id, member.contact.peer_address.clone()));
     let missing = members
         .chain(cluster.peers.addresses())
-        .filter(|(key, _)| !cluster.is_reached(*key));
+        .filter(|(node_id, _)| !cluster.is_reached(*node_id));
     let mut names: BTreeSet<String> = missing.map(|(_, address)| address).collect();
-    // A broker that knows only itself may have a disk from before the others came.
+    // A broker that knows only itself may have been restored to a state from before the others joined.
     if !names.is_empty() || catalogue.members().len() <= 1 {
         names.extend(cluster.join.iter().cloned());
     }
@@ -93,7 +93,7 @@ async fn resolve(cluster: Arc<Cluster>, name: String) -> (String, Vec<SocketAddr
     let found = net::lookup_host(name.clone()).await.map_err(|error| {
         cluster
             .status
-            .note_hindrance(Source::Failure, format!("{name}: {error}"))
+            .record_join_error(Source::Failure, format!("{name}: {error}"))
     });
     (
         name,
@@ -107,51 +107,51 @@ async fn resolve(cluster: Arc<Cluster>, name: String) -> (String, Vec<SocketAddr
 
 /// Returns the address when it may be dialled again.
 async fn keep_link(cluster: Arc<Cluster>, address: SocketAddr) -> SocketAddr {
-    match greet(&cluster, address).await {
-        Ok((other, connection, send)) => carry(&cluster, &other, connection, send).await,
+    match exchange_hellos(&cluster, address).await {
+        Ok((other, connection, send)) => run_link(&cluster, &other, connection, send).await,
         Err(error) => {
-            // The own address may be in the list, so it is only worth a word if there is nothing else.
+            // `join` may contain the broker's own address. That is reported only if there is no other error and no peer.
             let is_itself = error
                 .downcast_ref::<PeerRejection>()
-                .is_some_and(|rebuff| rebuff.code() == RejectionCode::Itself);
+                .is_some_and(|rejection| rejection.code() == RejectionCode::Itself);
             if !is_itself
-                || (cluster.status.hindrance().reason().is_none() && cluster.peers.addresses().is_empty())
+                || (cluster.status.join_error().reason().is_none() && cluster.peers.addresses().is_empty())
             {
-                let is_answer = error.is::<PeerRejection>() && !is_itself;
-                let source = if is_answer {
-                    Source::Answer
+                let is_response = error.is::<PeerRejection>() && !is_itself;
+                let source = if is_response {
+                    Source::Response
                 } else {
                     Source::Failure
                 };
                 cluster
                     .status
-                    .note_hindrance(source, format!("{address}: {error:#}"));
+                    .record_join_error(source, format!("{address}: {error:#}"));
             }
             if error.is::<PeerRejection>() {
-                time::sleep(PAUSE_AFTER_REBUFF).await;
+                time::sleep(PAUSE_AFTER_REJECTION).await;
             }
         }
     }
     address
 }
 
-/// Gives the outcome of the first handshake that ends.
+/// Returns the outcome of the first handshake that ends.
 async fn connect(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<Connection> {
     let mut handshakes = FuturesUnordered::new();
     loop {
         handshakes.push(cluster.port.connect(address, LINK_WINDOW));
-        if let Ok(Some(outcome)) = time::timeout(KNOCK, handshakes.next()).await {
+        if let Ok(Some(outcome)) = time::timeout(HANDSHAKE_INTERVAL, handshakes.next()).await {
             return outcome.inspect(Connection::prefer);
         }
     }
 }
 
-async fn greet(
+async fn exchange_hellos(
     cluster: &Cluster,
     address: SocketAddr,
 ) -> anyhow::Result<(PeerHello, Connection, SendStream)> {
     let connection = connect(cluster, address).await?;
-    let own = cluster.greeting();
+    let own = cluster.hello();
     let exchange = async {
         let (mut send, mut recv) = connection.open_bi().await?;
         protocol::write(&mut send, &Opening::Link(own.clone())).await?;
@@ -160,52 +160,52 @@ async fn greet(
             protocol::read::<Result<PeerHello, PeerRejection>>(&mut recv, MAX_REQUEST_BYTES).await?,
         ))
     };
-    // The peer may first have to wait for this broker's former process.
-    let (send, answer) = time::timeout(2 * REQUEST_TIMEOUT, exchange)
+    // The peer may first have to wait for a ping to this broker's former process to time out.
+    let (send, response) = time::timeout(2 * REQUEST_TIMEOUT, exchange)
         .await
-        .context("the peer does not greet")??;
-    // What was said of a broker before it founded the cluster no longer holds.
-    if let Err(rebuff) = &answer
-        && rebuff.is_final
-        && own.founding == cluster.catalogue().bootstrap_id()
+        .context("the peer sends no hello")??;
+    // A rejection no longer holds if this broker has bootstrapped the cluster since it sent its hello.
+    if let Err(rejection) = &response
+        && rejection.is_final
+        && own.bootstrap_id == cluster.catalogue().bootstrap_id()
     {
-        cluster.status.refuse(rebuff);
+        cluster.status.refuse(rejection);
     }
-    let other = answer?;
+    let other = response?;
     cluster
         .peers
-        .meet(&cluster.greeting(), &other, &cluster.catalogue())
+        .accept_hello(&cluster.hello(), &other, &cluster.catalogue())
         .await?;
     Ok((other, connection, send))
 }
 
-async fn carry(cluster: &Cluster, other: &PeerHello, connection: Connection, mut send: SendStream) {
+async fn run_link(cluster: &Cluster, other: &PeerHello, connection: Connection, mut send: SendStream) {
     let (outbox, mut messages) = mpsc::channel(MAX_OUTBOX);
     let link = Link {
         connection: connection.clone(),
-        boot_id: other.run,
+        boot_id: other.boot_id,
         level: other.level,
         outbox,
     };
-    let key = protocol::node_id_of(&other.contact.id);
-    if let Err(first) = cluster.peers.add_link(key, link) {
+    let node_id = protocol::node_id_of(&other.contact.id);
+    if let Err(first) = cluster.peers.add_link(node_id, link) {
         drop((connection, send));
         first.connection.closed().await;
         return;
     }
-    *cluster.status.hindrance() = Hindrance::default();
+    *cluster.status.join_error() = JoinError::default();
     let peer = &other.contact.name;
     tracing::info!(peer, address = %connection.remote_address(), "a peer is reached");
-    let pulses = async {
+    let catalogue_messages = async {
         let mut next = Some(Vec::new());
         while let Some(message) = next {
-            let pulse = Pulse {
-                founding: cluster.catalogue().bootstrap_id(),
+            let framed = CatalogueMessage {
+                bootstrap_id: cluster.catalogue().bootstrap_id(),
                 syncs: cluster.peers.own_syncs(),
                 message,
             };
-            pulse.write(&mut send).await?;
-            next = time::timeout(PULSE, messages.recv())
+            framed.write(&mut send).await?;
+            next = time::timeout(KEEP_ALIVE, messages.recv())
                 .await
                 .unwrap_or(Some(Vec::new()));
         }
@@ -213,7 +213,7 @@ async fn carry(cluster: &Cluster, other: &PeerHello, connection: Connection, mut
     };
     let replication = async {
         cluster.status.until_serving().await;
-        let sending = Arc::clone(&cluster.replication).send_over(key, connection.clone());
+        let sending = Arc::clone(&cluster.replication).send_over(node_id, connection.clone());
         cluster
             .port
             .run(sending)
@@ -222,7 +222,7 @@ async fn carry(cluster: &Cluster, other: &PeerHello, connection: Connection, mut
     };
     let reason = tokio::select! {
         reason = connection.closed() => reason.into(),
-        Err(error) = pulses => error,
+        Err(error) = catalogue_messages => error,
         Err(error) = replication, if other.level >= felix_catalogue::REPLICATION_LEVEL => error,
     };
     connection.close(felix_quic::VarInt::default(), b"");

@@ -1,4 +1,5 @@
-//! The files of a member, in the folder `cluster` of its data directory. Each is replaced as a whole. All functions block.
+//! The files in the folder `cluster` of a data directory: `group` has the catalogue's Raft state, `marks` the sync counters that detect a
+//! restored disk, and `prepared` a version of the catalogue. Each is replaced atomically. All functions block.
 
 use std::{
     fs, io,
@@ -9,7 +10,7 @@ use std::{
 use felix_catalogue::{Catalogue, FileStore, OpenError, refill_reserve, with_reserve};
 use felix_catalogue_raft::{FileError, Log, RollbackDetector};
 
-use super::store::Replica;
+use super::store::CatalogueState;
 use crate::base::{
     data_dir::{CATALOGUE, CLUSTER, DataDirError, GROUP, damage::damaged, renewal},
     files,
@@ -36,14 +37,14 @@ pub(crate) struct Disk {
     data_dir: PathBuf,
 }
 
-/// What a broker finds at its start.
-pub(crate) struct Kept {
-    pub(super) log: Log<Replica>,
-    pub(super) witness: RollbackDetector,
-    /// Whether the file of marks was read. Otherwise `witness` is empty.
+/// What a broker reads from these files at its start.
+pub(crate) struct StoredState {
+    pub(super) log: Log<CatalogueState>,
+    pub(super) detector: RollbackDetector,
+    /// Whether the file `marks` was read. Otherwise `detector` is empty.
     pub(super) has_marks: bool,
     pub(crate) prepared: u64,
-    /// The group's document. Before there is one, that of the time without peers, or an empty one.
+    /// The catalogue of the Raft group. Before the broker has joined, it is the one from its time without peers, or an empty one.
     pub(crate) catalogue: Arc<Catalogue>,
 }
 
@@ -54,16 +55,16 @@ impl Disk {
         }
     }
 
-    pub(crate) fn open(&self, cluster_id: &str) -> Result<Kept, DiskError> {
+    pub(crate) fn open(&self, cluster_id: &str) -> Result<StoredState, DiskError> {
         files::create_directory(&self.data_dir.join(CLUSTER))?;
-        // A killed process may have renamed a file without syncing its folder, and peers are about to hear its number.
+        // A killed process may have renamed a file without syncing its folder, and peers are about to be sent that file's sync counter.
         for folder in [self.data_dir.join(CLUSTER), self.data_dir.clone()] {
             fs::File::open(folder)?.sync_all()?;
         }
         let (alone, log) = self.read_catalogues()?;
         let log = log.unwrap_or_else(Log::empty);
         let catalogue = match log.document() {
-            Some(replica) => Arc::clone(&replica.0),
+            Some(state) => Arc::clone(&state.0),
             None => Arc::new(alone.unwrap_or_else(|| Catalogue::new(cluster_id))),
         };
         if catalogue.cluster_id() != cluster_id {
@@ -81,17 +82,17 @@ impl Disk {
                 "{CLUSTER}/{MARKS} is missing or damaged, so peers may take this data directory for an older copy"
             );
         }
-        Ok(Kept {
+        Ok(StoredState {
             log,
             prepared: self.read_prepared()?,
             has_marks: marks.is_some(),
-            witness: marks.unwrap_or_default(),
+            detector: marks.unwrap_or_default(),
             catalogue,
         })
     }
 
-    /// Reads the catalogue of the time without peers, or that of the group.
-    fn read_catalogues(&self) -> Result<(Option<Catalogue>, Option<Log<Replica>>), DiskError> {
+    /// Reads the catalogue from the time without peers, or that of the Raft group.
+    fn read_catalogues(&self) -> Result<(Option<Catalogue>, Option<Log<CatalogueState>>), DiskError> {
         let refuse = |reason| {
             Err(DiskError::Unusable(format!(
                 "data directory {}: {reason}",
@@ -100,12 +101,12 @@ impl Disk {
         };
         match (
             FileStore::read(&self.data_dir),
-            self.read(GROUP, Log::<Replica>::decode)?,
+            self.read(GROUP, Log::<CatalogueState>::decode)?,
         ) {
             (Ok(Some(_)), Some(log)) if log.syncs() > 1 => {
                 refuse("catalogue.json does not belong to this member of a cluster; move that file aside")
             }
-            // The end of catalogue.json is the moment of the takeover, so the group's first file may be the remains of a crash.
+            // The Raft group takes over at the moment when catalogue.json is emptied. Until then its first file may be left from a crash.
             (Ok(Some(alone)), _) => Ok((Some(alone), None)),
             (Err(OpenError::Clustered { .. }), None) => refuse(NO_GROUP),
             (Ok(None) | Err(OpenError::Clustered { .. }), log) => Ok((None, log)),
@@ -115,7 +116,8 @@ impl Disk {
         }
     }
 
-    /// `None` if the file is missing or damaged. That does not end the start, since the directory may have the only copy of healthy logs.
+    /// `None` if the file is missing or damaged. That does not fail the start, since the directory may hold the only replica of intact
+    /// logs.
     fn read_marks(&self) -> Result<Option<RollbackDetector>, DiskError> {
         let marks = self.read(MARKS, |bytes| match RollbackDetector::decode(bytes) {
             Err(FileError::Damaged) => Ok(None),
@@ -127,13 +129,13 @@ impl Disk {
     /// Reads the newest catalogue and the version of [`Self::read_prepared`], and changes nothing.
     pub(crate) fn read_catalogue(&self) -> Result<Option<(Arc<Catalogue>, u64)>, DiskError> {
         let newest = self
-            .read(GROUP, Log::<Replica>::decode)?
+            .read(GROUP, Log::<CatalogueState>::decode)?
             .and_then(|log| log.newest_document());
         let prepared = self.read_prepared()?;
-        Ok(newest.map(|replica| (replica.0, prepared)))
+        Ok(newest.map(|state| (state.0, prepared)))
     }
 
-    /// The damage to a member's files that does not end a start. It changes nothing.
+    /// Finds the damage to these files that does not fail a start. It changes nothing.
     pub(crate) fn find_damage(
         &self,
         catalogue: &Catalogue,
@@ -156,22 +158,22 @@ impl Disk {
         Ok(found)
     }
 
-    /// The first write of a process also makes sure that no broker can start here alone.
+    /// Writes the Raft state. The first write of a process also empties catalogue.json, so that no broker can start here without peers.
     pub(super) fn write_group(&self, file: &[u8], is_first: bool) -> io::Result<()> {
         self.write(GROUP, file)?;
         if is_first {
             with_reserve(&self.data_dir, || FileStore::mark_clustered(&self.data_dir))?;
         }
-        // The next file may hold the document and a change of the same size.
+        // The next file may hold the catalogue and a change of the same size.
         refill_reserve(&self.data_dir, 2 * file.len());
         Ok(())
     }
 
-    /// The reserve is left for the change of the catalogue that frees a full disk.
-    pub(super) fn write_marks(&self, witness: &RollbackDetector) -> io::Result<()> {
+    /// This does not use the reserved disk space, which is kept for the change of the catalogue that frees a full disk.
+    pub(super) fn write_marks(&self, detector: &RollbackDetector) -> io::Result<()> {
         files::write_atomic(
             &self.data_dir.join(CLUSTER).join(MARKS),
-            &witness.encode(),
+            &detector.encode(),
             files::PRIVATE,
         )
     }

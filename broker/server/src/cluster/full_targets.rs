@@ -1,12 +1,12 @@
-//! The brokers that get no copies of quorum shards for a while, because one did not fit. Only the catalogue's leader knows them, so
-//! its successor tries each once more. Pure.
+//! The brokers that get no replicas of quorum shards for a while, because one did not fit on their disk. Only the catalogue's leader knows
+//! them, so its successor tries each once more. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-/// Each try fills the volume anew, so the pause doubles from the first time up to the second.
+/// The first and the longest pause. It doubles, because each try fills the volume again.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(16 * 60));
 
 /// The end and the length of each broker's last pause. Times count from any fixed moment.
@@ -14,8 +14,8 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_se
 pub(super) struct FullTargets(BTreeMap<u64, (Duration, Duration)>);
 
 impl FullTargets {
-    /// Notes that a copy does not fit on a broker. Gives the pause if one begins.
-    pub(super) fn note(&mut self, broker: u64, now: Duration) -> Option<Duration> {
+    /// Records that a replica does not fit on a broker. Returns the pause if one begins.
+    pub(super) fn record(&mut self, broker: u64, now: Duration) -> Option<Duration> {
         self.0.retain(|_, (end, _)| now < *end + PAUSES.1);
         let pause = match self.0.get(&broker) {
             Some((end, _)) if now < *end => return None,
@@ -39,7 +39,7 @@ mod tests {
     #[test]
     fn the_pause_doubles_while_a_broker_stays_full() {
         let (mut full, minutes) = (FullTargets::default(), Duration::from_mins);
-        let pauses = [0, 0, 1, 3, 7, 15, 31, 70].map(|now| full.note(4, minutes(now)));
+        let pauses = [0, 0, 1, 3, 7, 15, 31, 70].map(|now| full.record(4, minutes(now)));
         let expected = [
             Some(1),
             None,

@@ -1,4 +1,4 @@
-//! How far this broker has come on its way into the cluster, and why it does not serve if it does not.
+//! The state of this broker on its way into the cluster, and the reason if it does not serve.
 
 use std::sync::{
     Arc, Mutex, MutexGuard, OnceLock, PoisonError,
@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::{disk::Disk, trust};
 use crate::{
     peers::{
-        join_error::{Hindrance, Source},
+        join_error::{JoinError, Source},
         links::Peers,
         rejection::{PeerRejection, RejectionCode},
     },
@@ -33,7 +33,7 @@ pub(crate) struct MemberStatus {
     refusal: OnceLock<Refusal>,
     /// Cancelled when `refusal` is set.
     pub(crate) refused: CancellationToken,
-    hindrance: Mutex<Hindrance>,
+    join_error: Mutex<JoinError>,
 }
 
 /// Why this broker takes no further part.
@@ -43,12 +43,12 @@ struct Refusal {
     reason: String,
 }
 
-/// How far a broker is on its way into the cluster.
+/// How far a broker is on its way into the cluster. The admin API shows these names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemberState {
-    /// It is no member yet.
+    /// It is not a member yet.
     Waiting,
-    /// No majority has noted its start yet.
+    /// No majority has registered its start yet.
     Starting,
     Serving,
     /// Its data directory cannot be trusted.
@@ -76,7 +76,7 @@ impl MemberStatus {
             is_stopping: AtomicBool::new(false),
             refusal: OnceLock::new(),
             refused: CancellationToken::new(),
-            hindrance: Mutex::default(),
+            join_error: Mutex::default(),
         }
     }
 
@@ -122,9 +122,9 @@ impl MemberStatus {
     /// Why this broker does not serve, and what helps.
     pub(crate) fn problem(&self) -> Option<String> {
         if self.state() == MemberState::Waiting
-            && let Some(name) = self.peers.holder_of_a_catalogue()
+            && let Some(name) = self.peers.peer_with_catalogue()
         {
-            return Some(self.with_hindrance(&format!("broker {name} has a catalogue, and has not taken this broker in yet; ask it why with GET /api/v1/cluster")));
+            return Some(self.with_join_error(&format!("broker {name} has a catalogue, and has not taken this broker in yet; ask it why with GET /api/v1/cluster")));
         }
         let wait = match self.state() {
             MemberState::Serving => return None,
@@ -139,25 +139,25 @@ impl MemberStatus {
                 "the broker waits for a majority of its cluster; start the other brokers"
             }
         };
-        Some(self.with_hindrance(wait))
+        Some(self.with_join_error(wait))
     }
 
-    fn with_hindrance(&self, wait: &str) -> String {
-        self.hindrance()
+    fn with_join_error(&self, wait: &str) -> String {
+        self.join_error()
             .reason()
-            .map_or_else(|| wait.to_owned(), |hindrance| format!("{wait} ({hindrance})"))
+            .map_or_else(|| wait.to_owned(), |join_error| format!("{wait} ({join_error})"))
     }
 
-    pub(crate) fn refuse(&self, rebuff: &PeerRejection) {
+    pub(crate) fn refuse(&self, rejection: &PeerRejection) {
         self.refusal.get_or_init(|| {
-            let code = rebuff.code();
-            // This waits for the disk, but nothing is served any more.
+            let code = rejection.code();
+            // This blocks on the disk, which does no harm because nothing is served any more.
             let (state, reason) = if code == RejectionCode::Removed && self.disk.note_removed().unwrap_or(false) {
                 let reason = "the broker was removed from the cluster; stop it, or start it again with join, so that it joins as a new one";
                 tracing::info!("{reason}");
                 (MemberState::Removed, reason)
             } else {
-                let reason = if self.is_due_to_lost_marks(code) { trust::MARKS_LOST } else { &rebuff.reason };
+                let reason = if self.is_due_to_lost_marks(code) { trust::MARKS_LOST } else { &rejection.reason };
                 tracing::error!(reason, "the broker cannot be a part of its cluster, and serves nobody");
                 (MemberState::Refused, reason)
             };
@@ -166,12 +166,13 @@ impl MemberStatus {
         self.refused.cancel();
     }
 
-    pub(super) fn note_hindrance(&self, source: Source, reason: String) {
+    pub(super) fn record_join_error(&self, source: Source, reason: String) {
         tracing::debug!(reason, "a peer cannot be used");
-        self.hindrance().note(source, reason, self.started_at.elapsed());
+        self.join_error()
+            .record(source, reason, self.started_at.elapsed());
     }
 
-    pub(super) fn hindrance(&self) -> MutexGuard<'_, Hindrance> {
-        self.hindrance.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn join_error(&self) -> MutexGuard<'_, JoinError> {
+        self.join_error.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! The changes of the catalogue that brokers make by themselves: to join, to note their start, and to give up on a silent peer.
+//! Keeps the catalogue's list of members true: a broker joins and registers each start, and the leader marks peers that are down.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time;
 
 use super::{
     Cluster, MemberState,
-    cut_off::{CutOff, LeaderWatch},
+    isolation::{Isolated, LeaderWatch},
 };
 use crate::{
     peers::{
@@ -19,16 +19,16 @@ use crate::{
     shards::catalogue::CatalogueService,
 };
 
-/// For so long the only voter waits after its start until it has met a peer.
-const WAIT_FOR_PEERS: Duration = Duration::from_secs(10);
-/// The log says at this interval what a broker waits for.
-const REMINDER: Duration = Duration::from_secs(10);
+/// Timeout for the only voter to meet a peer after its start.
+const PEERS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The interval at which a broker logs what it waits for.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Sees to it that the catalogue lists this process as running.
-pub(crate) async fn keep_own_entry(cluster: &Cluster, service: &CatalogueService) {
+/// Makes sure that the catalogue lists this process as running.
+pub(crate) async fn keep_registered(cluster: &Cluster, service: &CatalogueService) {
     let (mut newest, mut reminded) = (cluster.watch(), time::Instant::now());
     loop {
-        // The standing is read first, so that the catalogue is at least as new.
+        // The state is read first, so that the catalogue is at least as new.
         let has_served = cluster.state() == MemberState::Serving;
         let own = newest
             .borrow_and_update()
@@ -36,8 +36,8 @@ pub(crate) async fn keep_own_entry(cluster: &Cluster, service: &CatalogueService
             .get(&cluster.node_id)
             .map(|own| (own.boot_id, own.silent));
         match own {
-            Some((run, false)) if run == cluster.started.boot_id => {}
-            Some((run, _)) if has_served && ![0, cluster.started.boot_id].contains(&run) => {
+            Some((boot_id, false)) if boot_id == cluster.started.boot_id => {}
+            Some((boot_id, _)) if has_served && ![0, cluster.started.boot_id].contains(&boot_id) => {
                 return cluster.status.refuse(&UntrustedDisk::Duplicate.into());
             }
             Some(_) => record_running(cluster, service, has_served).await,
@@ -46,9 +46,9 @@ pub(crate) async fn keep_own_entry(cluster: &Cluster, service: &CatalogueService
                     .status
                     .refuse(&crate::peers::rejection::PeerRejection::removed());
             }
-            None => enter(cluster).await,
+            None => join_cluster(cluster).await,
         }
-        if let Some(problem) = cluster.problem().filter(|_| reminded.elapsed() >= REMINDER) {
+        if let Some(problem) = cluster.problem().filter(|_| reminded.elapsed() >= LOG_INTERVAL) {
             tracing::warn!(problem, "the broker does not serve yet");
             reminded = time::Instant::now();
         }
@@ -60,79 +60,83 @@ pub(crate) async fn keep_own_entry(cluster: &Cluster, service: &CatalogueService
     }
 }
 
-async fn enter(cluster: &Cluster) {
-    if cluster.join.is_empty() && cluster.found().await.is_ok() {
+async fn join_cluster(cluster: &Cluster) {
+    if cluster.join.is_empty() && cluster.bootstrap().await.is_ok() {
         return;
     }
     // A catalogue from the time without peers would be lost by joining.
     if cluster.catalogue().version() > 1 {
         return;
     }
-    for answer in cluster
+    for response in cluster
         .peers
         .request_all::<()>(&Request::Join, REQUEST_TIMEOUT)
         .await
     {
-        match answer {
-            Ok(()) => cluster.status.note_hindrance(
-                Source::Answer,
+        match response {
+            Ok(()) => cluster.status.record_join_error(
+                Source::Response,
                 format!(
                     "it is let in, and its peers have to reach it at {}; check advertised_host",
                     cluster.contact.peer_address
                 ),
             ),
-            Err(refused) if refused.refusal.code == ErrorCode::Forbidden => {
-                cluster.status.note_hindrance(Source::Answer, refused.message)
-            }
+            Err(refused) if refused.refusal.code == ErrorCode::Forbidden => cluster
+                .status
+                .record_join_error(Source::Response, refused.message),
             Err(_) => {}
         }
     }
 }
 
 async fn record_running(cluster: &Cluster, service: &CatalogueService, has_served: bool) {
-    let (key, run) = (cluster.node_id, cluster.started.boot_id);
-    // The only voter needs nobody's consent. Its peers still get the time to tell it that its disk is an old one.
-    if cluster.started.syncs > 0 && cluster.keeper.status.borrow().voters == [key] {
+    let (node_id, boot_id) = (cluster.node_id, cluster.started.boot_id);
+    // The only voter needs no majority. It still gives its peers the time to report that its disk was rolled back.
+    if cluster.started.syncs > 0 && cluster.raft.status.borrow().voters == [node_id] {
         while !cluster.join.is_empty()
             && cluster.peers.addresses().is_empty()
-            && cluster.status.started_at.elapsed() < WAIT_FOR_PEERS
+            && cluster.status.started_at.elapsed() < PEERS_TIMEOUT
         {
             time::sleep(ROUND).await;
         }
-        time::sleep(super::LOOK_AROUND).await;
+        time::sleep(super::DISCOVERY_TIME).await;
     }
     let storage = service.streams().storage();
-    let noted = service.change(|next| {
-        // In the same change as the start, before which no log is opened.
-        if next.members().get(&key).is_some_and(|own| own.boot_id != run) {
-            storage.count_restore(next, key);
+    let changed = service.change(|next| {
+        // Restores are counted in the change that registers the start, because no log is opened before that.
+        if next
+            .members()
+            .get(&node_id)
+            .is_some_and(|own| own.boot_id != boot_id)
+        {
+            storage.count_restore(next, node_id);
         }
         if !has_served
             || next
                 .members()
-                .get(&key)
-                .is_some_and(|own| [0, run].contains(&own.boot_id))
+                .get(&node_id)
+                .is_some_and(|own| [0, boot_id].contains(&own.boot_id))
         {
-            next.record_running(key, run, &cluster.contact);
+            next.record_running(node_id, boot_id, &cluster.contact);
         }
         Ok(())
     });
     // The next round tries again.
-    noted.await.ok();
+    changed.await.ok();
 }
 
-/// Counts how long peers are silent. The leader acts on it.
-pub(crate) async fn watch_others(cluster: &Cluster, service: &CatalogueService) {
+/// Counts the rounds for which peers are silent. The catalogue's leader marks those that are down.
+pub(crate) async fn watch_peers(cluster: &Cluster, service: &CatalogueService) {
     let (mut watch, mut round_at) = (LeaderWatch::default(), time::Instant::now());
     loop {
         time::sleep(ROUND).await;
         let took = std::mem::replace(&mut round_at, time::Instant::now()).elapsed();
-        let (catalogue, leader) = (cluster.catalogue(), cluster.keeper.status.borrow().leader);
-        if let Some(cut_off) = watch.count_round(took, leader.is_some()) {
+        let (catalogue, leader) = (cluster.catalogue(), cluster.raft.status.borrow().leader);
+        if let Some(isolation) = watch.count_round(took, leader.is_some()) {
             tracing::warn!(
                 "the catalogue has no leader; shards are served as before, and nothing can be changed"
             );
-            if cut_off == CutOff::JustNow {
+            if isolation == Isolated::JustNow {
                 service.streams().record_isolation();
             }
         }
@@ -141,22 +145,22 @@ pub(crate) async fn watch_others(cluster: &Cluster, service: &CatalogueService) 
             continue;
         }
         let mut silent = Vec::new();
-        for (key, member) in catalogue.members() {
-            if *key != cluster.node_id && !member.silent && down.contains(key) {
+        for (node_id, member) in catalogue.members() {
+            if *node_id != cluster.node_id && !member.silent && down.contains(node_id) {
                 tracing::warn!(
                     peer = member.contact.name,
-                    "a peer is silent; its memory shards begin a new life elsewhere"
+                    "a peer is silent; its memory shards get a new incarnation on another broker"
                 );
-                silent.push((*key, member.boot_id));
+                silent.push((*node_id, member.boot_id));
             }
         }
         if !silent.is_empty() {
-            let noted = service.change(|next| {
+            let changed = service.change(|next| {
                 next.record_silent(&silent);
                 Ok(())
             });
             // The next round tries again.
-            noted.await.ok();
+            changed.await.ok();
         }
     }
 }

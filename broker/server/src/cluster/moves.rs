@@ -1,11 +1,11 @@
-//! Moves durable shards to the brokers that the catalogue names. A shard's own broker takes every step:
+//! Moves durable shards to the brokers that the catalogue names. The source broker takes every step:
 //!
 //! 1. It sends the log while it serves the shard.
-//! 2. It notes in the catalogue that the move is sealed, holds the publishers, and sends the rest.
-//! 3. When the target has synced all, it gives the shard to it in the catalogue. That also has its own folder removed.
+//! 2. It records in the catalogue that the move is sealed, pauses the publishers, and sends the rest.
+//! 3. When the target has synced everything, it assigns the shard to the target. Its own folder is then removed.
 //!
-//! Whatever goes wrong cancels the move. A broker serves nothing before its start is noted, and that cancels its moves too. So of a
-//! finish that a dead process has proposed and a record that the next one takes, only one can happen.
+//! Any error cancels the move. A broker serves nothing before its start is registered, and that cancels its moves too. So if a dead
+//! process has proposed to finish a move, either that proposal is committed or the next process accepts records, never both.
 
 mod receive;
 mod send;
@@ -26,10 +26,10 @@ use crate::{
 pub(super) use receive::receive;
 use send::Sender;
 
-/// The wait before a shard is tried again doubles up to this time.
-const LONGEST_REST: Duration = Duration::from_secs(64);
-/// For so long at most publishers are held for a target that lives but does not finish. That takes four syncs.
-const LONGEST_SEAL: Duration = Duration::from_secs(10);
+/// The back-off for a shard whose move has failed doubles up to this time.
+const MAX_BACKOFF: Duration = Duration::from_secs(64);
+/// Timeout for pausing publishers while a target that is alive does not finish. Finishing takes four syncs.
+const SEAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl MoveId {
     fn find(&self, catalogue: &Catalogue) -> Option<Move> {
@@ -39,8 +39,8 @@ impl MoveId {
             .filter(|moving| moving.since == self.since)
     }
 
-    /// Does some work, unless the move ends first.
-    async fn while_it_lasts<T>(
+    /// Runs `work`, unless the move ends first.
+    async fn unless_ended<T>(
         &self,
         cluster: &Cluster,
         work: impl Future<Output = anyhow::Result<T>>,
@@ -54,38 +54,38 @@ impl MoveId {
     }
 }
 
-/// Sends this broker's shards away, one at a time: they would share one rate anyway.
+/// Moves this broker's shards one at a time, since they would share one rate limit anyway.
 pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, pace: &RateLimiter) {
     let mut followed = cluster.status.watch_applied();
-    // When each shard may be tried again, and how long it has had to wait for that.
-    let mut rests = BTreeMap::<ShardRef, (Instant, Duration)>::new();
+    // When each shard may be tried again, and the length of its back-off.
+    let mut backoffs = BTreeMap::<ShardRef, (Instant, Duration)>::new();
     loop {
         followed.mark_unchanged();
         let now = Instant::now();
-        rests.retain(|_, (end, _)| now < *end + LONGEST_REST);
-        let Some(id) = next_move(cluster, |at| rests.get(at).is_some_and(|(end, _)| now < *end)) else {
+        backoffs.retain(|_, (end, _)| now < *end + MAX_BACKOFF);
+        let Some(id) = next_move(cluster, |at| backoffs.get(at).is_some_and(|(end, _)| now < *end)) else {
             tokio::select! {
                 _ = followed.changed() => {}
-                () = time::sleep(SHORT_TIMEOUT), if !rests.is_empty() => {}
+                () = time::sleep(SHORT_TIMEOUT), if !backoffs.is_empty() => {}
             }
             continue;
         };
-        if let Err(error) = carry_out(cluster, service, pace, &id).await {
+        if let Err(error) = run_move(cluster, service, pace, &id).await {
             tracing::warn!(shard = %id.at, error = format!("{error:#}"), "a durable shard could not be moved, and stays here for now");
-            let rest = rests
+            let backoff = backoffs
                 .get(&id.at)
-                .map_or(SHORT_TIMEOUT, |(_, rest)| LONGEST_REST.min(2 * *rest));
-            rests.insert(id.at, (Instant::now() + rest, rest));
+                .map_or(SHORT_TIMEOUT, |(_, backoff)| MAX_BACKOFF.min(2 * *backoff));
+            backoffs.insert(id.at, (Instant::now() + backoff, backoff));
         }
     }
 }
 
-fn next_move(cluster: &Cluster, rests: impl Fn(&ShardRef) -> bool) -> Option<MoveId> {
-    // Until then the catalogue may name the moves of the former process.
+fn next_move(cluster: &Cluster, backoffs: impl Fn(&ShardRef) -> bool) -> Option<MoveId> {
+    // Until this broker serves, the catalogue may name the moves of its former process.
     let catalogue = (cluster.state() == MemberState::Serving).then(|| cluster.catalogue())?;
     let own = catalogue
         .stored_shards()
-        .filter(|(at, shard)| shard.broker == cluster.node_id && !rests(at));
+        .filter(|(at, shard)| shard.broker == cluster.node_id && !backoffs(at));
     own.filter_map(|(at, shard)| {
         Some(MoveId {
             at,
@@ -96,20 +96,23 @@ fn next_move(cluster: &Cluster, rests: impl Fn(&ShardRef) -> bool) -> Option<Mov
 }
 
 /// Returns when the catalogue has finished or cancelled the move.
-async fn carry_out(
+async fn run_move(
     cluster: &Cluster,
     service: &CatalogueService,
     pace: &RateLimiter,
     id: &MoveId,
 ) -> anyhow::Result<()> {
-    let seal = match id.while_it_lasts(cluster, copy(cluster, service, pace, id)).await {
+    let seal = match id
+        .unless_ended(cluster, send_log(cluster, service, pace, id))
+        .await
+    {
         Ok(seal) => seal,
         Err(error) => {
             conclude(cluster, service, id, |next| next.fail_move(&id.at, id.since)).await;
             return Err(error);
         }
     };
-    // From the first proposal on, only the catalogue can tell whether this log may take another batch.
+    // Once the finish is proposed, only the catalogue can decide whether this log may accept another batch.
     let log = seal.keep();
     conclude(cluster, service, id, |next| {
         let term = next.shard(&id.at).map_or(0, |shard| shard.term);
@@ -129,7 +132,7 @@ async fn carry_out(
 }
 
 /// Returns when the target has synced the whole log.
-async fn copy(
+async fn send_log(
     cluster: &Cluster,
     service: &CatalogueService,
     pace: &RateLimiter,
@@ -153,7 +156,7 @@ async fn copy(
         .context("the move was cancelled")?
         .to;
     let sender = Sender::open(cluster, to, id, log).await?.catch_up(pace).await?;
-    // This also shows that there is a majority, without which the publishers would be held for long.
+    // This also proves that there is a majority, without which the publishers would be paused for long.
     let sealed = service.change(|next| {
         next.seal_move(&id.at, id.since);
         Ok(())
@@ -161,13 +164,13 @@ async fn copy(
     sealed.await?;
     let sender = sender.catch_up(pace).await?;
     let seal = Seal::of(log);
-    time::timeout(LONGEST_SEAL, sender.finish())
+    time::timeout(SEAL_TIMEOUT, sender.finish())
         .await
         .context("the other broker has not synced the end of the log in time")??;
     Ok(seal)
 }
 
-/// Proposes an end of the move until it has one.
+/// Proposes `end` until the catalogue no longer has the move.
 async fn conclude(cluster: &Cluster, service: &CatalogueService, id: &MoveId, end: impl Fn(&mut Catalogue)) {
     while id.find(&cluster.catalogue()).is_some() {
         let changed = service.change(|next| {

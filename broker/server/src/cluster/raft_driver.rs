@@ -1,4 +1,5 @@
-//! The thread that owns this broker's member of the catalogue's group: it gives it time and messages, and writes its files.
+//! The thread that drives this broker's Raft node for the catalogue. It feeds the node ticks and messages, writes its files, and sends its
+//! messages.
 
 use std::{
     io,
@@ -17,46 +18,46 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    disk::{Disk, Kept},
-    store::Replica,
+    disk::{Disk, StoredState},
+    store::CatalogueState,
 };
 use crate::{
     base::{fatal::essential_blocking, metrics::LogMetrics},
     peers::links::Peers,
 };
 
-/// The group's unit of time: heartbeats come every 0.5 s, and elections begin after 1.5 to 3 s.
+/// Raft's unit of time: heartbeats come every 0.5 s, and elections begin after 1.5 to 3 s.
 const TICK: Duration = Duration::from_millis(250);
-/// The marks are written once in so many ticks, if they have changed.
+/// The interval in ticks at which the file `marks` is written, if it has changed.
 const MARK_TICKS: u64 = 4;
-/// A read that was not answered is repeated once in so many ticks.
+/// The interval in ticks at which an unanswered read is repeated.
 const READ_TICKS: u64 = 2;
-/// Callers wait so long for a leader, which is enough for an election.
-const PATIENCE: Duration = Duration::from_secs(4);
-/// Further inputs are dropped, as a network might do.
+/// Timeout for a caller that waits for a leader. It is enough for an election.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
+/// Maximum number of inputs that wait. Further ones are dropped, as a network might do.
 const MAX_INPUTS: usize = 256;
 
 enum Input {
     Message(u64, Vec<u8>),
     Propose(Bytes),
-    Found(Contact, oneshot::Sender<()>),
+    Bootstrap(Contact, oneshot::Sender<()>),
     Recover(oneshot::Sender<()>),
     Retire,
     /// Somebody waits for a read, or for the thread's end.
     Wake,
 }
 
-/// What the group says about itself.
+/// The state of the Raft group as this node sees it.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Status {
     pub(crate) leader: Option<u64>,
     pub(crate) voters: Vec<u64>,
     /// There has been no leader for longer than an election takes.
-    is_cut_off: bool,
+    is_isolated: bool,
     halt: Option<Halt>,
 }
 
-/// Reads are numbered, so that any number of callers share one.
+/// The numbers of linearizable reads (Raft's ReadIndex). Any number of callers share one read.
 #[derive(Clone, Copy, Default)]
 struct Reads {
     wanted: u64,
@@ -75,24 +76,24 @@ pub(crate) struct RaftDriver {
 
 impl RaftDriver {
     pub(crate) fn start(
-        (key, run): (u64, u64),
-        kept: Kept,
+        (node_id, boot_id): (u64, u64),
+        stored: StoredState,
         disk: Disk,
         peers: Arc<Peers>,
         logs: Arc<LogMetrics>,
     ) -> io::Result<Self> {
         let (inputs, queue) = mpsc::sync_channel(MAX_INPUTS);
-        // The only voter has to know at once that it is one, or it would not wait for its peers to judge its disk.
+        // The only voter has to know at once that it is one, or it would not wait for its peers to check its disk.
         let status = Status {
-            voters: kept.log.voters().to_vec(),
+            voters: stored.log.voters().to_vec(),
             ..Status::default()
         };
         let thread = Thread {
-            key,
-            run,
-            is_let_in: false,
-            group: RaftNode::open(key, kept.log, rand::random()),
-            newest: watch::Sender::new(kept.catalogue),
+            node_id,
+            boot_id,
+            is_registered: false,
+            node: RaftNode::open(node_id, stored.log, rand::random()),
+            newest: watch::Sender::new(stored.catalogue),
             status: watch::Sender::new(status),
             reads: watch::Sender::default(),
             stop: CancellationToken::new(),
@@ -100,12 +101,12 @@ impl RaftDriver {
             peers,
             logs,
             log_syncs: 0,
-            marks: kept.witness,
+            marks: stored.detector,
             has_written: false,
-            ticket_mask: rand::random(),
+            read_id_mask: rand::random(),
             led_at: Instant::now(),
         };
-        let keeper = Self {
+        let raft = Self {
             newest: thread.newest.subscribe(),
             status: thread.status.subscribe(),
             reads: thread.reads.clone(),
@@ -115,7 +116,7 @@ impl RaftDriver {
         thread::Builder::new()
             .name("felix-catalogue".to_owned())
             .spawn(move || essential_blocking("catalogue", || thread.run(&queue)))?;
-        Ok(keeper)
+        Ok(raft)
     }
 
     pub(crate) fn receive(&self, from: u64, message: Vec<u8>) {
@@ -126,14 +127,14 @@ impl RaftDriver {
         self.inputs.try_send(Input::Propose(change)).ok();
     }
 
-    /// See [`Group::retire`].
+    /// See [`RaftNode::retire`].
     pub(crate) fn retire(&self) {
         self.inputs.try_send(Input::Retire).ok();
     }
 
     /// Waits until `newest` has all changes that are committed now.
     pub(crate) async fn catch_up(&self) -> Result<(), SwapError> {
-        if self.status.borrow().is_cut_off {
+        if self.status.borrow().is_isolated {
             return Err(SwapError::NoMajority);
         }
         let mut wanted = 0;
@@ -145,19 +146,19 @@ impl RaftDriver {
             false
         });
         let mut reads = self.reads.subscribe();
-        let done = time::timeout(PATIENCE, reads.wait_for(|reads| reads.done >= wanted)).await;
+        let done = time::timeout(LEADER_TIMEOUT, reads.wait_for(|reads| reads.done >= wanted)).await;
         done.map(drop).map_err(|_| SwapError::NoMajority)
     }
 
-    pub(crate) async fn found(&self, contact: Contact) -> Option<()> {
-        self.ask(|done| Input::Found(contact, done)).await
+    pub(crate) async fn bootstrap(&self, contact: Contact) -> Option<()> {
+        self.ask(|done| Input::Bootstrap(contact, done)).await
     }
 
     pub(crate) async fn recover(&self) -> Option<()> {
         self.ask(Input::Recover).await
     }
 
-    /// Waits until the thread ends by itself, and says why it did.
+    /// Waits until the thread ends by itself, and returns the reason.
     pub(crate) async fn halted(&self) -> String {
         self.ended().await;
         if self.stop.is_cancelled() {
@@ -181,19 +182,19 @@ impl RaftDriver {
     }
 
     async fn ask(&self, input: impl FnOnce(oneshot::Sender<()>) -> Input) -> Option<()> {
-        let (tell, done) = oneshot::channel();
-        self.inputs.try_send(input(tell)).ok()?;
+        let (sender, done) = oneshot::channel();
+        self.inputs.try_send(input(sender)).ok()?;
         done.await.ok()
     }
 }
 
 struct Thread {
-    key: u64,
-    /// The random number of this process.
-    run: u64,
+    node_id: u64,
+    /// The random id of this process.
+    boot_id: u64,
     /// Whether the catalogue has listed this process as running.
-    is_let_in: bool,
-    group: RaftNode<Replica>,
+    is_registered: bool,
+    node: RaftNode<CatalogueState>,
     newest: watch::Sender<Arc<Catalogue>>,
     status: watch::Sender<Status>,
     reads: watch::Sender<Reads>,
@@ -203,11 +204,11 @@ struct Thread {
     logs: Arc<LogMetrics>,
     /// How many syncs of this process's logs `marks` counts.
     log_syncs: u64,
-    /// What the file of marks holds.
+    /// The contents of the file `marks`.
     marks: RollbackDetector,
     has_written: bool,
-    /// Turns the number of a read into a ticket that no other process uses.
-    ticket_mask: u64,
+    /// Turns the number of a read into a request id that no other process uses.
+    read_id_mask: u64,
     led_at: Instant,
 }
 
@@ -220,22 +221,22 @@ impl Thread {
                 first => first.ok(),
             };
             let inputs = first.into_iter().chain(queue.try_iter().take(MAX_INPUTS));
-            let callers: Vec<_> = inputs.filter_map(|input| self.take(input)).collect();
-            // Missed ticks are not made up for: a pause of this broker is not the silence of others.
+            let callers: Vec<_> = inputs.filter_map(|input| self.step(input)).collect();
+            // Missed ticks are skipped, so that a pause of this broker does not look like the silence of others.
             let is_tick = Instant::now() >= next_tick;
             if is_tick {
                 (ticks, next_tick) = (ticks + 1, Instant::now() + TICK);
-                self.group.tick();
+                self.node.tick();
             }
             self.begin_read(is_tick && ticks.is_multiple_of(READ_TICKS));
-            let was_let_in = self.is_let_in;
-            if self.carry_out().is_none() {
+            let was_registered = self.is_registered;
+            if self.handle_output().is_none() {
                 return self.status.send_modify(|status| status.leader = None);
             }
             for caller in callers {
                 caller.send(()).ok();
             }
-            if self.is_let_in != was_let_in || (is_tick && ticks.is_multiple_of(MARK_TICKS)) {
+            if self.is_registered != was_registered || (is_tick && ticks.is_multiple_of(MARK_TICKS)) {
                 self.write_marks();
             }
         }
@@ -243,41 +244,41 @@ impl Thread {
         self.status.send_modify(|status| status.leader = None);
     }
 
-    /// Returns who waits until the input is carried out.
-    fn take(&mut self, input: Input) -> Option<oneshot::Sender<()>> {
+    /// Gives an input to the node. Returns the caller, if any, that waits until its output is handled.
+    fn step(&mut self, input: Input) -> Option<oneshot::Sender<()>> {
         match input {
-            Input::Message(from, message) => self.group.receive(from, &message),
-            Input::Propose(change) => self.group.propose(&change),
-            Input::Retire => self.group.retire(),
+            Input::Message(from, message) => self.node.receive(from, &message),
+            Input::Propose(change) => self.node.propose(&change),
+            Input::Retire => self.node.retire(),
             Input::Wake => {}
-            Input::Found(contact, caller) => {
-                if self.group.log().document().is_none() {
+            Input::Bootstrap(contact, caller) => {
+                if self.node.log().document().is_none() {
                     let mut catalogue = Catalogue::clone(&self.newest.borrow());
-                    catalogue.bootstrap(rand::random_range(1..=u64::MAX), self.key, contact);
+                    catalogue.bootstrap(rand::random_range(1..=u64::MAX), self.node_id, contact);
                     tracing::info!(
                         streams = catalogue.streams().len(),
-                        "this broker founds the cluster"
+                        "this broker bootstraps the cluster"
                     );
-                    self.group.bootstrap(Replica(Arc::new(catalogue)), 0);
+                    self.node.bootstrap(CatalogueState(Arc::new(catalogue)), 0);
                 }
                 return Some(caller);
             }
             Input::Recover(caller) => {
-                let mut replica = self.group.log().newest_document()?;
+                let mut state = self.node.log().newest_document()?;
                 tracing::warn!(
-                    version = replica.0.version(),
+                    version = state.0.version(),
                     "the cluster is recovered from this broker's catalogue"
                 );
                 let rank = rand::random();
-                Arc::make_mut(&mut replica.0).recover(rank);
-                self.group.bootstrap(replica, rank);
+                Arc::make_mut(&mut state.0).recover(rank);
+                self.node.bootstrap(state, rank);
                 return Some(caller);
             }
         }
         None
     }
 
-    /// Begins a read if one is wanted and none is under way, or if that one `may_be_lost`. Says whether it did.
+    /// Begins a read if one is wanted and none is under way, or if that one `may_be_lost`. Returns whether it did.
     fn begin_read(&mut self, may_be_lost: bool) -> bool {
         let mut begun = None;
         self.reads.send_if_modified(|reads| {
@@ -288,14 +289,14 @@ impl Thread {
             false
         });
         begun
-            .map(|number| self.group.read(number ^ self.ticket_mask))
+            .map(|number| self.node.read(number ^ self.read_id_mask))
             .is_some()
     }
 
-    /// `None` if the thread has to end.
-    fn carry_out(&mut self) -> Option<()> {
+    /// Writes, publishes and sends what the node has produced, in this order. `None` if the thread has to end.
+    fn handle_output(&mut self) -> Option<()> {
         loop {
-            let output = self.group.take_output();
+            let output = self.node.take_output();
             let output = output
                 .map_err(|halt| self.status.send_modify(|status| status.halt = Some(halt)))
                 .ok()?;
@@ -306,7 +307,7 @@ impl Thread {
             for (to, message) in output.messages {
                 self.peers.send(to, message);
             }
-            for number in output.reads.iter().map(|ticket| ticket ^ self.ticket_mask) {
+            for number in output.reads.iter().map(|read_id| read_id ^ self.read_id_mask) {
                 self.reads.send_modify(|reads| {
                     if (reads.done..=reads.begun).contains(&number) {
                         reads.done = number;
@@ -319,14 +320,14 @@ impl Thread {
         }
     }
 
-    /// Tries until the file is safe or the broker stops. Meanwhile the group goes on without this member.
+    /// Tries until the file is synced or the broker stops. Meanwhile the Raft group goes on without this node.
     fn write_group(&mut self, file: &[u8]) -> Option<()> {
-        let mut is_told = false;
+        let mut is_logged = false;
         while let Err(error) = self.disk.write_group(file, !self.has_written) {
-            if !std::mem::replace(&mut is_told, true) {
+            if !std::mem::replace(&mut is_logged, true) {
                 tracing::error!(%error, "the catalogue cannot be written; free space in the data directory, or make it writable");
                 self.status
-                    .send_modify(|status| (status.leader, status.is_cut_off) = (None, true));
+                    .send_modify(|status| (status.leader, status.is_isolated) = (None, true));
             }
             if self.stop.is_cancelled() {
                 return None;
@@ -335,42 +336,42 @@ impl Thread {
         }
         self.has_written = true;
         self.peers
-            .set_own_syncs(self.group.log().syncs() + self.marks.own_syncs);
+            .set_own_syncs(self.node.log().syncs() + self.marks.own_syncs);
         Some(())
     }
 
-    /// The syncs of logs count too. Otherwise a restored disk would only be known if the catalogue had changed.
+    /// Writes the sync counters. The syncs of logs count too, or a restored disk would be detected only if the catalogue had changed.
     fn write_marks(&mut self) {
-        // A process that is refused leaves the file as it is, so that the next start is judged in the same way.
-        if !self.is_let_in {
+        // A process that is rejected leaves the file as it is, so that the next start is checked in the same way.
+        if !self.is_registered {
             return;
         }
-        let (mut marks, log_syncs) = (self.peers.witness(), self.logs.syncs());
+        let (mut marks, log_syncs) = (self.peers.detector(), self.logs.syncs());
         marks.own_syncs = self.marks.own_syncs + log_syncs - self.log_syncs;
         if marks != self.marks && self.disk.write_marks(&marks).is_ok() {
             self.peers
-                .set_own_syncs(self.group.log().syncs() + marks.own_syncs);
+                .set_own_syncs(self.node.log().syncs() + marks.own_syncs);
             (self.marks, self.log_syncs) = (marks, log_syncs);
         }
     }
 
     fn publish(&mut self) {
-        let (leader, log) = (self.group.leader(), self.group.log());
+        let (leader, log) = (self.node.leader(), self.node.log());
         if leader.is_some() {
             self.led_at = Instant::now();
         }
         let status = Status {
             leader,
             voters: log.voters().to_vec(),
-            is_cut_off: self.led_at.elapsed() > PATIENCE,
+            is_isolated: self.led_at.elapsed() > LEADER_TIMEOUT,
             halt: None,
         };
         if status != *self.status.borrow() {
             self.status.send_replace(status);
         }
-        if let Some(Replica(catalogue)) = log.document() {
-            let own = catalogue.members().get(&self.key);
-            self.is_let_in |= own.is_some_and(|own| own.boot_id == self.run);
+        if let Some(CatalogueState(catalogue)) = log.document() {
+            let own = catalogue.members().get(&self.node_id);
+            self.is_registered |= own.is_some_and(|own| own.boot_id == self.boot_id);
             self.newest.send_if_modified(|newest| {
                 std::mem::replace(newest, Arc::clone(catalogue)).version() != catalogue.version()
             });

@@ -1,5 +1,5 @@
-//! The changes of the catalogue that keep shards where they belong. The catalogue's leader plans moves. Each broker tells what has
-//! become of its copies, and removes the folders of those that have left.
+//! Keeps shards balanced among the brokers. The catalogue's leader plans moves. Each broker reports the status of its replicas, and
+//! removes the folders of shards that have moved away.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,12 +20,12 @@ use crate::{
 
 /// What happens within this time goes into one change.
 const ROUND: Duration = Duration::from_millis(250);
-/// While nothing moves, the copies are asked at this interval whether one is lost.
+/// While nothing moves, the replicas are polled at this interval to find lost ones.
 const IDLE_ROUND: Duration = Duration::from_secs(1);
-/// A broker takes part in moves when it has served for so long. So brokers that start together get their parts in one go.
-const STEADY: Duration = Duration::from_secs(5);
-/// While copies of quorum shards move, their brokers are asked at this interval whether they fit.
-const SPACE_ROUND: Duration = Duration::from_secs(2);
+/// A broker takes part in moves when it has served for this long, so that brokers which start together get their shards in one plan.
+const MIN_UPTIME: Duration = Duration::from_secs(5);
+/// While replicas move, their targets are asked at this interval whether they have enough free space.
+const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between two tries to remove a folder.
 const PAUSE: Duration = Duration::from_secs(30);
 
@@ -35,12 +35,12 @@ pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService) {
     tokio::join!(
         plan(cluster, service, full.subscribe()),
         find_full_targets(cluster, service, &full),
-        tell_of_copies(cluster, service),
+        report_replicas(cluster, service),
         remove_folders(cluster, service)
     );
 }
 
-/// Says whether the change is known to be made.
+/// Returns whether the change is known to be committed.
 async fn change(service: &CatalogueService, change: impl Fn(&mut Catalogue)) -> bool {
     let changed = service.change(|next| {
         change(next);
@@ -53,17 +53,22 @@ async fn plan(cluster: &Cluster, service: &CatalogueService, full: watch::Receiv
     let (mut serving_since, mut planned_for) = (BTreeMap::new(), None);
     loop {
         let (catalogue, serving) = (cluster.catalogue(), cluster.serving());
-        serving_since.retain(|key, _| serving.contains(key));
-        let is_steady =
-            |key: &u64| serving_since.entry(*key).or_insert_with(Instant::now).elapsed() >= STEADY;
-        let up: BTreeSet<_> = serving.iter().copied().filter(is_steady).collect();
+        serving_since.retain(|node_id, _| serving.contains(node_id));
+        let has_min_uptime = |node_id: &u64| {
+            serving_since
+                .entry(*node_id)
+                .or_insert_with(Instant::now)
+                .elapsed()
+                >= MIN_UPTIME
+        };
+        let up: BTreeSet<_> = serving.iter().copied().filter(has_min_uptime).collect();
         let full = full.borrow().clone();
         let inputs = Some((catalogue.version(), serving, up.clone(), full.clone()));
         let step = |next: &mut Catalogue| {
             raise_level(cluster, next, &[]);
             next.plan_moves_avoiding(&up, &full);
         };
-        if cluster.keeper.status.borrow().leader == Some(cluster.node_id)
+        if cluster.raft.status.borrow().leader == Some(cluster.node_id)
             && planned_for != inputs
             && change(service, step).await
         {
@@ -80,22 +85,22 @@ async fn find_full_targets(
 ) {
     let mut targets = FullTargets::default();
     loop {
-        time::sleep(SPACE_ROUND).await;
+        time::sleep(FREE_SPACE_INTERVAL).await;
         let catalogue = cluster.catalogue();
-        let leads = cluster.keeper.status.borrow().leader == Some(cluster.node_id);
+        let leads = cluster.raft.status.borrow().leader == Some(cluster.node_id);
         if leads
             && catalogue
                 .shards_of(StreamClass::Quorum)
                 .any(ShardEntry::is_moving)
         {
-            for key in broker_statuses(cluster, service, &catalogue).await.full_targets() {
-                if let Some(pause) = targets.note(key, cluster.status.started_at.elapsed())
-                    && let Some(member) = catalogue.members().get(&key)
+            for node_id in broker_statuses(cluster, service, &catalogue).await.full_targets() {
+                if let Some(pause) = targets.record(node_id, cluster.status.started_at.elapsed())
+                    && let Some(member) = catalogue.members().get(&node_id)
                 {
                     tracing::warn!(
                         broker = member.contact.name,
                         ?pause,
-                        "a copy of a quorum shard does not fit on the broker that it moves to; enlarge that volume, or shorten the retention of a stream"
+                        "a replica of a quorum shard does not fit on the broker that it moves to; enlarge that volume, or shorten the retention of a stream"
                     );
                 }
             }
@@ -104,25 +109,25 @@ async fn find_full_targets(
     }
 }
 
-async fn tell_of_copies(cluster: &Cluster, service: &CatalogueService) {
+async fn report_replicas(cluster: &Cluster, service: &CatalogueService) {
     loop {
         let catalogue = cluster.catalogue();
         let (round, replicas): (_, fn(&LocalReplicas) -> _) = if catalogue.moving_shards() > 0 {
             (ROUND, LocalReplicas::all)
         } else {
-            // A lost copy does not rest.
+            // A lost replica is never quiescent, so the active ones are enough.
             (IDLE_ROUND, LocalReplicas::active)
         };
         let mut reports = service.streams().replica_statuses(replicas);
         reports.retain(|(at, report)| catalogue.is_new_status(at, report));
-        let note = |next: &mut Catalogue| {
+        let record = |next: &mut Catalogue| {
             reports
                 .iter()
                 .for_each(|(at, report)| next.record_replica_status(at, report))
         };
         if !reports.is_empty() {
             // The next round tries again.
-            change(service, note).await;
+            change(service, record).await;
         }
         time::sleep(round).await;
     }
@@ -161,7 +166,8 @@ async fn remove_folders(cluster: &Cluster, service: &CatalogueService) {
                 }
             }
         }
-        // A change that is not confirmed may yet be made, and the shard may then return. So no folder is removed a second time.
+        // Retry only the change, never the removal: an unconfirmed change may yet be committed, and the shard may then return to this
+        // folder.
         while !change(service, |next| {
             gone.iter()
                 .for_each(|folder| next.forget_dropped(cluster.node_id, folder))
@@ -174,16 +180,17 @@ async fn remove_folders(cluster: &Cluster, service: &CatalogueService) {
     }
 }
 
-/// Raises the catalogue's level to the lowest one of all brokers, apart from those that the same change removes. All have to run.
+/// Raises the catalogue's feature level to the lowest one of all brokers, apart from those that the same change removes. All must be
+/// running.
 pub(crate) fn raise_level(cluster: &Cluster, next: &mut Catalogue, removed: &[u64]) {
     let lowest = next
         .members()
         .iter()
-        .filter(|(key, _)| **key != cluster.node_id && !removed.contains(key))
-        .try_fold(cluster.level, |lowest, (key, member)| {
+        .filter(|(node_id, _)| **node_id != cluster.node_id && !removed.contains(node_id))
+        .try_fold(cluster.level, |lowest, (node_id, member)| {
             let link = cluster
                 .peers
-                .link(*key)
+                .link(*node_id)
                 .filter(|link| link.boot_id == member.boot_id)?;
             Some(lowest.min(link.level))
         });

@@ -1,7 +1,7 @@
-//! Repairs the damage that was found in this broker's copies of quorum shards, and gives batches to brokers that do the same.
+//! Repairs damage in this broker's replicas of quorum shards with batches from peers, and serves batches to peers that do the same.
 //!
-//! Records are given up only when every other copy has said that it lacks them. One that is away is waited for, until it is back or
-//! has been replaced: a gap cannot be taken back.
+//! Records are given up only when every other replica has reported that it lacks them. A replica that is down is waited for until it is
+//! back or has been replaced, because a gap cannot be taken back.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -22,37 +22,37 @@ use crate::{
     shards::{catalogue::CatalogueService, rate_limiter::RateLimiter, replicas::LocalReplica, storage},
 };
 
-/// The time between two looks for damage.
+/// The interval between two polls for damage.
 const ROUND: Duration = Duration::from_secs(1);
-/// The wait after a repair that could not be completed. Each try reads a segment.
-const REST: Duration = Duration::from_secs(5);
-/// The longest wait for a question or an answer.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The back-off after a repair that could not be completed. Each try reads a segment.
+const BACKOFF: Duration = Duration::from_secs(5);
+/// Timeout for a request or a response.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Repairs one copy at a time.
+/// Repairs one replica at a time.
 pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, metrics: &ClusterMetrics) {
     let Some(replicas) = service.streams().replicas() else {
         return;
     };
-    let mut rests = BTreeMap::new();
+    let mut backoffs = BTreeMap::new();
     loop {
         time::sleep(ROUND).await;
-        rests.retain(|_, end| Instant::now() < *end);
-        for copy in replicas.all() {
-            if copy.log.awaits_repair_from(Offset::ZERO).is_none() || rests.contains_key(&copy.key) {
+        backoffs.retain(|_, end| Instant::now() < *end);
+        for replica in replicas.all() {
+            if replica.log.awaits_repair_from(Offset::ZERO).is_none() || backoffs.contains_key(&replica.key) {
                 continue;
             }
             let mut repair = Repair {
                 cluster,
                 metrics,
-                copy: &copy,
+                replica: &replica,
                 donors: BTreeMap::new(),
             };
             if let Err(error) = repair.fill_all().await {
-                tracing::warn!(shard = %copy.key, error = format!("{error:#}"), "damaged records are not repaired yet, and their subscribers wait");
-                rests.insert(copy.key, Instant::now() + REST);
+                tracing::warn!(shard = %replica.key, error = format!("{error:#}"), "damaged records are not repaired yet, and their subscribers wait");
+                backoffs.insert(replica.key, Instant::now() + BACKOFF);
             }
-            if let Some(shard) = copy.served() {
+            if let Some(shard) = replica.served() {
                 shard.readers().notify_waiters();
             }
         }
@@ -62,16 +62,16 @@ pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, metrics: 
 struct Repair<'a> {
     cluster: &'a Cluster,
     metrics: &'a ClusterMetrics,
-    copy: &'a LocalReplica,
-    /// The brokers that were asked. One that has failed to answer has `None`.
+    replica: &'a LocalReplica,
+    /// The brokers that were asked. One that has failed to respond has `None`.
     donors: BTreeMap<u64, Option<(SendStream, RecvStream)>>,
 }
 
 impl Repair<'_> {
     /// A hole that has to wait does not hold up those behind it.
     async fn fill_all(&mut self) -> anyhow::Result<()> {
-        let (mut from, committed, mut outcome) = (Offset::ZERO, self.copy.applied_offset(), Ok(()));
-        while let (_, Some(hole)) = on_disk(Arc::clone(&self.copy.log), move |log| {
+        let (mut from, committed, mut outcome) = (Offset::ZERO, self.replica.applied_offset(), Ok(()));
+        while let (_, Some(hole)) = on_disk(Arc::clone(&self.replica.log), move |log| {
             Hole::find(log, from, committed)
         })
         .await?
@@ -85,24 +85,24 @@ impl Repair<'_> {
     async fn fill(&mut self, mut hole: Hole) -> anyhow::Result<()> {
         let (offsets, mut batches) = (hole.wanted(), 0);
         while !hole.wanted().is_empty() {
-            let offer = self.ask_all(hole.wanted().start).await;
+            let offer = self.request_all(hole.wanted().start).await;
             let repaired;
             (hole, repaired) = on_disk(hole, |hole| hole.take(offer)).await?;
             self.metrics.repaired_batches.inc_by(repaired);
             batches += repaired;
         }
         if batches > 0 {
-            tracing::info!(shard = %self.copy.key, from = offsets.start.0, to = offsets.end.0, batches, "damaged batches were repaired from another copy");
+            tracing::info!(shard = %self.replica.key, from = offsets.start.0, to = offsets.end.0, batches, "damaged batches were repaired from another replica");
         }
         Ok(())
     }
 
-    async fn ask_all(&mut self, from: Offset) -> RepairResponse {
-        let (mut peers, mut offer) = (self.copy.other_brokers(), RepairResponse::NOTHING);
+    async fn request_all(&mut self, from: Offset) -> RepairResponse {
+        let (mut peers, mut offer) = (self.replica.other_brokers(), RepairResponse::NOTHING);
         peers.sort_by_cached_key(|peer| !self.cluster.replication.is_alive(*peer));
         for peer in peers {
-            let answer = time::timeout(PATIENCE, self.ask(peer, from)).await;
-            offer = offer.or(answer.ok().flatten().unwrap_or(RepairResponse::Later));
+            let response = time::timeout(REPAIR_TIMEOUT, self.request(peer, from)).await;
+            offer = offer.or(response.ok().flatten().unwrap_or(RepairResponse::Later));
             if matches!(offer, RepairResponse::Batches(_)) {
                 break;
             }
@@ -110,8 +110,8 @@ impl Repair<'_> {
         offer
     }
 
-    async fn ask(&mut self, peer: u64, from: Offset) -> Option<RepairResponse> {
-        let ShardKey { incarnation, shard } = self.copy.key;
+    async fn request(&mut self, peer: u64, from: Offset) -> Option<RepairResponse> {
+        let ShardKey { incarnation, shard } = self.replica.key;
         let transfer = Transfer::Repair {
             incarnation: incarnation.to_string(),
             shard: shard.0,
@@ -121,16 +121,16 @@ impl Repair<'_> {
             None => open_bulk(self.cluster, peer, transfer).await.ok()?,
         };
         protocol::write(&mut send, &from.0).await.ok()?;
-        let answer = protocol::read_frame(&mut recv, protocol::MAX_FRAME_BYTES)
+        let response = protocol::read_frame(&mut recv, protocol::MAX_FRAME_BYTES)
             .await
             .ok()?;
         self.donors.insert(peer, Some((send, recv)));
-        RepairResponse::decode(answer.into())
+        RepairResponse::decode(response.into())
     }
 }
 
-/// Answers each offset that another broker sends with an [`RepairResponse`], until that broker leaves.
-pub(super) async fn donate(
+/// Responds to each offset that a peer sends with a [`RepairResponse`], until that peer closes the transfer.
+pub(super) async fn serve_repair(
     service: &CatalogueService,
     pace: &RateLimiter,
     incarnation: &str,
@@ -141,14 +141,15 @@ pub(super) async fn donate(
         incarnation: storage::parse(incarnation)?,
         shard: ShardId(shard),
     };
-    let copy = service
+    let replica = service
         .streams()
         .replicas()
         .and_then(|replicas| replicas.get(key))
-        .context("this broker has no copy of the shard")?;
-    let mut donor = RepairSource::new(Arc::clone(&copy.log));
-    while let Ok(Ok(from)) = time::timeout(PATIENCE, protocol::read(&mut recv, MAX_REQUEST_BYTES)).await {
-        let committed = copy.applied_offset();
+        .context("this broker has no replica of the shard")?;
+    let mut donor = RepairSource::new(Arc::clone(&replica.log));
+    while let Ok(Ok(from)) = time::timeout(REPAIR_TIMEOUT, protocol::read(&mut recv, MAX_REQUEST_BYTES)).await
+    {
+        let committed = replica.applied_offset();
         let offer;
         (donor, offer) = on_disk(donor, move |donor| {
             Ok(donor.read(Offset(from), committed, PIECE_BYTES)?.encode())

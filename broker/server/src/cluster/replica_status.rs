@@ -1,4 +1,5 @@
-//! Asks all brokers about their copies, for the questions that need fresh answers.
+//! Collects the status of the replicas of all brokers, for decisions that need fresh data: may a broker stop, and which shards need
+//! recovery.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -19,21 +20,21 @@ use crate::{
 /// A shard that still has a majority elects a leader within this time.
 const ELECTION: Duration = Duration::from_secs(3);
 
-/// Tells other brokers not to count on this one, and hands the catalogue over if this one leads it.
+/// Marks this broker as stopping in its status, and transfers the leadership of the catalogue if it has it.
 pub(crate) async fn begin_to_stop(cluster: &Cluster) {
     cluster.status.is_stopping.store(true, Relaxed);
-    cluster.keeper.retire();
-    let mut status = cluster.keeper.status.clone();
-    let is_successor = |key: &u64| *key != cluster.node_id && cluster.is_reached(*key);
+    cluster.raft.retire();
+    let mut status = cluster.raft.status.clone();
+    let is_successor = |node_id: &u64| *node_id != cluster.node_id && cluster.is_reached(*node_id);
     if status.borrow().leader == Some(cluster.node_id) && status.borrow().voters.iter().any(is_successor) {
         let handed_over =
             status.wait_for(|status| status.leader.is_some_and(|leader| leader != cluster.node_id));
-        // Otherwise the others elect a leader when this one is gone.
+        // After a timeout, the others elect a leader when this one is gone.
         time::timeout(SHORT_TIMEOUT, handed_over).await.ok();
     }
 }
 
-/// Says why this broker should not be stopped now, if there is a reason.
+/// Returns why this broker should not be stopped now, if there is a reason.
 pub(crate) async fn reason_not_to_stop(cluster: &Cluster, service: &CatalogueService) -> Option<String> {
     if cluster.state() != MemberState::Serving {
         return None;
@@ -46,8 +47,8 @@ pub(crate) async fn reason_not_to_stop(cluster: &Cluster, service: &CatalogueSer
     statuses.reason_not_to_stop(&catalogue, &cluster.voters(), cluster.node_id)
 }
 
-/// Gives up the `lost` brokers, and has the quorum shards without a majority go on from the best copy that is left. Returns how
-/// many these are.
+/// Removes the `lost` brokers, and restarts the quorum shards without a majority from their best remaining replica. Returns the number of
+/// these shards.
 pub(crate) async fn recover_shards(
     cluster: &Cluster,
     service: &CatalogueService,
@@ -64,7 +65,7 @@ pub(crate) async fn recover_shards(
     let statuses = broker_statuses(cluster, service, &cluster.catalogue()).await;
     let recovered = service.change(|next| {
         let mut seeds = statuses.seeds(next, lost)?;
-        // Another call may have done it meanwhile.
+        // Skip the shards that a concurrent call has recovered meanwhile.
         let losses = |catalogue: &Catalogue, at: &_| catalogue.shard(at).map(|shard| shard.losses);
         seeds.retain(|at, _| earlier.contains_key(at) && losses(next, at) == losses(&catalogue, at));
         raise_level(cluster, next, lost);
@@ -74,17 +75,17 @@ pub(crate) async fn recover_shards(
     if shards > 0 {
         tracing::warn!(
             shards,
-            "quorum shards go on from one copy; acknowledged records may be missing"
+            "quorum shards go on from one replica; acknowledged records may be missing"
         );
     }
     Ok(shards)
 }
 
-/// How many quorum shards have all their copies, as far as their leaders answer.
-pub(crate) async fn count_whole_shards(cluster: &Cluster, service: &CatalogueService) -> usize {
+/// The number of quorum shards that have all their replicas, as far as their leaders respond.
+pub(crate) async fn count_fully_replicated_shards(cluster: &Cluster, service: &CatalogueService) -> usize {
     let others = cluster
         .peers
-        .request_all::<usize>(&Request::WholeShards, SHORT_TIMEOUT)
+        .request_all::<usize>(&Request::FullyReplicatedShards, SHORT_TIMEOUT)
         .await;
     own_status(cluster, service).fully_replicated_shards() + others.into_iter().flatten().sum::<usize>()
 }
@@ -96,31 +97,31 @@ pub(crate) fn own_status(cluster: &Cluster, service: &CatalogueService) -> Broke
     }
 }
 
-/// The statements of the brokers that serve and have caught up with `catalogue`.
+/// The statuses of the brokers that serve and have applied `catalogue`.
 pub(crate) async fn broker_statuses(
     cluster: &Cluster,
     service: &CatalogueService,
     catalogue: &Catalogue,
 ) -> BrokerStatuses {
     let version = catalogue.version();
-    let asked = cluster.serving().into_iter().map(|key| async move {
-        let own_status = if key == cluster.node_id {
+    let asked = cluster.serving().into_iter().map(|node_id| async move {
+        let own_status = if node_id == cluster.node_id {
             own_status(cluster, service)
-        } else if cluster.peers.level(key)? >= REPLICATION_LEVEL {
+        } else if cluster.peers.level(node_id)? >= REPLICATION_LEVEL {
             cluster
                 .peers
-                .request(key, &Request::BrokerStatus { version })
+                .request(node_id, &Request::BrokerStatus { version })
                 .await?
                 .ok()?
         } else {
             cluster
                 .peers
-                .request::<()>(key, &Request::Follow { version })
+                .request::<()>(node_id, &Request::Follow { version })
                 .await?
                 .ok()?;
             BrokerStatus::default()
         };
-        Some((key, own_status))
+        Some((node_id, own_status))
     });
     BrokerStatuses::new(join_all(asked).await.into_iter().flatten())
 }

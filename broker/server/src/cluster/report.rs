@@ -9,19 +9,19 @@ use felix_wire::ShardId;
 
 use super::{Cluster, MemberState};
 use crate::{
-    cluster::replica_status::{count_whole_shards, own_status},
+    cluster::replica_status::{count_fully_replicated_shards, own_status},
     shards::catalogue::CatalogueService,
 };
 
 /// Adds what only the leaders of shards know, and the moves that are about to begin.
 pub(crate) async fn status(cluster: &Cluster, service: &CatalogueService) -> ClusterStatus {
-    let has_copies = cluster
+    let has_replicas = cluster
         .catalogue()
         .shards_of(StreamClass::Quorum)
         .next()
         .is_some();
-    let whole = if has_copies {
-        count_whole_shards(cluster, service).await
+    let whole = if has_replicas {
+        count_fully_replicated_shards(cluster, service).await
     } else {
         0
     };
@@ -43,7 +43,7 @@ pub(crate) async fn status(cluster: &Cluster, service: &CatalogueService) -> Clu
 }
 
 fn local_status(cluster: &Cluster, catalogue: &Catalogue) -> ClusterStatus {
-    let status = cluster.keeper.status.borrow().clone();
+    let status = cluster.raft.status.borrow().clone();
     let quorum_streams = || {
         catalogue
             .streams()
@@ -107,13 +107,13 @@ impl Cluster {
         self.catalogue()
             .members()
             .get(&broker)
-            .is_some_and(|member| !member.silent && self.run_of(broker) == Some(member.boot_id))
+            .is_some_and(|member| !member.silent && self.linked_boot_id(broker) == Some(member.boot_id))
     }
 
     /// The members whose heartbeats have stopped.
     pub(crate) fn without_heartbeat(&self) -> Vec<u64> {
         let catalogue = self.catalogue();
-        // Brokers of a lower level send none.
+        // Brokers of a lower feature level send no heartbeats.
         let is_away = |key: &u64| {
             catalogue.level() >= felix_catalogue::REPLICATION_LEVEL && !self.replication.is_alive(*key)
         };
@@ -132,10 +132,10 @@ impl Cluster {
 
     /// The voters of the catalogue.
     pub(crate) fn voters(&self) -> Vec<u64> {
-        self.keeper.status.borrow().voters.clone()
+        self.raft.status.borrow().voters.clone()
     }
 
-    /// The leader of each shard of a stream. A shard with one copy keeps its leader while that is down.
+    /// The leader of each shard of a stream. A memory or durable shard keeps its leader while that is down.
     pub(crate) fn leaders_of(&self, entry: &StreamEntry) -> impl Iterator<Item = Option<u64>> {
         let incarnation = entry.incarnation.parse().ok();
         (0..).zip(&entry.shards).map(move |(number, shard)| {
@@ -150,8 +150,8 @@ impl Cluster {
         })
     }
 
-    /// The process that is reached under a key. It serves once the catalogue names it.
-    fn run_of(&self, broker: u64) -> Option<u64> {
+    /// The boot id of the process to which there is a link. That process serves once the catalogue names it.
+    fn linked_boot_id(&self, broker: u64) -> Option<u64> {
         if broker == self.node_id {
             Some(self.started.boot_id)
         } else {

@@ -1,4 +1,4 @@
-//! Finds the broker that serves a shard: the one in the catalogue, or for a quorum shard the one that claims to lead it.
+//! Finds the leader of a shard. The catalogue names it, except for a quorum shard, where the broker with the newest claim leads.
 
 use std::{future::pending, time::Duration};
 
@@ -13,13 +13,13 @@ use crate::{
     shards::{lookup::find_place, streams::Stream},
 };
 
-/// For so long a request waits for an election. A refusal would make the client pause, or fail its first opening.
+/// Timeout for a request that waits for an election. An error would make the client back off, or fail its first opening.
 pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The broker that serves a shard now.
 pub(crate) struct ShardLeader {
     pub(crate) broker: u64,
-    /// For a quorum shard, the term of that broker and the news of its successors.
+    /// For a quorum shard, the leader's term and a watch on its successors.
     elected: Option<(Term, watch::Receiver<Option<Leader>>)>,
 }
 
@@ -38,11 +38,12 @@ impl ShardLeader {
                 elected: None,
             });
         };
-        let mut news = cluster.replication.leaders.watch(ShardKey {
+        let mut leaders = cluster.replication.leaders.watch(ShardKey {
             incarnation: stream.incarnation(),
             shard,
         });
-        let found = time::timeout_at(deadline, async { *news.wait_for(Option::is_some).await.ok()? }).await;
+        let found =
+            time::timeout_at(deadline, async { *leaders.wait_for(Option::is_some).await.ok()? }).await;
         let leader = found.ok().flatten().ok_or_else(|| {
             let message = format!(
                 "broker {} knows no leader of shard {shard} of stream {}; the shard waits until two of its three brokers run and reach each other",
@@ -53,7 +54,7 @@ impl ShardLeader {
         })?;
         Ok(Self {
             broker: leader.broker,
-            elected: Some((leader.term, news)),
+            elected: Some((leader.term, leaders)),
         })
     }
 
@@ -61,19 +62,19 @@ impl ShardLeader {
         self.elected.is_some()
     }
 
-    /// Ends when a newer leader is known, so never for a shard with one copy.
+    /// Waits until a newer leader is known. That never happens for a memory or durable shard.
     pub(crate) async fn deposed(&mut self) {
         self.until(|own, known| known > Some(own)).await;
     }
 
-    /// Also ends when the leader has stepped down or is silent, and has no successor yet.
+    /// Like [`Self::deposed`], but also returns when the leader has stepped down or is not alive, and has no successor yet.
     pub(crate) async fn gone(&mut self) {
         self.until(|own, known| known != Some(own)).await;
     }
 
     async fn until(&mut self, holds: fn(Term, Option<Term>) -> bool) {
-        if let Some((term, news)) = &mut self.elected
-            && news
+        if let Some((term, leaders)) = &mut self.elected
+            && leaders
                 .wait_for(|leader| holds(*term, leader.map(|leader| leader.term)))
                 .await
                 .is_ok()

@@ -1,4 +1,4 @@
-//! The catalogue of a cluster as a [`Store`], and as the document of its group.
+//! Connects the catalogue to Raft: as the state machine of the Raft group, and as a [`Store`] that proposes changes to it.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -12,15 +12,15 @@ use crate::peers::{
     protocol::{Request, SHORT_TIMEOUT},
 };
 
-/// A proposal is repeated so often, since a change of the leader may lose it.
-const PROPOSALS: usize = 10;
+/// Maximum number of times that a change is proposed, since a change of the leader may lose it.
+const MAX_PROPOSALS: usize = 10;
 const PROPOSAL_PAUSE: Duration = Duration::from_secs(1);
 
-/// One broker's copy of the catalogue.
+/// The catalogue as Raft's state machine.
 #[derive(Clone)]
-pub(crate) struct Replica(pub(crate) Arc<Catalogue>);
+pub(crate) struct CatalogueState(pub(crate) Arc<Catalogue>);
 
-impl Document for Replica {
+impl Document for CatalogueState {
     fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(&*self.0).expect("a catalogue is valid JSON")
     }
@@ -36,7 +36,7 @@ impl Document for Replica {
     }
 
     fn members(&self) -> BTreeMap<u64, Availability> {
-        let presence = |member: &Member| {
+        let availability = |member: &Member| {
             if member.draining {
                 Availability::Leaving
             } else if member.silent {
@@ -48,29 +48,29 @@ impl Document for Replica {
         self.0
             .members()
             .iter()
-            .map(|(key, member)| (*key, presence(member)))
+            .map(|(node_id, member)| (*node_id, availability(member)))
             .collect()
     }
 }
 
 /// Stores each change of the catalogue through its Raft group.
 pub(super) struct RaftStore {
-    pub(super) keeper: Arc<RaftDriver>,
+    pub(super) raft: Arc<RaftDriver>,
     pub(super) peers: Arc<Peers>,
 }
 
 impl Store for RaftStore {
     fn watch(&self) -> watch::Receiver<Arc<Catalogue>> {
-        self.keeper.newest.clone()
+        self.raft.newest.clone()
     }
 
     fn catch_up(&self) -> CatchUpFuture<'_> {
-        Box::pin(self.keeper.catch_up())
+        Box::pin(self.raft.catch_up())
     }
 
     fn compare_and_swap(&self, expected: u64, next: Catalogue) -> SwapFuture<'_> {
         Box::pin(async move {
-            let mut swapped = Arc::clone(&self.keeper.newest.borrow());
+            let mut swapped = Arc::clone(&self.raft.newest.borrow());
             if swapped.version() != expected {
                 return Err(SwapError::Conflict {
                     expected,
@@ -91,7 +91,7 @@ impl Store for RaftStore {
                 });
             }
             Arc::make_mut(&mut swapped).apply(change);
-            // Whoever has made a rule or a stream may use it at once, at any broker that answers.
+            // Wait for the peers to apply it too, so that a new rule or stream can be used at once at any broker that responds.
             let follow = Request::Follow {
                 version: swapped.version(),
             };
@@ -102,11 +102,11 @@ impl Store for RaftStore {
 }
 
 impl RaftStore {
-    /// Proposes a change until the catalogue has left the version that it is meant for.
+    /// Proposes a change until the catalogue has a later version than `version`, by this change or by another.
     async fn propose(&self, change: bytes::Bytes, version: u64) -> Option<Arc<Catalogue>> {
         let mut newest = self.watch();
-        for _ in 0..PROPOSALS {
-            self.keeper.propose(change.clone());
+        for _ in 0..MAX_PROPOSALS {
+            self.raft.propose(change.clone());
             if let Ok(later) =
                 time::timeout(PROPOSAL_PAUSE, newest.wait_for(|now| now.version() != version)).await
             {

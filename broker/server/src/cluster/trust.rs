@@ -1,7 +1,7 @@
-//! What becomes of a data directory whose file of marks is lost.
+//! Lets a person declare a data directory the newest after its file `cluster/marks` was lost.
 //!
-//! The count of its logs' syncs is lost with that file, so peers refuse it as an older copy. No broker can tell whether it is one, and an
-//! older copy has forgotten votes and acknowledged records. So only a person may say that it is the newest.
+//! That file holds the sync counter of the logs, so without it peers reject the directory as an older copy. No broker can tell whether it
+//! is one, and an older copy has forgotten votes and acknowledged records. So only a person may decide.
 
 use std::{sync::atomic::Ordering::Relaxed, time::UNIX_EPOCH};
 
@@ -12,7 +12,7 @@ use super::Cluster;
 pub(super) const MARKS_LOST: &str = "cluster/marks is missing or damaged, so peers cannot tell the data directory from an older copy; if it was never restored or copied, send POST /api/v1/cluster/trust-volume to this broker and restart it; otherwise put the newest one back, or move this one aside";
 pub(super) const TRUSTED: &str = "a person has declared this data directory the newest; restart the broker";
 
-/// Writes new marks, with which peers accept the data directory at the next start.
+/// Writes a new `cluster/marks`, with which peers accept the data directory at the next start.
 pub(crate) async fn trust_volume(cluster: &Cluster) -> Result<(), String> {
     if !cluster.status.is_refused_for_lost_marks() {
         return Err(
@@ -20,10 +20,10 @@ pub(crate) async fn trust_volume(cluster: &Cluster) -> Result<(), String> {
                 .to_owned(),
         );
     }
-    // That thread may write the file once more before it ends.
-    cluster.keeper.stop().await;
-    let (disk, mut marks) = (cluster.status.disk.clone(), cluster.peers.witness());
-    // No disk has synced more than once a microsecond, so peers have heard no higher number.
+    // The Raft thread may write the file once more before it ends.
+    cluster.raft.stop().await;
+    let (disk, mut marks) = (cluster.status.disk.clone(), cluster.peers.detector());
+    // No disk syncs more than once a microsecond, so no peer has seen a higher counter.
     marks.own_syncs = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
     let written = async { spawn_blocking(move || disk.write_marks(&marks)).await? };
     written.await.map_err(|error| {

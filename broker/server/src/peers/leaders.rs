@@ -1,5 +1,5 @@
-//! Who leads which quorum shard, as far as this broker has heard. Each broker claims the shards that it leads, and of the claims of
-//! living brokers the one with the highest term counts.
+//! The table of the leaders of quorum shards. Each broker claims the shards that it leads. Among the brokers that are alive, the claim
+//! with the highest term wins.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -19,7 +19,7 @@ pub(crate) struct Leader {
     pub(crate) broker: u64,
 }
 
-/// The shards that one broker says it leads.
+/// The shards that one broker claims to lead, with their terms.
 pub(crate) type Claims = HashMap<ShardKey, Term>;
 
 pub(crate) struct Leaders(Mutex<State>);
@@ -65,12 +65,12 @@ impl Leaders {
         self.lock().shards.entry(shard).or_default().leader.subscribe()
     }
 
-    /// Gives a version that rises with each change of any leader, and when a broker is lost or heard again.
+    /// Watches a version that rises with each change of any leader, and when a peer becomes alive or ceases to be.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.lock().version.subscribe()
     }
 
-    /// The leaders that the shards of a stream have got after a version.
+    /// The shards of a stream whose leader has changed after `version`, with their leaders.
     pub(crate) fn since(&self, version: u64, incarnation: Incarnation) -> Vec<(ShardId, Leader)> {
         let key = |shard| ShardKey {
             incarnation,
@@ -88,7 +88,7 @@ impl Leaders {
         self.lock().claims.get(&broker).cloned().unwrap_or_default()
     }
 
-    /// Notes a claim or its end, and returns whether that is news.
+    /// Records a claim or its end, and returns whether that is a change.
     pub(crate) fn set(&self, broker: u64, shard: ShardKey, term: Option<Term>) -> bool {
         let mut state = self.lock();
         let claims = state.claims.entry(broker).or_default();
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_claim_of_a_living_broker_counts() {
+    fn the_highest_claim_of_a_broker_that_is_alive_wins() {
         let (leaders, liveness) = with_two_peers();
         let watched = leaders.watch(shard(0));
         let leader = || watched.borrow().map(|leader| leader.broker);

@@ -1,4 +1,4 @@
-//! What this broker knows of other brokers at first hand: its links to them, their marks, and when they were last heard.
+//! The links to other brokers, their hellos and sync counters, and the sending of requests to them.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -21,12 +21,13 @@ use tokio::{
 
 use super::{
     liveness::SharedLiveness,
-    protocol::{self, Answer, MAX_FRAME_BYTES, PeerHello, REQUEST_TIMEOUT, Request, node_id_of},
+    protocol::{self, MAX_FRAME_BYTES, PeerHello, REQUEST_TIMEOUT, Request, Response, node_id_of},
     rejection::PeerRejection,
 };
 use crate::base::{fatal, request_error::RequestError};
 
-/// A connection that this broker has dialled. It carries all that it has to say to one peer, apart from the streams of clients.
+/// A connection that this broker has dialled. It carries everything that this broker sends to one peer, apart from forwarded clients and
+/// bulk transfers.
 #[derive(Clone)]
 pub(crate) struct Link {
     pub(crate) connection: Connection,
@@ -38,24 +39,24 @@ pub(crate) struct Link {
 pub(crate) struct Peers {
     state: Mutex<State>,
     pub(super) liveness: SharedLiveness,
-    /// The number of the own disk, as far as it is safe there.
+    /// The sync counter of this broker's disk, as far as it is durable.
     own_syncs: AtomicU64,
-    /// Woken when a peer has greeted or a link was made.
+    /// Notified when a peer's hello is accepted or a link is made.
     pub(crate) changed: Notify,
 }
 
 #[derive(Default)]
 struct State {
-    witness: RollbackDetector,
+    detector: RollbackDetector,
     links: HashMap<u64, Link>,
-    greetings: HashMap<u64, PeerHello>,
+    hellos: HashMap<u64, PeerHello>,
 }
 
 impl Peers {
-    pub(crate) fn new(witness: RollbackDetector, own_syncs: u64) -> Self {
+    pub(crate) fn new(detector: RollbackDetector, own_syncs: u64) -> Self {
         Self {
             state: Mutex::new(State {
-                witness,
+                detector,
                 ..State::default()
             }),
             liveness: SharedLiveness::default(),
@@ -72,35 +73,35 @@ impl Peers {
         self.own_syncs.store(syncs, Relaxed);
     }
 
-    pub(crate) fn witness(&self) -> RollbackDetector {
-        self.lock().witness.clone()
+    pub(crate) fn detector(&self) -> RollbackDetector {
+        self.lock().detector.clone()
     }
 
-    /// Decides whether a broker is listened to, and returns its key.
-    pub(crate) async fn meet(
+    /// Accepts or rejects the hello of another broker, and returns its node id.
+    pub(crate) async fn accept_hello(
         &self,
         own: &PeerHello,
         other: &PeerHello,
         catalogue: &Catalogue,
     ) -> Result<u64, PeerRejection> {
-        let key = node_id_of(&other.contact.id);
-        if let Some(rebuff) = objection(own, other, catalogue.has_removed(key)) {
-            return Err(rebuff);
+        let node_id = node_id_of(&other.contact.id);
+        if let Some(rejection) = check_hello(own, other, catalogue.has_removed(node_id)) {
+            return Err(rejection);
         }
-        // The link to a killed process stays open for a while, so only an answer shows that there are two.
-        let former = self.link(key).filter(|link| link.boot_id != other.run);
+        // The link to a killed process stays open for a while, so only a response proves that two processes have the same id.
+        let former = self.link(node_id).filter(|link| link.boot_id != other.boot_id);
         let living = match &former {
             Some(link) => self
-                .ask_on::<()>(link, &Request::Ping, REQUEST_TIMEOUT)
+                .request_on::<()>(link, &Request::Ping, REQUEST_TIMEOUT)
                 .await
                 .map(|_| link.boot_id),
             None => None,
         };
         let mut state = self.lock();
-        state.witness.check_handshake(
-            key,
+        state.detector.check_handshake(
+            node_id,
             SyncCounter {
-                boot_id: other.run,
+                boot_id: other.boot_id,
                 syncs: other.syncs_at_start,
             },
             living,
@@ -110,24 +111,24 @@ impl Peers {
                 .connection
                 .close(VarInt::default(), b"another process has this id now");
         }
-        state.greetings.insert(key, other.clone());
-        self.liveness.lock().record_message(key, other.run);
+        state.hellos.insert(node_id, other.clone());
+        self.liveness.lock().record_message(node_id, other.boot_id);
         self.changed.notify_waiters();
-        Ok(key)
+        Ok(node_id)
     }
 
     /// Records a message from a peer. Returns false if another process has taken over the sender's node id.
-    pub(crate) fn record_message(&self, key: u64, counter: SyncCounter) -> bool {
-        let is_current = self.record_syncs(key, counter);
+    pub(crate) fn record_message(&self, node_id: u64, counter: SyncCounter) -> bool {
+        let is_current = self.record_syncs(node_id, counter);
         if is_current {
-            self.liveness.lock().record_message(key, counter.boot_id);
+            self.liveness.lock().record_message(node_id, counter.boot_id);
         }
         is_current
     }
 
     /// Does the same for the sync counter alone, for a caller that has updated the liveness table itself.
-    pub(super) fn record_syncs(&self, key: u64, counter: SyncCounter) -> bool {
-        self.lock().witness.observe(key, counter)
+    pub(super) fn record_syncs(&self, node_id: u64, counter: SyncCounter) -> bool {
+        self.lock().detector.observe(node_id, counter)
     }
 
     /// Counts a tick without heartbeats, and returns the peers that were alive until now.
@@ -135,7 +136,7 @@ impl Peers {
         let state = self.lock();
         self.liveness
             .lock()
-            .count_tick(|peer| Some(state.greetings.get(&peer)?.run))
+            .count_tick(|peer| Some(state.hellos.get(&peer)?.boot_id))
     }
 
     /// Counts a round of silence, forgets closed links and silent non-members, and returns the members that are down.
@@ -143,7 +144,7 @@ impl Peers {
         let members = catalogue
             .members()
             .iter()
-            .map(|(key, member)| (*key, member.boot_id))
+            .map(|(node_id, member)| (*node_id, member.boot_id))
             .collect();
         let mut state = self.lock();
         state
@@ -151,100 +152,100 @@ impl Peers {
             .retain(|_, link| link.connection.close_reason().is_none());
         let mut liveness = self.liveness.lock();
         let down = liveness.count_round(&members, has_leader);
-        state.greetings.retain(|key, _| liveness.remembers(*key));
-        state.witness.retain(|key| liveness.remembers(key));
+        state.hellos.retain(|node_id, _| liveness.remembers(*node_id));
+        state.detector.retain(|node_id| liveness.remembers(node_id));
         down
     }
 
-    /// The addresses that brokers have named as their own, which may be newer than the catalogue's.
+    /// The addresses in the peers' hellos, which may be newer than the catalogue's.
     pub(crate) fn addresses(&self) -> Vec<(u64, String)> {
         self.lock()
-            .greetings
+            .hellos
             .iter()
-            .map(|(key, greeting)| (*key, greeting.contact.peer_address.clone()))
+            .map(|(node_id, hello)| (*node_id, hello.contact.peer_address.clone()))
             .collect()
     }
 
-    /// The level in a peer's latest greeting.
-    pub(crate) fn level(&self, key: u64) -> Option<u32> {
-        self.lock().greetings.get(&key).map(|greeting| greeting.level)
+    /// The feature level in a peer's latest hello.
+    pub(crate) fn level(&self, node_id: u64) -> Option<u32> {
+        self.lock().hellos.get(&node_id).map(|hello| hello.level)
     }
 
-    /// Notes that a peer has become a member since its greeting.
-    pub(crate) fn note_member(&self, key: u64) {
-        if let Some(greeting) = self.lock().greetings.get_mut(&key) {
-            greeting.has_catalogue = true;
+    /// Records that a peer has become a member since its hello.
+    pub(crate) fn record_member(&self, node_id: u64) {
+        if let Some(hello) = self.lock().hellos.get_mut(&node_id) {
+            hello.has_catalogue = true;
         }
     }
 
     /// The name of a peer that has a catalogue.
-    pub(crate) fn holder_of_a_catalogue(&self) -> Option<String> {
+    pub(crate) fn peer_with_catalogue(&self) -> Option<String> {
         self.lock()
-            .greetings
+            .hellos
             .values()
-            .find(|greeting| greeting.has_catalogue)
-            .map(|greeting| greeting.contact.name.clone())
+            .find(|hello| hello.has_catalogue)
+            .map(|hello| hello.contact.name.clone())
     }
 
-    /// Takes a link into use, or returns the one that the peer has already, by another of its addresses.
-    pub(crate) fn add_link(&self, key: u64, link: Link) -> Result<(), Link> {
+    /// Adds a link, or returns the one that the peer already has through another of its addresses.
+    pub(crate) fn add_link(&self, node_id: u64, link: Link) -> Result<(), Link> {
         let mut state = self.lock();
-        if let Some(first) = state.link(key) {
+        if let Some(first) = state.link(node_id) {
             return Err(first);
         }
-        state.links.insert(key, link);
+        state.links.insert(node_id, link);
         self.changed.notify_waiters();
         Ok(())
     }
 
-    pub(crate) fn link(&self, key: u64) -> Option<Link> {
-        self.lock().link(key)
+    pub(crate) fn link(&self, node_id: u64) -> Option<Link> {
+        self.lock().link(node_id)
     }
 
-    /// The link to a peer, if there is one or it is made within a moment.
-    pub(crate) async fn wait_for_link(&self, key: u64) -> Option<Link> {
+    /// The link to a peer, if there is one or it is made within a short timeout.
+    pub(crate) async fn wait_for_link(&self, node_id: u64) -> Option<Link> {
         let deadline = time::Instant::now() + protocol::SHORT_TIMEOUT;
         loop {
             let changed = self.changed.notified();
-            if let Some(link) = self.link(key) {
+            if let Some(link) = self.link(node_id) {
                 return Some(link);
             }
             time::timeout_at(deadline, changed).await.ok()?;
         }
     }
 
-    /// Sends a message of the group, or drops it.
+    /// Sends a Raft message of the catalogue. It is dropped if there is no link, or the link's queue is full.
     pub(crate) fn send(&self, to: u64, message: Vec<u8>) {
         if let Some(link) = self.link(to) {
             link.outbox.try_send(message).ok();
         }
     }
 
-    /// `None` if the peer does not answer.
+    /// Sends a request. `None` if the peer does not respond.
     pub(crate) async fn request<T: DeserializeOwned>(
         &self,
-        key: u64,
+        node_id: u64,
         request: &Request,
     ) -> Option<Result<T, RequestError>> {
-        self.ask_on(&self.wait_for_link(key).await?, request, REQUEST_TIMEOUT)
+        self.request_on(&self.wait_for_link(node_id).await?, request, REQUEST_TIMEOUT)
             .await
     }
 
-    /// Asks all peers at once, and returns the answers that come in time.
+    /// Sends a request to all peers at once, and returns the responses that come within `time`.
     pub(crate) async fn request_all<T: DeserializeOwned>(
         &self,
         request: &Request,
         time: Duration,
     ) -> Vec<Result<T, RequestError>> {
         let links: Vec<Link> = self.lock().links.values().cloned().collect();
-        join_all(links.iter().map(|link| self.ask_on(link, request, time)))
+        join_all(links.iter().map(|link| self.request_on(link, request, time)))
             .await
             .into_iter()
             .flatten()
             .collect()
     }
 
-    async fn ask_on<T: DeserializeOwned>(
+    async fn request_on<T: DeserializeOwned>(
         &self,
         link: &Link,
         request: &Request,
@@ -253,7 +254,7 @@ impl Peers {
         let exchange = async {
             let (mut send, mut recv) = link.connection.open_bi().await?;
             protocol::write(&mut send, &(self.own_syncs(), request)).await?;
-            protocol::read::<Answer<T>>(&mut recv, MAX_FRAME_BYTES).await
+            protocol::read::<Response<T>>(&mut recv, MAX_FRAME_BYTES).await
         };
         Some(
             time::timeout(time, exchange)
@@ -270,29 +271,29 @@ impl Peers {
 }
 
 impl State {
-    fn link(&self, key: u64) -> Option<Link> {
+    fn link(&self, node_id: u64) -> Option<Link> {
         self.links
-            .get(&key)
+            .get(&node_id)
             .filter(|link| link.connection.close_reason().is_none())
             .cloned()
     }
 }
 
-/// What speaks against another broker apart from its marks.
-fn objection(own: &PeerHello, other: &PeerHello, was_removed: bool) -> Option<PeerRejection> {
-    if other.run == own.run {
+/// Checks everything in a hello apart from the sync counter.
+fn check_hello(own: &PeerHello, other: &PeerHello, was_removed: bool) -> Option<PeerRejection> {
+    if other.boot_id == own.boot_id {
         Some(PeerRejection::itself())
     } else if other.contact.id == own.contact.id {
-        Some(PeerRejection::for_now(
+        Some(PeerRejection::temporary(
             "both brokers have the same id; stop the one whose data directory is a copy",
         ))
-    } else if own.founding == 0 {
+    } else if own.bootstrap_id == 0 {
         None
-    } else if other.founding == 0 && other.has_catalogue {
+    } else if other.bootstrap_id == 0 && other.has_catalogue {
         let reason = "the data directory has the catalogue of a broker without peers, and the cluster has its own; put the newest directory back, or move this one aside, so that the broker joins as a new one";
-        Some(PeerRejection::for_good(reason))
-    } else if ![0, own.founding].contains(&other.founding) {
-        Some(PeerRejection::for_now(
+        Some(PeerRejection::permanent(reason))
+    } else if ![0, own.bootstrap_id].contains(&other.bootstrap_id) {
+        Some(PeerRejection::temporary(
             "the brokers belong to two clusters that were founded with the same cluster_id; correct join, or move the data directories of one of them aside",
         ))
     } else {

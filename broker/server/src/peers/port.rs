@@ -1,4 +1,4 @@
-//! The UDP port on which brokers reach each other, and its settings of QUIC.
+//! The UDP port on which brokers reach each other, with its thread and its QUIC settings.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -29,15 +29,15 @@ use crate::{
     },
 };
 
-/// The bytes that may be on their way over a link. That is more than its streams for data and for the catalogue can take, so
-/// urgent messages always find room.
+/// The flow-control window of a link. It is larger than its QUIC streams for data and for the catalogue can fill, so they never block
+/// urgent messages.
 pub(crate) const LINK_WINDOW: u32 = 4 * STREAM_WINDOW;
 /// Larger datagrams are tried again after this time. A cut link or a full socket buffer looks like a path that carries none.
 const BLACK_HOLE_COOLDOWN: Duration = Duration::from_secs(5);
-/// A peer that is silent for so long counts as down.
+/// The connection to a peer that is silent for this long is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
-/// So many first packets may wait to be looked at, with so many bytes behind them.
+/// Maximum number of incoming connections that wait to be accepted. The next constant limits their buffered bytes.
 const MAX_INCOMING: usize = 128;
 const INCOMING_BYTES: u64 = 256 << 10;
 const WITHDRAWN: &str = "a CA was removed from peer_ca";
@@ -112,7 +112,7 @@ impl PeerPort {
         task.join_next().await?.ok()
     }
 
-    /// An address in the family of the socket, if it can be reached from there.
+    /// Converts an address to the family of the socket. `None` if it cannot be reached from there.
     pub(crate) fn reachable(&self, address: SocketAddr) -> Option<SocketAddr> {
         match (self.endpoint.local_addr().is_ipv6(), address.ip()) {
             (true, IpAddr::V4(ip)) => Some((ip.to_ipv6_mapped(), address.port()).into()),
@@ -121,7 +121,7 @@ impl PeerPort {
         }
     }
 
-    /// Makes a connection on which `window` bytes may be on their way in each direction.
+    /// Makes a connection on which `window` bytes may be in flight in each direction.
     pub(crate) async fn connect(&self, address: SocketAddr, window: u32) -> anyhow::Result<Connection> {
         let mut sizes = self.sizes;
         if address.ip().to_canonical().is_loopback() {
@@ -133,7 +133,7 @@ impl PeerPort {
             .max_concurrent_bidi_streams(0_u32.into())
             .send_window(window.into())
             .receive_window(window.into())
-            // A stream that is not read leaves room for others.
+            // A QUIC stream that is not read must not use up the connection's window.
             .stream_receive_window((window / 4).into());
         let trust = self.tls.trust();
         let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(self.tls.client_config()?)?));
@@ -150,9 +150,9 @@ impl PeerPort {
         connected.context("this is no peer port of this cluster; check the port, cluster_id and peer_ca")
     }
 
-    /// Reads certificate and CAs again, and says whether any has changed. Blocks.
+    /// Reads certificate and CAs again, and returns whether any has changed. Blocks.
     ///
-    /// Certificates are checked only in handshakes. So all connections end when a CA is withdrawn, and real peers connect anew.
+    /// Certificates are checked only in handshakes. So all connections are closed when a CA is withdrawn, and real peers reconnect.
     pub(crate) fn reload(&self) -> Result<bool, PeerTlsError> {
         // The certificate comes first, so that the new connections show it. A fault in it must not keep a CA trusted.
         let certificate = self.tls.reload_certificate();

@@ -1,7 +1,9 @@
-//! What brokers say to each other. A frame is a length of 32 bits and so many bytes, which are JSON except in a [`Pulse`].
+//! The messages between brokers. A frame is a length of 32 bits and a body, which is JSON except in a [`CatalogueMessage`].
 //!
-//! A connection begins with an [`Opening`]. If it is a link, the answer follows and then the pulses of the broker that has dialled;
-//! each further stream carries one [`Request`] and its answer.
+//! A connection begins with an [`Opening`]. On a link, the response follows, and then the catalogue messages of the broker that has
+//! dialled. Each further QUIC stream carries one [`Request`] and its response.
+//!
+//! The names of variants and fields are part of the format: released brokers read them.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -16,15 +18,15 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::replication::Kind;
 use crate::base::request_error::RequestError;
 
-/// The wait for an answer that one can do without.
+/// Timeout for a response that the caller can do without.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The wait for an answer that is needed.
+/// Timeout for a response that the caller needs.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const MAX_REQUEST_BYTES: usize = 4 << 10;
-/// A pulse or an answer may hold the whole catalogue. Memory is taken only as the bytes arrive.
+/// A catalogue message or a response may hold the whole catalogue. Memory is allocated only as the bytes arrive.
 pub(crate) const MAX_FRAME_BYTES: usize = 256 << 20;
 
-/// The number that stands for a broker's id in the catalogue and in its group. It is never 0.
+/// The number that stands for a broker's id in the catalogue and in its Raft group. It is never 0.
 pub(crate) fn node_id_of(id: &str) -> u64 {
     let hash = digest::digest(&digest::SHA256, id.as_bytes());
     hash.as_ref()
@@ -36,21 +38,25 @@ pub(crate) fn node_id_of(id: &str) -> u64 {
 /// What a connection is for.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Opening {
-    /// It is answered with a greeting or a [`PeerRejection`](super::rejection::Rebuff).
+    /// The response is a hello or a [`PeerRejection`](super::rejection::PeerRejection).
     Link(PeerHello),
-    /// The further streams are those of the client at `address`, from its hello on, and are meant for the broker `owner`.
+    /// The further QUIC streams are those of the client at `address`, from its hello on. `owner` is the node id of the leader that they
+    /// are meant for.
     Client { address: SocketAddr, owner: u64 },
-    /// The rest of the stream belongs to a transfer of files.
+    /// The rest of the QUIC stream belongs to a bulk transfer.
     Bulk(BulkOpening),
 }
 
+/// What each side of a link sends first.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct PeerHello {
     pub(crate) contact: Contact,
-    pub(crate) run: u64,
+    #[serde(rename = "run")]
+    pub(crate) boot_id: u64,
     pub(crate) syncs_at_start: u64,
-    /// It is 0 for a broker that is no member yet.
-    pub(crate) founding: u64,
+    /// The random id that the cluster got when it was bootstrapped. It is 0 for a broker that is not a member yet.
+    #[serde(rename = "founding")]
+    pub(crate) bootstrap_id: u64,
     pub(crate) has_catalogue: bool,
     #[serde(default = "first_level")]
     pub(crate) level: u32,
@@ -60,39 +66,40 @@ const fn first_level() -> u32 {
     1
 }
 
-/// It travels as a pair with the sender's syncs.
+/// A request is sent as a pair: the sender's sync counter, and this.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
     Ping,
-    /// It is answered with `null` once the receiver serves. The stream then carries the frames of [`super::replication`].
+    /// The response is `null`, once the receiver serves. The QUIC stream then carries the frames of [`super::replication`].
     Replicate(Kind),
     /// The sender wants to be a member.
     Join,
-    /// It is answered when this version of the catalogue is in force.
+    /// The response comes when the receiver has applied this version of the catalogue.
     Follow {
         version: u64,
     },
-    /// Asks the owner of shard 0 which generation has created a name that `generation` holds.
+    /// Asks the leader of shard 0 which generation has created the named subscription that `generation` holds.
     Claim {
         stream: String,
         incarnation: String,
         name: String,
         generation: u64,
     },
-    /// Asks what a broker's shards know of a name that shard 0 may have lost.
+    /// Asks what a broker's shards know of a named subscription that shard 0 may have lost.
     Traces {
         stream: String,
         incarnation: String,
         name: String,
     },
     Admin(AdminRequest),
-    /// Asks a broker about its copies. It is answered when this version of the catalogue is in force.
+    /// Asks for the status of a broker's replicas. The response comes when it has applied this version of the catalogue.
     #[serde(rename = "Statement")]
     BrokerStatus {
         version: u64,
     },
-    /// Asks how many of the quorum shards that a broker leads have all their copies.
-    WholeShards,
+    /// Asks how many of the quorum shards that a broker leads have all their replicas.
+    #[serde(rename = "WholeShards")]
+    FullyReplicatedShards,
 }
 
 /// What the admin API asks of another broker.
@@ -116,7 +123,8 @@ pub(crate) enum AdminRequest {
 pub(crate) struct BulkOpening {
     pub(crate) from: u64,
     pub(crate) to: u64,
-    pub(crate) run: u64,
+    #[serde(rename = "run")]
+    pub(crate) boot_id: u64,
     pub(crate) syncs: u64,
     pub(crate) transfer: Transfer,
 }
@@ -124,34 +132,34 @@ pub(crate) struct BulkOpening {
 /// What a transfer is for.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Transfer {
-    /// The sender gives away a durable shard, whose log has about so many bytes.
+    /// The sender moves a durable shard to the receiver. Its log has about `bytes`.
     Move { id: MoveId, bytes: u64 },
-    /// The sender asks for batches that its copy of a quorum shard has lost.
+    /// The sender asks for batches that its replica of a quorum shard has lost.
     Repair { incarnation: String, shard: u32 },
 }
 
-/// One move, as the two brokers name it.
+/// Identifies one move: the shard, and the version of the catalogue in which the move began.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct MoveId {
     pub(crate) at: ShardRef,
     pub(crate) since: u64,
 }
 
-/// The answer to a request, or the code and the message of an error.
-pub(crate) type Answer<T> = Result<T, (u16, String)>;
+/// The response to a request, or the code and the message of an error.
+pub(crate) type Response<T> = Result<T, (u16, String)>;
 
 pub(crate) fn refused((code, message): (u16, String)) -> RequestError {
     RequestError::new(ErrorCode::from_wire(code), message)
 }
 
-/// A sign of life, which may carry a message of the catalogue's group.
-pub(crate) struct Pulse {
-    pub(crate) founding: u64,
+/// A Raft message of the catalogue, with the sender's bootstrap id and sync counter. An empty one only shows that the sender runs.
+pub(crate) struct CatalogueMessage {
+    pub(crate) bootstrap_id: u64,
     pub(crate) syncs: u64,
     pub(crate) message: Vec<u8>,
 }
 
-impl Pulse {
+impl CatalogueMessage {
     pub(crate) async fn write(self, send: &mut SendStream) -> anyhow::Result<()> {
         write_frame(send, self.encode()).await
     }
@@ -161,20 +169,21 @@ impl Pulse {
     }
 
     pub(crate) fn encode(mut self) -> Vec<u8> {
-        self.message.put_u64_le(self.founding);
+        self.message.put_u64_le(self.bootstrap_id);
         self.message.put_u64_le(self.syncs);
         self.message
     }
 
     pub(crate) fn decode(mut message: Vec<u8>) -> anyhow::Result<Self> {
         let mut last_number = || {
-            let number = u64::from_le_bytes(*message.last_chunk().context("a pulse is too short")?);
+            let number =
+                u64::from_le_bytes(*message.last_chunk().context("a catalogue message is too short")?);
             message.truncate(message.len() - size_of::<u64>());
             anyhow::Ok(number)
         };
         Ok(Self {
             syncs: last_number()?,
-            founding: last_number()?,
+            bootstrap_id: last_number()?,
             message,
         })
     }
@@ -217,13 +226,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pulse_of_0_2_0_is_read_and_sent_as_it_was() {
+    fn the_catalogue_message_of_0_2_0_is_read_and_sent_as_it_was() {
         let released = include_bytes!("../../../../tests/released/0.2.0/peers/pulse.bin");
-        let pulse = Pulse::decode(released.to_vec()).unwrap();
+        let framed = CatalogueMessage::decode(released.to_vec()).unwrap();
         assert_eq!(
-            (pulse.founding, pulse.syncs, &pulse.message[..]),
+            (framed.bootstrap_id, framed.syncs, &framed.message[..]),
             (1, 2, &b"a message"[..])
         );
-        assert_eq!(pulse.encode(), released);
+        assert_eq!(framed.encode(), released);
     }
 }

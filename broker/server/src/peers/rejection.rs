@@ -1,4 +1,4 @@
-//! Why a broker refuses a link from another. The code says what the refused broker does, and the text is for people.
+//! Why a broker rejects a link from another. The code tells the rejected broker what to do, and the text is for people.
 //!
 //! Brokers of 0.2.0 know no code and compare three texts instead. These texts must not change while such a broker can be a peer.
 
@@ -9,7 +9,7 @@ const ITSELF: &str = "this is the broker itself, and join has led to no other";
 const REMOVED: &str =
     "the broker was removed from the cluster; move the data directory aside, so that it joins as a new one";
 
-/// Why a broker is not let in.
+/// Why a broker's hello is rejected.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
 #[error("{reason}")]
 pub(crate) struct PeerRejection {
@@ -20,7 +20,7 @@ pub(crate) struct PeerRejection {
     code: Option<RejectionCode>,
 }
 
-/// The reasons that the refused broker acts on.
+/// The reasons that the rejected broker acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RejectionCode {
     /// It has dialled its own address.
@@ -43,13 +43,13 @@ impl PeerRejection {
         Self::new(RejectionCode::Removed, REMOVED, true)
     }
 
-    /// The refused broker goes on, and dials again later.
-    pub(crate) fn for_now(reason: &str) -> Self {
+    /// The rejected broker goes on, and dials again later.
+    pub(crate) fn temporary(reason: &str) -> Self {
         Self::new(RejectionCode::Other, reason, false)
     }
 
-    /// The refused broker stops serving.
-    pub(crate) fn for_good(reason: &str) -> Self {
+    /// The rejected broker stops serving.
+    pub(crate) fn permanent(reason: &str) -> Self {
         Self::new(RejectionCode::Other, reason, true)
     }
 

@@ -55,7 +55,7 @@ impl Trust {
 }
 
 impl PeerTls {
-    /// Reads the files, if the settings name any, and checks the own certificate as peers will. Blocks.
+    /// Reads the files, if the settings name any, and checks this broker's certificate as peers will. Blocks.
     pub(crate) fn load(settings: &Settings, cluster_id: &str) -> Result<Option<Arc<Self>>, PeerTlsError> {
         let (Some(ca_file), Some(certificate), Some(key)) = (
             settings.peer_ca.clone(),
@@ -92,7 +92,7 @@ impl PeerTls {
         Ok(self.trust.swap(Arc::new(read_trust(&self.ca_file)?)))
     }
 
-    /// Reads the certificate again, and says whether it is another one. Blocks.
+    /// Reads the certificate again, and returns whether it has changed. Blocks.
     pub(crate) fn reload_certificate(&self) -> Result<bool, PeerTlsError> {
         self.certificate.reload().map_err(unusable)
     }

@@ -18,19 +18,19 @@ use crate::{
     shards::{storage::Storage, streams::LiveStreams},
 };
 
-/// So often a change is decided anew because another broker was first.
+/// Maximum number of retries of a change because another broker has changed the catalogue first.
 const MAX_CONFLICTS: usize = 32;
 /// Timeout for the follower of a broker with peers, which may have to wait for the disk.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The catalogue's document and the streams that it stands for.
+/// The catalogue and the live streams that follow it.
 pub(crate) struct CatalogueService {
     store: Arc<dyn Store>,
     newest: watch::Receiver<Arc<Catalogue>>,
     streams: Arc<LiveStreams>,
     applied: watch::Sender<Applied>,
     clock: Clock,
-    /// Held from reading a version to serving what was made of it.
+    /// Held from reading a version until the changed version is applied.
     changing: Arc<Mutex<()>>,
 }
 
@@ -50,7 +50,7 @@ pub enum CatalogueError {
     /// The catalogue's rules refuse it.
     #[error(transparent)]
     Change(#[from] ChangeError),
-    /// The store did not take it.
+    /// The store has failed or rejected it.
     #[error(transparent)]
     Store(#[from] SwapError),
     /// The folders of logs could not be made, read or removed.
@@ -121,11 +121,11 @@ impl CatalogueService {
         let _changing = self.changing.lock().await;
         let storage = Arc::clone(self.streams.storage());
         let stopping = tokio::task::spawn_blocking(move || storage.volume().map(|volume| volume.stop(time)));
-        // A thread that panicked has already said so.
+        // A thread that panicked has already logged that.
         stopping.await.ok();
     }
 
-    /// The newest document.
+    /// The newest version, which may not be applied yet.
     pub(crate) fn current(&self) -> Arc<Catalogue> {
         Arc::clone(&self.newest.borrow())
     }
@@ -213,7 +213,7 @@ impl CatalogueService {
         forgotten.await.and(outcome)
     }
 
-    /// Lets go of a stream without removing it.
+    /// Removes the owner of a stream, and keeps the stream.
     pub(crate) async fn release(
         &self,
         name: &str,
@@ -226,7 +226,7 @@ impl CatalogueService {
             .1)
     }
 
-    /// Makes a change to the newest document. It is decided again if another broker has changed that meanwhile.
+    /// Changes the newest catalogue. `change` is called again if another broker has changed the catalogue meanwhile.
     pub(crate) async fn change<T>(
         &self,
         mut change: impl FnMut(&mut Catalogue) -> Result<T, ChangeError>,
@@ -241,8 +241,7 @@ impl CatalogueService {
         self.try_change(change).await
     }
 
-    /// Once the store was asked, the change runs to its end, whether or not the caller is still there: what the store has
-    /// taken is served.
+    /// Once the store has been called, the change runs to its end even if the caller drops this future.
     async fn try_change<T>(
         &self,
         change: impl FnOnce(&mut Catalogue) -> Result<T, ChangeError>,
@@ -315,7 +314,7 @@ async fn swap(
         },
         Err(error) => CatalogueError::Logs(error),
     };
-    // If the empty folders stay, the next start names them.
+    // If the empty folders cannot be removed, the next start logs their names.
     storage.remove(&new.incarnation).await.ok();
     Err(refused)
 }
@@ -337,7 +336,7 @@ mod tests {
     use super::*;
     use crate::shards::memory_account::MemoryAccount;
 
-    /// Takes a change when it is told to, also when the writer has gone, as a store does that writes a file.
+    /// Completes a change when `go_on` is notified, even if the caller is gone, as the file store does.
     struct Paused {
         newest: watch::Sender<Arc<Catalogue>>,
         go_on: Arc<Notify>,

@@ -47,7 +47,7 @@ pub(super) async fn show(State(api): State<Api>) -> Result<Json<ClusterStatus>, 
 
 pub(super) async fn bootstrap(api: State<Api>) -> Result<Json<ClusterStatus>, ApiError> {
     api.cluster()?
-        .found()
+        .bootstrap()
         .await
         .map_err(|reason| ApiError::conflict("AlreadyFounded", reason))?;
     show(api).await

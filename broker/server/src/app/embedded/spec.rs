@@ -1,12 +1,12 @@
-//! The spec of a stream as programs write it that embed a broker. They may name all its fields, so it never gets another.
+//! The stream spec for programs that embed a broker. They may write it as a literal with all fields, so no field is ever added.
 
 use felix_catalogue::{OverloadPolicy, SlowSubscriberSpec, SpecError, StreamClass};
 use serde::{Deserialize, Serialize};
 
-/// All that a stream can be asked to be. It gains fields with later versions, so end a literal with `..FullStreamSpec::default()`.
+/// The complete configuration of a stream. It gains fields with later versions, so end a literal with `..FullStreamSpec::default()`.
 pub type FullStreamSpec = felix_catalogue::StreamSpec;
 
-/// What a stream is asked to be. The other fields of a [`FullStreamSpec`] have their defaults.
+/// The basic configuration of a stream. The other fields of a [`FullStreamSpec`] have their defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct StreamSpec {

@@ -1,4 +1,4 @@
-//! Takes the log of a shard that moves here. It is opened like any other once the catalogue gives the shard to this broker.
+//! Receives the log of a durable shard that moves here. It is opened like any other once the catalogue assigns the shard to this broker.
 
 use anyhow::{Context, ensure};
 use felix_log::ShardKey;
@@ -11,7 +11,7 @@ use crate::{
     shards::{catalogue::CatalogueService, storage},
 };
 
-/// Takes a log of about `bytes` from the broker `from`.
+/// Receives a log of about `bytes` from the broker `from`.
 pub(crate) async fn receive(
     cluster: &Cluster,
     service: &CatalogueService,
@@ -23,23 +23,23 @@ pub(crate) async fn receive(
     service
         .until_applied(id.since)
         .await
-        .context("the target has not heard of the move")?;
+        .context("the target does not know the move yet")?;
     let key = ShardKey {
         incarnation: storage::parse(&id.at.incarnation)?,
         shard: ShardId(id.at.shard),
     };
-    // This comes before the look at the catalogue: if the move is cancelled later, the removal of the folder waits for the last write.
+    // This comes before reading the catalogue, so that if the move is cancelled later, the removal of the folder waits for the last write.
     let arrival = service
         .streams()
         .storage()
         .begin_arrival(key)
         .context("the target gets this log already")?;
     let catalogue = cluster.catalogue();
-    let is_from_owner = catalogue.shard(&id.at).is_some_and(|shard| shard.broker == from);
+    let is_from_leader = catalogue.shard(&id.at).is_some_and(|shard| shard.broker == from);
     let is_wanted = id
         .find(&catalogue)
         .is_some_and(|moving| moving.to == cluster.node_id && !moving.sealed);
-    ensure!(is_from_owner && is_wanted, "the target expects no such log");
+    ensure!(is_from_leader && is_wanted, "the target expects no such log");
     let take_all = async {
         let mut arriving = on_disk(arrival, move |arrival| arrival.begin(bytes)).await?;
         loop {
@@ -54,6 +54,6 @@ pub(crate) async fn receive(
             }
         }
     };
-    let taken = id.while_it_lasts(cluster, take_all).await;
+    let taken = id.unless_ended(cluster, take_all).await;
     taken.inspect_err(|error| tracing::warn!(shard = %id.at, error = format!("{error:#}"), "a durable shard could not be moved here"))
 }

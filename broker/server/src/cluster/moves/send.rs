@@ -17,8 +17,8 @@ use crate::{
     shards::rate_limiter::RateLimiter,
 };
 
-/// A move is given up that has come no nearer to its end for so long.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for a move that makes no progress.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Sender {
     export: Export,
@@ -50,8 +50,8 @@ impl Sender {
         })
     }
 
-    /// Sends until little is left, and has that synced. Only what the target gains on the publishers counts for the rate, or it would
-    /// never catch up with a shard that is written faster.
+    /// Sends until little is left, and has that synced. Only the bytes by which the target gains on the publishers count for the rate
+    /// limit. Otherwise it would never catch up with a shard that is written faster than the limit.
     pub(super) async fn catch_up(self, pace: &RateLimiter) -> anyhow::Result<Self> {
         let Self {
             mut export,
@@ -72,7 +72,7 @@ impl Sender {
                 break;
             }
             ensure!(
-                gained_at.elapsed() < PATIENCE,
+                gained_at.elapsed() < PROGRESS_TIMEOUT,
                 "the shard is written faster than it can be copied; slow its publishers down"
             );
         }
@@ -97,14 +97,14 @@ impl Sender {
 
 impl Target {
     async fn write(&mut self, piece: Vec<u8>) -> anyhow::Result<()> {
-        time::timeout(PATIENCE, protocol::write_frame(&mut self.0, piece))
+        time::timeout(PROGRESS_TIMEOUT, protocol::write_frame(&mut self.0, piece))
             .await
             .context("the other broker takes nothing; check its disk")?
     }
 
     async fn sync(&mut self) -> anyhow::Result<bool> {
         self.write(Vec::new()).await?;
-        time::timeout(PATIENCE, protocol::read(&mut self.1, MAX_REQUEST_BYTES))
+        time::timeout(PROGRESS_TIMEOUT, protocol::read(&mut self.1, MAX_REQUEST_BYTES))
             .await
             .context("the other broker does not sync; check its disk")?
     }

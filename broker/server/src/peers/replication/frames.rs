@@ -1,5 +1,5 @@
-//! The frames of a link's two streams for replication. A frame is the length of its body `u32`, its kind `u8`, and the body. Numbers
-//! are little-endian. Pure.
+//! The frames of a link's two QUIC streams for replication. A frame is the length of its body (`u32`), its kind (`u8`), and the body.
+//! Numbers are little-endian. Pure.
 
 use anyhow::{bail, ensure};
 use bytes::{Buf, BufMut, Bytes};
@@ -13,16 +13,16 @@ pub(super) const HEAD_BYTES: usize = 5;
 const MAX_BODY_BYTES: usize = 32 << 20;
 
 pub(super) const MESSAGE: u8 = 0;
-const PULSE: u8 = 1;
+const HEARTBEAT: u8 = 1;
 const CLAIM: u8 = 2;
 const ALL_CLAIMS: u8 = 3;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
-    /// What one copy of a shard says to another.
+    /// A message from one replica of a shard to another.
     Message(Bytes),
-    /// Each write begins with one, so no answer arrives before the number of the sync that it rests on.
-    Pulse { syncs: u64 },
+    /// Each write begins with one, so no acknowledgement arrives before the sync counter that covers it.
+    Heartbeat { syncs: u64 },
     /// The sender leads a shard in this term, or no longer.
     Claim(ShardKey, Option<Term>),
     /// The sender leads these shards and no others.
@@ -43,9 +43,9 @@ impl Frame {
                 out.put_slice(message);
                 MESSAGE
             }
-            Self::Pulse { syncs } => {
+            Self::Heartbeat { syncs } => {
                 out.put_u64_le(*syncs);
-                PULSE
+                HEARTBEAT
             }
             Self::Claim(shard, term) => {
                 put_claim(out, *shard, term.unwrap_or_default());
@@ -65,7 +65,7 @@ impl Frame {
     fn decode(kind: u8, mut body: Bytes) -> anyhow::Result<Self> {
         Ok(match kind {
             MESSAGE => Self::Message(body),
-            PULSE => Self::Pulse {
+            HEARTBEAT => Self::Heartbeat {
                 syncs: body.try_get_u64_le()?,
             },
             CLAIM => {
@@ -95,7 +95,7 @@ fn get_claim(body: &mut Bytes) -> anyhow::Result<(ShardKey, Term)> {
     Ok((shard, Term(body.try_get_u64_le()?)))
 }
 
-/// Cuts a stream into frames. Each body is copied into memory of its own size, so a batch that is kept holds nothing else.
+/// Splits a byte stream into frames. Each body is copied into memory of its own size, so a batch that is kept pins no other memory.
 #[derive(Default)]
 pub(crate) struct Splitter {
     head: Vec<u8>,
@@ -144,7 +144,7 @@ mod tests {
             shard: ShardId(3),
         };
         let frames = [
-            Frame::Pulse { syncs: 9 },
+            Frame::Heartbeat { syncs: 9 },
             Frame::AllClaims([(shard, Term(1))].into()),
             Frame::Message("a message".into()),
             Frame::Claim(shard, Some(Term(2))),
@@ -168,7 +168,7 @@ mod tests {
     fn frames_that_are_too_long_too_short_or_unknown_are_refused() {
         for (kind, length) in [
             (MESSAGE, MAX_BODY_BYTES + 1),
-            (PULSE, 7),
+            (HEARTBEAT, 7),
             (CLAIM, 27),
             (ALL_CLAIMS, 29),
             (4, 0),

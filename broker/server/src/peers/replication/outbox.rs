@@ -1,4 +1,4 @@
-//! What waits to be written to one stream of a link. Pure.
+//! The buffer of frames that wait to be written to one QUIC stream of a link. Pure.
 
 use bytes::{BufMut, Bytes};
 
@@ -9,9 +9,9 @@ const COPIED_BELOW: usize = 4 << 10;
 
 #[derive(Default)]
 pub(super) struct Outbox {
-    /// The small things that came in a row, and the large batch behind them.
+    /// Each entry has a run of small frames, and the large batch that follows them.
     closed: Vec<(Vec<u8>, Bytes)>,
-    /// The small things since the last large batch.
+    /// The small frames since the last large batch.
     open: Vec<u8>,
     /// This includes what was taken and is not written yet.
     bytes: usize,
@@ -84,12 +84,12 @@ impl Outbox {
 mod tests {
     use super::{frames::Splitter, *};
 
-    const PULSE: Frame = Frame::Pulse { syncs: 1 };
+    const HEARTBEAT: Frame = Frame::Heartbeat { syncs: 1 };
 
     #[test]
     fn small_messages_share_a_chunk_and_large_batches_are_not_copied() {
         let (small, large) = (Bytes::from("small"), Bytes::from(vec![7; COPIED_BELOW]));
-        let (mut outbox, mut sent) = (Outbox::default(), vec![PULSE]);
+        let (mut outbox, mut sent) = (Outbox::default(), vec![HEARTBEAT]);
         for batches in [
             vec![small.clone()],
             vec![large.clone(), large.clone(), small],
@@ -101,7 +101,7 @@ mod tests {
                 batches
             });
         }
-        let (chunks, mut read) = (outbox.take(&PULSE), Vec::new());
+        let (chunks, mut read) = (outbox.take(&HEARTBEAT), Vec::new());
         let shared: Vec<_> = chunks
             .iter()
             .map(|chunk| chunk.as_ptr() == large.as_ptr())

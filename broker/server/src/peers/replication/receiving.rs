@@ -15,20 +15,20 @@ use super::{
 };
 use crate::{base::request_error::close_code, peers::protocol};
 
-/// After so many bytes the other streams have their turn.
+/// After reading this many bytes, the task yields to the others.
 const READ_BYTES: usize = 512 << 10;
 
-/// The receiving end of one stream.
-pub(crate) struct Inlet {
+/// The receiving end of one QUIC stream.
+pub(crate) struct LinkReader {
     pub(crate) replication: Arc<ReplicationTransport>,
     pub(crate) peer: u64,
-    pub(crate) run: u64,
+    pub(crate) boot_id: u64,
     pub(crate) connection: Connection,
     pub(crate) kind: Kind,
 }
 
-impl Inlet {
-    /// Lets the peer send, and reads until the link ends.
+impl LinkReader {
+    /// Responds to the peer's request, and reads until the link ends.
     pub(crate) async fn serve(self, send: SendStream, recv: RecvStream) {
         if let Err(error) = self.read(send, recv).await {
             tracing::debug!(%error, "a stream for replication has ended");
@@ -39,7 +39,10 @@ impl Inlet {
             && let Some(ConnectionError::ApplicationClosed(close)) = self.connection.close_reason()
             && close.error_code == close_code(ErrorCode::ShuttingDown)
         {
-            let was_alive = self.replication.liveness().record_shutdown(self.peer, self.run);
+            let was_alive = self
+                .replication
+                .liveness()
+                .record_shutdown(self.peer, self.boot_id);
             if was_alive {
                 self.replication.leaders.liveness_changed(self.peer);
             }
@@ -53,7 +56,7 @@ impl Inlet {
         if self.kind == Kind::Urgent
             && replication
                 .liveness()
-                .accept_link(self.peer, self.run, self.connection.stable_id())
+                .accept_link(self.peer, self.boot_id, self.connection.stable_id())
         {
             replication.leaders.liveness_changed(self.peer);
         }
@@ -72,7 +75,7 @@ impl Inlet {
             chunks
                 .drain(..)
                 .try_for_each(|chunk| splitter.take(&chunk, &mut frames))?;
-            // The first pulse waits for the list behind it, or it would bring the claims of a former link back to life.
+            // The first heartbeat waits for the list of claims behind it. Otherwise it would make the claims of a former link count again.
             has_claims = has_claims || frames.iter().any(|frame| matches!(frame, Frame::AllClaims(_)));
             if has_claims || self.kind == Kind::Data {
                 self.take(&mut frames)?;
@@ -92,7 +95,7 @@ impl Inlet {
         let is_accepted =
             replication
                 .liveness()
-                .record_message_on(peer, self.run, self.connection.stable_id());
+                .record_message_on(peer, self.boot_id, self.connection.stable_id());
         ensure!(
             is_accepted,
             "this link was given up, or a newer one has taken its place"
@@ -101,7 +104,7 @@ impl Inlet {
         for frame in frames.drain(..) {
             match frame {
                 Frame::Message(message) => messages.push(message),
-                Frame::Pulse { syncs } => self.record_syncs(syncs)?,
+                Frame::Heartbeat { syncs } => self.record_syncs(syncs)?,
                 Frame::Claim(shard, term) => {
                     replication.leaders.set(peer, shard, term);
                 }
@@ -113,7 +116,7 @@ impl Inlet {
         }
         if !messages.is_empty() {
             replication
-                .tell(|listener| listener.receive(peer, &mut messages.into_iter()))
+                .with_listener(|listener| listener.receive(peer, &mut messages.into_iter()))
                 .transpose()?;
         }
         Ok(())
@@ -123,7 +126,7 @@ impl Inlet {
         let counts = self.replication.peers.record_syncs(
             self.peer,
             SyncCounter {
-                boot_id: self.run,
+                boot_id: self.boot_id,
                 syncs,
             },
         );

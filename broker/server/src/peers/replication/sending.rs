@@ -19,7 +19,7 @@ use crate::{
 const MAX_URGENT_BYTES: usize = 4 << 20;
 
 /// The sending end of a link.
-pub(super) struct Outlet {
+pub(super) struct LinkSender {
     connection: Connection,
     pub(super) urgent: Queue,
     pub(super) data: Queue,
@@ -32,8 +32,8 @@ pub(super) struct Queue {
     filled: Notify,
 }
 
-impl Outlet {
-    /// Nothing urgent is dropped from a link that goes on, so a full outbox ends the link.
+impl LinkSender {
+    /// An urgent message is never dropped from a link that stays open, so a full outbox closes the link.
     pub(super) fn add_urgent(&self, fill: impl FnOnce(&mut Outbox)) {
         if !self.urgent.add(MAX_URGENT_BYTES, fill) {
             self.connection
@@ -58,7 +58,7 @@ impl Queue {
         true
     }
 
-    /// Causes a write, which is at least a pulse.
+    /// Causes a write, which holds at least a heartbeat.
     pub(super) fn wake(&self) {
         self.filled.notify_one();
     }
@@ -68,33 +68,33 @@ impl Queue {
     }
 }
 
-/// Takes an outlet out of use when its task ends.
-struct InUse<'a> {
+/// Unregisters the sender of a link when its task ends.
+struct Registration<'a> {
     replication: &'a ReplicationTransport,
-    outlet: Arc<Outlet>,
+    sender: Arc<LinkSender>,
 }
 
-impl Drop for InUse<'_> {
+impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        let mut outlets = self.replication.outlets.write().unwrap_or_else(fatal::poisoned);
-        outlets.retain(|_, outlet| !Arc::ptr_eq(outlet, &self.outlet));
+        let mut senders = self.replication.senders.write().unwrap_or_else(fatal::poisoned);
+        senders.retain(|_, sender| !Arc::ptr_eq(sender, &self.sender));
     }
 }
 
 impl ReplicationTransport {
-    /// Sends to a peer from the moment that it serves, until the link is of no more use.
+    /// Sends to a peer from the moment that it serves, until the link fails.
     pub(crate) async fn send_over(self: Arc<Self>, peer: u64, connection: Connection) -> anyhow::Result<()> {
         let mut urgent = self.open(&connection, Kind::Urgent).await?;
         let mut data = self.open(&connection, Kind::Data).await?;
-        // The catalogue's messages and requests go between the two.
+        // The catalogue's messages and requests have priority 0, between the two.
         urgent.set_priority(1);
         data.set_priority(-1);
-        let in_use = self.take_into_use(peer, connection.clone());
+        let registration = self.register(peer, connection.clone());
         tokio::select! {
             biased;
-            ended = self.write(&in_use.outlet.urgent, urgent) => ended,
-            ended = self.write(&in_use.outlet.data, data) => ended,
-            () = self.give_up_when_deaf(peer, &connection) => Err(anyhow!("the peer does not answer")),
+            ended = self.write(&registration.sender.urgent, urgent) => ended,
+            ended = self.write(&registration.sender.data, data) => ended,
+            () = self.until_unresponsive(peer, &connection) => Err(anyhow!("the peer does not answer")),
         }
     }
 
@@ -105,27 +105,27 @@ impl ReplicationTransport {
         Ok(send)
     }
 
-    fn take_into_use(&self, peer: u64, connection: Connection) -> InUse<'_> {
-        let outlet = Arc::new(Outlet {
+    fn register(&self, peer: u64, connection: Connection) -> Registration<'_> {
+        let sender = Arc::new(LinkSender {
             connection,
             urgent: Queue::default(),
             data: Queue::default(),
         });
-        let mut outlets = self.outlets.write().unwrap_or_else(fatal::poisoned);
-        let claims = Frame::AllClaims(self.leaders.claims(self.key));
-        outlet.add_urgent(|outbox| outbox.push(&claims));
-        outlets.insert(peer, Arc::clone(&outlet));
-        InUse {
+        let mut senders = self.senders.write().unwrap_or_else(fatal::poisoned);
+        let claims = Frame::AllClaims(self.leaders.claims(self.node_id));
+        sender.add_urgent(|outbox| outbox.push(&claims));
+        senders.insert(peer, Arc::clone(&sender));
+        Registration {
             replication: self,
-            outlet,
+            sender,
         }
     }
 
     async fn write(&self, queue: &Queue, mut stream: SendStream) -> anyhow::Result<()> {
         loop {
             queue.filled.notified().await;
-            // The number is read under the lock, so it is no older than any message behind it.
-            let mut chunks = queue.outbox().take(&Frame::Pulse {
+            // The sync counter is read under the lock, so it is no older than any message behind it.
+            let mut chunks = queue.outbox().take(&Frame::Heartbeat {
                 syncs: self.peers.own_syncs(),
             });
             let mut rest = &mut chunks[..];
@@ -137,11 +137,12 @@ impl ReplicationTransport {
         }
     }
 
-    /// Ends when the peer has not even acknowledged a pulse for as long as it may be silent. QUIC doubles the time between its
-    /// tries, so after such a cut a new link is quicker.
+    /// Returns when the peer has not even acknowledged a packet for [`SILENT_TICKS`]. QUIC retransmits with exponential back-off, so after
+    /// such an outage a new link is quicker.
     ///
-    /// The peer is lost then even if its own pulses arrive. Otherwise copies would follow, or vote for, one that cannot hear them.
-    async fn give_up_when_deaf(&self, peer: u64, connection: &Connection) {
+    /// The peer then counts as not alive even if its own heartbeats arrive. Otherwise replicas would follow, or vote for, a broker that
+    /// receives nothing from them.
+    async fn until_unresponsive(&self, peer: u64, connection: &Connection) {
         let (mut received, mut silence, mut its_link) = (0, 0, None);
         while silence < SILENT_TICKS {
             time::sleep(TICK).await;
@@ -167,7 +168,7 @@ mod tests {
         let queue = Queue::default();
         let add = || queue.add(1000, |outbox| outbox.push_message(|_| [vec![0; 2000].into()]));
         assert_eq!([add(), add()], [true, false]);
-        let taken = queue.outbox().take(&Frame::Pulse { syncs: 0 });
+        let taken = queue.outbox().take(&Frame::Heartbeat { syncs: 0 });
         assert!(!add());
         queue.outbox().note_written(taken.concat().len());
         assert!(add());
