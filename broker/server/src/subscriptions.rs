@@ -1,7 +1,9 @@
 //! Subscriptions apart from their connection: cursors, named subscriptions and their committed offsets.
 
+pub(crate) mod commit;
 pub(crate) mod committed_offsets;
 pub(crate) mod context;
-pub(crate) mod log_cursor;
+pub(crate) mod cursor;
+mod log_cursor;
 pub(crate) mod name_recovery;
 pub(crate) mod named;

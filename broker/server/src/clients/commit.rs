@@ -2,22 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use felix_core::NameRefusal;
-use felix_wire::{Commit, Frame, ShardId};
+use felix_wire::{Commit, Frame};
 use futures::future::join_all;
 use tokio::time::Instant;
 
 use crate::{
     auth::{policy::Action, session::Session},
     base::request_error::RequestError,
-    clients::{
-        context::ClientContext,
-        door::{find_stream, settle_doubt},
-        forward::Relays,
-    },
+    clients::{context::ClientContext, forward::Relays, open::find_stream, route::refresh_catalogue},
     cluster::shard_leader::{ELECTION_TIMEOUT, ShardLeader},
-    shards::lookup::{confirmed, find_place, find_shard},
-    subscriptions::name_recovery::forgotten_below,
+    subscriptions::commit::{check_holder, commit_offset},
 };
 
 /// Moves the positions of a name, and passes on those of other brokers. This never waits for a disk, since other requests of the
@@ -28,28 +22,13 @@ pub(crate) async fn commit(
     relays: Option<&Relays>,
     commit: &Commit,
 ) -> Result<(), RequestError> {
-    settle_doubt(broker, who, (&commit.stream, Action::Subscribe), |stream| {
+    refresh_catalogue(broker, who, (&commit.stream, Action::Subscribe), |stream| {
         stream.incarnation() == commit.incarnation
     })
     .await?;
     let stream = find_stream(broker, who, &commit.stream, Action::Subscribe)?;
-    if stream.incarnation() != commit.incarnation {
-        return Err(NameRefusal::Unknown.into());
-    }
-    if let Some(first) = find_place(&stream, ShardId(0))?.shard {
-        first.check_log()?;
-        if commit.generation.0
-            >= forgotten_below(
-                &broker.subscription_context,
-                &stream,
-                (ShardId(0), &first),
-                commit,
-            )
-            .0
-        {
-            confirmed(&first, first.held_by(&commit.name, commit.generation)).await?;
-        }
-    }
+    let context = &broker.subscription_context;
+    check_holder(context, &stream, commit).await?;
     let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
     let deadline = Instant::now() + ELECTION_TIMEOUT;
     for &(shard, offset) in &commit.positions {
@@ -63,12 +42,7 @@ pub(crate) async fn commit(
                 continue;
             }
         }
-        let (number, shard) = (shard, find_shard(&stream, shard)?);
-        shard.check_log()?;
-        // A position in a lost log changes nothing: the name goes on with a gap.
-        if offset >= forgotten_below(&broker.subscription_context, &stream, (number, &shard), commit) {
-            confirmed(&shard, shard.commit(&commit.name, commit.generation, offset)).await?;
-        }
+        commit_offset(context, &stream, commit, (shard, offset)).await?;
     }
     let Some(relays) = relays else { return Ok(()) };
     let parts = elsewhere.into_iter().map(|(owner, positions)| async move {

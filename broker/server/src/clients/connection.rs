@@ -20,11 +20,12 @@ use crate::{
         connections::Entered,
         context::ClientContext,
         control::{displaced, greet, out_of_place},
-        door::{Caller, Wish, find_owner},
         forward::{Passed, Relays, pass_on},
         frames::{FrameError, FrameReader},
+        open::Caller,
         publish,
         refusal::refuse,
+        route::{OpenRequest, find_remote_leader},
         subscribe,
     },
     net::windows::FIRST_STREAMS,
@@ -168,7 +169,7 @@ impl StreamTask {
         bytes: Bytes,
         (send, recv): (&mut SendStream, &mut RecvStream),
     ) -> Result<bool, RequestError> {
-        let Some(wish) = Wish::of(first).filter(|_| self.broker.cluster.is_some()) else {
+        let Some(request) = OpenRequest::of(first).filter(|_| self.broker.cluster.is_some()) else {
             return Ok(false);
         };
         // Each further round needs another change of the leader.
@@ -177,13 +178,21 @@ impl StreamTask {
                 biased;
                 // A request that the client has given up must not take a name from the one that it has made since.
                 () = send.stopped() => return Ok(true),
-                owner = find_owner(&self.broker, &self.caller.session, &wish, self.relays.is_some()) => owner?,
+                owner = find_remote_leader(&self.broker, &self.caller.session, &request, self.relays.is_some()) => owner?,
             };
             let Some((owner, relays)) = owner.zip(self.relays.as_deref()) else {
                 return Ok(false);
             };
             let client = (&self.caller.connection, relays);
-            match pass_on(&self.broker, client, (owner, &wish), bytes.clone(), (send, recv)).await? {
+            match pass_on(
+                &self.broker,
+                client,
+                (owner, &request),
+                bytes.clone(),
+                (send, recv),
+            )
+            .await?
+            {
                 Passed::ToItsEnd => return Ok(true),
                 Passed::ToFormerLeader => {}
             }

@@ -16,10 +16,11 @@ use crate::{
         commit,
         connections::Entered,
         context::ClientContext,
-        door::{find_stream, settle_doubt},
         forward::Relays,
         frames::{FrameError, FrameReader},
+        open::find_stream,
         refusal::encode,
+        route::refresh_catalogue,
         routes::RouteNews,
     },
     shards::streams::Stream,
@@ -218,6 +219,6 @@ async fn look_up(
     who: &Session,
     request: MetadataRequest,
 ) -> Result<Arc<Stream>, RequestError> {
-    settle_doubt(broker, who, (&request.stream, Action::Metadata), |_| true).await?;
+    refresh_catalogue(broker, who, (&request.stream, Action::Metadata), |_| true).await?;
     find_stream(broker, who, &request.stream, Action::Metadata)
 }

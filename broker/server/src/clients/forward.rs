@@ -20,7 +20,7 @@ use crate::{
     clients::{
         connections::{Entered, Use},
         context::ClientContext,
-        door::Wish,
+        route::OpenRequest,
         turns::Line,
     },
     cluster::shard_leader::ShardLeader,
@@ -50,23 +50,23 @@ pub(crate) enum Passed {
 pub(crate) async fn pass_on(
     broker: &ClientContext,
     (client, relays): (&Arc<Entered>, &Relays),
-    (mut owner, wish): (ShardLeader, &Wish<'_>),
+    (mut owner, request): (ShardLeader, &OpenRequest<'_>),
     first: Bytes,
     (to_client, from_client): (&mut SendStream, &mut RecvStream),
 ) -> Result<Passed, RequestError> {
-    let what = format!("shard {} of stream {}", wish.shard, wish.stream);
+    let what = format!("shard {} of stream {}", request.shard, request.stream);
     let Some(((_relay, mut to_owner, mut from_owner), answer)) =
         Box::pin(open(relays, &mut owner, &what, first)).await?
     else {
         return Ok(Passed::ToFormerLeader);
     };
-    let _counted = (client.begin(wish.what), broker.forwarding.streams.enter());
+    let _counted = (client.begin(request.what), broker.forwarding.streams.enter());
     broker.metrics.cluster.forwarded_streams.inc();
     let pump = Pump {
         broker,
         client,
         memory: &broker.forwarding.memory,
-        what: wish.what,
+        what: request.what,
     };
     let copying = async {
         let (code, ()) = tokio::join!(pump.run(from_client, &mut to_owner, Towards::Owner), async {

@@ -34,8 +34,8 @@ use crate::{
     clients::{
         connections::{Entered, Use},
         context::ClientContext,
-        door::{Caller, Opened, open_shard},
         frames::FrameReader,
+        open::{Caller, Opened, open_shard},
         refusal::{refuse, write_frame},
     },
     shards::{

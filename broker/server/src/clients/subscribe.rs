@@ -11,14 +11,13 @@ use std::{
     time::Duration,
 };
 
-use felix_catalogue::{MIN_WINDOW_BYTES, SlowSubscriberPolicy, StreamSpec};
-use felix_core::{Attach, Delivery, MAX_BATCHES_PER_POLL, Source};
+use felix_core::{Delivery, MAX_BATCHES_PER_POLL, Source};
 use felix_quic::SendStream;
-use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, SlowPolicy, Subscribe, Subscribed, SubscribedNamed};
+use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Subscribe, Subscribed, SubscribedNamed};
 use tokio::time;
 
 use crate::{
-    auth::{report::Progress, session::Grant},
+    auth::report::Progress,
     base::{
         metrics::Limit,
         request_error::{RequestError, close_code},
@@ -27,19 +26,15 @@ use crate::{
     clients::{
         connections::{Entered, InUse, Use},
         context::ClientContext,
-        door::{Caller, Opened, open_shard},
         frames::{FrameError, FrameReader},
+        open::{Caller, Opened, open_shard},
         patience::{Patience, Watched},
         refusal::{encode, refuse, write_frame},
         turns::Line,
     },
-    shards::{
-        lookup::confirmed,
-        memory_account::Batches,
-        shard::{Attached, ShardHandle},
-    },
+    shards::{memory_account::Batches, shard::ShardHandle},
     subscriptions::{
-        log_cursor::LogCursor,
+        cursor::{Cursor, ReadCredit, Terms},
         named::{self, Named},
     },
 };
@@ -60,7 +55,7 @@ pub(crate) async fn serve(
     broker: Arc<ClientContext>,
     caller: Caller,
     request: Subscribe,
-    mut named: Option<Named>,
+    named: Option<Named>,
     (mut send, mut reader): (SendStream, FrameReader),
 ) {
     // This comes first, so that a subscription without a place takes no name from another.
@@ -72,9 +67,12 @@ pub(crate) async fn serve(
         );
         return refuse(&broker, &mut send, reader.stream(), refused).await;
     };
-    let opened = Subscription::open(&broker, caller, &request, named.as_mut()).await;
-    let (mut subscription, subscribed, _in_use, mut grant) = match opened {
-        Ok(opened) => opened,
+    let Ending {
+        served,
+        is_mid_frame,
+        _in_use,
+    } = match open_and_serve(&broker, caller, &request, named, (&mut send, &mut reader)).await {
+        Ok(ending) => ending,
         Err(refused) => {
             if refused.refusal.code == ErrorCode::TooManySubscriptions {
                 broker.limits.note_refusal(Limit::Subscriptions);
@@ -82,33 +80,12 @@ pub(crate) async fn serve(
             return refuse(&broker, &mut send, reader.stream(), refused).await;
         }
     };
-    let answer = match &named {
-        Some(Named { generation, .. }) => Frame::SubscribedNamed(SubscribedNamed {
-            generation: *generation,
-            subscribed,
-        }),
-        None => Frame::Subscribed(subscribed),
-    };
-    let name_lost = named::lost(named.as_ref(), Arc::clone(&subscription.shard));
-    let patience = subscription.patience();
-    let served = tokio::select! {
-        refused = grant.revoked() => Err(refused),
-        served = subscription.begin(&answer, &mut send, &mut reader) => served,
-        refused = name_lost => Err(refused),
-        () = patience => Err(RequestError::new(
-            ErrorCode::TooSlow,
-            "the subscription reads too slowly for a policy that makes publishers wait",
-        )),
-    };
-    let cut = subscription.writing;
-    // The place in the shard is given up first: publishers may be waiting for it.
-    drop((subscription, grant));
     match served {
         Ok(()) => {
             send.finish();
         }
         // Inside a frame another one would be read as a part of it. There is no room for one either.
-        Err(refused) if cut => {
+        Err(refused) if is_mid_frame => {
             send.reset(close_code(refused.refusal.code));
         }
         Err(refused) if refused.refusal.code == ErrorCode::ShuttingDown => {
@@ -121,36 +98,86 @@ pub(crate) async fn serve(
     }
 }
 
-/// Where a subscription stands.
-enum Cursor {
-    /// In a memory stream, with its policy for being slow.
-    Ring(Arc<Attached>, SlowPolicy),
-    /// In a durable stream.
-    Log(Box<LogCursor>),
+/// How a subscription that was open has ended.
+struct Ending {
+    served: Result<(), RequestError>,
+    /// A write was interrupted, so the QUIC stream may end in the middle of a frame.
+    is_mid_frame: bool,
+    /// Keeps the connection's send window for the last frame.
+    _in_use: InUse,
 }
 
-impl Cursor {
-    /// The place of a subscription that makes publishers wait.
-    const fn blocking(&self) -> Option<&Arc<Attached>> {
-        if let Self::Ring(attached, SlowPolicy::Block) = self {
-            Some(attached)
-        } else {
-            None
-        }
-    }
-
-    /// Whether there are records for it that the end of the process would take away.
-    fn would_lose_records(&self) -> bool {
-        matches!(self, Self::Ring(attached, _) if attached.has_more())
-    }
+/// Opens the subscription and delivers until it ends. Fails if it cannot be opened.
+///
+/// Cursor and shard are released on return, before the last frame is written, because publishers may be waiting for the cursor.
+async fn open_and_serve(
+    broker: &ClientContext,
+    caller: Caller,
+    request: &Subscribe,
+    mut named: Option<Named>,
+    (send, reader): (&mut SendStream, &mut FrameReader),
+) -> Result<Ending, RequestError> {
+    let Opened {
+        stream,
+        shard,
+        in_use,
+        mut grant,
+    } = open_shard(broker, &caller, (&request.stream, request.shard), Use::Subscribe).await?;
+    let context = &broker.subscription_context;
+    let (cursor, Terms { from, policy, window }) =
+        Cursor::open(context, &stream, &shard, request, named.as_mut()).await?;
+    // A subscription keeps only its own shard in memory, not all shards of a deleted stream.
+    drop(stream);
+    let subscribed = Subscribed {
+        incarnation: shard.incarnation,
+        from,
+        policy,
+        window,
+        owner: broker.as_owner(),
+    };
+    let answer = match &named {
+        Some(Named { generation, .. }) => Frame::SubscribedNamed(SubscribedNamed {
+            generation: *generation,
+            subscribed,
+        }),
+        None => Frame::Subscribed(subscribed),
+    };
+    let mut subscription = Subscription {
+        broker,
+        connection: &caller.connection,
+        shard: &shard,
+        cursor,
+        progress: Progress::new(&shard, from),
+        taken: Arc::default(),
+        credit: (request.credit > 0).then_some(request.credit),
+        sent: 0,
+        writing: false,
+        deliveries: Vec::new(),
+    };
+    grant.show(Arc::clone(&subscription.progress));
+    let patience = subscription.patience();
+    let served = tokio::select! {
+        refused = grant.revoked() => Err(refused),
+        served = subscription.begin(&answer, send, reader) => served,
+        refused = named::lost(named.as_ref(), &shard) => Err(refused),
+        () = patience => Err(RequestError::new(
+            ErrorCode::TooSlow,
+            "the subscription reads too slowly for a policy that makes publishers wait",
+        )),
+    };
+    Ok(Ending {
+        served,
+        is_mid_frame: subscription.writing,
+        _in_use: in_use,
+    })
 }
 
 /// A subscription on one shard.
-struct Subscription {
-    broker: Arc<ClientContext>,
-    connection: Arc<Entered>,
-    shard: Arc<ShardHandle>,
-    cursor: Cursor,
+struct Subscription<'a> {
+    broker: &'a ClientContext,
+    connection: &'a Entered,
+    shard: &'a ShardHandle,
+    cursor: Cursor<'a>,
     progress: Arc<Progress>,
     /// Bytes that QUIC has taken from this subscription.
     taken: Arc<AtomicU64>,
@@ -163,72 +190,7 @@ struct Subscription {
     deliveries: Vec<Delivery>,
 }
 
-impl Subscription {
-    async fn open(
-        broker: &Arc<ClientContext>,
-        caller: Caller,
-        request: &Subscribe,
-        named: Option<&mut Named>,
-    ) -> Result<(Self, Subscribed, InUse, Grant), RequestError> {
-        let asked = (&request.stream, request.shard);
-        let Opened {
-            stream,
-            shard,
-            in_use,
-            grant,
-        } = open_shard(broker, &caller, asked, Use::Subscribe).await?;
-        let begun = match (named, shard.disk_log()) {
-            // Boxed, so that the tasks of other subscriptions stay small.
-            (Some(named), _) => {
-                Some(Box::pin(named.begin(&broker.subscription_context, &stream, &shard, request)).await)
-            }
-            (None, Some(log)) => {
-                Some(LogCursor::begin(&broker.subscription_context, &shard, log, request).await)
-            }
-            (None, None) => None,
-        };
-        let (from, policy, window, cursor) = if let Some(begun) = begun {
-            let cursor = confirmed(&shard, begun).await?;
-            (cursor.next(), None, 0, Cursor::Log(Box::new(cursor)))
-        } else {
-            let (policy, window) = terms(request, &stream.spec())?;
-            let (attached, from) = shard.attach(Attach {
-                start: request.start,
-                incarnation: request.incarnation,
-                policy,
-                window,
-            })??;
-            stream.record_policy(policy);
-            (
-                from,
-                Some(policy),
-                window,
-                Cursor::Ring(Arc::new(attached), policy),
-            )
-        };
-        let subscribed = Subscribed {
-            incarnation: shard.incarnation,
-            from,
-            policy,
-            window,
-            owner: broker.as_owner(),
-        };
-        let subscription = Self {
-            broker: Arc::clone(broker),
-            connection: caller.connection,
-            progress: Progress::new(&shard, from),
-            shard,
-            cursor,
-            taken: Arc::default(),
-            credit: (request.credit > 0).then_some(request.credit),
-            sent: 0,
-            writing: false,
-            deliveries: Vec::new(),
-        };
-        grant.show(Arc::clone(&subscription.progress));
-        Ok((subscription, subscribed, in_use, grant))
-    }
-
+impl Subscription<'_> {
     /// Says what is in force, then serves.
     async fn begin(
         &mut self,
@@ -238,7 +200,7 @@ impl Subscription {
     ) -> Result<(), RequestError> {
         // Stays set where this is dropped.
         self.writing = true;
-        let written = write_frame(&self.broker, send, answer).await;
+        let written = write_frame(self.broker, send, answer).await;
         self.writing = false;
         if written {
             self.serve(send, reader).await
@@ -250,7 +212,6 @@ impl Subscription {
 
     /// Delivers until the subscriber leaves or the broker stops.
     async fn serve(&mut self, send: &mut SendStream, reader: &mut FrameReader) -> Result<(), RequestError> {
-        let shard = Arc::clone(&self.shard);
         let draining = self.broker.stopping.reached(Phase::Draining);
         tokio::pin!(draining);
         let mut drains = false;
@@ -261,9 +222,9 @@ impl Subscription {
                 // Made before looking, so that it also wakes for what comes between looking and waiting.
                 let woken = if self.credit_left() == 0 {
                     // Without credit nothing can be sent, so a new batch need not wake this subscription. There may be thousands.
-                    shard.ended().notified()
+                    self.cursor.ended()
                 } else {
-                    shard.readers().notified()
+                    self.cursor.changed()
                 };
                 if self.deliver(send).await?.is_some() {
                     continue;
@@ -312,22 +273,9 @@ impl Subscription {
             MAX_WRITE_BYTES
         };
         // What stands before the batches uses up credit too. While there is any credit left, one frame may go beyond it.
-        let for_batches = credit.saturating_sub(MAX_HEADS_BYTES).clamp(1, most);
-        let source = match &mut self.cursor {
-            Cursor::Ring(attached, _) => attached
-                .poll(for_batches, &mut self.deliveries)
-                .map(|()| Source::Ring)?,
-            Cursor::Log(cursor) => {
-                cursor
-                    .poll(
-                        &self.broker.subscription_context,
-                        credit,
-                        for_batches,
-                        &mut self.deliveries,
-                    )
-                    .await?
-            }
-        };
+        let ring = credit.saturating_sub(MAX_HEADS_BYTES).clamp(1, most);
+        let credit = ReadCredit { ring, log: credit };
+        let source = self.cursor.poll(credit, &mut self.deliveries).await?;
         if self.deliveries.is_empty() {
             return Ok(None);
         }
@@ -421,28 +369,4 @@ impl Subscription {
             }
         }
     }
-}
-
-/// The policy and the window that hold for a subscription: its own if it asks for some, otherwise the stream's.
-fn terms(request: &Subscribe, spec: &StreamSpec) -> Result<(SlowPolicy, u64), RequestError> {
-    let default = match spec.slow_subscriber.policy {
-        SlowSubscriberPolicy::DropNew => SlowPolicy::DropNew,
-        SlowSubscriberPolicy::DropOld => SlowPolicy::DropOld,
-        SlowSubscriberPolicy::Block => SlowPolicy::Block,
-    };
-    let policy = request.policy.unwrap_or(default);
-    if policy == SlowPolicy::Block && !spec.slow_subscriber.allow_block {
-        let message =
-            "the stream does not let subscriptions make publishers wait; set slowSubscriber.allowBlock";
-        return Err(RequestError::new(ErrorCode::PolicyNotAllowed, message));
-    }
-    let window = if request.window == 0 {
-        spec.slow_subscriber.window_bytes
-    } else {
-        request.window
-    };
-    Ok((
-        policy,
-        window.clamp(MIN_WINDOW_BYTES.min(spec.ring_bytes), spec.ring_bytes),
-    ))
 }

@@ -9,21 +9,22 @@ use felix_wire::{ErrorCode, Gap, GapReason, Lost, Offset, Subscribe};
 use crate::{
     base::{request_error::RequestError, shutdown::Phase},
     shards::shard::ShardHandle,
-    subscriptions::context::SubscriptionContext,
+    subscriptions::{context::SubscriptionContext, cursor::ReadCredit},
 };
 
-pub(crate) struct LogCursor {
-    shard: Arc<ShardHandle>,
+pub(super) struct LogCursor<'a> {
+    context: &'a SubscriptionContext,
+    shard: &'a ShardHandle,
     reader: Reader,
     next: Offset,
     /// A gap for a former life of the stream that is yet to be told.
     opening_gap: Option<Gap>,
 }
 
-impl LogCursor {
-    pub(crate) async fn begin(
-        broker: &SubscriptionContext,
-        shard: &Arc<ShardHandle>,
+impl<'a> LogCursor<'a> {
+    pub(super) async fn begin(
+        context: &'a SubscriptionContext,
+        shard: &'a ShardHandle,
         log: &Arc<ShardLog>,
         request: &Subscribe,
     ) -> Result<Self, RequestError> {
@@ -37,7 +38,7 @@ impl LogCursor {
             LogStart::AfterFormerIncarnation(gap) => (Offset::ZERO, Some(gap)),
             LogStart::Time(time) => {
                 let mut reader = reader.clone();
-                let found = broker.disk_reads.search(move || reader.find_time(time)).await;
+                let found = context.disk_reads.search(move || reader.find_time(time)).await;
                 // The log of a copy may have more than is committed.
                 (found.map_err(unreadable)?.min(shard.tail()), None)
             }
@@ -45,7 +46,8 @@ impl LogCursor {
         // Only a shard that is still served has named the right start.
         shard.check_served()?;
         Ok(Self {
-            shard: Arc::clone(shard),
+            context,
+            shard,
             reader,
             next,
             opening_gap,
@@ -53,23 +55,21 @@ impl LogCursor {
     }
 
     /// The first offset that has not been handed out.
-    pub(crate) const fn next(&self) -> Offset {
+    pub(super) const fn next(&self) -> Offset {
         self.next
     }
 
-    /// Fills the empty list `out` with what comes next: at most `credit` bytes of batches, and from the ring at most `from_ring`.
-    pub(crate) async fn poll(
+    /// See [`Cursor::poll`](super::cursor::Cursor::poll).
+    pub(super) async fn poll(
         &mut self,
-        broker: &SubscriptionContext,
-        credit: u64,
-        from_ring: u64,
+        credit: ReadCredit,
         out: &mut Vec<Delivery>,
     ) -> Result<Source, RequestError> {
         out.extend(self.opening_gap.take().map(Delivery::Gap));
-        let source = self.shard.read(self.next, from_ring, out)?;
+        let source = self.shard.read(self.next, credit.ring, out)?;
         if source == Source::Log {
             // Boxed, so that the tasks of subscriptions which never read the disk stay small.
-            Box::pin(self.read_log(broker, credit, out)).await?;
+            Box::pin(self.read_log(credit.log, out)).await?;
         }
         match out.last() {
             Some(Delivery::Batch { to, .. } | Delivery::Gap(Gap { to: Some(to), .. })) => self.next = *to,
@@ -78,12 +78,7 @@ impl LogCursor {
         Ok(source)
     }
 
-    async fn read_log(
-        &mut self,
-        broker: &SubscriptionContext,
-        credit: u64,
-        out: &mut Vec<Delivery>,
-    ) -> Result<(), RequestError> {
+    async fn read_log(&mut self, credit: u64, out: &mut Vec<Delivery>) -> Result<(), RequestError> {
         // Damage in one copy is no gap. Its repair wakes the shard's readers.
         let copy = self.shard.disk_log().filter(|log| log.is_replicated());
         if copy.is_some_and(|log| log.awaits_repair_from(self.next) == Some(self.next)) {
@@ -92,8 +87,8 @@ impl LogCursor {
         let read = tokio::select! {
             biased;
             // The records will still be there for the next process.
-            () = broker.stopping.reached(Phase::Draining) => return Err(RequestError::stopping()),
-            read = broker.disk_reads.read(&mut self.reader, self.next, credit) => read,
+            () = self.context.stopping.reached(Phase::Draining) => return Err(RequestError::stopping()),
+            read = self.context.disk_reads.read(&mut self.reader, self.next, credit) => read,
         };
         self.shard.check_served()?;
         let mut read = read.map_err(unreadable)?;
@@ -106,7 +101,7 @@ impl LogCursor {
             };
             (gap.to, gap.lost) = (Some(to), Lost::AtMost(gap.from.distance_to(to)));
         }
-        broker.metrics.log.observe_read(&read);
+        self.context.metrics.log.observe_read(&read);
         match read {
             Read::Batches(batches) => out.extend(self.shard.deliveries_of(self.next, batches)),
             Read::Gap(gap) => out.push(Delivery::Gap(gap)),

@@ -63,7 +63,7 @@ fn lost_below(
 }
 
 /// The same if the shard does not know the sender of a commit, and otherwise 0.
-pub(crate) fn forgotten_below(
+pub(super) fn forgotten_below(
     broker: &SubscriptionContext,
     stream: &Stream,
     (number, shard): (ShardId, &ShardHandle),
@@ -80,7 +80,7 @@ pub(crate) fn forgotten_below(
 }
 
 /// Gives shard 0 a name back that it may have lost, before a subscription of `generation` uses it.
-pub(crate) async fn restore(
+pub(super) async fn restore(
     broker: &SubscriptionContext,
     stream: &Stream,
     first: &ShardHandle,

@@ -1,7 +1,5 @@
 //! What a named subscription asks of the broker beyond records: to hold its name, and to commit.
 
-use std::sync::Arc;
-
 use felix_core::{Claim, NameRefusal};
 use felix_wire::{ErrorCode, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName};
 use tokio::time::Instant;
@@ -28,13 +26,13 @@ pub(crate) struct Named {
 
 impl Named {
     /// Takes the name in a shard, and returns the subscription's cursor once no crash can take that back.
-    pub(crate) async fn begin(
+    pub(super) async fn begin<'a>(
         &mut self,
-        broker: &SubscriptionContext,
+        broker: &'a SubscriptionContext,
         stream: &Stream,
-        shard: &Arc<ShardHandle>,
+        shard: &'a ShardHandle,
         request: &Subscribe,
-    ) -> Result<LogCursor, RequestError> {
+    ) -> Result<LogCursor<'a>, RequestError> {
         let granted = self.granted(broker, stream, request).await?;
         let name = &self.name;
         let log = shard.disk_log().ok_or(NamesError::NotDurable)?;
@@ -175,7 +173,7 @@ pub(crate) async fn creator_for_peer(
 }
 
 /// Ends when a subscription has lost its name, so never if it has none.
-pub(crate) async fn lost(named: Option<&Named>, shard: Arc<ShardHandle>) -> RequestError {
+pub(crate) async fn lost(named: Option<&Named>, shard: &ShardHandle) -> RequestError {
     let Some(named) = named else {
         return std::future::pending().await;
     };

@@ -1,10 +1,8 @@
-//! The one door to streams and their shards. Every request of a client finds its stream here, so this is the place to decide who may
-//! use it, and which broker serves it.
+//! Authorizes a request and finds its stream and shard on this broker. Every request of a client passes through here.
 
 use std::sync::Arc;
 
-use felix_wire::{ErrorCode, Frame, Incarnation, ShardId, StreamClass, StreamName, SubscribeNamed};
-use tokio::time::Instant;
+use felix_wire::{ErrorCode, ShardId, StreamName};
 
 use crate::{
     auth::{
@@ -16,7 +14,6 @@ use crate::{
         connections::{Entered, InUse, Use},
         context::ClientContext,
     },
-    cluster::shard_leader::{ELECTION_TIMEOUT, ShardLeader},
     shards::{lookup::find_shard, shard::ShardHandle, streams::Stream},
 };
 
@@ -37,38 +34,6 @@ pub(crate) struct Opened {
     pub(crate) grant: Grant,
 }
 
-/// What the first frame of a stream asks for.
-pub(crate) struct Wish<'a> {
-    pub(crate) stream: &'a StreamName,
-    pub(crate) shard: ShardId,
-    pub(crate) what: Use,
-    /// The life that the client was in, or 0.
-    life: Incarnation,
-}
-
-impl<'a> Wish<'a> {
-    pub(crate) const fn of(first: &'a Frame) -> Option<Self> {
-        if let Frame::OpenPublish(open) = first {
-            return Some(Self {
-                stream: &open.stream,
-                shard: open.shard,
-                what: Use::Publish,
-                life: Incarnation(0),
-            });
-        }
-        let (Frame::Subscribe(open) | Frame::SubscribeNamed(SubscribeNamed { subscribe: open, .. })) = first
-        else {
-            return None;
-        };
-        Some(Self {
-            stream: &open.stream,
-            shard: open.shard,
-            what: Use::Subscribe,
-            life: open.incarnation,
-        })
-    }
-}
-
 impl From<Use> for Action {
     fn from(what: Use) -> Self {
         match what {
@@ -76,69 +41,6 @@ impl From<Use> for Action {
             Use::Subscribe => Self::Subscribe,
         }
     }
-}
-
-/// The other broker that owns a shard. `None` if the request is answered here, be it with a refusal.
-pub(crate) async fn find_owner(
-    broker: &ClientContext,
-    who: &Session,
-    wish: &Wish<'_>,
-    may_pass_on: bool,
-) -> Result<Option<ShardLeader>, RequestError> {
-    let streams = broker.catalogue.streams();
-    let action = wish.what.into();
-    let is_plain = |stream: &Stream| {
-        stream.place(wish.shard).is_some_and(|place| {
-            // Lives are numbered upwards, so a lower one is known to be over.
-            let knows_life = wish.life.0 == 0 || wish.life.0 ^ stream.incarnation().0 <= place.life.into();
-            if place.broker == streams.broker() || stream.class() == StreamClass::Quorum {
-                knows_life
-            } else {
-                may_pass_on
-            }
-        })
-    };
-    settle_doubt(broker, who, (wish.stream, action), is_plain).await?;
-    let Some(stream) = streams.get(wish.stream.as_str()).filter(|_| may_pass_on) else {
-        return Ok(None);
-    };
-    // The owner decides again. This keeps a client without a right from learning of the stream, or using up the peers' memory.
-    who.screen(wish.stream, action)?;
-    let owner = ShardLeader::find(
-        broker.cluster.as_deref(),
-        &stream,
-        wish.shard,
-        Instant::now() + ELECTION_TIMEOUT,
-    )
-    .await?;
-    Ok((owner.broker != streams.broker()).then_some(owner))
-}
-
-/// Asks the cluster for the newest catalogue, unless the stream is known and the request `is_plain`: the client may know more than this
-/// broker.
-pub(crate) async fn settle_doubt(
-    broker: &ClientContext,
-    who: &Session,
-    (name, action): (&StreamName, Action),
-    is_plain: impl Fn(&Stream) -> bool,
-) -> Result<(), RequestError> {
-    if broker.cluster.is_some()
-        && !broker
-            .catalogue
-            .streams()
-            .get(name.as_str())
-            .is_some_and(|stream| is_plain(&stream))
-    {
-        // Otherwise the delay would tell anybody whether the stream exists.
-        who.screen(name, action)?;
-        broker.catalogue.catch_up().await.map_err(|error| {
-            RequestError::new(
-                ErrorCode::NotLeader,
-                format!("stream {name} cannot be looked up: {error}"),
-            )
-        })?;
-    }
-    Ok(())
 }
 
 /// Finds the shard that a connection wants to use, and waits until its log is recovered.

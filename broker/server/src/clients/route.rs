@@ -1,0 +1,139 @@
+//! Decides which broker serves a request: this one, or the shard's leader to which it is forwarded.
+//!
+//! Routing grants nothing. The broker that serves the request authorizes it in [`super::open`]. The prechecks here only keep a client
+//! without a right from learning whether a stream exists, and from using up the memory for forwarding.
+
+use felix_wire::{ErrorCode, Frame, Incarnation, ShardId, StreamClass, StreamName, SubscribeNamed};
+use tokio::time::Instant;
+
+use crate::{
+    auth::{policy::Action, session::Session},
+    base::request_error::RequestError,
+    clients::{connections::Use, context::ClientContext},
+    cluster::shard_leader::{ELECTION_TIMEOUT, ShardLeader},
+    shards::streams::Stream,
+};
+
+/// The shard that the first frame of a QUIC stream asks for.
+pub(crate) struct OpenRequest<'a> {
+    pub(crate) stream: &'a StreamName,
+    pub(crate) shard: ShardId,
+    pub(crate) what: Use,
+    /// The incarnation of the shard that the client has read before, or 0.
+    incarnation: Incarnation,
+}
+
+impl<'a> OpenRequest<'a> {
+    /// `None` if the frame opens neither a publisher nor a subscription.
+    pub(crate) const fn of(first: &'a Frame) -> Option<Self> {
+        if let Frame::OpenPublish(open) = first {
+            return Some(Self {
+                stream: &open.stream,
+                shard: open.shard,
+                what: Use::Publish,
+                incarnation: Incarnation(0),
+            });
+        }
+        let (Frame::Subscribe(open) | Frame::SubscribeNamed(SubscribeNamed { subscribe: open, .. })) = first
+        else {
+            return None;
+        };
+        Some(Self {
+            stream: &open.stream,
+            shard: open.shard,
+            what: Use::Subscribe,
+            incarnation: open.incarnation,
+        })
+    }
+
+    /// Whether this broker's view of the stream explains the request. If not, the client may have seen a newer catalogue.
+    fn is_explained_by(&self, stream: &Stream, own_id: u64, may_forward: bool) -> bool {
+        let Some(place) = stream.place(self.shard) else {
+            return false;
+        };
+        if place.broker == own_id || stream.class() == StreamClass::Quorum {
+            is_known_incarnation(self.incarnation, stream.incarnation(), place.life)
+        } else {
+            // A request that was forwarded here comes from a broker that takes this one for the leader.
+            may_forward
+        }
+    }
+}
+
+/// Whether `requested` is 0, the shard's current incarnation, or one that it had before.
+///
+/// A shard's incarnation is that of its stream, XOR a version that rises whenever the shard begins anew (see
+/// [`Stream::incarnation_of`]). So the same XOR gives the version back. For another stream's incarnation it gives a huge number.
+fn is_known_incarnation(requested: Incarnation, of_stream: Incarnation, current_version: u64) -> bool {
+    let requested_version = requested.0 ^ of_stream.0;
+    requested == Incarnation(0) || requested_version <= u128::from(current_version)
+}
+
+/// The other broker that leads the requested shard. `None` if this broker responds itself, if only with a refusal.
+pub(crate) async fn find_remote_leader(
+    broker: &ClientContext,
+    session: &Session,
+    request: &OpenRequest<'_>,
+    may_forward: bool,
+) -> Result<Option<ShardLeader>, RequestError> {
+    let (streams, action) = (broker.catalogue.streams(), request.what.into());
+    let is_current = |stream: &Stream| request.is_explained_by(stream, streams.broker(), may_forward);
+    let prechecked_at = refresh_catalogue(broker, session, (request.stream, action), is_current).await?;
+    let Some(stream) = streams.get(request.stream.as_str()).filter(|_| may_forward) else {
+        return Ok(None);
+    };
+    // The rules are part of the catalogue, so a precheck stays valid until that changes.
+    if prechecked_at.is_none_or(|version| version != broker.catalogue.current().version()) {
+        session.screen(request.stream, action)?;
+    }
+    let deadline = Instant::now() + ELECTION_TIMEOUT;
+    let leader = ShardLeader::find(broker.cluster.as_deref(), &stream, request.shard, deadline).await?;
+    Ok((leader.broker != streams.broker()).then_some(leader))
+}
+
+/// Catches up with the cluster's catalogue, unless this broker knows the stream and its view `is_current` for the request.
+///
+/// If it catches up, it prechecks the client's right first, and returns the version of the catalogue just before that precheck.
+pub(crate) async fn refresh_catalogue(
+    broker: &ClientContext,
+    session: &Session,
+    (name, action): (&StreamName, Action),
+    is_current: impl Fn(&Stream) -> bool,
+) -> Result<Option<u64>, RequestError> {
+    let catalogue = &broker.catalogue;
+    if broker.cluster.is_none()
+        || catalogue
+            .streams()
+            .get(name.as_str())
+            .is_some_and(|stream| is_current(&stream))
+    {
+        return Ok(None);
+    }
+    let version = catalogue.current().version();
+    // Without this, the delay would tell any client whether the stream exists.
+    session.screen(name, action)?;
+    catalogue.catch_up().await.map_err(|error| {
+        RequestError::new(
+            ErrorCode::NotLeader,
+            format!("stream {name} cannot be looked up: {error}"),
+        )
+    })?;
+    Ok(Some(version))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_current_and_former_incarnations_of_a_shard_are_known() {
+        let stream = Incarnation(0xfe11_0000_0000_0000_0000_0000_0000_0006);
+        let is_known = |requested| is_known_incarnation(Incarnation(requested), stream, 2);
+        assert_eq!(
+            [0, 1, 2, 3].map(|version| is_known(stream.0 ^ version)),
+            [true, true, true, false]
+        );
+        assert!(is_known(0), "0 stands for any");
+        assert!(!is_known(stream.0 ^ (1 << 64)), "it is of another stream");
+    }
+}

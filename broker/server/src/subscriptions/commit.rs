@@ -1,0 +1,50 @@
+//! Applies the offset commit of a named subscription to the shards that this broker leads. It never waits for a disk.
+
+use felix_core::NameRefusal;
+use felix_wire::{Commit, Offset, ShardId};
+
+use crate::{
+    base::request_error::RequestError,
+    shards::{
+        lookup::{confirmed, find_place, find_shard},
+        streams::Stream,
+    },
+    subscriptions::{context::SubscriptionContext, name_recovery::forgotten_below},
+};
+
+/// Refuses a commit for another incarnation of the stream. If this broker leads shard 0, which decides who holds a name, it also
+/// refuses the commit of a subscriber that no longer holds it.
+pub(crate) async fn check_holder(
+    context: &SubscriptionContext,
+    stream: &Stream,
+    commit: &Commit,
+) -> Result<(), RequestError> {
+    if stream.incarnation() != commit.incarnation {
+        return Err(NameRefusal::Unknown.into());
+    }
+    let Some(first) = find_place(stream, ShardId(0))?.shard else {
+        return Ok(());
+    };
+    first.check_log()?;
+    // Generations are offsets of shard 0. It cannot judge one from a part of its log that it has lost.
+    if commit.generation.0 >= forgotten_below(context, stream, (ShardId(0), &first), commit).0 {
+        confirmed(&first, first.held_by(&commit.name, commit.generation)).await?;
+    }
+    Ok(())
+}
+
+/// Moves the committed offset in one shard of this broker.
+pub(crate) async fn commit_offset(
+    context: &SubscriptionContext,
+    stream: &Stream,
+    commit: &Commit,
+    (number, offset): (ShardId, Offset),
+) -> Result<(), RequestError> {
+    let shard = find_shard(stream, number)?;
+    shard.check_log()?;
+    // An offset in a lost part of the log changes nothing: the subscription continues with a gap.
+    if offset >= forgotten_below(context, stream, (number, &shard), commit) {
+        confirmed(&shard, shard.commit(&commit.name, commit.generation, offset)).await?;
+    }
+    Ok(())
+}
